@@ -31,6 +31,8 @@ export class KeyQueue {
   private readonly waiting = new SharingSet<KeyCaller>();
   /** How many claims of this process are not gone. */
   private claims = 0;
+  /** The claim that was granted last. Callers join no older one, because a crowd may hold thousands. */
+  private latest: KeyClaim | undefined = undefined;
   private isServing = false;
   /** Rings when `CONTRADICTED_MS` is over. */
   private contradicted: Timer | undefined = undefined;
@@ -256,6 +258,7 @@ export class KeyQueue {
     if (claims.admits(claim.maxHolders)) {
       claim.handOffs = claim.ordinal;
       claims.add(claim);
+      this.latest = claim;
       this.holders.give(claim, caller, claim.grantedAt);
     } else {
       // The caller would start beside a body that has lost its lock. It asks again once that body has ended. If the backend
@@ -355,11 +358,9 @@ export class KeyQueue {
   /** Returns the shared claim of this process that the caller may join, unless others came before it. */
   private joinable({ request }: KeyCaller): KeyClaim | undefined {
     if (request.maxHolders !== Infinity || this.defaults.localHandOffs === 0 || this.willBeGranted) return undefined;
-    for (const claim of this.holders.claims) {
-      const fits = claim.maxHolders === Infinity && request.leaseMs <= claim.terms.leaseMs;
-      if (fits && this.isForOwnCallers(claim) && claim.lease.isSound) return claim;
-    }
-    return undefined;
+    const claim = this.latest;
+    const fits = claim?.maxHolders === Infinity && request.leaseMs <= claim.terms.leaseMs;
+    return fits && this.isForOwnCallers(claim) && claim.lease.isSound ? claim : undefined;
   }
 
   /**

@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../lib/core/index.js';
 import { MemoryBackend } from '../../lib/memory/index.js';
-import { NOTHING, outcome, type Process, remains, World } from './world.js';
+import { endLoops, NOTHING, outcome, type Process, remains, World } from './world.js';
 
 describe('a crowd', () => {
   it('of readers of one process is granted the key together, not one round trip after the other', async () => {
@@ -21,6 +21,18 @@ describe('a crowd', () => {
     for (const reader of [...first, ...second]) expect(await reader.release()).toBe(true);
     expect(network.calls).toEqual(['attempt', 'withdraw']);
     expect(remains(locks)).toEqual(NOTHING);
+  });
+
+  it('of readers that came one by one lets the next one in without a look at each of their claims', async () => {
+    const world = new World();
+    const { locks } = world.process({ leaseMs: 600_000 });
+    for (let reader = 0; reader < 200; reader += 1) {
+      await locks.acquire('a', { mode: 'shared' });
+      await world.clock.pass(60);
+    }
+    const clock = endLoops(world);
+    await locks.acquire('a', { mode: 'shared' });
+    expect(clock.readings).toBeLessThan(50);
   });
 
   it.each([{ mode: 'shared' as const }, { mode: { limit: 5_000 } }, { mode: 'exclusive' as const }])(
