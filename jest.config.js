@@ -1,7 +1,7 @@
 import { availableParallelism } from 'node:os';
 
 const shared = {
-  testEnvironment: 'node',
+  testEnvironment: '<rootDir>/test/environment.mjs',
   // Native ES modules: NestJS 12 is published as nothing else.
   extensionsToTreatAsEsm: ['.ts'],
   transform: {

@@ -1,8 +1,8 @@
 // Installs the servers, compilers and tools that the tests need, unless they are installed.
 //
-//   node tools/servers.mjs [zookeeper-driver]
+//   node tools/servers.mjs [everyday|slow|zookeeper-driver|node-with-sqlite]…
 //
-// With the argument it only builds the driver of ZooKeeper, which `npm ci --ignore-scripts` does not do.
+// `everyday` and `slow` are the programs of those tests. The other two steps need node_modules. Default: everything.
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -17,54 +17,51 @@ export const zooKeeperClassPath =
 /** The Node that has node:sqlite, for tests with an older one. `npm ci` removes it. */
 const sqliteNode = join(dirname(import.meta.dirname), 'node_modules/.prepared/node-with-sqlite');
 
+/** The programs that the tests start, with their Debian packages, and the folders outside of PATH in which those are. */
+const PROGRAMS = {
+  'redis-server': { packages: ['redis-server'] },
+  postgres: { packages: ['postgresql'], folders: postgresFolders },
+  mariadbd: { packages: ['mariadb-server'], folders: () => ['/usr/sbin'] },
+  etcd: { packages: ['etcd-server'] },
+  pgbouncer: { packages: ['pgbouncer'], folders: () => ['/usr/sbin'] },
+  ZooKeeper: { packages: ['libzookeeper-java', 'default-jre-headless'], isInstalled: isZooKeeperInstalled },
+  // These three build the driver of ZooKeeper, and a library in C with which some tests set the clock of a process.
+  python3: { packages: ['python3'] },
+  make: { packages: ['make'] },
+  'g++': { packages: ['g++'] },
+  spin: { packages: ['spin'], isForSlowTests: true },
+  nginx: { packages: ['nginx-light'], folders: () => ['/usr/sbin'], isForSlowTests: true },
+  chromium: { packages: ['chromium'], isForSlowTests: true },
+  prometheus: { packages: ['prometheus'], isForSlowTests: true },
+};
+
 if (process.argv[1] === import.meta.filename) {
-  const names = ['postgres', 'mariadbd', 'etcd', 'pgbouncer', 'nginx', 'chromium', 'prometheus'];
-  const everything = () =>
-    ensureRedis() &&
-    ensureCompiler() &&
-    ensureSpin() &&
-    ensureZooKeeper() &&
-    ensureNodeWithSqlite() &&
-    names.every(ensureServer);
-  process.exitCode = (process.argv[2] === 'zookeeper-driver' ? ensureZooKeeperDriver() : everything()) ? 0 : 1;
+  const names = Object.keys(PROGRAMS);
+  const steps = {
+    everyday: () => ensurePrograms(names.filter((name) => !PROGRAMS[name].isForSlowTests)),
+    slow: () => ensurePrograms(names),
+    'zookeeper-driver': ensureZooKeeperDriver,
+    'node-with-sqlite': ensureNodeWithSqlite,
+  };
+  const chosen = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(steps).slice(1);
+  process.exitCode = chosen.every((step) => steps[step]()) ? 0 : 1;
 }
 
-/** Returns whether the tests can use Redis: a server that they start, or at least the one at REDIS_URL. */
-export function ensureRedis() {
-  if (ensured(() => runs('redis-server', '--version'), 'redis-server')) return true;
-  if (process.env.REDIS_URL) {
-    console.error(
-      'servers: redis-server is not installed. Tests that need more than the server at REDIS_URL are skipped.',
-    );
-    return true;
+/** Returns whether these programs are installed. As root on Debian, it first installs all that are missing, in one go. */
+function ensurePrograms(names) {
+  const missing = () => names.filter((name) => !(PROGRAMS[name].isInstalled?.() ?? pathOf(name) !== undefined));
+  const packages = () => missing().flatMap((name) => PROGRAMS[name].packages);
+  if (missing().length === 0) return true;
+  if (process.getuid?.() === 0 && runs('apt-get', '--version')) {
+    console.error(`servers: installing ${packages().join(', ')}`);
+    const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' };
+    const aptGet = (...args) => spawnSync('apt-get', args, { env, stdio: ['ignore', 'ignore', 'inherit'] });
+    aptGet('update');
+    aptGet('install', '-oDPkg::Lock::Timeout=600', '--yes', '--no-install-recommends', ...packages());
+    if (missing().length === 0) return true;
   }
-  console.error(
-    'servers: redis-server is not in PATH. Install it (Debian: apt-get install redis-server), ' +
-      'or set REDIS_URL to a server that some of the tests can use.',
-  );
-  return false;
-}
-
-/** Returns whether there is a C compiler. Some tests set the clock of a process with a library in C. */
-export function ensureCompiler() {
-  const compiles = () => runs('cc', '-fsyntax-only', join(import.meta.dirname, '../test/support/movable-clock.c'));
-  if (ensured(compiles, 'gcc', 'libc6-dev')) return true;
-  console.error('servers: the C compiler cc does not work. Install it (Debian: apt-get install gcc libc6-dev).');
-  return false;
-}
-
-/** Returns whether SPIN is installed, which checks the models. */
-export function ensureSpin() {
-  if (ensured(() => runs('spin', '-V'), 'spin')) return true;
-  console.error('servers: SPIN, which checks the models, is not installed. Install it (Debian: apt-get install spin).');
-  return false;
-}
-
-/** Returns whether the program with this name is installed. */
-export function ensureServer(name) {
-  const { package: debian } = servers()[name];
-  if (ensured(() => pathOf(name) !== undefined, debian)) return true;
-  console.error(`servers: ${name} is not installed. Install it (Debian: apt-get install ${debian}).`);
+  console.error(`servers: install ${missing().join(', ')} (Debian: apt-get install ${packages().join(' ')}).`);
+  if (missing().includes('ZooKeeper')) console.error('servers: if ZooKeeper is installed, set ZOOKEEPER_CLASSPATH.');
   return false;
 }
 
@@ -76,23 +73,8 @@ export function programOf(name) {
   return path;
 }
 
-/** The Debian package of each program, and the folders outside of PATH in which it is installed. */
-function servers() {
-  return {
-    postgres: { package: 'postgresql', folders: postgresFolders() },
-    mariadbd: { package: 'mariadb-server', folders: ['/usr/sbin'] },
-    etcd: { package: 'etcd-server', folders: [] },
-    pgbouncer: { package: 'pgbouncer', folders: ['/usr/sbin'] },
-    nginx: { package: 'nginx-light', folders: ['/usr/sbin'] },
-    // The browser that tests the dashboard page.
-    chromium: { package: 'chromium', folders: [] },
-    // It checks the alert rules.
-    prometheus: { package: 'prometheus', folders: [] },
-  };
-}
-
 function pathOf(name) {
-  const folders = [...servers()[name].folders, ...(process.env.PATH ?? '').split(':')];
+  const folders = [...(PROGRAMS[name].folders?.() ?? []), ...(process.env.PATH ?? '').split(':')];
   return folders.map((folder) => join(folder, name)).find((path) => existsSync(path));
 }
 
@@ -108,42 +90,26 @@ export function isZooKeeperInstalled() {
   return runs('java', '-version') && existsSync(zooKeeperClassPath.split(':')[0]);
 }
 
-/** Returns whether ZooKeeper is installed and its driver is built. */
-export function ensureZooKeeper() {
-  if (ensured(isZooKeeperInstalled, 'libzookeeper-java', 'default-jre-headless')) return ensureZooKeeperDriver();
-  console.error(
-    `servers: java is not in PATH, or ZooKeeper is not at ${zooKeeperClassPath}. Install both ` +
-      '(Debian: apt-get install libzookeeper-java default-jre-headless), or set ZOOKEEPER_CLASSPATH.',
-  );
-  return false;
-}
-
 /**
  * Returns whether the driver of ZooKeeper is built for this version of Node. Builds it if necessary, because
  * dependencies are installed without their scripts.
  */
-export function ensureZooKeeperDriver() {
+function ensureZooKeeperDriver() {
   const cwd = dirname(import.meta.dirname);
   const loads = () =>
     spawnSync(process.execPath, ['-e', "require('zookeeper')"], { cwd, stdio: 'ignore' }).status === 0;
   if (loads()) return true;
-  const tools = () => ['python3', 'make', 'g++'].every((command) => runs(command, '--version'));
-  if (ensured(tools, 'python3', 'make', 'g++')) {
-    console.error('servers: building the driver of ZooKeeper');
-    const command = 'npm rebuild zookeeper --foreground-scripts --loglevel=error';
-    const { stdout, stderr } = spawnSync(command, {
-      cwd,
-      shell: true,
-      encoding: 'utf8',
-      stdio: ['ignore', 'pipe', 'pipe'],
-    });
-    if (loads()) return true;
-    process.stderr.write(`${stdout}${stderr}`);
-  }
-  console.error(
-    'servers: the driver of ZooKeeper cannot be built. It needs python3, make and g++ ' +
-      '(Debian: apt-get install python3 make g++).',
-  );
+  if (!ensurePrograms(['python3', 'make', 'g++'])) return false;
+  console.error('servers: building the driver of ZooKeeper');
+  const command = 'npm rebuild zookeeper --foreground-scripts --loglevel=error';
+  const { stdout, stderr } = spawnSync(command, {
+    cwd,
+    shell: true,
+    encoding: 'utf8',
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
+  if (loads()) return true;
+  console.error(`${stdout}${stderr}servers: the driver of ZooKeeper cannot be built.`);
   return false;
 }
 
@@ -156,7 +122,7 @@ export function nodeWithSqlite() {
 }
 
 /** Returns whether there is a Node that has node:sqlite. Installs Node 24 from npm if the running one is older. */
-export function ensureNodeWithSqlite() {
+function ensureNodeWithSqlite() {
   const works = () => {
     try {
       return runs(nodeWithSqlite(), '--version');
@@ -174,20 +140,6 @@ export function ensureNodeWithSqlite() {
   if (works()) return true;
   console.error(`servers: Node 24 cannot be installed from npm as ${name}. Run the tests with Node 22.13 or newer.`);
   return false;
-}
-
-/** Returns whether `isThere()` is true. If not, installs the packages first, as root on Debian. */
-function ensured(isThere, ...packages) {
-  if (isThere()) return true;
-  if (process.getuid?.() !== 0 || !runs('apt-get', '--version')) return false;
-  console.error(`servers: installing ${packages.join(', ')}`);
-  const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' };
-  const aptGet = (...args) => spawnSync('apt-get', args, { env, stdio: ['ignore', 'ignore', 'inherit'] }).status === 0;
-  return (
-    aptGet('update') &&
-    aptGet('install', '-oDPkg::Lock::Timeout=600', '--yes', '--no-install-recommends', ...packages) &&
-    isThere()
-  );
 }
 
 function runs(command, ...args) {

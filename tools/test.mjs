@@ -32,33 +32,47 @@ process.exitCode = failed > 0 ? 1 : 0;
 report();
 
 async function run() {
-  await part('dependencies', () => node('tools/prepare.mjs', 'install'));
-  if (speed === 'unit') return part('unit tests', () => jest(['unit'], paths));
-  if (paths.length > 0) {
-    await part('servers', () => node('tools/servers.mjs'));
-    return part('tests', () => jest(SPEEDS[speed], paths));
+  const dependencies = () => part('dependencies', () => node('tools/prepare.mjs', 'install'));
+  if (speed === 'unit') {
+    await dependencies();
+    return part('unit tests', () => jest(['unit'], paths));
   }
+  const hasChecks = speed !== 'slow' && paths.length === 0;
+  await both(
+    () => part('servers', () => node('tools/servers.mjs', speed === 'everyday' ? 'everyday' : 'slow')),
+    async () => {
+      await dependencies();
+      if (hasChecks) await both(drivers, checks);
+      else await drivers();
+    },
+  );
+  if (paths.length > 0) return part('tests', () => jest(SPEEDS[speed], paths));
   if (speed !== 'slow') await everyday();
-  else await part('servers', () => node('tools/servers.mjs'));
   if (speed !== 'everyday') await slow();
 }
 
-async function everyday() {
-  // One core installs and builds the servers, while the other one runs the parts that need no server.
+async function drivers() {
+  await part('drivers', () => node('tools/servers.mjs', 'node-with-sqlite', 'zookeeper-driver'));
+}
+
+async function checks() {
   await both(
-    async () => {
-      await part('servers', () => node('tools/servers.mjs'));
-      await part('format', () => script('format:check'));
-    },
+    () => part('format', () => script('format:check')),
     async () => {
       await part('lint', () => script('lint'));
       await part('types', () => script('typecheck'));
       await part('build', () => script('build'));
       await part('all specs have a project', everySpecMatches);
-      await part('unit tests', () => jest(['unit']));
     },
   );
-  await part('tests on servers', () => jest(['everyday']));
+}
+
+async function everyday() {
+  // Together, so that the unit tests compute while the others wait for their servers.
+  await both(
+    () => part('unit tests', () => jest(['unit'])),
+    () => part('tests on servers', () => jest(['everyday'])),
+  );
   await part('ticket sale', () => node('tools/start.mjs'));
 }
 
@@ -111,7 +125,7 @@ async function jest(projects, patterns = []) {
   try {
     const output = join(folder, 'jest.json');
     // Unit tests do not load the driver of ZooKeeper, for which jest.config.js starts a new process for each file.
-    const reuse = projects.join() === 'unit' ? ['--workerIdleMemoryLimit=1GB'] : [];
+    const reuse = projects.join() === 'unit' ? ['--workerIdleMemoryLimit=1GB', '--maxWorkers=50%'] : [];
     const args = [...JEST, '--json', `--outputFile=${output}`, ...reuse, '--selectProjects', ...projects];
     const ok = await succeeds(process.execPath, [...args, '--', ...patterns]);
     const failures = existsSync(output) ? count(JSON.parse(readFileSync(output, 'utf8'))) : 0;

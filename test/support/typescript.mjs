@@ -1,15 +1,18 @@
 // node --import <this file> a.ts: compiles TypeScript file by file, as jest does, in processes that a test starts.
-import { existsSync, readFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { register } from 'node:module';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { isMainThread } from 'node:worker_threads';
-import { transformSync } from '@swc/core';
+import { isMainThread, threadId } from 'node:worker_threads';
 import config from '../../jest.config.js';
 
 // Hooks run on a thread of their own, which loads this file, too.
 if (isMainThread) register(import.meta.url);
 
 const [, options] = config.projects[0].transform['\\.ts$'];
+/** Has the compiled files, because the tests start hundreds of processes. It goes with the installed compiler. */
+const CACHE = join(import.meta.dirname, '../../node_modules/.cache/typescript');
 
 export async function resolve(specifier, context, next) {
   const own = /^nestjs-locked(\/.+)?$/.exec(specifier);
@@ -28,6 +31,20 @@ export async function resolve(specifier, context, next) {
 export async function load(url, context, next) {
   if (!url.endsWith('.ts')) return next(url, context);
   const filename = fileURLToPath(url);
-  const { code } = transformSync(readFileSync(filename, 'utf8'), { ...options, filename });
-  return { format: 'module', source: code, shortCircuit: true };
+  const source = readFileSync(filename, 'utf8');
+  const cached = join(
+    CACHE,
+    createHash('sha1')
+      .update(JSON.stringify([options, filename, source]))
+      .digest('hex'),
+  );
+  if (!existsSync(cached)) {
+    const { transformSync } = await import('@swc/core');
+    // Complete before it has its name, because other processes may read it.
+    const own = `${cached}-${process.pid}-${threadId}`;
+    mkdirSync(CACHE, { recursive: true });
+    writeFileSync(own, transformSync(source, { ...options, filename }).code);
+    renameSync(own, cached);
+  }
+  return { format: 'module', source: readFileSync(cached, 'utf8'), shortCircuit: true };
 }
