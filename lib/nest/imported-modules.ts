@@ -37,3 +37,8 @@ export function importedLockModules(modules: ModulesContainer): ImportedLockModu
   }
   return imported;
 }
+
+/** Returns the lock services of the LockModules of an application. */
+export function lockServicesOf(modules: ModulesContainer): LockService[] {
+  return importedLockModules(modules).flatMap(({ service }) => service ?? []);
+}

@@ -1,8 +1,8 @@
 import { ConfigurableModuleBuilder, type DynamicModule, Global, Module } from '@nestjs/common';
 import { APP_FILTER } from '@nestjs/core';
-import { LockErrorFilter } from './errors.js';
+import { LockErrorFilter } from './error-responses.js';
 import { LockClosing, LockDraining } from './shutdown.js';
-import { LockStartupCheck } from './startup/check.js';
+import { LockStartupCheck } from './startup/errors-and-warnings.js';
 import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './imported-modules.js';
 import { type LockModuleExtras, type LockModuleOptions, managerOptions } from './module-options.js';
 import { DEFAULT_NAME, getLockServiceToken, LockService } from './service.js';

@@ -1,2 +1,2 @@
-export { LockTelemetryModule } from './lock-telemetry.module.js';
+export { LockTelemetryModule } from './module.js';
 export { type LockTelemetryOptions, observeLocks } from './observe-locks.js';

@@ -1,8 +1,8 @@
 import { createNoopMeter, diag, metrics, ProxyTracerProvider, trace as tracing } from '@opentelemetry/api';
 import { LockConfigError } from '../core/errors.js';
-import { observeMetrics } from './lock.metrics.js';
-import { observeSpans } from './lock.spans.js';
-import { attributesWith, NAME } from './telemetry.js';
+import { observeMetrics } from './metrics.js';
+import { observeSpans } from './spans.js';
+import { attributesWith, NAME } from './attributes.js';
 
 /** Options of `LockTelemetryModule.forRoot` and `observeLocks`. */
 export interface LockTelemetryOptions {
@@ -15,14 +15,9 @@ export interface LockTelemetryOptions {
 }
 
 /** The only observation of this process, because a second one would count every lock twice. */
-interface Observation {
-  readonly options: LockTelemetryOptions;
-  readonly stop: () => void;
-  /** Calls of `observeLocks` that were not stopped. */
-  readonly users: Set<object>;
-}
-
-let observation: Observation | undefined;
+let observation: (LockTelemetryOptions & { readonly end: AbortController }) | undefined;
+/** The calls of `observeLocks` that were not stopped. */
+const users = new Set<() => void>();
 
 /**
  * Reports metrics and traces of all locks of this process to OpenTelemetry, until the returned function is called. In a
@@ -38,36 +33,36 @@ export function observeLocks(options: LockTelemetryOptions = {}): () => void {
   if (keyTemplate !== undefined && typeof keyTemplate !== 'function') {
     throw new LockConfigError(`keyTemplate must be a function, not ${typeof keyTemplate}`);
   }
-  const own = (observation ??= { options, stop: observe(options), users: new Set() });
-  if (own.options.keyTemplate !== keyTemplate) {
+  observation ??= { keyTemplate, end: observe(options) };
+  if (observation.keyTemplate !== keyTemplate) {
     throw new LockConfigError(
       'The locks of this process are already observed with another keyTemplate. Pass the same function to every call of ' +
         'observeLocks and LockTelemetryModule.forRoot.',
     );
   }
-  const user = {};
-  own.users.add(user);
-  return () => {
-    if (!own.users.delete(user) || own.users.size > 0) return;
-    own.stop();
+  const stop = (): void => {
+    if (!users.delete(stop) || users.size > 0) return;
+    observation?.end.abort();
     observation = undefined;
   };
+  users.add(stop);
+  return stop;
 }
 
 /** Subscribes only for metrics or traces that have an SDK, so that locks cost nothing more without one. */
-function observe({ keyTemplate }: LockTelemetryOptions): () => void {
+function observe({ keyTemplate }: LockTelemetryOptions): AbortController {
+  const end = new AbortController();
   const attributesOf = attributesWith(keyTemplate);
   const meter = metrics.getMeter(NAME);
   const provider = tracing.getTracerProvider();
   const canTrace = !(provider instanceof ProxyTracerProvider) || provider.getDelegateTracer(NAME) !== undefined;
-  const stops = [
-    ...(meter === createNoopMeter() ? [] : [observeMetrics(meter, attributesOf)]),
-    ...(canTrace ? [observeSpans(tracing.getTracer(NAME), attributesOf)] : []),
-  ];
-  if (stops.length === 0) {
+  const canMeasure = meter !== createNoopMeter();
+  if (canMeasure) observeMetrics(meter, attributesOf, end.signal);
+  if (canTrace) observeSpans(tracing.getTracer(NAME), attributesOf, end.signal);
+  if (!canMeasure && !canTrace) {
     diag.warn(
       `${NAME}: locks are not observed, because no OpenTelemetry SDK is registered. Start it before the application.`,
     );
   }
-  return () => stops.forEach((stop) => stop());
+  return end;
 }

@@ -1,1 +1,1 @@
-export { LockHealthIndicator, type LockPing } from './lock.health.js';
+export { LockHealthIndicator, type LockPing } from './health-indicator.js';

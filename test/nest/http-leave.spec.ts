@@ -4,7 +4,7 @@ import { connect as connectHttp2, createServer as createHttp2Server, type Http2S
 import { type AddressInfo, connect, type Server as NetServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { expect, it } from '@jest/globals';
-import { HttpLeave } from '../../lib/nest/shutdown.js';
+import { HttpLeave } from '../../lib/nest/http-shutdown.js';
 import { until } from './apps.js';
 
 async function listen(server: NetServer): Promise<number> {

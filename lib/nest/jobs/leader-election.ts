@@ -7,7 +7,7 @@ import type { Lock } from '../../core/lock.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { whenAborted } from '../../core/runtime.js';
 import { DEFAULT_NAME, onStart } from '../service.js';
-import { problemOf, readTerms } from '../locked/call.js';
+import { problemOf, readTerms } from '../locked/keys-and-options.js';
 
 /** How long a replica waits before it competes again, if its `onLeadershipAcquired` failed, in milliseconds. */
 const RETRY_MS = 1_000;

@@ -1,5 +1,5 @@
 import type { ModulesContainer } from '@nestjs/core';
-import { findProvided } from '../startup/providers.js';
+import { findProvided } from '../startup/find-providers.js';
 
 /** What is used here of `SchedulerRegistry` of `@nestjs/schedule`, and of the package `cron`. */
 interface SchedulerRegistry {

@@ -1,9 +1,10 @@
 import 'reflect-metadata';
 import { LockConfigError } from '../../core/errors.js';
-import { heldPromise, holdOf } from '../results/held.js';
-import { addLockedMetadata, declareLocked, imitate, type Method } from './metadata.js';
-import { Client } from './route-handlers.js';
-import { type Busy, type LockedOptions, type LockSignal, type LockTerms, type OnBusy, readTerms } from './call.js';
+import { heldPromise, holdOf } from '../results/by-return-type.js';
+import { declareLocked, imitate, type Method } from './metadata.js';
+import { Client } from './abandoned-requests.js';
+import { type LockedOptions, type LockSignal, type LockTerms, readTerms } from './keys-and-options.js';
+import type { Busy, OnBusy } from './on-busy.js';
 import type {
   ChosenOf,
   Literal,
@@ -13,7 +14,7 @@ import type {
   NoAnswer,
   OnBusyOf,
   ResultOf,
-} from './types.js';
+} from './decorator-types.js';
 import { injectLockService } from '../service.js';
 
 /**
@@ -85,8 +86,8 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
       transaction && hold !== heldPromise
         ? new LockConfigError(`${site}: with transaction: true, the method must return a promise`)
         : read.problem;
-    declareLocked(target, { name, site, method: wrapper, below: method, service, transaction, problem });
-    addLockedMetadata(wrapper, { key, options, service });
+    const declaration = { name, site, method: wrapper, below: method, service, transaction, problem };
+    declareLocked(target, declaration, { key, options, service });
     // Changes the descriptor itself, because `applyDecorators` ignores a returned one.
     return Object.assign(descriptor!, { value: wrapper });
   };

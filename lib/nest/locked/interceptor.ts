@@ -9,11 +9,12 @@ import {
 } from '@nestjs/common';
 import { defer, lastValueFrom, mergeMap, type Observable } from 'rxjs';
 import type { Keys } from '../../core/options.js';
-import { asObservable, heldObservable, heldPromise } from '../results/held.js';
-import { type OpenRun, quietly } from '../results/open-run.js';
-import { addLockedMetadata, declareLocked } from './metadata.js';
-import { callHandler, Client } from './route-handlers.js';
-import { type Caller, type LockedOptions, type LockSignal, type OnBusy, readTerms } from './call.js';
+import { asObservable, heldObservable, heldPromise } from '../results/by-return-type.js';
+import { type OpenRun, quietly } from '../results/release-after-reading.js';
+import { declareLocked } from './metadata.js';
+import { callHandler, Client } from './abandoned-requests.js';
+import { type Caller, type LockedOptions, type LockSignal, readTerms } from './keys-and-options.js';
+import type { OnBusy } from './on-busy.js';
 import { injectLockService } from '../service.js';
 
 /**
@@ -76,8 +77,11 @@ export function LockInterceptor(
   const { prototype } = KeyedLockInterceptor;
   const method = prototype.intercept;
   const locksOf = injectLockService(prototype, service, site);
-  declareLocked(prototype, { name: method.name, site, method, service, transaction, problem });
-  addLockedMetadata(method, { key, options, service });
+  declareLocked(
+    prototype,
+    { name: method.name, site, method, service, transaction, problem },
+    { key, options, service },
+  );
   return mixin(KeyedLockInterceptor);
 }
 

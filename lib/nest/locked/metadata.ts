@@ -1,6 +1,7 @@
 import 'reflect-metadata';
 import type { LockConfigError } from '../../core/errors.js';
-import type { LockedOptions, LockSignal, OnBusy } from './call.js';
+import type { LockedOptions, LockSignal } from './keys-and-options.js';
+import type { OnBusy } from './on-busy.js';
 
 const LOCKED = 'nestjs-locked:locked';
 const DECLARATIONS = Symbol.for('nestjs-locked:declarations');
@@ -21,10 +22,6 @@ export interface LockedMetadata {
  */
 export function lockedMetadata(method: object): readonly LockedMetadata[] {
   return (Reflect.getOwnMetadata(LOCKED, method) as LockedMetadata[] | undefined) ?? [];
-}
-
-export function addLockedMetadata(method: object, metadata: LockedMetadata): void {
-  Reflect.defineMetadata(LOCKED, [...lockedMetadata(method), metadata], method);
 }
 
 export type Method = (this: unknown, ...args: unknown[]) => unknown;
@@ -76,7 +73,10 @@ export interface LockedDeclaration {
   readonly problem: LockConfigError | undefined;
 }
 
-export function declareLocked(prototype: object, declaration: LockedDeclaration): void {
+/** Notes a lock decorator at its class. With `metadata`, `lockedMetadata` finds it at its method, too. */
+export function declareLocked(prototype: object, declaration: LockedDeclaration, metadata?: LockedMetadata): void {
+  const { method } = declaration;
+  if (metadata !== undefined) Reflect.defineMetadata(LOCKED, [...lockedMetadata(method), metadata], method);
   Reflect.defineMetadata(DECLARATIONS, [...declarationsOf(prototype), declaration], prototype);
 }
 

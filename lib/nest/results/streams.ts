@@ -2,7 +2,7 @@ import { finished, Readable } from 'node:stream';
 import { ReadableStream, TransformStream } from 'node:stream/web';
 import { StreamableFile } from '@nestjs/common';
 import { EMPTY, fromEvent, isObservable, map, NEVER, Observable, takeUntil } from 'rxjs';
-import { type OpenRun, quietly } from './open-run.js';
+import { type OpenRun, quietly } from './release-after-reading.js';
 
 type Step = IteratorResult<unknown, unknown>;
 type Generator = AsyncGenerator<unknown, unknown, unknown>;
@@ -26,12 +26,8 @@ export function streamWithin(run: OpenRun, value: unknown): unknown {
 
 /** Does the same for an item of an Observable. An Observable among them may have other members, so it stays as it is. */
 function itemWithin(run: OpenRun, value: unknown): unknown {
-  if (value instanceof StreamableFile) {
-    addReadable(run, value.getStream());
-    return value;
-  }
-  if (value instanceof Readable) {
-    addReadable(run, value);
+  if (value instanceof StreamableFile || value instanceof Readable) {
+    addReadable(run, value instanceof Readable ? value : value.getStream());
     return value;
   }
   if (value instanceof ReadableStream) return webStreamWithin(run, value);
@@ -151,25 +147,22 @@ function iteratorWithin(run: OpenRun, source: AsyncIterator<unknown, unknown, un
     stopTimer();
     if (over) return { done: true, value: undefined };
     running += 1;
-    let result: Step;
+    let failed = false;
     try {
       run.assertOpen();
-      result = await run.inside(ask);
+      const result = await run.inside(ask);
       if (result.done) over = true;
       else run.assertOpen();
+      return result;
     } catch (error) {
-      over = true;
+      over = failed = true;
       // The lock may be lost. If the source itself threw, it has ended and ignores this.
       await stopSource();
-      await quietly(stepEnded);
       throw error;
+    } finally {
+      running -= 1;
+      if (over && running === 0) await (failed ? quietly(end) : end());
     }
-    await stepEnded();
-    return result;
-  };
-  const stepEnded = async (): Promise<void> => {
-    running -= 1;
-    if (over && running === 0) await end();
   };
 
   return {

@@ -2,7 +2,7 @@ import 'reflect-metadata';
 import type { ModulesContainer } from '@nestjs/core';
 import { explained } from '../../core/errors.js';
 import { isOfAnotherCopy } from '../service.js';
-import { providedBy } from './providers.js';
+import { providedBy } from './find-providers.js';
 
 /**
  * Returns what is wrong if classes need the LockService of another copy of this package, and no module provides it.

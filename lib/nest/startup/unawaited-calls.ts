@@ -4,7 +4,7 @@ import type { ModulesContainer } from '@nestjs/core';
 import { runOutsideOfLocks } from '../../core/call-chain.js';
 import { isLockError } from '../../core/errors.js';
 import { type Method, wrapMethod } from '../locked/metadata.js';
-import { type ClassMethod, findProvided, methodsIn } from './providers.js';
+import { type ClassMethod, findProvided, methodsIn } from './find-providers.js';
 
 const GATEWAY_HOOKS = ['afterInit', 'handleConnection', 'handleDisconnect'];
 /** The metadata of `@OnWorkerEvent` and `@OnQueueEvent` of `@nestjs/bullmq`, and of the listeners of `@nestjs/bull`. */

@@ -5,10 +5,10 @@ import { LockConfigError } from '../../core/errors.js';
 import { importedLockModules, type ImportedLockModule } from '../imported-modules.js';
 import { ScheduledJob } from '../jobs/job.js';
 import { declarationsOf, type LockedDeclaration } from '../locked/metadata.js';
-import { reportHandlers } from '../locked/route-handlers.js';
+import { reportHandlers } from '../locked/abandoned-requests.js';
 import { hasLockService, type LockService, withoutService } from '../service.js';
 import { copiesProblem } from './package-copies.js';
-import { findProvided, type LockedMethod, lockedMethodsIn, methodsIn } from './providers.js';
+import { findProvided, type LockedMethod, lockedMethodsIn, methodsIn } from './find-providers.js';
 import { separateUnawaitedCalls } from './unawaited-calls.js';
 
 /** A key that no caller locks, to ask whether a backend answers. */

@@ -1,8 +1,11 @@
 import { defer, isObservable, Observable, of } from 'rxjs';
 import { LockConfigError } from '../../core/errors.js';
 import type { Lock } from '../../core/lock.js';
-import { type Caller, callOf, runLocked } from '../locked/call.js';
-import { OpenRun } from './open-run.js';
+import { whenAborted } from '../../core/runtime.js';
+import type { Client } from '../locked/abandoned-requests.js';
+import { type Caller, callOf } from '../locked/keys-and-options.js';
+import { type LockedCall, runLocked } from '../locked/on-busy.js';
+import { OpenRun } from './release-after-reading.js';
 import { isAsyncIterable, isStream, streamWithin } from './streams.js';
 
 /** Begins the work of a locked call. `run` returns what keeps the lock held until all work has ended. */
@@ -18,7 +21,11 @@ export type Hold = (caller: Caller, start: Start) => unknown;
  * Returns the promise of a locked call. The lock is held until the promise settles. If the work results in a stream, the
  * promise resolves with it, and the lock is held until the stream has ended. `waiting` aborts the wait.
  */
-export function heldPromise(caller: Caller, start: Start, waiting?: AbortController): Promise<unknown> {
+export function heldPromise(
+  caller: Caller,
+  start: Start,
+  waiting = caller.client && new AbortController(),
+): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const call = callOf(caller);
     const { onLost, transaction = false } = call.options;
@@ -35,10 +42,27 @@ export function heldPromise(caller: Caller, start: Start, waiting?: AbortControl
       resolve(streamWithin(run(), value));
       return run().over;
     };
-    const released = runLocked(call, work, waiting);
+    const released = waiting ? runWhileNeeded(call, work, waiting, caller.client) : runLocked(call, work);
     // After the call has returned a stream, the stream reports errors, and this has no effect.
     released.then(resolve, reject);
   });
+}
+
+/** Aborts the wait also when the client leaves, and when the option `signal` aborts. */
+async function runWhileNeeded(
+  call: LockedCall,
+  body: (lock: Lock) => unknown,
+  waiting: AbortController,
+  client?: Client,
+) {
+  const { options } = call;
+  const abort = (reason: unknown): void => waiting.abort(reason);
+  const stops = [client?.onLeave(abort), options.signal && whenAborted(options.signal, abort)];
+  try {
+    return await runLocked({ ...call, options: { ...options, signal: waiting.signal } }, body);
+  } finally {
+    for (const stop of stops) stop?.();
+  }
 }
 
 /**

@@ -1,11 +1,13 @@
+import { channel } from 'node:diagnostics_channel';
 import { type Attributes, type Meter, metrics, type ObservableResult } from '@opentelemetry/api';
 import { wasPaused } from '../core/errors.js';
 import type { LockEvent } from '../core/events.js';
 import type { LockManager } from '../core/lock-manager.js';
-import type { LockTrace } from '../core/tracing.js';
+import { acquiring, type LockTrace } from '../core/tracing.js';
 import { sitesOfJobs } from '../nest/jobs/job.js';
 import { contendedHolds } from '../reports/contended-holds.js';
-import { acquire, type AttributesOf, attributesWith, errorTypeOf, events, listen, NAME } from './telemetry.js';
+import { type AttributesOf, attributesWith, errorTypeOf, NAME } from './attributes.js';
+import { listen } from './failing-sdk.js';
 
 /** Buckets in seconds. A free lock takes about a millisecond, and callers wait for up to half a minute. */
 const SECONDS = {
@@ -15,8 +17,8 @@ const SECONDS = {
   },
 };
 
-/** Updates the metrics from the traces and events of locks. Returns how to stop that. */
-export function observeMetrics(meter: Meter, attributesOf: AttributesOf): () => void {
+/** Updates the metrics from the traces and events of locks, until `stopped` aborts. */
+export function observeMetrics(meter: Meter, attributesOf: AttributesOf, stopped: AbortSignal): void {
   const instruments = createMetrics(meter);
   /** Calls without an answer yet. A call that began before the observation is missing here, and its end is ignored. */
   const waits = new WeakMap<LockTrace, { readonly startedAt: number; readonly attributes: Attributes }>();
@@ -64,12 +66,9 @@ export function observeMetrics(meter: Meter, attributesOf: AttributesOf): () => 
     }
   };
 
-  const stops = [
-    listen(events, happened),
-    listen(acquire.start, acquireStarted),
-    listen(acquire.asyncEnd, acquireEnded),
-  ];
-  return () => stops.forEach((stop) => stop());
+  listen(channel(NAME), happened, stopped);
+  listen(acquiring.start, acquireStarted, stopped);
+  listen(acquiring.asyncEnd, acquireEnded, stopped);
 }
 
 /** A job that another replica runs already is skipped. That is no contention. */

@@ -1,23 +1,9 @@
-import { isLockError, LockConfigError, type LockUnavailableError, quote } from '../../core/errors.js';
+import { LockConfigError, quote } from '../../core/errors.js';
 import type { LockManager } from '../../core/lock-manager.js';
-import type { Lock } from '../../core/lock.js';
 import { readKeys, readRequest, type RunOptions } from '../../core/options.js';
-import { whenAborted } from '../../core/runtime.js';
 import { DEFAULT_NAME, getLockServiceToken } from '../service.js';
-import type { Client } from './route-handlers.js';
-
-/** Describes a call that did not get its lock. The function in the option `onBusy` gets it. */
-export interface Busy {
-  /** The key of the lock. Several keys are joined with ` + `, for messages. */
-  readonly key: string;
-  /** The keys of the lock, sorted. */
-  readonly keys: readonly string[];
-  /** The error that the call would throw without `onBusy`. It has the time that the call waited, in `waitedMs`. */
-  readonly error: LockUnavailableError;
-}
-
-/** The reaction of a call if other callers hold the lock. See `LockedOptions.onBusy`. */
-export type OnBusy<Result = unknown> = 'throw' | 'skip' | ((busy: Busy) => Result);
+import type { Client } from './abandoned-requests.js';
+import type { LockedCall, OnBusy } from './on-busy.js';
 
 /** Ends the waiting for a lock: one AbortSignal for all calls, or a function that returns the signal of each call. */
 export type LockSignal<Args extends readonly unknown[] = never[]> =
@@ -100,6 +86,7 @@ export interface Caller {
   readonly args: unknown[];
   /** What the client has sent. Default: `args`. */
   readonly input?: readonly unknown[];
+  /** If it leaves, the call stops waiting. */
   readonly client: Client | undefined;
 }
 
@@ -108,43 +95,28 @@ export interface Caller {
  *
  * @throws LockConfigError if the terms are wrong, a function in them returns something wrong, or there is no lock service.
  */
-export function callOf(caller: Caller): LockedCall {
-  const { terms, site, instance, args, client } = caller;
-  const { options, onBusy, keys, signalOf, problem } = terms;
+export function callOf({ terms, site, instance, locksOf, args, input = args }: Caller): LockedCall {
+  const { options, onBusy, keys, signalOf } = terms;
+  if (terms.problem !== undefined) throw terms.problem;
+  const call = { locks: locksOf(instance), keys: keys as readonly string[], options, onBusy };
+  const made = typeof keys === 'function' ? keys.apply(instance, args) : undefined;
+  if (signalOf) call.options = { ...options, signal: signalOf.apply(instance, args) as AbortSignal | undefined };
+  const problem = problemOf(site, () => {
+    if (typeof keys === 'function') call.keys = readKeysOfCall(made, input);
+    if (signalOf) readRequest(call.options, VALID_DEFAULTS, true);
+  });
   if (problem !== undefined) throw problem;
-  return {
-    locks: caller.locksOf(instance),
-    keys: typeof keys === 'function' ? readKeysOfCall(caller, keys.apply(instance, args)) : keys,
-    options: signalOf === undefined ? options : withSignal(site, options, signalOf.apply(instance, args)),
-    onBusy,
-    client,
-  };
-}
-
-function withSignal(site: string, options: RunOptions, signal: unknown): RunOptions {
-  const ofCall = { ...options, signal: signal as AbortSignal | undefined };
-  withSite(site, () => readRequest(ofCall, VALID_DEFAULTS, true));
-  return ofCall;
+  return call;
 }
 
 /** Returns the LockConfigError that the check throws, with the name of the locked method, so that others can be found, too. */
 export function problemOf(site: string, check: () => void): LockConfigError | undefined {
   try {
-    withSite(site, check);
+    check();
     return undefined;
   } catch (error) {
-    if (error instanceof LockConfigError) return error;
-    throw error;
-  }
-}
-
-/** Returns what `read` returns. @throws its LockConfigError, with the name of the locked method or class. */
-function withSite<T>(site: string, read: () => T): T {
-  try {
-    return read();
-  } catch (error) {
     if (!(error instanceof LockConfigError)) throw error;
-    throw new LockConfigError(`${site}: ${error.message}`, error.key, { cause: error });
+    return new LockConfigError(`${site}: ${error.message}`, error.key, { cause: error });
   }
 }
 
@@ -154,12 +126,12 @@ function withSite<T>(site: string, read: () => T): T {
  * @throws LockConfigError also for a name with nothing but `undefined`, such as `order:undefined`, because all calls without
  * an id would share its lock. A key with another value, such as `list:7:undefined`, is accepted: a filter may be optional.
  */
-function readKeysOfCall({ site, args, input = args }: Caller, made: unknown): readonly string[] {
-  const keys = withSite(site, () => readKeys(made as string));
+function readKeysOfCall(made: unknown, input: readonly unknown[]): readonly string[] {
+  const keys = readKeys(made as string);
   const broken = keys.find((each) => /^([a-z]+[^a-z\d])?undefined$/i.test(each));
   if (broken === undefined || hasUndefinedText(input)) return keys;
   throw new LockConfigError(
-    `${site}: key ${quote(broken)} was made of a value that is undefined. Check the arguments of this call.`,
+    `key ${quote(broken)} was made of a value that is undefined. Check the arguments of this call.`,
     broken,
   );
 }
@@ -169,65 +141,4 @@ function hasUndefinedText(value: unknown, depth = 3): boolean {
   if (typeof value === 'string') return /undefined/i.test(value);
   if (typeof value !== 'object' || value === null || depth === 0) return false;
   return Object.values(value).some((each) => hasUndefinedText(each, depth - 1));
-}
-
-/** One call that runs under a lock: of a `@Locked` method, of a handler behind a LockInterceptor, or of a job. */
-export interface LockedCall {
-  readonly locks: LockManager;
-  readonly keys: readonly string[];
-  readonly options: RunOptions;
-  readonly onBusy: OnBusy;
-  /** If it leaves, the call stops waiting. */
-  readonly client?: Client | undefined;
-}
-
-/**
- * Runs `body` under the lock and returns its result. If the lock is busy and `onBusy` is not `'throw'`, returns the value of
- * `onBusy`. `waiting` aborts the wait.
- */
-export function runLocked(
-  call: LockedCall,
-  body: (lock: Lock) => unknown,
-  waiting: AbortController | undefined = call.client && new AbortController(),
-): Promise<unknown> {
-  if (waiting !== undefined) return runWhileNeeded(call, body, waiting);
-  const { locks, keys, options, onBusy } = call;
-  let hasBegun = false;
-  const noted = (lock: Lock): unknown => {
-    hasBegun = true;
-    return body(lock);
-  };
-  const running = locks.run(keys, options, onBusy === 'throw' ? body : noted) as Promise<unknown> | undefined;
-  if (running === undefined) {
-    throw new LockConfigError(
-      `${options.site}: the lock service did not run the method. If it is a mock, use a lock service of nestjs-locked/testing.`,
-    );
-  }
-  if (onBusy === 'throw') return running;
-  return running.catch((error: unknown) => {
-    // After the body has begun, the error is about another lock, which the body needed.
-    if (hasBegun || !isUnavailable(error)) throw error;
-    return onBusy === 'skip' ? undefined : onBusy({ key: keys.join(' + '), keys, error });
-  });
-}
-
-/** Aborts the wait also when the client leaves, and when the option `signal` aborts. */
-async function runWhileNeeded(
-  call: LockedCall,
-  body: (lock: Lock) => unknown,
-  waiting: AbortController,
-): Promise<unknown> {
-  const { options, client } = call;
-  const abort = (reason: unknown): void => waiting.abort(reason);
-  const stops = [client?.onLeave(abort), options.signal && whenAborted(options.signal, abort)];
-  try {
-    return await runLocked({ ...call, client: undefined, options: { ...options, signal: waiting.signal } }, body);
-  } finally {
-    for (const stop of stops) stop?.();
-  }
-}
-
-/** Does not use `instanceof`, because the lock service may come from another copy of this package. */
-function isUnavailable(error: unknown): error is LockUnavailableError {
-  return isLockError(error) && error.code === 'LOCK_UNAVAILABLE';
 }

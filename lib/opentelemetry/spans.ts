@@ -1,8 +1,13 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { tracingChannel } from 'node:diagnostics_channel';
 import { context, type Context, type Span, SpanStatusCode, trace as tracing, type Tracer } from '@opentelemetry/api';
 import type { OwnedLock } from '../core/lock.js';
 import type { LockTrace } from '../core/tracing.js';
-import { acquire, type AttributesOf, errorTypeOf, hold, listen, safely } from './telemetry.js';
+import { type AttributesOf, errorTypeOf, NAME } from './attributes.js';
+import { listen, safely } from './failing-sdk.js';
+
+const acquire = tracingChannel<Context, LockTrace>(`${NAME}:acquire`);
+const hold = tracingChannel<Context, LockTrace>(`${NAME}:hold`);
 
 /** Sets the active context of OpenTelemetry from a channel. The store that OpenTelemetry itself uses is private. */
 class ActiveContext extends AsyncLocalStorage<Context> {
@@ -14,9 +19,9 @@ class ActiveContext extends AsyncLocalStorage<Context> {
 /**
  * Creates two spans for each lock, as children of the caller's active span. `lock.acquire` ends when the lock is
  * acquired or the call fails. `lock.hold` ends when the lock is released or lost. Spans that the body of a `run` starts
- * are children of `lock.hold`. Returns how to stop that.
+ * are children of `lock.hold`. This ends when `stopped` aborts.
  */
-export function observeSpans(tracer: Tracer, attributesOf: AttributesOf): () => void {
+export function observeSpans(tracer: Tracer, attributesOf: AttributesOf, stopped: AbortSignal): void {
   /** Calls that wait for their lock, with the contexts of their callers. */
   const waits = new WeakMap<LockTrace, { readonly span: Span; readonly caller: Context }>();
   const holds = new WeakMap<object, Span>();
@@ -57,12 +62,8 @@ export function observeSpans(tracer: Tracer, attributesOf: AttributesOf): () => 
   const active = new ActiveContext();
   acquire.start.bindStore(active, (trace) => safely(() => acquireStarted(trace)) ?? context.active());
   hold.start.bindStore(active, (trace) => safely(() => bodyStarted(trace)) ?? context.active());
-  const stopListening = listen(acquire.asyncEnd, acquireEnded);
-  return () => {
-    acquire.start.unbindStore(active);
-    hold.start.unbindStore(active);
-    stopListening();
-  };
+  stopped.addEventListener('abort', () => [acquire, hold].forEach((each) => each.start.unbindStore(active)));
+  listen(acquire.asyncEnd, acquireEnded, stopped);
 }
 
 /** The status has no message, because that of the error names keys. */

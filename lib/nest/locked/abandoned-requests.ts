@@ -2,8 +2,8 @@ import 'reflect-metadata';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { HttpException, Req } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import type { OpenRun } from '../results/open-run.js';
-import { methodsIn, providedBy } from '../startup/providers.js';
+import type { OpenRun } from '../results/release-after-reading.js';
+import { methodsIn, providedBy } from '../startup/find-providers.js';
 import { lockedMetadata, type Method, wrapMethod } from './metadata.js';
 
 /** The handlers that interceptors call, with the runs that wait for them. */

@@ -1,6 +1,6 @@
 import type { Observable } from 'rxjs';
 import type { Keys } from '../../core/options.js';
-import type { Busy } from './call.js';
+import type { Busy } from './on-busy.js';
 
 /** The allowed results of a locked method. Others are refused, because the call may have to wait for the lock. */
 export type Pending<Result = unknown> = PromiseLike<Result> | Observable<Result> | AsyncIterable<Result>;

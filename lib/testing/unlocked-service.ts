@@ -41,12 +41,8 @@ export class UnlockedLockService extends LockService {
 
   override async run<T>(keys: Keys, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   override async run<T>(keys: Keys, options: RunOptions, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
-  override async run<T>(
-    keys: Keys,
-    ...rest: [(lock: Lock) => T | PromiseLike<T>] | [RunOptions, (lock: Lock) => T | PromiseLike<T>]
-  ): Promise<T> {
-    const [options, body] = rest.length === 1 ? [{}, rest[0]] : rest;
-    return alone().run(keys, options, body);
+  override async run(...args: unknown[]): Promise<unknown> {
+    return alone().run(...(args as Parameters<LockManager['run']>));
   }
 }
 

@@ -9,10 +9,8 @@ import { MemoryBackend } from '../memory/memory.backend.js';
 /** A claim of the application under test. */
 interface ObservedClaim {
   readonly claim: BackendClaim;
-  /** Makes the holder check whether it still has the lock. */
-  notify: (() => void) | undefined;
-  /** Called when the holder no longer watches the claim, because it knows that the claim is gone. */
-  readonly whenUnwatched: Set<() => void>;
+  /** Makes the holder check whether it still has the lock. Resolves when it knows that the claim is gone. */
+  tell?: () => Promise<void>;
 }
 
 /**
@@ -56,14 +54,9 @@ export class TestingBackend extends MemoryBackend {
    * @throws Error if the application does not hold the key.
    */
   async lose(key: string): Promise<void> {
-    const noticed: Promise<void>[] = [];
-    for (const held of await this.heldClaims(key)) {
-      await held.claim.withdraw();
-      if (held.notify === undefined) continue;
-      noticed.push(new Promise((resolve) => held.whenUnwatched.add(resolve)));
-      held.notify();
-    }
-    await Promise.all(noticed);
+    const held = await this.heldClaims(key);
+    for (const { claim } of held) await claim.withdraw();
+    await Promise.all(held.map(async ({ tell }) => tell?.()));
   }
 
   /**
@@ -89,7 +82,7 @@ export class TestingBackend extends MemoryBackend {
 
   override claim(request: ClaimRequest): BackendClaim {
     const claim = super.claim(request);
-    const observed: ObservedClaim = { claim, notify: undefined, whenUnwatched: new Set() };
+    const observed: ObservedClaim = { claim };
     return {
       attempt: (options) => {
         this.claims.set(request.id, observed);
@@ -101,12 +94,13 @@ export class TestingBackend extends MemoryBackend {
         return claim.withdraw();
       },
       watch: (notify) => {
-        observed.notify = notify;
+        let noticed: () => void;
+        const unwatched = new Promise<void>((resolve) => (noticed = resolve));
+        observed.tell = () => (notify(), unwatched);
         const unwatch = claim.watch!(notify);
         return () => {
           unwatch();
-          observed.notify = undefined;
-          for (const callback of observed.whenUnwatched) callback();
+          noticed();
           this.claims.delete(request.id);
         };
       },

@@ -1,40 +1,16 @@
-import {
-  type DynamicModule,
-  Inject,
-  Injectable,
-  Module,
-  type OnApplicationShutdown,
-  type OnModuleInit,
-} from '@nestjs/common';
+import { type DynamicModule, Module, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { importedLockModules } from '../nest/imported-modules.js';
-import { observeContendedHolds } from './lock.metrics.js';
+import { lockServicesOf } from '../nest/imported-modules.js';
+import { observeContendedHolds } from './metrics.js';
 import { type LockTelemetryOptions, observeLocks } from './observe-locks.js';
 
-const LOCK_TELEMETRY_OPTIONS = 'LOCK_TELEMETRY_OPTIONS';
-
 /** Observes locks from the creation of the application until it has shut down. */
-@Injectable()
-class LockObservation implements OnModuleInit, OnApplicationShutdown {
-  private readonly stop: () => void;
-  private stopGauge = (): void => undefined;
-
-  constructor(
-    @Inject(LOCK_TELEMETRY_OPTIONS) options: LockTelemetryOptions,
-    @Inject(ModulesContainer) private readonly modules: ModulesContainer,
-  ) {
-    this.stop = observeLocks(options);
-  }
-
-  onModuleInit(): void {
-    const services = importedLockModules(this.modules).flatMap(({ service }) => service ?? []);
-    this.stopGauge = observeContendedHolds(services);
-  }
-
-  onApplicationShutdown(): void {
-    this.stop();
-    this.stopGauge();
-  }
+function observation(options: LockTelemetryOptions, modules: ModulesContainer): OnModuleInit & OnApplicationShutdown {
+  const stops = [observeLocks(options)];
+  return {
+    onModuleInit: () => stops.push(observeContendedHolds(lockServicesOf(modules))),
+    onApplicationShutdown: () => stops.forEach((stop) => stop()),
+  };
 }
 
 /**
@@ -58,11 +34,12 @@ export class LockTelemetryModule {
    * another one.
    */
   static forRoot(options: LockTelemetryOptions = {}): DynamicModule {
+    const useFactory = (modules: ModulesContainer) => observation(options, modules);
     return {
       module: LockTelemetryModule,
       // Nest shuts global modules down last, so the locks that end during the shutdown are counted.
       global: true,
-      providers: [{ provide: LOCK_TELEMETRY_OPTIONS, useValue: options }, LockObservation],
+      providers: [{ provide: 'LOCK_OBSERVATION', inject: [ModulesContainer], useFactory }],
     };
   }
 }
