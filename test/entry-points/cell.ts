@@ -1,12 +1,13 @@
 import {
-  type CanActivate,
+  applyDecorators,
   type ExecutionContext,
   type INestApplicationContext,
   Scope,
   type ScopeOptions,
   SetMetadata,
+  UseGuards,
 } from '@nestjs/common';
-import { type LockModuleOptions } from 'nestjs-locked';
+import { Locked, type LockKey, type LockModuleOptions } from 'nestjs-locked';
 import { type Log } from '../nest/apps.js';
 import { type Workshop } from './workshop.js';
 
@@ -32,14 +33,12 @@ export class Cell {
     this.options = SCOPES[scope];
   }
 
-  /** Returns the decorator if `@Locked` stands above the others, otherwise one without effect. */
-  above(locked: MethodDecorator): MethodDecorator {
-    return this.order === 'above' ? locked : () => undefined;
-  }
-
-  /** Returns the decorator if `@Locked` stands below the others, otherwise one without effect. */
-  below(locked: MethodDecorator): MethodDecorator {
-    return this.order === 'below' ? locked : () => undefined;
+  /** Returns the decorators of a method: `@Locked` above or below the others, and one whose metadata it must keep. */
+  locked(key: LockKey, ...others: MethodDecorator[]): MethodDecorator {
+    const lowestFirst: MethodDecorator[] = [SetMetadata('tag', 'kept'), ...others];
+    if (this.order === 'above') lowestFirst.push(Locked(key));
+    if (this.order === 'below') lowestFirst.unshift(Locked(key));
+    return applyDecorators(...lowestFirst);
   }
 }
 
@@ -66,8 +65,8 @@ export interface Door {
 }
 
 export interface EntryPoint {
-  /** Creates the error that the second call throws. */
-  readonly failure: () => Error;
+  /** Creates the error that the second call throws. Default: an Error with the message `mine`. */
+  readonly failure?: () => Error;
   /** Text that identifies the failure in the answers or in the log. Default: its message. */
   readonly shows?: string;
   /**
@@ -81,18 +80,11 @@ export interface EntryPoint {
   open(cell: Cell, site: Site): Promise<Door>;
 }
 
-/** Adds metadata that `@Locked` must keep. */
-export const Tag = (): MethodDecorator => SetMetadata('tag', 'kept');
-
 /** Name of a caller that the guard rejects. */
 export const STRANGER = 'stranger';
 
 /** Rejects the calls of `STRANGER`. */
-export class FriendsOnly implements CanActivate {
-  canActivate(context: ExecutionContext): boolean {
-    return visitorOf(context) !== STRANGER;
-  }
-}
+export const FriendsOnly = UseGuards({ canActivate: (context: ExecutionContext) => visitorOf(context) !== STRANGER });
 
 function visitorOf(context: ExecutionContext): unknown {
   switch (context.getType<string>()) {

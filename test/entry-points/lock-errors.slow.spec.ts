@@ -103,7 +103,7 @@ for (const name of entryPoints.filter((each) => answers[each] !== 'an event in a
 /** Calls the method while another caller holds its lock. */
 async function expectAnswer(name: EntryPointName, locks: LockModuleOptions, answer: LockErrorAnswer): Promise<void> {
   const entryPoint = entries[name];
-  const [workshop, log] = [new Workshop(entryPoint.failure()), new Log()];
+  const [workshop, log] = [new Workshop(entryPoint.failure?.()), new Log()];
   const hasLogged = (): boolean => String([...log.errors, ...log.warnings]).includes(LOGGED);
   // A scheduled job may have its first run before this test acquires the lock. That run must end.
   workshop.open();

@@ -1,6 +1,7 @@
+import { isDeepStrictEqual } from 'node:util';
 import { LockService } from 'nestjs-locked';
 import { queueOf, Log, emptyQueue, until } from '../nest/apps.js';
-import { type Cell, type Door, type EntryPoint } from './cell.js';
+import { type Cell, type EntryPoint } from './cell.js';
 import { KEY, type Sight, Workshop } from './workshop.js';
 
 /** Results of two calls at once, and of one that the guard rejects. */
@@ -25,7 +26,7 @@ export interface Observation {
 
 /** Sends two calls at once, and returns their results. */
 export async function observe(entryPoint: EntryPoint, cell: Cell, redis: string): Promise<Observation> {
-  const site = { workshop: new Workshop(entryPoint.failure()), log: new Log(), redis };
+  const site = { workshop: new Workshop(entryPoint.failure?.()), log: new Log(), redis };
   const { workshop, log } = site;
   const door = await entryPoint.open(cell, site);
   let refusal: unknown;
@@ -40,7 +41,7 @@ export async function observe(entryPoint: EntryPoint, cell: Cell, redis: string)
     workshop.open();
     answers = await Promise.all(calls);
     await until(() => workshop.ended > 1);
-    await until(() => isFree(door));
+    await until(async () => isDeepStrictEqual(await queueOf(door.app.get(LockService), KEY), emptyQueue));
   } finally {
     await door.close();
   }
@@ -60,9 +61,4 @@ export async function observe(entryPoint: EntryPoint, cell: Cell, redis: string)
 
 function errorIn(answer: unknown): unknown {
   return (answer as { error?: unknown } | undefined)?.error;
-}
-
-async function isFree({ app }: Door): Promise<boolean> {
-  const { holders, waiters } = await queueOf(app.get(LockService), KEY);
-  return holders === emptyQueue.holders && waiters === emptyQueue.waiters;
 }

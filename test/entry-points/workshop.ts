@@ -1,3 +1,4 @@
+import { Inject } from '@nestjs/common';
 import { type Lock, LockService } from 'nestjs-locked';
 import { Room } from '../nest/apps.js';
 
@@ -17,7 +18,7 @@ export class Workshop extends Room {
   private begun = 0;
 
   /** @param failure Error that the second call throws. */
-  constructor(readonly failure: Error) {
+  constructor(readonly failure = new Error('mine')) {
     super();
   }
 
@@ -39,5 +40,15 @@ export class Workshop extends Room {
     } finally {
       this.ended += 1;
     }
+  }
+}
+
+/** The base of the classes whose methods Nest calls. */
+export abstract class Worker {
+  @Inject(Workshop) protected readonly workshop!: Workshop;
+
+  protected work(): Promise<typeof made> {
+    this.workshop.look(this);
+    return this.workshop.work();
   }
 }

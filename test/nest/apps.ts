@@ -1,7 +1,9 @@
-import { afterEach } from '@jest/globals';
-import { type INestApplication, type Logger, type ModuleMetadata } from '@nestjs/common';
+import type { Server } from 'node:http';
+import { afterEach, expect, jest } from '@jest/globals';
+import { type INestApplication, type Logger, type ModuleMetadata, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { type QueueReport, LockManager } from 'nestjs-locked';
+import { LockConfigError, type LockManager, LockModule, LockService, type QueueReport } from 'nestjs-locked';
+import { TestingBackend } from 'nestjs-locked/testing';
 
 type Level = 'log' | 'warn' | 'error';
 
@@ -24,10 +26,17 @@ export class Log implements Pick<Logger, Level> {
 const open = new Set<INestApplication>();
 
 afterEach(async () => {
+  jest.useRealTimers();
   const all = [...open];
   open.clear();
-  await Promise.all(all.map((app) => app.close()));
+  await Promise.all(all.map(close));
 });
+
+/** Closes an application, which would otherwise wait a moment for more requests of its clients. */
+export function close(app: INestApplication): Promise<void> {
+  (app.getHttpServer() as Server).closeAllConnections();
+  return app.close();
+}
 
 /** Starts an application without mocks. It is closed after the test, also if it does not start. */
 export async function start(metadata: ModuleMetadata, log: Log = new Log()): Promise<INestApplication> {
@@ -41,6 +50,24 @@ export async function start(metadata: ModuleMetadata, log: Log = new Log()): Pro
 export async function create(metadata: ModuleMetadata, log: Log = new Log()): Promise<INestApplication> {
   const module = await Test.createTestingModule(metadata).setLogger(log).compile();
   return module.createNestApplication({ forceCloseConnections: true });
+}
+
+/** Starts an application with the class and a TestingBackend. Returns the instance and its locks. */
+export async function startWith<Instance>(type: Type<Instance>): Promise<[Instance, LockService]> {
+  const app = await start({ imports: [LockModule.forRoot({ backend: new TestingBackend() })], providers: [type] });
+  return [app.get(type), app.get(LockService)];
+}
+
+/** Takes the key from an application of `startWith`. */
+export function lose(locks: LockService, key: string): Promise<void> {
+  return (locks.backend as TestingBackend).lose(key);
+}
+
+/** Returns the lines of the LockConfigError with which the application fails to start. */
+export async function problemsOf(metadata: ModuleMetadata): Promise<string[]> {
+  const error = await errorOf(start(metadata));
+  expect(error).toBeInstanceOf(LockConfigError);
+  return (error as Error).message.split('\n');
 }
 
 /** Starts an application that listens for HTTP. Returns a function that sends requests to it. */
@@ -98,6 +125,16 @@ export async function aMoment(): Promise<void> {
   for (let turn = 0; turn < 5; turn += 1) await new Promise((resolve) => setImmediate(resolve));
 }
 
+/** Stops the time until the end of the test. Only `pass` moves it. */
+export function stopTime(): void {
+  jest.useFakeTimers({ doNotFake: ['setImmediate', 'nextTick', 'queueMicrotask'] });
+}
+
+export async function pass(seconds: number): Promise<void> {
+  await jest.advanceTimersByTimeAsync(seconds * 1_000);
+  await aMoment();
+}
+
 /** Polls until the condition is true. Rejects after 30 s, which a busy machine may need. */
 export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
   const deadline = Date.now() + 30_000;
@@ -116,6 +153,7 @@ export async function queueOf(locks: LockManager, key: string): Promise<{ holder
 }
 
 export const emptyQueue = { holders: 0, waiters: 0 };
+export const held = { holders: 1, waiters: 0 };
 
 /** Returns the error with which the promise rejects. */
 export async function errorOf(promise: Promise<unknown>): Promise<unknown> {

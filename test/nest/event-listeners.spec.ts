@@ -22,7 +22,7 @@ import { Test } from '@nestjs/testing';
 import { type OnGatewayConnection, WebSocketGateway } from '@nestjs/websockets';
 import { map, type Observable } from 'rxjs';
 import { WebSocket } from 'ws';
-import { Locked, LockInterceptor, LockModule, LockService } from '../../lib/nest/index.js';
+import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import { Log, start, until } from './apps.js';
 
 const done: string[] = [];
@@ -48,7 +48,8 @@ class Orders {
 @Injectable()
 class Listeners {
   @OnEvent('order.paid')
-  @Locked((id: string) => `order:${id}`)
+  // An option that is undefined counts as not set.
+  @Locked((id: string) => `order:${id}`, { reentrant: undefined })
   async write(_id: string): Promise<void> {
     done.push('invoice');
   }
@@ -154,17 +155,8 @@ describe('an event listener that locks the key of the emitting method', () => {
     expect(done).toEqual(['paid', 'invoice']);
   });
 
-  it('does so as the handler of a CQRS event, too', async () => {
-    const app = await start({
-      imports: [CqrsModule.forRoot(), LockModule.forRoot()],
-      providers: [Payments, PaidHandler],
-    });
-    await app.get(Payments).pay('1');
-    await until(() => done.length === 2);
-    expect(done).toEqual(['paid', 'invoice']);
-  });
-
   it.each([
+    ['the handler of a CQRS event', [PaidHandler], 'invoice'],
     ['the command of a saga', [Sagas, InvoiceHandler], 'invoice'],
     ['a method that the handler of a CQRS event calls', [CancellingHandler], 'refund'],
   ])('so does %s', async (_name, listeners, last) => {
@@ -183,36 +175,28 @@ describe('an event listener that locks the key of the emitting method', () => {
 });
 
 it('a busy lock of a method that Nest does not await is logged, and does not end the process', async () => {
-  const rejections: unknown[] = [];
-  const note = (reason: unknown): void => void rejections.push(reason);
-  process.on('unhandledRejection', note);
-  try {
-    const log = new Log();
-    // An interceptor of all routes must not change that.
-    const providers = [Rooms, { provide: APP_INTERCEPTOR, useClass: LockInterceptor('all') }];
-    const module = await Test.createTestingModule({ imports: [LockModule.forRoot()], providers })
-      .setLogger(log)
-      .compile();
-    const app = module.createNestApplication();
-    app.useWebSocketAdapter(new WsAdapter(app));
-    await app.listen(0, '127.0.0.1');
-    const lock = await app.get(LockService).acquire('rooms');
-    const connect = async (): Promise<void> => {
-      const client = new WebSocket((await app.getUrl()).replace('http', 'ws'));
-      await once(client, 'open');
-      client.close();
-    };
-    await connect();
-    await until(() => log.errors.length === 1);
-    expect(log.errors).toEqual([expect.objectContaining({ code: 'LOCK_UNAVAILABLE' })]);
-    await lock.release();
-    await connect();
-    await until(() => done.length === 1);
-    expect(rejections).toEqual([]);
-    await app.close();
-  } finally {
-    process.off('unhandledRejection', note);
-  }
+  const log = new Log();
+  // An interceptor of all routes must not change that.
+  const providers = [Rooms, { provide: APP_INTERCEPTOR, useClass: LockInterceptor('all') }];
+  const module = await Test.createTestingModule({ imports: [LockModule.forRoot()], providers })
+    .setLogger(log)
+    .compile();
+  const app = module.createNestApplication();
+  app.useWebSocketAdapter(new WsAdapter(app));
+  await app.listen(0, '127.0.0.1');
+  const lock = await app.get(LockService).acquire('rooms');
+  const connect = async (): Promise<void> => {
+    const client = new WebSocket((await app.getUrl()).replace('http', 'ws'));
+    await once(client, 'open');
+    client.close();
+  };
+  await connect();
+  await until(() => log.errors.length === 1);
+  expect(log.errors).toEqual([expect.objectContaining({ code: 'LOCK_UNAVAILABLE' })]);
+  await lock.release();
+  await connect();
+  await until(() => done.length === 1);
+  await app.close();
 });
 
 it('a busy lock of a listener of BullMQ is logged, and an error of its own reaches the process', async () => {

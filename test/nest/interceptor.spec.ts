@@ -20,7 +20,7 @@ import {
 } from '@nestjs/common';
 import { Observable, Subject, timeout } from 'rxjs';
 import { LockConfigError, LockInterceptor, LockModule, LockService, type LockTransactions } from 'nestjs-locked';
-import { aMoment, type Client, errorOf, queueOf, Log, emptyQueue, Room, serve, start, until } from './apps.js';
+import { aMoment, type Client, emptyQueue, errorOf, Log, problemsOf, queueOf, Room, serve, until } from './apps.js';
 
 interface UserRequest {
   user?: string;
@@ -191,12 +191,8 @@ describe('LockInterceptor', () => {
     @UseInterceptors(LockInterceptor('key', { service: 'zk' }))
     class Named {}
 
-    const alone = await errorOf(start({ controllers: [CartController] }));
-    expect(alone).toBeInstanceOf(LockConfigError);
-    expect((alone as Error).message).toContain('LockModule.forRoot()');
-    const unnamed = await errorOf(start({ imports: [LockModule.forRoot()], controllers: [Named] }));
-    expect(unnamed).toBeInstanceOf(LockConfigError);
-    expect((unnamed as Error).message).toContain("'zk'");
+    expect(String(await problemsOf({ controllers: [CartController] }))).toContain('LockModule.forRoot()');
+    expect(String(await problemsOf({ imports: [LockModule.forRoot()], controllers: [Named] }))).toContain("'zk'");
   });
 
   it('checks its key and its options when it is created', () => {

@@ -15,7 +15,7 @@ import {
 } from '@nestjs/common';
 import { ApiOperation, ApiProperty, DocumentBuilder, SwaggerModule } from '@nestjs/swagger';
 import { LockConfigError, Locked, lockedMetadata, LockModule, LockReentrancyError, LockService } from 'nestjs-locked';
-import { aMoment, errorOf, queueOf, Room, start } from './apps.js';
+import { aMoment, emptyQueue, errorOf, queueOf, Room, start, startWith } from './apps.js';
 
 class Dto {}
 
@@ -160,10 +160,7 @@ describe('a key function', () => {
   );
 
   it('rejects the call with its own error, and does not run the method, if it throws', async () => {
-    const service = await orders();
-    let rejected: Promise<void> | undefined;
-    expect(() => (rejected = service.missing(undefined as never))).not.toThrow();
-    expect(await errorOf(rejected!)).toBeInstanceOf(TypeError);
+    expect(await errorOf((await orders()).missing(undefined as never))).toBeInstanceOf(TypeError);
     expect(ran).toBe(0);
   });
 });
@@ -191,34 +188,30 @@ describe('a locked method', () => {
     expect(Object.getOwnPropertyDescriptor(Orders.prototype, 'ship')?.enumerable).toBe(false);
   });
 
-  it('may have a symbol as its name', async () => {
-    const symbol = Symbol('ship');
-    @Injectable()
-    class Orders {
-      @Locked('key')
-      async [symbol](): Promise<string | undefined> {
-        return LockService.current()?.key;
-      }
+  const symbol = Symbol('ship');
+  const thrown = new Error('mine');
+  @Injectable()
+  class Orders {
+    @Locked('key')
+    async [symbol](): Promise<string | undefined> {
+      return LockService.current()?.key;
     }
-    const app = await start({ imports: [LockModule.forRoot()], providers: [Orders] });
-    expect(await app.get(Orders)[symbol]()).toBe('key');
+
+    @Locked('key')
+    fail(): Promise<void> {
+      throw thrown;
+    }
+  }
+
+  it('may have a symbol as its name', async () => {
+    const [orders] = await startWith(Orders);
+    expect(await orders[symbol]()).toBe('key');
   });
 
   it('rejects with an error that it throws synchronously, and releases the lock', async () => {
-    const thrown = new Error('mine');
-    @Injectable()
-    class Orders {
-      @Locked('key')
-      ship(): Promise<void> {
-        throw thrown;
-      }
-    }
-    const app = await start({ imports: [LockModule.forRoot()], providers: [Orders] });
-    let rejected: Promise<void> | undefined;
-    expect(() => (rejected = app.get(Orders).ship())).not.toThrow();
-    expect(await errorOf(rejected!)).toBe(thrown);
-    await aMoment();
-    expect((await app.get(LockService).inspect('key')).holders).toEqual([]);
+    const [orders, locks] = await startWith(Orders);
+    expect(await errorOf(orders.fail())).toBe(thrown);
+    expect(await queueOf(locks, 'key')).toEqual(emptyQueue);
   });
 });
 
@@ -233,9 +226,6 @@ abstract class Visitor {
     return LockService.current()?.key;
   }
 }
-
-@Injectable()
-class Singleton extends Visitor {}
 
 @Injectable()
 class Overriding extends Visitor {
@@ -271,7 +261,7 @@ class WithOwnProperty extends Visitor {
   }
 }
 
-const providers = [Singleton, Overriding, OverridingWithItsKey, OverridingUndecorated, WithOwnProperty];
+const providers = [Overriding, OverridingWithItsKey, OverridingUndecorated, WithOwnProperty];
 
 function appWith(room: Room): Promise<INestApplication> {
   return start({ imports: [LockModule.forRoot()], providers: [...providers, { provide: ROOM, useValue: room }] });
@@ -330,7 +320,7 @@ describe('two applications in one process', () => {
   it('have separate locks, and one still works when the other one has closed', async () => {
     const room = new Room();
     const [one, other] = [await appWith(room), await appWith(room)];
-    const visiting = [one.get(Singleton).visit(), other.get(Singleton).visit()];
+    const visiting = [one.get(WithOwnProperty).visit(), other.get(WithOwnProperty).visit()];
     await aMoment();
     expect(room.inside).toBe(2);
     expect(await queueOf(one.get(LockService), 'room')).toEqual({ holders: 1, waiters: 0 });
@@ -338,7 +328,7 @@ describe('two applications in one process', () => {
     room.open();
     await Promise.all(visiting);
     await one.close();
-    expect(await other.get(Singleton).visit()).toBe('room');
+    expect(await other.get(WithOwnProperty).visit()).toBe('room');
   });
 });
 

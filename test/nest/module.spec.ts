@@ -23,7 +23,7 @@ import {
   LockService,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { create, errorOf, queueOf, emptyQueue, Room, start, until } from './apps.js';
+import { create, emptyQueue, errorOf, problemsOf, queueOf, Room, start, until } from './apps.js';
 
 /** A backend in memory with a name of its own. Counts how often it was closed. */
 class NamedBackend extends MemoryBackend {
@@ -106,12 +106,10 @@ describe('a class with locked methods on which the options of LockModule depend'
 });
 
 describe('LockModule.forRoot', () => {
-  it.each([{ waitMs: -1 }, { leaseMs: 1 }, { localHandOffs: 1024 }, { backend: {} as MemoryBackend }])(
-    'rejects the options %p at start-up',
-    async (options) => {
-      expect(await errorOf(create({ imports: [LockModule.forRoot(options)] }))).toBeInstanceOf(LockConfigError);
-    },
-  );
+  // test/core/options.spec.ts has all rules of the core.
+  it.each([{ waitMs: -1 }, { backend: {} as MemoryBackend }])('rejects the options %p at start-up', async (options) => {
+    expect(await errorOf(create({ imports: [LockModule.forRoot(options)] }))).toBeInstanceOf(LockConfigError);
+  });
 
   it('rejects an empty name', () => {
     expect(() => LockModule.forRoot({ name: '' })).toThrow(LockConfigError);
@@ -181,30 +179,13 @@ describe('the check of lock services at start-up', () => {
     async run(): Promise<void> {}
   }
 
-  @Module({ providers: [Waits] })
-  class FeatureModule {}
-
-  async function problems(metadata: Parameters<typeof create>[0]): Promise<string[]> {
-    const error = await errorOf((await create(metadata)).init());
-    expect(error).toBeInstanceOf(LockConfigError);
-    return (error as Error).message.split('\n');
-  }
-
   it('reports all methods with an unknown service in one error, in any scope', async () => {
-    const found = await problems({ imports: [LockModule.forRoot()], providers: [Reports, OfRequest] });
+    const found = await problemsOf({ imports: [LockModule.forRoot()], providers: [Reports, OfRequest] });
     expect(found).toHaveLength(3);
     for (const [index, method] of ['Reports.monthly', 'Reports.yearly', 'OfRequest.run'].entries()) {
       expect(found[index]).toContain(method);
       expect(found[index]).toContain(index < 2 ? "'reports'" : "'nowhere'");
     }
-  });
-
-  it('reports a module that does not import a LockModule which is not global', async () => {
-    const found = await problems({ imports: [LockModule.forRoot({ isGlobal: false }), FeatureModule] });
-    expect(found).toHaveLength(1);
-    expect(found[0]).toMatch(
-      /^Waits\.once in FeatureModule needs .*'default'.* isGlobal: false in the module of the class/,
-    );
   });
 
   it('accepts a module that imports LockModule directly or by a re-export', async () => {
@@ -225,14 +206,16 @@ describe('the check of lock services at start-up', () => {
     }
   });
 
-  it('reports a module that imports LockModule only through a module without a re-export', async () => {
+  it('reports a module to which a LockModule that is not global is not exported', async () => {
     @Module({ imports: [LockModule.forRoot({ isGlobal: false })] })
     class ClosedModule {}
 
     @Module({ imports: [ClosedModule], providers: [Waits] })
     class Outside {}
 
-    expect((await problems({ imports: [Outside] }))[0]).toMatch(/^Waits\.once in Outside needs /);
+    expect(await problemsOf({ imports: [Outside] })).toEqual([
+      expect.stringMatching(/^Waits\.once in Outside needs .*'default'.* isGlobal: false in the module of the class/),
+    ]);
   });
 
   it.each([true, false])(
@@ -241,7 +224,7 @@ describe('the check of lock services at start-up', () => {
       @Module({ imports: [LockModule.forRoot({ isGlobal })] })
       class Other {}
 
-      const found = await problems({ imports: [LockModule.forRoot({ isGlobal }), Other] });
+      const found = await problemsOf({ imports: [LockModule.forRoot({ isGlobal }), Other] });
       expect(found).toHaveLength(1);
       expect(found[0]).toContain("'default' is imported twice");
     },
@@ -327,18 +310,20 @@ describe('shutdown', () => {
     expect(await errorOf(work.run())).toMatchObject({ code: 'LOCK_BACKEND' });
   });
 
-  it('drains all lock services at once', async () => {
-    const services = ['default', 'other'].map((name) => LockModule.forRoot({ name, drainMs: 60_000 }));
-    const app = await create({ imports: services });
-    await app.init();
-    const [one, other] = ['default', 'other'].map((name) => app.get<LockService>(getLockServiceToken(name)));
-    let end = (): void => undefined;
-    const running = one!.run('work', () => new Promise<void>((resolve) => (end = resolve)));
+  it('drains all lock services at once, and closes their backends', async () => {
+    const backends = { default: backendNamed('first'), other: backendNamed('second') };
+    const imports = Object.entries(backends).map(([name, backend]) =>
+      LockModule.forRoot({ name, backend, drainMs: 60_000 }),
+    );
+    const app = await start({ imports });
+    const all = Object.keys(backends).map((name) => app.get<LockService>(getLockServiceToken(name)));
+    const work = new Room();
+    const running = all[0]!.run('work', () => work.stay());
     const closing = app.close();
-    await until(() => one!.isClosing && other!.isClosing);
-    end();
-    await running;
-    await closing;
+    await until(() => all.every(({ isClosing }) => isClosing));
+    work.open();
+    await Promise.all([running, closing]);
+    expect([backends.default.closed, backends.other.closed]).toEqual([1, 1]);
   });
 
   it('ends a lock after drainMs, and its call rejects', async () => {
@@ -399,15 +384,6 @@ describe('shutdown', () => {
     const app = await start({ imports: [LockModule.forRoot(), Outer] });
     await app.close();
     expect(ended).toEqual(['done', 'done']);
-  });
-
-  it('closes the backends of all lock services', async () => {
-    const backends = [backendNamed('first'), backendNamed('second')] as const;
-    const app = await start({
-      imports: [LockModule.forRoot({ backend: backends[0] }), LockModule.forRoot({ name: 'zk', backend: backends[1] })],
-    });
-    await app.close();
-    expect(backends.map(({ closed }) => closed)).toEqual([1, 1]);
   });
 });
 

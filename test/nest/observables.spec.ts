@@ -8,15 +8,14 @@ import {
   from,
   isObservable,
   lastValueFrom,
-  map,
   mergeAll,
   Observable,
   of,
 } from 'rxjs';
 import { Subject, throwError, toArray } from 'rxjs';
-import { LockConfigError, Locked, LockLostError, LockModule, LockReentrancyError, LockService } from 'nestjs-locked';
+import { LockConfigError, Locked, LockLostError, LockReentrancyError, LockService } from 'nestjs-locked';
 import { LockUnavailableError } from 'nestjs-locked';
-import { aMoment, errorOf, queueOf, emptyQueue, Room, start, until } from './apps.js';
+import { aMoment, emptyQueue, errorOf, held, lose, queueOf, Room, startWith, until } from './apps.js';
 
 let source: () => Observable<unknown> = () => EMPTY;
 let calls = 0;
@@ -59,13 +58,8 @@ class Feed {
     return source();
   }
 
-  @Locked('feed', { maxHoldMs: 50 })
-  short(): Observable<unknown> {
-    return source();
-  }
-
-  @Locked('feed', { maxHoldMs: 50, onLost: 'ignore' })
-  shortAndCareless(): Observable<unknown> {
+  @Locked('feed', { onLost: 'ignore' })
+  careless(): Observable<unknown> {
     return source();
   }
 
@@ -79,21 +73,14 @@ class Feed {
     calls += 1;
     return Promise.resolve(LockService.current()?.key);
   }
-
-  @Locked('feed', { maxHoldMs: 50 })
-  async openShort(): Promise<Observable<unknown>> {
-    return source();
-  }
 }
 
 async function feedOf(made: () => Observable<unknown>): Promise<{ feed: Feed; locks: LockService }> {
   source = made;
   calls = 0;
-  const app = await start({ imports: [LockModule.forRoot()], providers: [Feed] });
-  return { feed: app.get(Feed), locks: app.get(LockService) };
+  const [feed, locks] = await startWith(Feed);
+  return { feed, locks };
 }
-
-const held = { holders: 1, waiters: 0 };
 
 /** Records what a subscriber receives, in order, and the state of the queue at that time. */
 function record(observable: Observable<unknown>, locks: LockService) {
@@ -144,12 +131,8 @@ describe.each(Object.entries(returned))('%s', (_way, observe) => {
 
   it('holds the lock until its source fails, and fails with the same error after the release', async () => {
     const failure = new Error('mine');
-    const { feed, locks } = await feedOf(() =>
-      concat(
-        of(1),
-        throwError(() => failure),
-      ),
-    );
+    const failing = throwError(() => failure);
+    const { feed, locks } = await feedOf(() => concat(of(1), failing));
     const { seen, queues } = record(observe(feed), locks);
     await until(() => seen.length === 2);
     expect(seen[1]).toBe(failure);
@@ -168,11 +151,20 @@ describe.each(Object.entries(returned))('%s', (_way, observe) => {
     expect(seen).toEqual([1]);
   });
 
+  it('fails with LockLostError if the lock is lost, and its source is unsubscribed', async () => {
+    const subject = new Subject<number>();
+    const { feed, locks } = await feedOf(() => subject);
+    const { seen } = record(observe(feed), locks);
+    await until(() => subject.observed);
+    await lose(locks, 'feed');
+    await until(() => seen.length === 1);
+    expect([seen, subject.observed]).toEqual([[expect.any(LockLostError)], false]);
+    expect(await queueOf(locks, 'feed')).toEqual(emptyQueue);
+  });
+
   it('runs in the call chain of its lock, and cannot acquire the same key again', async () => {
-    const nested = { locks: undefined as LockService | undefined };
-    const made = defer(async () => [LockService.current()?.key, await errorOf(nested.locks!.acquire('feed'))]);
-    const { feed, locks } = await feedOf(() => made);
-    nested.locks = locks;
+    const look = async (): Promise<unknown> => [LockService.current()?.key, await errorOf(locks.acquire('feed'))];
+    const { feed, locks } = await feedOf(() => defer(look));
     expect(await lastValueFrom(observe(feed))).toEqual(['feed', expect.any(LockReentrancyError)]);
   });
 });
@@ -180,7 +172,7 @@ describe.each(Object.entries(returned))('%s', (_way, observe) => {
 describe('a method that returns an Observable', () => {
   it('acquires the lock for each subscription, and not before', async () => {
     const { feed, locks } = await feedOf(() => of(1, 2));
-    const observable = feed.watch().pipe(map((value) => value));
+    const observable = feed.watch();
     expect(isObservable(observable)).toBe(true);
     await aMoment();
     expect([calls, await queueOf(locks, 'feed')]).toEqual([0, emptyQueue]);
@@ -229,25 +221,12 @@ describe('a method that returns an Observable', () => {
 });
 
 describe('an Observable whose lock is lost', () => {
-  it.each([
-    ['short', (feed: Feed) => feed.short()],
-    ['openShort', (feed: Feed) => defer(() => feed.openShort()).pipe(mergeAll())],
-  ])('fails with LockLostError, and its source is unsubscribed (%s)', async (_method, observe) => {
-    const subject = new Subject<number>();
-    const { feed, locks } = await feedOf(() => subject);
-    const { seen } = record(observe(feed), locks);
-    await until(() => seen.length === 1);
-    expect(seen[0]).toBeInstanceOf(LockLostError);
-    expect(subject.observed).toBe(false);
-    expect(await queueOf(locks, 'feed')).toEqual(emptyQueue);
-  });
-
   it("continues to its end if onLost is 'ignore'", async () => {
     const subject = new Subject<number>();
     const { feed, locks } = await feedOf(() => subject);
-    const { seen } = record(feed.shortAndCareless(), locks);
+    const { seen } = record(feed.careless(), locks);
     await until(() => subject.observed);
-    await until(async () => (await queueOf(locks, 'feed')).holders === 0);
+    await lose(locks, 'feed');
     subject.next(1);
     subject.complete();
     await until(() => seen.length === 2);
@@ -256,8 +235,8 @@ describe('an Observable whose lock is lost', () => {
 
   it('fails if it is subscribed to after the loss, and does not delay a shutdown', async () => {
     const { feed, locks } = await feedOf(() => of(1));
-    const observable = await feed.openShort();
-    await until(async () => (await queueOf(locks, 'feed')).holders === 0);
+    const observable = await feed.open();
+    await lose(locks, 'feed');
     const closing = Date.now();
     await locks.drain();
     expect(Date.now() - closing).toBeLessThan(5_000);

@@ -1,11 +1,10 @@
-import { describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
-import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
-import { lastValueFrom, Observable, of, toArray } from 'rxjs';
+import { defer, lastValueFrom, Observable, of, toArray } from 'rxjs';
 import { type Busy, Locked, type LockedOptions, LockModule, LockService, LockUnavailableError } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { errorOf, queueOf, start, until } from './apps.js';
+import { errorOf, queueOf, start, startWith, until } from './apps.js';
 
 let received: Busy[] = [];
 let ran = 0;
@@ -85,12 +84,7 @@ class Jobs {
 
   @Locked('outer', { onBusy: 'skip' })
   nestedObservable(): Observable<string | undefined> {
-    return new Observable((subscriber) => {
-      this.refuse().then(
-        (value) => subscriber.next(value),
-        (error: unknown) => subscriber.error(error),
-      );
-    });
+    return defer(() => this.refuse());
   }
 
   @Locked('outer', { onBusy: 'skip' })
@@ -104,12 +98,10 @@ class Jobs {
   }
 }
 
-async function jobs(): Promise<{ jobs: Jobs; locks: LockService }> {
+beforeEach(() => {
   received = [];
   ran = 0;
-  const app = await start({ imports: [LockModule.forRoot()], providers: [Jobs] });
-  return { jobs: app.get(Jobs), locks: app.get(LockService) };
-}
+});
 
 async function all(items: AsyncIterable<string>): Promise<string[]> {
   const seen: string[] = [];
@@ -134,12 +126,13 @@ function list(observable: Observable<unknown>): Promise<unknown[]> {
 
 describe('onBusy', () => {
   it.each(cases)('answers a busy call with %s', async (_answer, call, busy, free) => {
-    const { jobs: service, locks } = await jobs();
+    const [service, locks] = await startWith(Jobs);
     const other = await locks.acquire('job');
-    const startedAt = Date.now();
+    const events: string[] = [];
+    locks.subscribe(({ type }) => void events.push(type));
     expect(await call(service)).toEqual(busy);
-    // At once, because the default waitMs of ten seconds does not apply.
-    expect(Date.now() - startedAt).toBeLessThan(5_000);
+    // At once, because the default of waitMs does not apply.
+    expect(events).not.toContain('queued');
     expect(ran).toBe(0);
     await other.release();
     expect(await call(service)).toEqual(free);
@@ -147,7 +140,7 @@ describe('onBusy', () => {
   });
 
   it('passes the keys and the error to a function', async () => {
-    const { jobs: service, locks } = await jobs();
+    const [service, locks] = await startWith(Jobs);
     const other = await locks.acquire('job');
     await service.answer();
     expect(received).toEqual([{ key: 'b + job', keys: ['b', 'job'], error: expect.any(LockUnavailableError) }]);
@@ -155,13 +148,13 @@ describe('onBusy', () => {
   });
 
   it('rejects with the error that a function throws', async () => {
-    const { jobs: service, locks } = await jobs();
+    const [service, locks] = await startWith(Jobs);
     await locks.acquire('job');
     expect(await errorOf(service.fail())).toMatchObject({ message: 'mine: LOCK_UNAVAILABLE' });
   });
 
   it('waits if waitMs is given', async () => {
-    const { jobs: service, locks } = await jobs();
+    const [service, locks] = await startWith(Jobs);
     const other = await locks.acquire('job');
     const skipping = service.patientSkip();
     await until(async () => (await queueOf(locks, 'job')).waiters === 1);
@@ -170,7 +163,7 @@ describe('onBusy', () => {
   });
 
   it('does not apply to a lock that the body fails to acquire', async () => {
-    const { jobs: service, locks } = await jobs();
+    const [service, locks] = await startWith(Jobs);
     await locks.acquire('job');
     const errors = [
       await errorOf(service.nested()),
@@ -197,7 +190,7 @@ describe('onBusy', () => {
     expect(await errorOf(app.get(Aborted).run())).toMatchObject({ message: 'aborted' });
     expect(await errorOf(lastValueFrom(app.get(Aborted).observe()))).toMatchObject({ message: 'aborted' });
 
-    const { jobs: service, locks } = await jobs();
+    const [service, locks] = await startWith(Jobs);
     await locks.close();
     expect(await errorOf(service.skip())).toMatchObject({ code: 'LOCK_BACKEND' });
   });
@@ -230,8 +223,7 @@ describe('the option signal', () => {
   }
 
   it('rejects only the waiting calls whose signal aborts, from an argument or from the instance', async () => {
-    const app = await start({ imports: [LockModule.forRoot()], providers: [Patient] });
-    const [patient, locks] = [app.get(Patient), app.get(LockService)];
+    const [patient, locks] = await startWith(Patient);
     const holder = await locks.acquire('job');
     const abort = new AbortController();
     const aborted = [errorOf(patient.abortable('aborted', abort.signal)), errorOf(lastValueFrom(patient.observe()))];
@@ -251,33 +243,16 @@ describe('the option signal', () => {
 /** The value of an option whose setting the configuration does not have. */
 const unset = undefined;
 
-const done: string[] = [];
-
 @Injectable()
 class Orders {
-  constructor(private readonly events: EventEmitter2) {}
-
-  @Locked('order', { onBusy: 'skip', waitMs: unset })
+  @Locked('order', { onBusy: 'skip', waitMs: unset, service: unset, signal: unset, mode: unset, leaseMs: unset })
   async ship(): Promise<string | undefined> {
     return 'shipped';
-  }
-
-  @Locked('order')
-  async pay(): Promise<void> {
-    this.events.emit('paid');
-    await new Promise((resolve) => setImmediate(resolve));
-    done.push('paid');
-  }
-
-  @OnEvent('paid')
-  @Locked('order', { reentrant: unset, service: unset, signal: unset, mode: unset, leaseMs: unset })
-  async writeInvoice(): Promise<void> {
-    done.push('invoice');
   }
 }
 
 describe('an option that is undefined counts as not set', () => {
-  const imports = [EventEmitterModule.forRoot(), LockModule.forRoot({ waitMs: Infinity, name: unset, backend: unset })];
+  const imports = [LockModule.forRoot({ waitMs: Infinity, name: unset, backend: unset })];
 
   it('so a call with onBusy does not wait', async () => {
     const app = await start({ imports, providers: [Orders] });
@@ -286,13 +261,6 @@ describe('an option that is undefined counts as not set', () => {
     expect(await orders.ship()).toBeUndefined();
     await lock.release();
     expect(await orders.ship()).toBe('shipped');
-  });
-
-  it('so the listener of an event waits for the method that emits the event', async () => {
-    const app = await start({ imports, providers: [Orders] });
-    await app.get(Orders).pay();
-    await until(() => done.length === 2);
-    expect(done).toEqual(['paid', 'invoice']);
   });
 
   it('so RedisBackend connects in the other way', async () => {

@@ -5,7 +5,6 @@ import { describe, expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, StreamableFile, UseInterceptors } from '@nestjs/common';
 import { Observable, of } from 'rxjs';
 import {
-  type Clock,
   LockConfigError,
   Locked,
   LockInterceptor,
@@ -16,9 +15,9 @@ import {
   LockUnavailableError,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { aMoment, errorOf, queueOf, emptyQueue, Room, serve, start, until } from './apps.js';
+import { systemClock } from '../../lib/core/clock.js';
+import { aMoment, emptyQueue, errorOf, held, lose, queueOf, Room, serve, start, startWith, until } from './apps.js';
 
-const held = { holders: 1, waiters: 0 };
 const keyNow = (): string | undefined => LockService.current()?.key;
 
 let room = new Room();
@@ -109,20 +108,10 @@ class Catalogue {
     yield* this.source.items();
   }
 
-  @Locked('items', { maxHoldMs: 50 })
-  async *short(): AsyncGenerator<unknown> {
+  @Locked('items', { onLost: 'ignore' })
+  async *careless(): AsyncGenerator<unknown> {
     yield* this.source.items();
   }
-
-  @Locked('items', { maxHoldMs: 50, onLost: 'ignore' })
-  async *shortAndCareless(): AsyncGenerator<unknown> {
-    yield* this.source.items();
-  }
-}
-
-async function catalogue(): Promise<{ catalogue: Catalogue; locks: LockService }> {
-  const app = await start({ imports: [LockModule.forRoot()], providers: [Catalogue] });
-  return { catalogue: app.get(Catalogue), locks: app.get(LockService) };
 }
 
 const iterables: Record<string, (catalogue: Catalogue) => Promise<AsyncIterable<unknown>>> = {
@@ -135,7 +124,7 @@ const iterables: Record<string, (catalogue: Catalogue) => Promise<AsyncIterable<
 
 describe.each(Object.entries(iterables))('%s', (_way, open) => {
   it('holds the lock until it has ended', async () => {
-    const { catalogue: from, locks } = await catalogue();
+    const [from, locks] = await startWith(Catalogue);
     const seen: unknown[] = [];
     for await (const item of await open(from)) {
       seen.push(item, await queueOf(locks, 'items'));
@@ -147,7 +136,7 @@ describe.each(Object.entries(iterables))('%s', (_way, open) => {
   });
 
   it('holds the lock until the loop breaks, and runs its finally blocks before the release', async () => {
-    const { catalogue: from, locks } = await catalogue();
+    const [from, locks] = await startWith(Catalogue);
     for await (const _ of await open(from)) break;
     expect(await queueOf(locks, 'items')).toEqual(emptyQueue);
     expect(from.source.steps).toEqual(['start', 'finally under items']);
@@ -156,7 +145,7 @@ describe.each(Object.entries(iterables))('%s', (_way, open) => {
 
 describe('an async generator method', () => {
   it('acquires the lock at the first item, and passes on values, results and errors', async () => {
-    const { catalogue: from, locks } = await catalogue();
+    const [from, locks] = await startWith(Catalogue);
     const items = from.items();
     await aMoment();
     expect([from.source.steps, await queueOf(locks, 'items')]).toEqual([[], emptyQueue]);
@@ -176,7 +165,7 @@ describe('an async generator method', () => {
   });
 
   it('never acquires the lock if it is ended before its first item', async () => {
-    const { catalogue: from, locks } = await catalogue();
+    const [from, locks] = await startWith(Catalogue);
     const other = await locks.acquire('items');
     expect(await from.items().return('early')).toEqual({ done: true, value: 'early' });
     await other.release();
@@ -184,7 +173,7 @@ describe('an async generator method', () => {
   });
 
   it('leaves the queue and is not called if it is ended while it waits', async () => {
-    const { catalogue: from, locks } = await catalogue();
+    const [from, locks] = await startWith(Catalogue);
     const other = await locks.acquire('items');
     const items = from.items();
     const first = items.next();
@@ -198,7 +187,7 @@ describe('an async generator method', () => {
   });
 
   it('releases the lock and is not called if it is ended in the turn of the grant', async () => {
-    const { catalogue: from, locks } = await catalogue();
+    const [from, locks] = await startWith(Catalogue);
     const items = from.items();
     locks.subscribe(({ type }) => {
       if (type === 'acquired') queueMicrotask(() => void items.return('early'));
@@ -208,7 +197,7 @@ describe('an async generator method', () => {
   });
 
   it('rejects at the first item if the key is locked or invalid, or without a lock service', async () => {
-    const { catalogue: from, locks } = await catalogue();
+    const [from, locks] = await startWith(Catalogue);
     const other = await locks.acquire('busy');
     expect(await errorOf(from.keyed('busy').next())).toBeInstanceOf(LockUnavailableError);
     expect(await errorOf(from.keyed('').next())).toBeInstanceOf(LockConfigError);
@@ -217,17 +206,17 @@ describe('an async generator method', () => {
   });
 
   it("rejects with LockLostError after a loss and runs its finally blocks, unless onLost is 'ignore'", async () => {
-    const { catalogue: from, locks } = await catalogue();
-    const items = from.short();
+    const [from, locks] = await startWith(Catalogue);
+    const items = from.items();
     await items.next();
-    await until(async () => (await queueOf(locks, 'items')).holders === 0);
+    await lose(locks, 'items');
     expect(await errorOf(items.next())).toBeInstanceOf(LockLostError);
     expect(from.source.steps.map((step) => step.split(' ')[0])).toEqual(['start', 'finally']);
     expect(await items.next()).toEqual({ done: true, value: undefined });
 
-    const careless = from.shortAndCareless();
+    const careless = from.careless();
     await careless.next();
-    await until(async () => (await queueOf(locks, 'items')).holders === 0);
+    await lose(locks, 'items');
     expect((await careless.next()).done).toBe(false);
     expect((await careless.next()).done).toBe(true);
   });
@@ -235,20 +224,13 @@ describe('an async generator method', () => {
 
 describe('a wall clock that jumps', () => {
   it('does not end a stream, because the lock is in doubt and not lost', async () => {
-    const now = { wall: Date.now() };
-    const clock: Clock = {
-      now: () => performance.now(),
-      wall: () => now.wall,
-      alarm(delayMs, ring) {
-        const timer = setTimeout(ring, delayMs);
-        return { cancel: () => clearTimeout(timer), keepAlive: () => undefined };
-      },
-    };
+    let wall = Date.now();
+    const clock = { ...systemClock, wall: () => wall };
     const useFactory = (): LockService => new LockService({ backend: new MemoryBackend() }, { clock });
     const app = await start({ providers: [Catalogue, { provide: LockService, useFactory }] });
     const items = app.get(Catalogue).items();
     await items.next();
-    now.wall += 3_600_000;
+    wall += 3_600_000;
     expect((await items.next()).done).toBe(false);
     expect((await items.next()).done).toBe(true);
   });
@@ -256,7 +238,7 @@ describe('a wall clock that jumps', () => {
 
 describe('an iterable that a promise resolves to', () => {
   it('keeps its other members, holds the lock from the call on, and cannot be iterated again', async () => {
-    const { catalogue: from, locks } = await catalogue();
+    const [from, locks] = await startWith(Catalogue);
     const cursor = await from.cursor();
     expect(cursor).toBeInstanceOf(Cursor);
     expect([cursor.closed, cursor.close(), cursor.closed]).toEqual([false, true, true]);
@@ -269,7 +251,7 @@ describe('an iterable that a promise resolves to', () => {
   });
 
   it('cannot acquire its own key again', async () => {
-    const { catalogue: from, locks } = await catalogue();
+    const [from, locks] = await startWith(Catalogue);
     from.source.items = async function* () {
       yield await errorOf(locks.acquire('items'));
       return '';
@@ -288,28 +270,28 @@ describe('an iterator that a promise resolves to', () => {
         return on(bus, 'paid');
       }
     }
-    const app = await start({ imports: [LockModule.forRoot()], providers: [Orders] });
-    const events = await app.get(Orders).paid();
+    const [orders, locks] = await startWith(Orders);
+    const events = await orders.paid();
     const event = events.next();
     bus.emit('paid', 7);
     expect(await event).toEqual({ done: false, value: [7] });
-    expect(await queueOf(app.get(LockService), 'orders')).toEqual(held);
+    expect(await queueOf(locks, 'orders')).toEqual(held);
     await events.return!();
-    expect(await queueOf(app.get(LockService), 'orders')).toEqual(emptyQueue);
+    expect(await queueOf(locks, 'orders')).toEqual(emptyQueue);
   });
 });
 
 let made: Readable;
 
+async function* chunks(): AsyncGenerator<string> {
+  for (let chunk = 0; chunk < 3; chunk += 1) {
+    yield `chunk ${chunk}\n`;
+    await aMoment();
+  }
+}
+
 function slow(): Readable {
-  made = Readable.from(
-    (async function* () {
-      for (let chunk = 0; chunk < 3; chunk += 1) {
-        yield `chunk ${chunk}\n`;
-        await aMoment();
-      }
-    })(),
-  );
+  made = Readable.from(chunks());
   return made;
 }
 
@@ -336,7 +318,8 @@ class Files {
 
   @Locked('file')
   async web(): Promise<ReadableStream> {
-    return Readable.toWeb(slow());
+    const source = endless();
+    return new ReadableStream({ start: (chunks) => chunks.enqueue('chunk'), cancel: () => void source.destroy() });
   }
 
   @Get('observable')
@@ -355,16 +338,6 @@ class Files {
   @UseInterceptors(LockInterceptor('file'))
   interceptedEndless(): StreamableFile {
     return new StreamableFile(endless());
-  }
-
-  @Locked('file', { maxHoldMs: 50 })
-  async short(): Promise<Readable> {
-    return endless();
-  }
-
-  @Locked('file', { maxHoldMs: 50 })
-  async shortWeb(): Promise<ReadableStream> {
-    return Readable.toWeb(endless());
   }
 }
 
@@ -398,16 +371,19 @@ describe('a streamed response', () => {
   });
 
   it('is destroyed when the lock is lost, without an unhandled error if it has no reader', async () => {
-    const { app } = await serve(files);
-    const controller = app.get(Files);
-    await controller.short();
+    const [controller, locks] = await startWith(Files);
+    await controller.endless();
+    await lose(locks, 'file');
     await until(() => made.destroyed);
-    const read = (await controller.short()).on('data', () => undefined);
-    expect(await once(read, 'error')).toEqual([expect.any(LockLostError)]);
+    const failed = once((await controller.endless()).getStream().resume(), 'error');
+    await lose(locks, 'file');
+    expect(await failed).toEqual([expect.any(LockLostError)]);
 
-    const reader = (await controller.shortWeb()).getReader();
+    const reader = (await controller.web()).getReader();
     await reader.read();
-    expect(await errorOf(reader.read())).toBeInstanceOf(LockLostError);
+    const reading = errorOf(reader.read());
+    await lose(locks, 'file');
+    expect(await reading).toBeInstanceOf(LockLostError);
     await until(() => made.destroyed);
   });
 });
@@ -415,7 +391,7 @@ describe('a streamed response', () => {
 describe('an iterator that is ended before a call of next has settled', () => {
   it('holds the lock until that call has settled', async () => {
     room = new Room();
-    const { catalogue: source, locks } = await catalogue();
+    const [source, locks] = await startWith(Catalogue);
     const first = (await source.rooms())[Symbol.asyncIterator]();
     const asked = first.next();
     await until(() => room.visits === 1);
@@ -434,6 +410,6 @@ describe('a web stream', () => {
     const stream = await app.get(Files).web();
     await stream.cancel();
     await until(async () => (await queueOf(app.get(LockService), 'file')).holders === 0);
-    expect(made.destroyed).toBe(true);
+    await until(() => made.destroyed);
   });
 });

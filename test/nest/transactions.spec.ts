@@ -10,7 +10,7 @@ import {
   LockService,
   type LockTransactions,
 } from 'nestjs-locked';
-import { create, errorOf, Log, serve, start } from './apps.js';
+import { Log, problemsOf, serve, start } from './apps.js';
 
 let steps: string[] = [];
 /** Writes down when transactions begin and end. */
@@ -48,9 +48,7 @@ describe('a method with transaction: true', () => {
         yield 'line';
       }
     }
-    const error = await errorOf((await create({ imports, providers: [Reports] })).init());
-    expect(error).toBeInstanceOf(LockConfigError);
-    expect((error as Error).message.split('\n')).toEqual([
+    expect(await problemsOf({ imports, providers: [Reports] })).toEqual([
       'Reports.rows: with transaction: true, the method must return a promise',
       'Reports.lines: with transaction: true, the method must return a promise',
     ]);
@@ -88,7 +86,7 @@ describe('a decorator above @Locked', () => {
   const Measured = Calling('apm.startTransaction(); method()');
 
   /** Starts an application with the class, and returns the methods for which the start-up check has warned. */
-  async function startWith(type: Type): Promise<string[]> {
+  async function warnedFor(type: Type): Promise<string[]> {
     // As in an application with @nestjs-cls/transactional.
     class TransactionHost {
       withoutTransaction(): void {}
@@ -115,7 +113,7 @@ describe('a decorator above @Locked', () => {
       @Locked('a')
       async pay(): Promise<void> {}
     }
-    expect(await startWith(Wallet)).toEqual(expected ? ['pay'] : []);
+    expect(await warnedFor(Wallet)).toEqual(expected ? ['pay'] : []);
   });
 
   it('may be a Proxy, which counts as a transaction unless one stands below the lock decorator', async () => {
@@ -131,7 +129,7 @@ describe('a decorator above @Locked', () => {
       @Proxied
       async right(): Promise<void> {}
     }
-    expect(await startWith(Wallet)).toEqual(['wrong']);
+    expect(await warnedFor(Wallet)).toEqual(['wrong']);
   });
 
   it('is a warning at start-up if it seems to open a transaction, also above another decorator', async () => {
@@ -156,7 +154,7 @@ describe('a decorator above @Locked', () => {
       @Transactional
       async right(): Promise<void> {}
     }
-    expect(await startWith(Wallet)).toEqual(['next', 'over', 'twice']);
+    expect(await warnedFor(Wallet)).toEqual(['next', 'over', 'twice']);
   });
 });
 
@@ -184,11 +182,9 @@ describe('LockInterceptor with transaction: true', () => {
   });
 
   it('fails the start without the option transactions', async () => {
-    const app = await create({ imports: [LockModule.forRoot()], controllers: [OrderController] });
-    expect(await errorOf(app.init())).toMatchObject({
-      name: 'LockConfigError',
-      message: expect.stringMatching(/^LockInterceptor in \w+ has transaction: true, but its LockModule has no option/),
-    });
+    expect(await problemsOf({ imports: [LockModule.forRoot()], controllers: [OrderController] })).toEqual([
+      expect.stringMatching(/^LockInterceptor in \w+ has transaction: true, but its LockModule has no option/),
+    ]);
   });
 
   it('sends what the Observable of onBusy emits', async () => {

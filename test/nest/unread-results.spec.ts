@@ -2,11 +2,11 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { Readable } from 'node:stream';
 import { ReadableStream } from 'node:stream/web';
-import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import { Controller, Injectable, type MessageEvent, Sse, StreamableFile, UseInterceptors } from '@nestjs/common';
 import { from, lastValueFrom, Observable, Subject } from 'rxjs';
 import { Locked, LockInterceptor, LockLostError, LockModule, LockService } from 'nestjs-locked';
-import { aMoment, emptyQueue, errorOf, queueOf, Room, serve, start, until } from './apps.js';
+import { aMoment, emptyQueue, errorOf, held, pass, queueOf, Room, serve, startWith, stopTime, until } from './apps.js';
 
 let room = new Room();
 
@@ -36,32 +36,22 @@ type Kind = keyof typeof results;
 @Injectable()
 class Reports {
   @Locked('report')
-  async open(kind: Kind): Promise<never> {
-    return results[kind].make() as never;
+  async open(make: () => unknown): Promise<never> {
+    return make() as never;
   }
 }
 
-const held = { holders: 1, waiters: 0 };
-
-async function pass(seconds: number): Promise<void> {
-  await jest.advanceTimersByTimeAsync(seconds * 1_000);
-  await aMoment();
+/** Calls a locked method that returns what `make` returns. From then on, only `pass` moves the time. */
+async function open(make: () => unknown): Promise<{ result: never; locks: LockService }> {
+  room = new Room();
+  const [reports, locks] = await startWith(Reports);
+  stopTime();
+  return { result: await reports.open(make), locks };
 }
-
-const useFakeTimers = (): void =>
-  void jest.useFakeTimers({ doNotFake: ['setImmediate', 'nextTick', 'queueMicrotask'] });
-afterEach(() => void jest.useRealTimers());
 
 describe.each(Object.keys(results) as Kind[])('%s that a locked method has returned', (kind) => {
-  async function open(): Promise<{ result: never; locks: LockService }> {
-    room = new Room();
-    const app = await start({ imports: [LockModule.forRoot()], providers: [Reports] });
-    useFakeTimers();
-    return { result: await app.get(Reports).open(kind), locks: app.get(LockService) };
-  }
-
   it('holds the lock for ten seconds if nobody reads it, and cannot be read after that', async () => {
-    const { result, locks } = await open();
+    const { result, locks } = await open(results[kind].make);
     room.open();
     await pass(9);
     expect(await queueOf(locks, 'report')).toEqual(held);
@@ -71,7 +61,7 @@ describe.each(Object.keys(results) as Kind[])('%s that a locked method has retur
   });
 
   it('holds the lock until a slow reader has read it', async () => {
-    const { result, locks } = await open();
+    const { result, locks } = await open(results[kind].make);
     const reading = results[kind].read(result);
     await pass(20);
     expect(await queueOf(locks, 'report')).toEqual(held);
@@ -150,23 +140,14 @@ describe('a result that is read in another way', () => {
       },
     },
   ])('holds the lock until the end: $what', async ({ make, read }) => {
-    room = new Room();
-    @Injectable()
-    class Cursors {
-      @Locked('cursor')
-      async open(): Promise<never> {
-        return make() as never;
-      }
-    }
-    const app = await start({ imports: [LockModule.forRoot()], providers: [Cursors] });
-    useFakeTimers();
-    const reading = read(await app.get(Cursors).open());
+    const { result, locks } = await open(make);
+    const reading = read(result);
     await pass(20);
-    expect(await queueOf(app.get(LockService), 'cursor')).toEqual(held);
+    expect(await queueOf(locks, 'report')).toEqual(held);
     room.open();
     expect(await reading).toEqual(['first', 'last']);
     await pass(20);
-    expect(await queueOf(app.get(LockService), 'cursor')).toEqual(emptyQueue);
+    expect(await queueOf(locks, 'report')).toEqual(emptyQueue);
   });
 });
 
@@ -183,18 +164,10 @@ it.each<[how: string, make: () => Promise<Readable>]>([
   // As with Fastify and a HEAD request.
   ['that flows', async () => new Readable({ read() {} }).resume()],
 ])('a stream %s holds the lock for ten seconds if nobody reads the rest', async (_how, make) => {
-  @Injectable()
-  class Files {
-    @Locked('file')
-    async open(): Promise<Readable> {
-      return make();
-    }
-  }
-  const app = await start({ imports: [LockModule.forRoot()], providers: [Files] });
-  useFakeTimers();
-  const file = (await app.get(Files).open()).on('error', () => undefined);
+  const { result, locks } = await open(make);
+  const file = (result as Readable).on('error', () => undefined);
   await pass(11);
-  expect(await queueOf(app.get(LockService), 'file')).toEqual(emptyQueue);
+  expect(await queueOf(locks, 'report')).toEqual(emptyQueue);
   expect(file.destroyed).toBe(true);
 });
 

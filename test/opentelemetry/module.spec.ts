@@ -1,10 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, UseInterceptors } from '@nestjs/common';
 import { Locked, LockInterceptor, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
-import { create, serve, start } from '../nest/apps.js';
+import { aMoment, serve, start } from '../nest/apps.js';
 import { Telemetry } from './telemetry.js';
 
 @Injectable()
@@ -52,7 +51,7 @@ afterEach(() => telemetry.stop());
 class Reports {
   @WithoutOverlapping()
   async send(): Promise<void> {
-    await sleep(50);
+    await aMoment();
   }
 }
 
@@ -83,19 +82,13 @@ describe('LockTelemetryModule', () => {
       ['default', 'by hand', 1],
     ]);
     expect(telemetry.spans.map(({ name }) => name)).toContain('lock.hold Orders.ship');
-  });
-
-  it('exports the metrics that the documentation lists', async () => {
-    const app = await start(application());
-    await app.get(Orders).ship(1);
     expect(await telemetry.names()).toEqual(['lock.held', 'lock.hold.duration', 'lock.wait.duration', 'lock.waiting']);
   });
 
   it('counts the locks that a shutdown takes, and no later ones', async () => {
-    const app = await create({
+    const app = await start({
       imports: [LockModule.forRoot({ backend: new MemoryBackend(), drainMs: 20 }), LockTelemetryModule.forRoot()],
     });
-    await app.init();
     const lock = await app.get(LockService).acquire('a');
     await app.close();
     expect(lock.signal.aborted).toBe(true);

@@ -17,8 +17,6 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { Locked, LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { DataSource } from 'typeorm';
-import { type PostgresServer, startPostgres } from '../support/postgres-server.js';
 import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
@@ -30,33 +28,32 @@ const ADAPTERS = { Express: () => new ExpressAdapter(), Fastify: () => new Fasti
 
 describeOnRedis('a replica that is closed while 50 clients keep their connections busy', () => {
   let redis: RedisServer;
-  let postgres: PostgresServer;
+  /** The bookings of each room. */
+  const rooms = new Map<string, number>();
 
   beforeAll(async () => {
-    [redis, postgres] = await Promise.all([startRedisServer(), startPostgres()]);
-    await postgres.admin.query('CREATE TABLE room (id text PRIMARY KEY, bookings int NOT NULL)');
-  }, 60_000);
-  afterAll(async () => {
-    await redis?.stop();
-    await postgres?.stop();
+    redis = await startRedisServer();
   });
+  afterAll(() => redis?.stop());
 
+  /** Fails after its shutdown, as a pool of connections does. */
   @Injectable()
-  class Database extends DataSource implements OnApplicationShutdown {
-    constructor() {
-      super({ type: 'postgres', url: postgres.url });
+  class Database implements OnApplicationShutdown {
+    private isOpen = true;
+
+    async query<T>(statement: () => T): Promise<T> {
+      await sleep(2);
+      if (!this.isOpen) throw new Error('the database is closed');
+      return statement();
     }
 
-    async onApplicationShutdown(): Promise<void> {
-      await this.destroy();
+    onApplicationShutdown(): void {
+      this.isOpen = false;
     }
   }
 
   @Global()
-  @Module({
-    providers: [{ provide: Database, useFactory: () => new Database().initialize() }],
-    exports: [Database],
-  })
+  @Module({ providers: [Database], exports: [Database] })
   class DatabaseModule {}
 
   @Controller()
@@ -67,9 +64,9 @@ describeOnRedis('a replica that is closed while 50 clients keep their connection
     @Post('rooms/:id')
     @Locked((id: string) => `room:${id}`)
     async book(@Param('id') id: string): Promise<void> {
-      const [room] = await this.database.query<{ bookings: number }[]>('SELECT * FROM room WHERE id = $1', [id]);
+      const bookings = await this.database.query(() => rooms.get(id) ?? 0);
       await sleep(5);
-      await this.database.query('UPDATE room SET bookings = $2 WHERE id = $1', [id, room!.bookings + 1]);
+      await this.database.query(() => rooms.set(id, bookings + 1));
     }
   }
 
@@ -91,8 +88,7 @@ describeOnRedis('a replica that is closed while 50 clients keep their connection
   ] as const)(
     'loses no request and ends in time ($adapter, forceCloseConnections: $forceCloseConnections)',
     async ({ adapter, forceCloseConnections }) => {
-      await postgres.admin.query('TRUNCATE room');
-      await postgres.admin.query("INSERT INTO room VALUES ('0', 0), ('1', 0), ('2', 0), ('3', 0)");
+      rooms.clear();
       const [leaving, staying] = await Promise.all([1, 2].map(() => replica(adapter, forceCloseConnections)));
       const proxy = new Proxy([await leaving!.getUrl(), await staying!.getUrl()]);
       const statuses: number[] = [];
@@ -113,11 +109,9 @@ describeOnRedis('a replica that is closed while 50 clients keep their connection
       proxy.close();
 
       expect(statuses.filter((status) => status !== 201)).toEqual([]);
-      const { rows } = await postgres.admin.query<{ sum: number }>('SELECT sum(bookings)::int FROM room');
-      expect(rows).toEqual([{ sum: statuses.length }]);
+      expect([...rooms.values()].reduce((sum, bookings) => sum + bookings)).toBe(statuses.length);
       expect(tookMs).toBeLessThan(DRAIN_MS + 3_000);
     },
-    60_000,
   );
 });
 

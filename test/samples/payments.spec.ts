@@ -4,7 +4,7 @@ import { type Answer, send } from './http.js';
 import { PaymentProvider } from './payment-provider.js';
 import { SampleProcess } from './sample-process.js';
 
-describe('sample 03-payments with two replicas', () => {
+describe('sample 03-payments with three replicas', () => {
   const replicas: SampleProcess[] = [];
   let postgres: PostgresServer;
   let provider: PaymentProvider;
@@ -12,10 +12,10 @@ describe('sample 03-payments with two replicas', () => {
   beforeAll(async () => {
     postgres = await startPostgres();
     provider = await new PaymentProvider().start();
-    replicas.push(...(await Promise.all([startReplica(), startReplica()])));
+    replicas.push(...(await Promise.all([startReplica(), startReplica(), startReplica()])));
   });
   afterAll(async () => {
-    for (const replica of replicas) await replica.stop();
+    await Promise.all(replicas.map((replica) => replica.stop()));
     await provider?.stop();
     await postgres?.stop();
   });
@@ -49,19 +49,21 @@ describe('sample 03-payments with two replicas', () => {
     expect(chargesOf('e')).toBe(0);
   });
 
-  it('charges once if a replica is killed after the charge, also if the next request has another key', async () => {
-    const killed = await startReplica();
-    replicas.push(killed);
-    const charged = provider.hold('f');
-    const lost = expect(pay(2, 'f', 'first tab')).rejects.toThrow();
-    await charged;
-    await killed.stop('SIGKILL');
-    await lost;
-    expect(await pay(1, 'f', 'second tab')).toMatchObject(paid('f', 'first tab'));
-    expect(chargesOf('f')).toBe(1);
-  });
+  // At the same time, because each waits for the end of a lease.
+  it.concurrent(
+    'charges once if a replica is killed after the charge, also if the next request has another key',
+    async () => {
+      const charged = provider.hold('f');
+      const lost = expect(pay(2, 'f', 'first tab')).rejects.toThrow();
+      await charged;
+      await replicas[2]!.stop('SIGKILL');
+      await lost;
+      expect(await pay(1, 'f', 'second tab')).toMatchObject(paid('f', 'first tab'));
+      expect(chargesOf('f')).toBe(1);
+    },
+  );
 
-  it('charges once if a replica is paused for longer than its lease', async () => {
+  it.concurrent('charges once if a replica is paused for longer than its lease', async () => {
     const charged = provider.hold('g');
     const late = pay(0, 'g', 'a');
     const answer = await charged;

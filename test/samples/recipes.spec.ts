@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { startMariaDb } from '../support/mariadb-server.js';
 import { type PostgresServer, startPostgres } from '../support/postgres-server.js';
 import { type Answer, send } from './http.js';
-import { SampleProcess } from './sample-process.js';
+import { type SampleProcess, twoReplicas } from './sample-process.js';
 
 const CLIENTS = 40;
 
@@ -15,17 +15,11 @@ beforeAll(async () => {
 });
 afterAll(() => postgres?.stop());
 
-/** Starts two replicas for the tests of a sample. Returns a function that sends a request to them in turns. */
-function twoReplicas(start: (env: NodeJS.ProcessEnv) => Promise<SampleProcess>) {
-  const replicas: SampleProcess[] = [];
+const onPostgres = () => ({ DATABASE_URL: postgres.url });
+
+/** Returns a function that sends a request to the replicas in turns. */
+function inTurns(replicas: readonly SampleProcess[]) {
   let sent = 0;
-  beforeAll(async () => {
-    const env = { DATABASE_URL: postgres.url };
-    replicas.push(...(await Promise.all([start(env), start(env)])));
-  });
-  afterAll(async () => {
-    for (const replica of replicas) await replica.stop();
-  });
   return (path: string, key: string | undefined, content: object = {}): Promise<Answer> => {
     const headers = key === undefined ? {} : { 'idempotency-key': key };
     return send('POST', `${replicas[(sent += 1) % 2]!.url}/${path}`, content, headers);
@@ -37,7 +31,7 @@ function statuses(answers: readonly Answer[]): number[] {
 }
 
 describe('sample 11-book-a-room with two replicas', () => {
-  const post = twoReplicas((env) => SampleProcess.start('11-book-a-room', env));
+  const post = inTurns(twoReplicas('11-book-a-room', onPostgres));
   const book = (room: string, from: string, to: string, key?: string): Promise<Answer> =>
     post(`rooms/${room}/bookings`, key, { from: `2030-01-01T${from}Z`, to: `2030-01-01T${to}Z` });
 
@@ -74,7 +68,7 @@ describe('sample 11-book-a-room with two replicas', () => {
 });
 
 describe('sample 12-last-seat with two replicas', () => {
-  const post = twoReplicas((env) => SampleProcess.start('12-last-seat', env));
+  const post = inTurns(twoReplicas('12-last-seat', onPostgres));
   const open = (concert: string, seats: number): Promise<unknown> =>
     postgres.admin.query('INSERT INTO concert (id, seats_left) VALUES ($1, $2)', [concert, seats]);
   const sold = async (concert: string): Promise<unknown> => {

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { afterAll, beforeAll } from '@jest/globals';
 import { OwnProcess } from '../support/own-process.js';
 import { Hopeless, until } from '../support/until.js';
 
@@ -48,4 +49,12 @@ export class SampleProcess extends OwnProcess {
       throw error;
     });
   }
+}
+
+/** Runs two replicas of a sample during the tests of a `describe`. Returns a list that has them by then. */
+export function twoReplicas(name: string, envOf: () => NodeJS.ProcessEnv): SampleProcess[] {
+  const replicas: SampleProcess[] = [];
+  beforeAll(() => Promise.all([1, 2].map(async () => replicas.push(await SampleProcess.start(name, envOf())))));
+  afterAll(() => Promise.all(replicas.map((replica) => replica.stop())));
+  return replicas;
 }

@@ -19,7 +19,7 @@ describe.each(samples)('sample %s', (name) => {
   });
 
   it('is started by a test, and named in the README', () => {
-    expect(specs).toContain(`SampleProcess.start('${name}'`);
+    expect(specs).toMatch(new RegExp(`(SampleProcess.start|twoReplicas)\\('${name}'`));
     expect(readme).toContain(`(sample/${name})`);
   });
 });

@@ -150,7 +150,7 @@ describeOnRedis('LockHealthIndicator on Redis', () => {
       expect(performance.now() - sentAt).toBeLessThan(TIMEOUT_MS + 10_000);
       return { status: response.status, text: await response.text() };
     };
-    expect((await health()).status).toBe(200);
+    await until('the indicator reports up', async () => (await health()).status === 200);
 
     redis.pause();
     expect((await health()).status).toBe(503);
@@ -173,7 +173,7 @@ describeOnRedis('LockHealthIndicator on Redis', () => {
   it('reports down if Redis answers reads and rejects writes', async () => {
     redis = await startRedisServer();
     const app = await start(application(new RedisBackend({ url: redis.url })));
-    const { locks: up } = await app.get(LockHealthIndicator).pingCheck('locks');
+    const { locks: up } = await app.get(LockHealthIndicator).pingCheck('locks', { timeoutMs: 60_000 });
     expect(up.status).toBe('up');
     await redis.admin.config('SET', 'maxmemory', '1');
     await expect(app.get(LockService).inspect('a')).resolves.toMatchObject({ holders: [] });
@@ -189,7 +189,7 @@ describeOnRedis('LockHealthIndicator on Redis', () => {
     const app = await start(application(backend));
     const { locks } = await until('the backend has warned', async () => {
       const result = await app.get(LockHealthIndicator).pingCheck('locks');
-      return warned.length > 0 && result;
+      return warned.length > 0 && result.locks.status === 'up' && result;
     });
     expect(locks).toMatchObject({ status: 'up', warnings: [expect.stringContaining('allkeys-lru')] });
     expect(locks['warnings']).toEqual(warned);

@@ -2,7 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { type Lock, Locked, LockLostError, LockManager, LockModule, LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { errorOf, Room, start, until } from '../nest/apps.js';
+import { errorOf, pass, Room, start, stopTime, until } from '../nest/apps.js';
 
 const room = { current: new Room() };
 let locks: Lock[] = [];
@@ -22,15 +22,11 @@ class Orders {
   }
 }
 
-async function application({ leaseMs = 60_000 } = {}): Promise<{
-  orders: Orders;
-  service: LockService;
-  backend: TestingBackend;
-}> {
+async function application() {
   room.current = new Room();
   locks = [];
   const backend = new TestingBackend();
-  const app = await start({ imports: [LockModule.forRoot({ backend, leaseMs })], providers: [Orders] });
+  const app = await start({ imports: [LockModule.forRoot({ backend, leaseMs: 60_000 })], providers: [Orders] });
   return { orders: app.get(Orders), service: app.get(LockService), backend };
 }
 
@@ -96,14 +92,15 @@ describe('TestingBackend', () => {
   });
 
   it('ends a lease, which its holder learns at the next renewal, and grants the next caller a larger token before', async () => {
-    const { orders, backend } = await application({ leaseMs: 600 });
+    const { orders, backend } = await application();
+    stopTime();
     const shipping = errorOf(orders.ship('1'));
-    await until(() => room.current.inside === 1);
+    await pass(1);
     await backend.expire('order:1');
     const other = await backend.busy('order:1');
     expect([locks[0]!.held, other.held]).toEqual([true, true]);
     expect(other.fencingToken).toBeGreaterThan(locks[0]!.fencingToken);
-    await until(() => !locks[0]!.held);
+    await pass(25);
     expect(locks[0]!.signal.reason).toMatchObject({ reason: 'claim-gone' });
     room.current.open();
     expect(await shipping).toBeInstanceOf(LockLostError);

@@ -1,10 +1,9 @@
 import { BullModule, getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq';
 import { Inject, type Type } from '@nestjs/common';
 import { type Job, type Queue, QueueEvents } from 'bullmq';
-import { Locked } from 'nestjs-locked';
-import { type Cell, type EntryPoint, Tag } from '../cell.js';
+import { type Cell, type EntryPoint } from '../cell.js';
 import { type made, Workshop } from '../workshop.js';
-import { compile, outcome } from './site.js';
+import { compile, outcome } from './application.js';
 
 const QUEUE = 'items';
 
@@ -17,9 +16,7 @@ function processorOf(cell: Cell): Type {
   class Items extends WorkerHost {
     @Inject(Workshop) readonly workshop!: Workshop;
 
-    @cell.above(Locked(itemOf))
-    @Tag()
-    @cell.below(Locked(itemOf))
+    @cell.locked(itemOf)
     override async process(_job: Work): Promise<typeof made> {
       this.workshop.look(this);
       return this.workshop.work();
@@ -30,7 +27,6 @@ function processorOf(cell: Cell): Type {
 
 export const bullmqEntryPoints: { 'BullMQ processor': EntryPoint } = {
   'BullMQ processor': {
-    failure: () => new Error('mine'),
     needsRedis: true,
     open: async (cell, site) => {
       const processor = processorOf(cell);

@@ -1,10 +1,9 @@
-import { Inject, type INestApplicationContext, type Type } from '@nestjs/common';
+import { type INestApplicationContext, type Type } from '@nestjs/common';
 import { CommandBus, CommandHandler, CqrsModule, EventBus, EventsHandler } from '@nestjs/cqrs';
 import { QueryBus, QueryHandler, UnhandledExceptionBus } from '@nestjs/cqrs';
-import { Locked } from 'nestjs-locked';
-import { type Cell, type EntryPoint, Tag } from '../cell.js';
-import { type made, Workshop } from '../workshop.js';
-import { compile, outcome } from './site.js';
+import { type Cell, type EntryPoint } from '../cell.js';
+import { type made, Worker } from '../workshop.js';
+import { compile, outcome } from './application.js';
 
 class Work {
   constructor(readonly item: number) {}
@@ -14,15 +13,10 @@ const itemOf = ({ item }: Work): string => `item:${item}`;
 
 function executorOf(cell: Cell, handler: ClassDecorator): Type {
   @handler
-  class WorkHandler {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(itemOf))
-    @Tag()
-    @cell.below(Locked(itemOf))
+  class WorkHandler extends Worker {
+    @cell.locked(itemOf)
     async execute(_work: Work): Promise<typeof made> {
-      this.workshop.look(this);
-      return this.workshop.work();
+      return this.work();
     }
   }
   return WorkHandler;
@@ -30,15 +24,10 @@ function executorOf(cell: Cell, handler: ClassDecorator): Type {
 
 function listenerOf(cell: Cell): Type {
   @EventsHandler(Work, cell.options)
-  class WorkHandler {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(itemOf))
-    @Tag()
-    @cell.below(Locked(itemOf))
+  class WorkHandler extends Worker {
+    @cell.locked(itemOf)
     async handle(_work: Work): Promise<void> {
-      this.workshop.look(this);
-      await this.workshop.work();
+      await this.work();
     }
   }
   return WorkHandler;
@@ -50,7 +39,6 @@ function entryPoint(
   call: (app: INestApplicationContext) => unknown,
 ): EntryPoint {
   return {
-    failure: () => new Error('mine'),
     // The buses create a context for each command, without the strategy for durable providers.
     workers: { durable: 2 },
     open: async (cell, site) => {

@@ -1,23 +1,15 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  type INestApplication,
-  Inject,
-  Injectable,
-  type Type,
-  UseFilters,
-  UseGuards,
-  type WebSocketAdapter,
-} from '@nestjs/common';
+import { type INestApplication, Injectable, type Type, UseFilters, type WebSocketAdapter } from '@nestjs/common';
 import { IoAdapter } from '@nestjs/platform-socket.io';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { MessageBody, SubscribeMessage, WebSocketGateway, WsException } from '@nestjs/websockets';
 import { io } from 'socket.io-client';
 import { WebSocket } from 'ws';
-import { Locked, LockErrorFilter } from 'nestjs-locked';
-import { type Cell, type EntryPoint, FriendsOnly, STRANGER, Tag } from '../cell.js';
-import { type made, Workshop } from '../workshop.js';
-import { compile } from './site.js';
+import { LockErrorFilter } from 'nestjs-locked';
+import { type Cell, type EntryPoint, FriendsOnly, STRANGER } from '../cell.js';
+import { type made, Worker } from '../workshop.js';
+import { compile } from './application.js';
 
 interface Order {
   readonly item: number;
@@ -30,17 +22,10 @@ function gatewayOf(cell: Cell): Type {
   @Injectable(cell.options)
   @WebSocketGateway()
   @UseFilters(LockErrorFilter)
-  class Items {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(itemOf))
-    @SubscribeMessage('work')
-    @Tag()
-    @UseGuards(FriendsOnly)
-    @cell.below(Locked(itemOf))
+  class Items extends Worker {
+    @cell.locked(itemOf, SubscribeMessage('work'), FriendsOnly)
     async handle(@MessageBody() _order: Order): Promise<{ event: string; data: typeof made }> {
-      this.workshop.look(this);
-      return { event: 'made', data: await this.workshop.work() };
+      return { event: 'made', data: await this.work() };
     }
   }
   return Items;

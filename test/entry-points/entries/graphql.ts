@@ -1,11 +1,11 @@
 import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
-import { Inject, Injectable, type Type, UseGuards } from '@nestjs/common';
+import { Injectable, type Type } from '@nestjs/common';
 import { Args, Field, GraphQLModule, Int, Mutation, ObjectType, Query, ResolveField, Resolver } from '@nestjs/graphql';
 import { GraphQLError } from 'graphql';
-import { Locked } from 'nestjs-locked';
-import { type Cell, type EntryPoint, FriendsOnly, STRANGER, Tag } from '../cell.js';
-import { Workshop } from '../workshop.js';
-import { compile } from './site.js';
+import { close } from '../../nest/apps.js';
+import { type Cell, type EntryPoint, FriendsOnly, STRANGER } from '../cell.js';
+import { Worker } from '../workshop.js';
+import { compile } from './application.js';
 
 @ObjectType()
 class Made {
@@ -29,17 +29,10 @@ const itemOf = (_by: string | undefined, item: number): string => `item:${item}`
 function root(cell: Cell, Operation: typeof Query | typeof Mutation): Type {
   @Injectable(cell.options)
   @Resolver()
-  class Items {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(itemOf))
-    @Operation(() => Made, { name: 'handle' })
-    @Tag()
-    @UseGuards(FriendsOnly)
-    @cell.below(Locked(itemOf))
+  class Items extends Worker {
+    @cell.locked(itemOf, Operation(() => Made, { name: 'handle' }), FriendsOnly)
     async handle(@Args(by) _by: string | undefined, @Args(id) _id: number): Promise<Made> {
-      this.workshop.look(this);
-      return this.workshop.work();
+      return this.work();
     }
 
     @Query(() => String)
@@ -53,22 +46,15 @@ function root(cell: Cell, Operation: typeof Query | typeof Mutation): Type {
 function field(cell: Cell): Type {
   @Injectable(cell.options)
   @Resolver(() => Shelf)
-  class Shelves {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
+  class Shelves extends Worker {
     @Query(() => Shelf)
     shelf(): Shelf {
       return { id: 7 };
     }
 
-    @cell.above(Locked(itemOf))
-    @ResolveField(() => Made, { name: 'handle' })
-    @Tag()
-    @UseGuards(FriendsOnly)
-    @cell.below(Locked(itemOf))
+    @cell.locked(itemOf, ResolveField(() => Made, { name: 'handle' }), FriendsOnly)
     async handle(@Args(by) _by: string | undefined, @Args(id) _id: number): Promise<Made> {
-      this.workshop.look(this);
-      return this.workshop.work();
+      return this.work();
     }
   }
   return Shelves;
@@ -100,7 +86,7 @@ function entryPoint(resolverOf: (cell: Cell) => Type, documentOf: (caller: strin
         handler: [resolver, 'handle'],
         call: () => answerOf(url, documentOf('friend')),
         callAsStranger: () => answerOf(url, documentOf(STRANGER)),
-        close: () => app.close(),
+        close: () => close(app),
       };
     },
   };

@@ -1,31 +1,23 @@
 import { Readable } from 'node:stream';
-import { ConflictException, Controller, Get, HttpCode, Inject } from '@nestjs/common';
-import { Param, ParseIntPipe, Sse, StreamableFile, type Type, UseGuards } from '@nestjs/common';
+import { ConflictException, Controller, Get, HttpCode } from '@nestjs/common';
+import { Param, ParseIntPipe, Sse, StreamableFile, type Type } from '@nestjs/common';
 import { type AbstractHttpAdapter } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { concat, map, Observable, of } from 'rxjs';
-import { Locked } from 'nestjs-locked';
-import { type Cell, type EntryPoint, FriendsOnly, STRANGER, Tag } from '../cell.js';
-import { type made, Workshop } from '../workshop.js';
-import { compile } from './site.js';
+import { close } from '../../nest/apps.js';
+import { type Cell, type EntryPoint, FriendsOnly, STRANGER } from '../cell.js';
+import { type made, Worker, Workshop } from '../workshop.js';
+import { compile } from './application.js';
 
 const itemOf = (id: number): string => `item:${id}`;
 
 function json(cell: Cell): Type {
   @Controller({ path: 'items', ...cell.options })
-  class Items {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(itemOf))
-    @Get(':id')
-    @HttpCode(202)
-    @Tag()
-    @UseGuards(FriendsOnly)
-    @cell.below(Locked(itemOf))
+  class Items extends Worker {
+    @cell.locked(itemOf, Get(':id'), HttpCode(202), FriendsOnly)
     async handle(@Param('id', ParseIntPipe) _id: number): Promise<typeof made> {
-      this.workshop.look(this);
-      return this.workshop.work();
+      return this.work();
     }
   }
   return Items;
@@ -33,18 +25,11 @@ function json(cell: Cell): Type {
 
 function events(cell: Cell): Type {
   @Controller({ path: 'items', ...cell.options })
-  class Items {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(itemOf))
-    @Sse(':id')
-    @Tag()
-    @UseGuards(FriendsOnly)
-    @cell.below(Locked(itemOf))
+  class Items extends Worker {
+    @cell.locked(itemOf, Sse(':id'), FriendsOnly)
     handle(@Param('id', ParseIntPipe) _id: number): Observable<{ data: unknown }> {
-      this.workshop.look(this);
       // The first event starts the response, so that the failure occurs in the middle of it.
-      return concat(of('first'), this.workshop.work()).pipe(map((data) => ({ data })));
+      return concat(of('first'), this.work()).pipe(map((data) => ({ data })));
     }
   }
   return Items;
@@ -52,14 +37,8 @@ function events(cell: Cell): Type {
 
 function file(cell: Cell): Type {
   @Controller({ path: 'items', ...cell.options })
-  class Items {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(itemOf))
-    @Get(':id')
-    @Tag()
-    @UseGuards(FriendsOnly)
-    @cell.below(Locked(itemOf))
+  class Items extends Worker {
+    @cell.locked(itemOf, Get(':id'), FriendsOnly)
     async handle(@Param('id', ParseIntPipe) _id: number): Promise<StreamableFile> {
       this.workshop.look(this);
       return new StreamableFile(Readable.from(linesOf(this.workshop)));
@@ -93,25 +72,20 @@ function entryPoint(
         handler: [controller, 'handle'],
         call: () => answerOf(url),
         callAsStranger: () => answerOf(`${url}?by=${STRANGER}`),
-        close: () => app.close(),
+        close: () => close(app),
       };
     },
   };
 }
 
 async function answerOf(url: string): Promise<unknown> {
-  const { status, headers, ...answer } = await send(url);
-  return { status, type: headers.get('content-type'), retryAfter: headers.get('retry-after'), ...answer };
-}
-
-async function send(url: string): Promise<{ status: number; headers: Headers; body?: string; error?: string }> {
   const answer = await fetch(url, { signal: AbortSignal.timeout(20_000) });
   const { status, headers } = answer;
-  try {
-    return { status, headers, body: await answer.text() };
-  } catch (error) {
-    return { status, headers, error: (error as Error).message };
-  }
+  const end = await answer.text().then(
+    (body) => ({ body }),
+    (error: Error) => ({ error: error.message }),
+  );
+  return { status, type: headers.get('content-type'), retryAfter: headers.get('retry-after'), ...end };
 }
 
 const express = (): AbstractHttpAdapter => new ExpressAdapter();

@@ -1,13 +1,12 @@
 import { type AddressInfo, type Server } from 'node:net';
-import { Controller, Inject, type Type, UseGuards } from '@nestjs/common';
+import { Controller, type Type } from '@nestjs/common';
 import { ClientRedis, ClientTCP, EventPattern, MessagePattern } from '@nestjs/microservices';
 import { type MicroserviceOptions, Payload, RpcException, Transport } from '@nestjs/microservices';
 import { lastValueFrom, timeout } from 'rxjs';
-import { Locked } from 'nestjs-locked';
 import { until } from '../../nest/apps.js';
-import { type Cell, type Door, type EntryPoint, FriendsOnly, type Site, STRANGER, Tag } from '../cell.js';
-import { type made, Workshop } from '../workshop.js';
-import { compile, outcome } from './site.js';
+import { type Cell, type Door, type EntryPoint, FriendsOnly, type Site, STRANGER } from '../cell.js';
+import { type made, Worker } from '../workshop.js';
+import { compile, outcome } from './application.js';
 
 interface Order {
   readonly item: number;
@@ -20,17 +19,10 @@ const itemOf = ({ item }: Order): string => `item:${item}`;
 
 function controllerOf(cell: Cell, Pattern: (pattern: string) => MethodDecorator): Type {
   @Controller(cell.options)
-  class Items {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(itemOf))
-    @Pattern('work')
-    @Tag()
-    @UseGuards(FriendsOnly)
-    @cell.below(Locked(itemOf))
+  class Items extends Worker {
+    @cell.locked(itemOf, Pattern('work'), FriendsOnly)
     async handle(@Payload() _order: Order): Promise<typeof made> {
-      this.workshop.look(this);
-      return this.workshop.work();
+      return this.work();
     }
   }
   return Items;

@@ -1,31 +1,21 @@
-import { Inject, Injectable, type Type } from '@nestjs/common';
+import { Injectable, type Type } from '@nestjs/common';
 import { Cron, CronExpression, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
-import { Locked } from 'nestjs-locked';
-import { type Cell, type EntryPoint, Tag } from '../cell.js';
-import { KEY, Workshop } from '../workshop.js';
-import { compile } from './site.js';
+import { type Cell, type EntryPoint } from '../cell.js';
+import { KEY, Worker } from '../workshop.js';
+import { compile } from './application.js';
 
 /** Returns a class with two scheduled methods, because a timeout fires once. */
 function jobsOf(cell: Cell, scheduled: () => MethodDecorator): Type {
   @Injectable(cell.options)
-  class Jobs {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(KEY))
-    @scheduled()
-    @Tag()
-    @cell.below(Locked(KEY))
+  class Jobs extends Worker {
+    @cell.locked(KEY, scheduled())
     async handle(): Promise<void> {
-      this.workshop.look(this);
-      await this.workshop.work();
+      await this.work();
     }
 
-    @cell.above(Locked(KEY))
-    @scheduled()
-    @cell.below(Locked(KEY))
+    @cell.locked(KEY, scheduled())
     async handleToo(): Promise<void> {
-      this.workshop.look(this);
-      await this.workshop.work();
+      await this.work();
     }
   }
   return Jobs;
@@ -33,7 +23,6 @@ function jobsOf(cell: Cell, scheduled: () => MethodDecorator): Type {
 
 function entryPoint(scheduled: () => MethodDecorator): EntryPoint {
   return {
-    failure: () => new Error('mine'),
     // ScheduleModule ignores a provider that is not static, with a warning.
     scopes: ['singleton'],
     open: async (cell, site) => {

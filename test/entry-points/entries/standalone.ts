@@ -1,9 +1,9 @@
-import { Inject, Injectable, Module, type Type } from '@nestjs/common';
+import { Injectable, Module, type Type } from '@nestjs/common';
 import { ContextIdFactory, NestFactory } from '@nestjs/core';
-import { Locked, LockModule } from 'nestjs-locked';
-import { type Cell, type EntryPoint, Tag } from '../cell.js';
-import { type made, Workshop } from '../workshop.js';
-import { outcome } from './site.js';
+import { LockModule } from 'nestjs-locked';
+import { type Cell, type EntryPoint } from '../cell.js';
+import { type made, Worker, Workshop } from '../workshop.js';
+import { outcome } from './application.js';
 
 interface Handler {
   handle(item: number): Promise<typeof made>;
@@ -13,15 +13,10 @@ const itemOf = (item: number): string => `item:${item}`;
 
 function providerOf(cell: Cell): Type<Handler> {
   @Injectable(cell.options)
-  class Items implements Handler {
-    @Inject(Workshop) readonly workshop!: Workshop;
-
-    @cell.above(Locked(itemOf))
-    @Tag()
-    @cell.below(Locked(itemOf))
+  class Items extends Worker implements Handler {
+    @cell.locked(itemOf)
     async handle(_item: number): Promise<typeof made> {
-      this.workshop.look(this);
-      return this.workshop.work();
+      return this.work();
     }
   }
   return Items;
@@ -29,7 +24,6 @@ function providerOf(cell: Cell): Type<Handler> {
 
 export const standaloneEntryPoints: { 'standalone application': EntryPoint } = {
   'standalone application': {
-    failure: () => new Error('mine'),
     scopes: ['singleton', 'REQUEST', 'TRANSIENT', 'durable'],
     open: async (cell, { workshop, log, locks = {} }) => {
       const provider = providerOf(cell);

@@ -17,23 +17,7 @@ function closed(server: Server): Promise<unknown> {
   return new Promise((resolve) => server.close(resolve));
 }
 
-it('answers a request that arrives on a kept connection after the server has stopped listening', async () => {
-  const server = createServer((_request, response) => response.end('answer'));
-  const leave = new HttpLeave(server);
-  const socket = connect(await listen(server), '127.0.0.1');
-  const answers = text(socket);
-  socket.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
-  await once(socket, 'data');
-  const left = leave.leave(new AbortController().signal);
-  await until(() => !server.listening);
-  socket.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
-  await left;
-  const connections = [...(await answers).matchAll(/^Connection: (.+)\r$/gm)].map(([, value]) => value);
-  expect(connections).toEqual(['keep-alive', 'close']);
-  await closed(server);
-});
-
-it('waits for the next request on an idle connection if it may, and not for another one', async () => {
+it('answers the next request on an idle connection, tells its client to close, and waits for no other one', async () => {
   const server = createServer((_request, response) => response.end('answer'));
   const leave = new HttpLeave(server);
   const port = await listen(server);
@@ -49,8 +33,8 @@ it('waits for the next request on an idle connection if it may, and not for anot
   await new Promise((resolve) => setTimeout(resolve, 300));
   sockets[0]!.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
   await left;
-  const counts = (await Promise.all(answers)).map((all) => all.split('HTTP/1.1 200').length - 1);
-  expect(counts).toEqual([2, 1]);
+  const connections = (await Promise.all(answers)).map((all) => all.match(/(?<=^Connection: )\S+/gm));
+  expect(connections).toEqual([['keep-alive', 'close'], ['keep-alive']]);
   await closed(server);
 });
 

@@ -1,22 +1,26 @@
 import { beforeAll, describe, expect, it, jest } from '@jest/globals';
-import { Controller, Inject, Injectable, Module, Optional, type Type, UseInterceptors } from '@nestjs/common';
+import {
+  Controller,
+  Inject,
+  Injectable,
+  Module,
+  type ModuleMetadata,
+  Optional,
+  type Type,
+  UseInterceptors,
+} from '@nestjs/common';
 import * as core from '@nestjs/core';
 import { ModuleRef, REQUEST } from '@nestjs/core';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
-import { LockConfigError, Locked, type LockedOptions, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
+import { Locked, type LockedOptions, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { ScheduledJob } from '../../lib/nest/jobs/job.js';
-import { create, errorOf, Log, start, until } from './apps.js';
+import { errorOf, Log, problemsOf, start, until } from './apps.js';
 
-/** Returns the lines of the error with which the application fails to start. */
-async function problems(metadata: Parameters<typeof create>[0], log?: Log): Promise<string[]> {
-  const error = await errorOf((await create(withLocks(metadata), log)).init());
-  expect(error).toBeInstanceOf(LockConfigError);
-  return (error as Error).message.split('\n');
-}
+const problems = (metadata: ModuleMetadata): Promise<string[]> => problemsOf(withLocks(metadata));
 
 /** Starts the application, and returns the lines of its warning. */
-async function warnings(metadata: Parameters<typeof create>[0]): Promise<string[]> {
+async function warnings(metadata: ModuleMetadata): Promise<string[]> {
   const log = new Log();
   await start(withLocks(metadata), log);
   const logged = log.warnings.filter((warning) => warning.startsWith('[LockModule] '));
@@ -24,17 +28,8 @@ async function warnings(metadata: Parameters<typeof create>[0]): Promise<string[
   return logged.flatMap((warning) => warning.slice('[LockModule] '.length).split('\n'));
 }
 
-function withLocks(metadata: Parameters<typeof create>[0]): Parameters<typeof create>[0] {
+function withLocks(metadata: ModuleMetadata): ModuleMetadata {
   return { ...metadata, imports: [LockModule.forRoot(), ...(metadata.imports ?? [])] };
-}
-
-function lockedWith(key: string, options: LockedOptions): Type<{ ship(): Promise<void> }> {
-  @Injectable()
-  class Orders {
-    @Locked(key, options)
-    async ship(): Promise<void> {}
-  }
-  return Orders;
 }
 
 describe('an invalid key or option', () => {
@@ -52,7 +47,11 @@ describe('an invalid key or option', () => {
   it.each(cases)(
     'fails the start, and a call without an application, with the name of the method: %p, %p',
     async (key, options) => {
-      const Orders = lockedWith(key, options);
+      @Injectable()
+      class Orders {
+        @Locked(key, options)
+        async ship(): Promise<void> {}
+      }
       expect(await problems({ providers: [Orders] })).toEqual([expect.stringMatching(/^Orders\.ship: /)]);
       await expect(new Orders().ship()).rejects.toMatchObject({
         code: 'LOCK_CONFIG',
@@ -74,6 +73,9 @@ describe('an application with several mistakes', () => {
 
       @Locked('order', { service: 'nowhere' })
       async pack(): Promise<void> {}
+
+      @Locked('order', { transaction: true })
+      async pay(): Promise<void> {}
     }
 
     @Controller()
@@ -82,31 +84,24 @@ describe('an application with several mistakes', () => {
       async monthly(): Promise<void> {}
     }
 
-    class Wallets {
-      @Locked('wallet')
-      async deposit(): Promise<void> {}
-    }
-
     const found = await problems({
       imports: [LockModule.forRoot()],
       controllers: [Reports],
-      providers: [Orders, { provide: 'WALLETS', useFactory: () => new Wallets() }],
+      providers: [Orders],
     });
     expect(found.toSorted()).toEqual([
       expect.stringMatching(/^LockModule 'default' is imported twice/),
       expect.stringMatching(/^Orders\.bill: minHoldMs .* at most maxHoldMs, which is 1000, not 2000/),
       expect.stringMatching(/^Orders\.pack in \w+ needs the lock service 'nowhere', but its instance has none/),
+      expect.stringMatching(/^Orders\.pay in \w+ has transaction: true, but .*FencedTransactions/),
       expect.stringMatching(/^Orders\.ship: waitMs .* not -1$/),
       expect.stringMatching(/^Reports\.monthly: key must not be an empty string/),
-      expect.stringMatching(/^Wallets\.deposit in \w+ needs .* with new, useFactory or useValue it does not/),
     ]);
   });
 });
 
 describe('an instance of a class with @Locked', () => {
   class Wallets {
-    constructor(readonly balance = 0) {}
-
     @Locked('wallet')
     async deposit(): Promise<string> {
       return 'done';
@@ -119,7 +114,7 @@ describe('an instance of a class with @Locked', () => {
     ['useValue', { provide: Wallets, useValue: new Wallets() }],
   ])('fails the start if it comes from %s', async (_source, provider) => {
     const found = await problems({ providers: [provider] });
-    expect(found).toEqual([expect.stringMatching(/^Wallets\.deposit .* Nest must create the instance/)]);
+    expect(found).toEqual([expect.stringMatching(/^Wallets\.deposit in \w+ needs .* Nest must create the instance/)]);
   });
 
   it('is accepted if Nest created it for a factory, or if a test replaced its locked methods', async () => {
@@ -161,20 +156,6 @@ describe('an override without @Locked', () => {
     const found = await warnings({ providers: [First, Second] });
     expect(found).toEqual([
       expect.stringMatching(/^Between\.visit overrides Base\.visit, but does not repeat its lock decorator/),
-    ]);
-  });
-});
-
-describe('a method with transaction: true', () => {
-  @Injectable()
-  class Wallets {
-    @Locked('wallet', { transaction: true })
-    async deposit(): Promise<void> {}
-  }
-
-  it('fails the start if its LockModule cannot open transactions', async () => {
-    expect(await problems({ providers: [Wallets] })).toEqual([
-      expect.stringMatching(/^Wallets\.deposit in \w+ has transaction: true, but .*FencedTransactions/),
     ]);
   });
 });
@@ -309,7 +290,7 @@ describe('a library with another copy of the package', () => {
 
   it.each(Object.keys(users))('%s: the start fails, and the log names the module and both copies', async (use) => {
     const user = users[use]!();
-    @Module(Reflect.hasMetadata('providers', user) ? { imports: [user] } : { controllers: [user], providers: [user] })
+    @Module({ controllers: [user], providers: [user] })
     class BillingModule {}
     const log = new Log();
     expect(await errorOf(start(withLocks({ imports: [BillingModule] }), log))).toBeInstanceOf(Error);
@@ -335,7 +316,7 @@ describe('a library with another copy of the package', () => {
   });
 
   it('fails the start if the library imports its own LockModule', async () => {
-    const error = await errorOf((await create(withLocks({ imports: [other.LockModule.forRoot()] }))).init());
-    expect(String(error)).toMatch(/LockModule 'default' is imported twice/);
+    const [problem] = await problems({ imports: [other.LockModule.forRoot()] });
+    expect(problem).toMatch(/LockModule 'default' is imported twice/);
   });
 });

@@ -1,3 +1,4 @@
+import assert from 'node:assert';
 import { describe, expect, it } from '@jest/globals';
 import { type ArgumentsHost, Catch, ConflictException, Controller, type ExceptionFilter, Get } from '@nestjs/common';
 import { ExternalContextCreator } from '@nestjs/core';
@@ -5,7 +6,7 @@ import { type BackendClaim, LockConfigError, Locked, LockError, LockErrorFilter 
 import { LockLostError, LockModule, type LockModuleOptions, LockReentrancyError, LockService } from 'nestjs-locked';
 import { type LockErrorAnswer, LockUnavailableError } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { type Client, create, errorOf, Log, serve } from './apps.js';
+import { type Client, create, errorOf, Log, problemsOf, serve, until } from './apps.js';
 
 /** A backend in memory that fails as if it had a server which cannot be reached. */
 class UnreachableBackend extends MemoryBackend {
@@ -27,7 +28,8 @@ class Shop {
   @Get('lost')
   @Locked('other', { maxHoldMs: 20 })
   async lost(): Promise<void> {
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    const { signal } = LockService.current()!;
+    await until(() => signal.aborted);
   }
 
   @Get('nested')
@@ -105,7 +107,7 @@ describe('an HTTP client', () => {
         await this.book();
       }
 
-      @Locked('account', { service: 'accounts' })
+      @Locked('account', { service: 'accounts', waitMs: 0 })
       async book(): Promise<void> {}
     }
     const accounts = LockModule.forRoot({ name: 'accounts', backend: new UnreachableBackend(), leaseMs: 100 });
@@ -152,16 +154,6 @@ describe('answerError', () => {
     expect(await answerOf(send, '/keyless')).toEqual([418, null, { statusCode: 418, code: 'MINE', message: 'mine' }]);
   });
 
-  it('falls back to the default response if it throws, and the error is logged', async () => {
-    const log = new Log();
-    const mistake = new TypeError('mine');
-    const answerError = (): never => {
-      throw mistake;
-    };
-    expect(await answerOf(await shop({ answerError }, log), '/busy')).toMatchObject([423, '1', { statusCode: 423 }]);
-    expect(log.errors).toEqual([mistake]);
-  });
-
   it.each<[string, (usual: LockErrorAnswer) => unknown]>([
     ['a promise', async (usual) => usual],
     ['no status', (usual) => ({ ...usual, status: undefined })],
@@ -170,18 +162,17 @@ describe('answerError', () => {
     ['an invalid retryAfterSeconds', (usual) => ({ ...usual, retryAfterSeconds: '1\r\nSet-Cookie: a=b' })],
     ['details that JSON cannot represent', (usual) => ({ ...usual, details: { fencingToken: 5n } })],
     ['null', () => null],
+    ['nothing, because it throws', () => assert.fail('mine')],
   ])('falls back to the default response if it returns %s, and the mistake is logged', async (_result, mistaken) => {
     const log = new Log();
     const answerError = (_error: unknown, usual: LockErrorAnswer): never => mistaken(usual) as never;
     expect(await answerOf(await shop({ answerError }, log), '/busy')).toMatchObject([423, '1', { statusCode: 423 }]);
-    expect(String(log.errors[0])).toMatch(/answerError must return|BigInt/);
+    expect(String(log.errors[0])).toMatch(/answerError must return|BigInt|mine/);
   });
 
   it('fails the start if two modules have one', async () => {
-    const app = await create({
-      imports: ['default', 'other'].map((name) => LockModule.forRoot({ name, answerError: () => undefined })),
-    });
-    expect(await errorOf(app.init())).toBeInstanceOf(LockConfigError);
+    const imports = ['default', 'other'].map((name) => LockModule.forRoot({ name, answerError: () => undefined }));
+    expect(await problemsOf({ imports })).toEqual([expect.stringContaining('Several LockModules set answerError')]);
   });
 });
 
