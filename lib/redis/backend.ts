@@ -7,15 +7,15 @@ import {
 } from '../core/backend.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../core/clock.js';
 import { LockConfigError } from '../core/errors.js';
-import { CLUSTER_BUCKETS, clusterBucketOf, RedisBucket } from './bucket.js';
-import { RedisChannel } from './channel.js';
+import { CLUSTER_BUCKETS, clusterBucketOf, RedisBucket } from './call-batching.js';
+import { RedisChannel } from './notification-channel.js';
 import { RedisClaim } from './claim.js';
-import { ioredisDriver } from './ioredis.js';
-import { nodeRedisDriver } from './node-redis.js';
+import { ioredisDriver } from './ioredis-driver.js';
+import { nodeRedisDriver } from './node-redis-driver.js';
 import { isIoredis, readConnection, type RedisBackendOptions, type RedisConnection } from './options.js';
-import type { Driver, RedisPort, RedisPortListeners } from './port.js';
+import type { Driver, RedisPort, RedisPortListeners } from './server-contract.js';
 import { serverWarnings } from './server-warnings.js';
-import { RedisServers } from './servers.js';
+import { RedisServers } from './request-routing.js';
 
 /** 72 bits. */
 const PROCESS_ID_CHARACTERS = 12;

@@ -1,13 +1,13 @@
 import type { BackendClaim, ClaimRequest, ClaimStatus, Held, Renewal } from '../core/backend.js';
 import { LockLostError } from '../core/errors.js';
-import type { RedisBucket } from './bucket.js';
+import type { RedisBucket } from './call-batching.js';
 
-/** A waiting claim asks about once in a lease. `calls.lua.ts` keeps it in the queue for half a lease longer. */
+/** A waiting claim asks about once in a lease. `lua/calls.ts` keeps it in the queue for half a lease longer. */
 const LEASES_PER_RETRY = 1.1;
 
 type Notify = (status?: ClaimStatus) => void;
 
-/** What `calls.lua.ts` returns for an attempt. */
+/** What `lua/calls.ts` returns for an attempt. */
 type Reply =
   | number
   | ['waiting', sequence: number, ahead: number, frontLeftMs: number, frontLeaseMs: number, epoch: string]
@@ -17,7 +17,7 @@ type Reply =
 /** One claim on Redis. */
 export class RedisClaim implements BackendClaim {
   private readonly queue: string;
-  /** The claim as `queue.lua.ts` names it, without its owner, which only a call that may join has to send. */
+  /** The claim as `lua/queue.ts` names it, without its owner, which only a call that may join has to send. */
   private readonly name: string;
   /** Settles when the first attempt may be sent. Later calls wait for it, too, so that they are sent in order. */
   private ready: Promise<void> | undefined = undefined;

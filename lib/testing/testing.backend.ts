@@ -4,7 +4,7 @@ import { quote } from '../core/errors.js';
 import type { Lock } from '../core/lock.js';
 import { LockManager } from '../core/lock-manager.js';
 import type { AcquireOptions } from '../core/options.js';
-import { MemoryBackend } from '../memory/memory.backend.js';
+import { MemoryBackend } from '../memory/backend.js';
 
 /** A claim of the application under test. */
 interface ObservedClaim {

@@ -3,7 +3,7 @@ import { LockConfigError } from '../core/errors.js';
 import type { Lock } from '../core/lock.js';
 import type { AcquireOptions, Keys, LockTransactions, RunOptions } from '../core/options.js';
 import { LockManager } from '../core/lock-manager.js';
-import { MemoryBackend } from '../memory/memory.backend.js';
+import { MemoryBackend } from '../memory/backend.js';
 import { LockService } from '../nest/service.js';
 
 /**

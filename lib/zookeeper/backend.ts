@@ -3,14 +3,14 @@ import type { Clock } from '../core/clock.js';
 import { countHolders } from '../core/sharing-rule.js';
 import { ReportAges } from '../reports/report-ages.js';
 import { ZooKeeperClaim, type ZooKeeperParts } from './claim.js';
-import { flights } from './client.js';
-import { openDriver } from './driver.js';
+import { flights } from './safe-driver-calls.js';
+import { openDriver } from './native-driver.js';
 import { readOptions, type ZooKeeperBackendOptions } from './options.js';
-import { type SessionPorts, systemTime } from './ports.js';
-import { claimPrefix, decode, encode, readClaimData, readQueue } from './queue.js';
-import { ZooKeeperRelay } from './relay.js';
+import { type SessionPorts, systemTime } from './session-environment.js';
+import { claimPrefix, decode, encode, readClaimData, readQueue } from './node-names.js';
+import { ZooKeeperRelay } from './server-choosing-relay.js';
 import { SessionPool } from './session-pool.js';
-import type { ZooKeeperSession } from './session.js';
+import type { ZooKeeperSession } from './session-lifetime.js';
 import { UnusedQueues } from './unused-queues.js';
 
 /** How many nodes are read in one flight. */

@@ -1,8 +1,8 @@
 import type { BackendClaim, ClaimRequest, ClaimStatus, Renewal } from '../core/backend.js';
 import { LockLostError } from '../core/errors.js';
 import { countHolders } from '../core/sharing-rule.js';
-import { type NodeTerms, ZooKeeperNode } from './node.js';
-import { claimPrefix, encode, nodesToWatch } from './queue.js';
+import { type NodeTerms, ZooKeeperNode } from './joining-and-leaving.js';
+import { claimPrefix, encode, nodesToWatch } from './node-names.js';
 import type { SessionPool } from './session-pool.js';
 import type { UnusedQueues } from './unused-queues.js';
 

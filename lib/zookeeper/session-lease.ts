@@ -1,4 +1,4 @@
-import type { SessionClock } from './ports.js';
+import type { SessionClock } from './session-environment.js';
 
 // Parts of the session timeout. The sixteenth that is left is for clocks that differ in speed.
 const LEASE = 1 / 2;

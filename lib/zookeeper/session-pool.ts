@@ -1,6 +1,6 @@
 import type { ZooKeeperSettings } from './options.js';
-import type { SessionPorts } from './ports.js';
-import { ZooKeeperSession } from './session.js';
+import type { SessionPorts } from './session-environment.js';
+import { ZooKeeperSession } from './session-lifetime.js';
 
 /**
  * How many bytes of paths a session may have. The server ends a session with one transaction that names all its nodes,

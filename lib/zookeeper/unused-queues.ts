@@ -1,7 +1,7 @@
 import type { Alarm, Clock } from '../core/clock.js';
-import { flights } from './client.js';
+import { flights } from './safe-driver-calls.js';
 import type { SessionPool } from './session-pool.js';
-import { within } from './ports.js';
+import { within } from './session-environment.js';
 
 const CHECK_EVERY_MS = 5_000;
 /** The requests of callers wait behind a flight, so the flights are small. */

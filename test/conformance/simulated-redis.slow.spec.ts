@@ -1,5 +1,5 @@
 import { RedisBackend } from '../../lib/redis/index.js';
-import { loadScript } from '../../lib/redis/scripts/calls.lua.js';
+import { loadScript } from '../../lib/redis/lua/calls.js';
 import { describeBackendConformance } from '../../lib/conformance/index.js';
 import { RedisConnections } from '../simulation/redis/redis-connection.js';
 import { RedisServer } from '../simulation/redis/redis-server.js';

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from '@jest/gl
 import { Cluster } from 'ioredis';
 import { createCluster } from 'redis';
 import { type LockManager } from '../../lib/core/index.js';
-import { clusterBucketOf } from '../../lib/redis/bucket.js';
+import { clusterBucketOf } from '../../lib/redis/call-batching.js';
 import { type RedisConnection } from '../../lib/redis/index.js';
 import { freePort } from '../support/free-port.js';
 import { type ClusterSetUp, startRedisCluster } from '../support/redis-cluster.js';

@@ -7,7 +7,7 @@ import { Cluster, Redis } from 'ioredis';
 import { createClientPool } from 'redis';
 import { LockBackendError, LockConfigError, LockManager } from '../../lib/index.js';
 import { RedisBackend, type RedisBackendOptions } from '../../lib/redis/index.js';
-import { classified } from '../../lib/redis/errors.js';
+import { classified } from '../../lib/redis/error-classification.js';
 import { freePort } from '../support/free-port.js';
 import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisConfig, type RedisServer, startRedisServer } from '../support/redis-server.js';

@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { type ClaimStatus } from '../../lib/core/index.js';
 import { systemClock } from '../../lib/core/clock.js';
-import { RedisBucket } from '../../lib/redis/bucket.js';
-import { RedisChannel } from '../../lib/redis/channel.js';
+import { RedisBucket } from '../../lib/redis/call-batching.js';
+import { RedisChannel } from '../../lib/redis/notification-channel.js';
 import { RedisClaim } from '../../lib/redis/claim.js';
-import { type RedisPort } from '../../lib/redis/port.js';
+import { type RedisPort } from '../../lib/redis/server-contract.js';
 import { until } from '../support/until.js';
 
 const [FIRST, SECOND] = ['1a', '2b'];

@@ -6,7 +6,7 @@ export function startRedisProxy(server: { readonly port: number }): Promise<TcpP
   return TcpProxy.start(server.port, resp);
 }
 
-/** Matches requests with a call that has one of the letters, as `calls.lua.ts` explains them. */
+/** Matches requests with a call that has one of the letters, as `lua/calls.ts` explains them. */
 export function asks(letters: string): (request: Buffer) => boolean {
   const verbs = new RegExp(`\\r\\n[jtJTrwp]*[${letters}][jtJTrwp]*\\r\\n`);
   return (request) => verbs.test(request.toString('latin1'));

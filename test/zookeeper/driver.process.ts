@@ -6,7 +6,7 @@ import { isMainThread, parentPort, Worker, workerData } from 'node:worker_thread
 import { isLockError, LockManager } from '../../lib/index.js';
 import { CLOSE_INHERITED } from '../support/close-inherited.js';
 import { ZooKeeperProxies } from '../support/zookeeper-proxies.js';
-import { openDriver } from '../../lib/zookeeper/driver.js';
+import { openDriver } from '../../lib/zookeeper/native-driver.js';
 import { ZooKeeperBackend } from '../../lib/zookeeper/index.js';
 
 /** Situations that have once ended the process or its session. Each resolves to what it has observed. */

@@ -2,7 +2,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { loadDriver } from '../../lib/zookeeper/driver.js';
+import { loadDriver } from '../../lib/zookeeper/native-driver.js';
 import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { startZooKeeperServer, type ZooKeeperServer } from '../support/zookeeper-server.js';
 

@@ -9,7 +9,7 @@ import {
   readClaimName,
   readQueue,
   sequenceFrom,
-} from '../../lib/zookeeper/queue.js';
+} from '../../lib/zookeeper/node-names.js';
 
 const maxHolders = fc.oneof(fc.constant(1), fc.integer({ min: 1, max: 4 }), fc.constant(Infinity));
 const queue = fc

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
 import { type LockBackend, type ClaimStatus } from '../../lib/core/backend.js';
 import { ZooKeeperBackend } from '../../lib/zookeeper/index.js';
-import { type SessionClock, systemTime } from '../../lib/zookeeper/ports.js';
+import { type SessionClock, systemTime } from '../../lib/zookeeper/session-environment.js';
 import { until } from '../support/until.js';
 import { type TcpProxy } from '../support/tcp-proxy.js';
 import { describeOnZooKeeper } from '../support/zookeeper-installed.js';

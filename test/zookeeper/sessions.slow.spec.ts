@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { LockConfigError, LockManager } from '../../lib/core/index.js';
 import { ZooKeeperBackend } from '../../lib/zookeeper/index.js';
-import { type DriverHandle, openDriver } from '../../lib/zookeeper/driver.js';
+import { type DriverHandle, openDriver } from '../../lib/zookeeper/native-driver.js';
 import { until } from '../support/until.js';
 import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { ZooKeeperProxies } from '../support/zookeeper-proxies.js';

@@ -1,4 +1,4 @@
-import { loadScript } from '../../../lib/redis/scripts/calls.lua.js';
+import { loadScript } from '../../../lib/redis/lua/calls.js';
 import { type Family } from '../families/family.js';
 import { redisFamily } from '../families/redis.family.js';
 import { type PlantedBug } from './planted-bug.js';
@@ -38,7 +38,7 @@ export const redisBugs: readonly PlantedBug[] = [
 function withBug(...changes: readonly (readonly [from: string, to: string])[]): Family {
   const { text } = loadScript({ cluster: false });
   const changed = changes.reduce((text, [from, to]) => {
-    if (!text.includes(from)) throw new Error(`calls.lua.ts no longer contains ${from}. Plant the bug elsewhere.`);
+    if (!text.includes(from)) throw new Error(`lua/calls.ts no longer contains ${from}. Plant the bug elsewhere.`);
     return text.replace(from, () => to);
   }, text);
   return redisFamily(changed);

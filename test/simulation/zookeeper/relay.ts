@@ -1,4 +1,4 @@
-import { type Relay } from '../../../lib/zookeeper/ports.js';
+import { type Relay } from '../../../lib/zookeeper/session-environment.js';
 import { type Ensemble } from './ensemble.js';
 import { type Hello, type Request } from './member.js';
 import { type DriverEnd, type Way, Wire } from './wire.js';

@@ -1,4 +1,4 @@
-import type { ZooKeeperClient } from './client.js';
+import type { ZooKeeperClient } from './safe-driver-calls.js';
 
 /** After a lost connection, the driver names all watched paths in one request, which may have a megabyte. */
 const MAX_BYTES = 900_000;

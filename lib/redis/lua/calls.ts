@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import { QUEUE } from './queue.lua.js';
-import { REPORTS } from './reports.lua.js';
+import { QUEUE } from './queue.js';
+import { REPORTS } from './reports.js';
 
 /**
  * Makes the calls of several claims of one bucket, in order, each as if it were alone.
@@ -10,7 +10,7 @@ import { REPORTS } from './reports.lua.js';
  * KEYS[#KEYS]  the last sequence that was given in this bucket; only if a call may join
  * ARGV[1]      server time in µs after which no claim may join, because its client no longer waits for it; or 0
  * ARGV[2]      the verbs of all calls, one letter each
- * ARGV[i+2]    what the i-th call is about. `queue.lua.ts` describes a claim; its name is all before the owner
+ * ARGV[i+2]    what the i-th call is about. `lua/queue.ts` describes a claim; its name is all before the owner
  *
  * VERB         ABOUT                       WHAT IT DOES
  * j  join      <claim>                     joins the queue unless the claim is in it, and restarts its lease

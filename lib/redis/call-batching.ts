@@ -1,7 +1,7 @@
 import type { Clock } from '../core/clock.js';
-import type { RedisChannel } from './channel.js';
-import { classified } from './errors.js';
-import type { RedisPort } from './port.js';
+import type { RedisChannel } from './notification-channel.js';
+import { classified } from './error-classification.js';
+import type { RedisPort } from './server-contract.js';
 
 /** How many hash slots the locks of a Cluster are spread over. */
 export const CLUSTER_BUCKETS = 64;
@@ -14,7 +14,7 @@ const MAX_CALLS_PER_COMMAND = 32;
 /** Callers seldom wait for a renewal. But more of them would block the server for its other clients. */
 const MAX_RENEWALS_PER_COMMAND = 250;
 
-/** The calls, and their letters; `calls.lua.ts` describes them. */
+/** The calls, and their letters; `lua/calls.ts` describes them. */
 const LETTERS = {
   join: 'j',
   try: 't',
@@ -78,7 +78,7 @@ export class RedisBucket {
     return `${this.name}reports`;
   }
 
-  /** Returns what `read` makes of the reply, which `calls.lua.ts` describes. */
+  /** Returns what `read` makes of the reply, which `lua/calls.ts` describes. */
   call<T>(verb: CallVerb, queue: string, call: string, read: (reply: unknown) => T | Promise<T>): Promise<T> {
     const batch = (this.batch ??= this.begin());
     batch.queues.push(queue);

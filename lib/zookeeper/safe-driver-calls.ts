@@ -1,7 +1,7 @@
 import { LockConfigError } from '../core/errors.js';
-import type { Done, DriverHandle, Stat } from './driver.js';
+import type { Done, DriverHandle, Stat } from './native-driver.js';
 import type { ZooKeeperSettings } from './options.js';
-import type { SessionPorts } from './ports.js';
+import type { SessionPorts } from './session-environment.js';
 
 // Codes of the driver. From the first one of the server down, they are answers of the server.
 const FIRST_OF_SERVER = -100;

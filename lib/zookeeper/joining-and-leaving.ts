@@ -1,7 +1,7 @@
 import { isLockError } from '../core/errors.js';
-import type { ZooKeeperClient } from './client.js';
-import { claimData, type Queue, readQueue, sequenceFrom } from './queue.js';
-import type { ZooKeeperSession } from './session.js';
+import type { ZooKeeperClient } from './safe-driver-calls.js';
+import { claimData, type Queue, readQueue, sequenceFrom } from './node-names.js';
+import type { ZooKeeperSession } from './session-lifetime.js';
 
 /** What all nodes of a claim have in common. */
 export interface NodeTerms {

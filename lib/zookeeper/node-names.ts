@@ -1,4 +1,4 @@
-import type { Stat } from './driver.js';
+import type { Stat } from './native-driver.js';
 
 /** What the name of a claim's node says: `<id>,<max holders>,<number>`. The server appends the number. */
 export interface ClaimName {

@@ -1,6 +1,6 @@
 import { uptime } from 'node:os';
 import { type Clock, systemClock } from '../core/clock.js';
-import type { OpenDriver } from './driver.js';
+import type { OpenDriver } from './native-driver.js';
 import type { ZooKeeperSettings } from './options.js';
 
 /** What a session uses of its environment. A simulation replaces it. */

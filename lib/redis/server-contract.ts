@@ -6,7 +6,7 @@ export interface RedisPort {
   readonly cluster: boolean;
   /** Whether `run` would write to the socket now, before it returns. */
   readonly writesAtOnce: boolean;
-  /** Runs the script `calls.lua.ts` once. After a rejection it may have run, or may still run. */
+  /** Runs the script `lua/calls.ts` once. After a rejection it may have run, or may still run. */
   run(keys: readonly string[], args: Arguments): Promise<unknown>;
   /**
    * Resolves when the server has confirmed the subscription, also if there was one before. If the server does not

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ZooKeeperSettings } from './options.js';
-import { MAX_SILENCE, type Relay, type SessionClock, within } from './ports.js';
+import { MAX_SILENCE, type Relay, type SessionClock, within } from './session-environment.js';
 
 /** Part of the session timeout for which the relay waits for a server. */
 const PATIENCE_PER_TIMEOUT = 1 / 3;

@@ -1,5 +1,5 @@
 /**
- * The functions that `calls.lua.ts` needs for a queue that may have other claims. Making them takes 10 µs, and most
+ * The functions that `lua/calls.ts` needs for a queue that may have other claims. Making them takes 10 µs, and most
  * locks are thin.
  *
  * A thin lock is a claim that has a key for itself: a string `<sequence> <claim>`, which expires with the lease.
@@ -136,7 +136,7 @@ end
 
 -- The holders of a queue: their number, their lowest maxHolders, and how many have that. "all" is the maxHolders of
 -- every claim if they have the same. Otherwise a script counts the holders once, and keeps the count up to date. A
--- queue of one claim is looked at again, because calls.lua.ts changes it without this.
+-- queue of one claim is looked at again, because lua/calls.ts changes it without this.
 local known = {}
 local function holdersOf(queue, size)
   local holders = known[queue]

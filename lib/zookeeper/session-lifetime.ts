@@ -1,10 +1,10 @@
 import type { Alarm } from '../core/clock.js';
-import { ZooKeeperClient } from './client.js';
-import type { DriverHandle } from './driver.js';
+import { ZooKeeperClient } from './safe-driver-calls.js';
+import type { DriverHandle } from './native-driver.js';
 import type { ZooKeeperSettings } from './options.js';
-import { MAX_SILENCE, type Relay, type SessionPorts, within } from './ports.js';
+import { MAX_SILENCE, type Relay, type SessionPorts, within } from './session-environment.js';
 import { HEARTBEATS_PER_TIMEOUT, SessionLease } from './session-lease.js';
-import { SessionWatches } from './watches.js';
+import { SessionWatches } from './session-watches.js';
 
 /**
  * One session: opening → connected ⇄ disconnected → ended. Its claims end with it, and no other session takes them

@@ -1,6 +1,6 @@
 import { LockConfigError, notSent } from '../core/errors.js';
-import { classified } from './errors.js';
-import type { Arguments, Client, Driver } from './port.js';
+import { classified } from './error-classification.js';
+import type { Arguments, Client, Driver } from './server-contract.js';
 
 /** How long no request tries again to open a connection that could not be opened. */
 const PAUSE_MS = 250;

@@ -1,5 +1,5 @@
 import type { Held } from '../core/backend.js';
-import type { RedisPort } from './port.js';
+import type { RedisPort } from './server-contract.js';
 
 /** A claim that gets notifications. */
 interface Listener {

@@ -1,7 +1,7 @@
 import { REPORT_LIFETIME_MS } from '../../core/backend.js';
 
 /**
- * The functions that `calls.lua.ts` needs for the reports of processes. Each report is a key that expires. A sorted set
+ * The functions that `lua/calls.ts` needs for the reports of processes. Each report is a key that expires. A sorted set
  * lists their ids, with the time at which each was written, in ms of the server's clock.
  */
 export const REPORTS = `

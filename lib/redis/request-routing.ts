@@ -1,8 +1,8 @@
 import { LockConfigError } from '../core/errors.js';
-import { beforeSending, Connections } from './connection.js';
-import { classified } from './errors.js';
-import type { Arguments, Driver, RedisPort, RedisPortListeners } from './port.js';
-import { loadScript, type Script } from './scripts/calls.lua.js';
+import { beforeSending, Connections } from './connection-lifetime.js';
+import { classified } from './error-classification.js';
+import type { Arguments, Driver, RedisPort, RedisPortListeners } from './server-contract.js';
+import { loadScript, type Script } from './lua/calls.js';
 
 /** When to subscribe again after that has failed. */
 const RESUBSCRIBE_MS = 500;
