@@ -42,8 +42,8 @@ export class MemoryBackend implements LockBackend {
   private readonly queues = new Map<string, Queue>();
   private readonly clock: Clock;
   private readonly expires: boolean;
-  /** Ids of evicted claims, with the time when their lease would have ended, in milliseconds of `clock.now()`. */
-  private readonly evicted = new Map<string, number>();
+  /** Ids of evicted claims, until they are withdrawn. */
+  private readonly evicted = new Set<string>();
   /** By the ids of their lock managers, with the time at which they were written. */
   private readonly written = new Map<string, { readonly report: string; readonly at: number }>();
   private lastSequence = 0;
@@ -94,9 +94,7 @@ export class MemoryBackend implements LockBackend {
     const queue = this.living(key);
     const entry = queue?.entries.get(id);
     if (queue === undefined || entry === undefined) return false;
-    const now = this.clock.now();
-    for (const [evictedId, endsAt] of this.evicted) if (endsAt <= now) this.evicted.delete(evictedId);
-    this.evicted.set(id, entry.leaseEndsAt);
+    this.evicted.add(id);
     this.remove(queue, entry);
     entry.notify?.();
     return true;
@@ -115,7 +113,7 @@ export class MemoryBackend implements LockBackend {
 
   private attempt(request: ClaimRequest, enqueue: boolean, notify: Entry['notify']): ClaimStatus {
     const queue = this.living(request.key) ?? newQueue();
-    if (this.evicted.size > 0 && this.isEvicted(request)) throw new LockLostError(request.key, 'forced');
+    if (this.evicted.size > 0 && this.evicted.has(request.id)) throw new LockLostError(request.key, 'forced');
     const entry = queue.entries.get(request.id) ?? this.join(queue, request);
     entry.notify = notify;
     entry.leaseEndsAt = this.clock.now() + this.leaseOf(request.leaseMs);
@@ -126,7 +124,7 @@ export class MemoryBackend implements LockBackend {
 
   private renew(request: ClaimRequest, leaseMs: number): Renewal {
     const entry = this.living(request.key)?.entries.get(request.id);
-    if (entry === undefined) return this.isEvicted(request) ? 'evicted' : 'gone';
+    if (entry === undefined) return this.evicted.has(request.id) ? 'evicted' : 'gone';
     entry.leaseEndsAt = this.clock.now() + this.leaseOf(leaseMs);
     return 'kept';
   }
@@ -138,10 +136,6 @@ export class MemoryBackend implements LockBackend {
     if (queue === undefined || entry === undefined) return false;
     this.remove(queue, entry);
     return true;
-  }
-
-  private isEvicted({ id }: ClaimRequest): boolean {
-    return (this.evicted.get(id) ?? 0) > this.clock.now();
   }
 
   private leaseOf(leaseMs: number): number {

@@ -7,13 +7,15 @@ import {
 } from '../core/backend.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../core/clock.js';
 import { LockConfigError } from '../core/errors.js';
-import { CLUSTER_BUCKETS, clusterBucketOf, RedisBucket } from './call-batching.js';
+import { RedisBucket } from './call-batching.js';
+import { CLUSTER_BUCKETS, clusterBucketOf } from './cluster-buckets.js';
+import type { Driver } from './driver-contract.js';
 import { RedisChannel } from './notification-channel.js';
 import { RedisClaim } from './claim.js';
 import { ioredisDriver } from './ioredis-driver.js';
 import { nodeRedisDriver } from './node-redis-driver.js';
-import { isIoredis, readConnection, type RedisBackendOptions, type RedisConnection } from './options.js';
-import type { Driver, RedisPort, RedisPortListeners } from './server-contract.js';
+import { isIoredis, readOptions, type RedisBackendOptions, type RedisConnection } from './options.js';
+import type { RedisPort, RedisPortListeners } from './server-contract.js';
 import { serverWarnings } from './server-warnings.js';
 import { RedisServers } from './request-routing.js';
 
@@ -52,14 +54,7 @@ export class RedisBackend implements LockBackend {
       readonly connection?: (listeners: RedisPortListeners) => RedisPort;
     } = {},
   ) {
-    const connection = readConnection(options);
-    const { prefix = 'lock', commandTimeoutMs = 1_000, onWarning = warnProcess } = options;
-    if (typeof prefix !== 'string' || /[{}]/.test(prefix)) {
-      throw new LockConfigError('prefix must be a string without braces, because braces select the hash slot');
-    }
-    if (!(commandTimeoutMs >= 10 && commandTimeoutMs <= 60_000)) {
-      throw new LockConfigError('commandTimeoutMs must be a number of milliseconds from 10 to 60000');
-    }
+    const { connection, prefix, commandTimeoutMs, onWarning } = readOptions(options);
     this.warn = onWarning;
     this.process = (ports.random ?? systemRandom).id().slice(0, PROCESS_ID_CHARACTERS);
     const listeners: RedisPortListeners = {
@@ -70,7 +65,7 @@ export class RedisBackend implements LockBackend {
     this.connection =
       ports.connection?.(listeners) ??
       new RedisServers(driverOf(connection, commandTimeoutMs), commandTimeoutMs, listeners);
-    this.prefix = `${keyPrefixOf(connection)}${prefix}`;
+    this.prefix = prefix;
     this.buckets = Array.from({ length: this.connection.cluster ? CLUSTER_BUCKETS : 1 }, (_, number) => {
       const name = `${this.prefix}:{${number}}:`;
       const channel = new RedisChannel(`${name}notify:${this.process}`, this.connection);
@@ -178,17 +173,6 @@ function driverOf(connection: RedisConnection, timeoutMs: number): Driver {
   if (!('client' in connection)) return ioredisDriver(connection, timeoutMs);
   const { client } = connection;
   return isIoredis(client) ? ioredisDriver({ client }, timeoutMs) : nodeRedisDriver(client, timeoutMs);
-}
-
-function keyPrefixOf(connection: RedisConnection): string {
-  // ioredis reads its options from the query of a URL.
-  if ('url' in connection) return new URL(connection.url).searchParams.get('keyPrefix') ?? '';
-  if ('options' in connection) return connection.options.keyPrefix ?? '';
-  return isIoredis(connection.client) ? (connection.client.options.keyPrefix ?? '') : '';
-}
-
-function warnProcess(warning: string): void {
-  process.emitWarning(warning, 'RedisLockWarning');
 }
 
 function escapeGlob(text: string): string {

@@ -1,6 +1,6 @@
 import { LockConfigError, notSent } from '../core/errors.js';
 import { classified } from './error-classification.js';
-import type { Arguments, Client, Driver } from './server-contract.js';
+import type { Arguments, Client, Driver } from './driver-contract.js';
 
 /** How long no request tries again to open a connection that could not be opened. */
 const PAUSE_MS = 250;
@@ -136,17 +136,10 @@ class Connection {
 }
 
 /** Waits for what a request needs. Rejects before its caller gives up, because no request must be sent after that. */
-export async function beforeSending<T>(needed: Promise<T>, timeoutMs: number): Promise<T> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<never>((_, reject) => {
-    const error = new Error(`no connection to the server within ${timeoutMs} ms`);
-    timer = setTimeout(() => reject(error), timeoutMs * 0.9);
+export function beforeSending<T>(needed: Promise<T>, timeoutMs: number): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const fail = (error: Error): void => reject(notSent(error));
+    const timer = setTimeout(fail, timeoutMs * 0.9, new Error(`no connection to the server within ${timeoutMs} ms`));
+    void needed.then(resolve, fail).finally(() => clearTimeout(timer));
   });
-  try {
-    return await Promise.race([needed, late]);
-  } catch (error) {
-    throw notSent(error as Error);
-  } finally {
-    clearTimeout(timer);
-  }
 }

@@ -35,7 +35,8 @@ const REWORDED = [
  */
 export function classified(error: unknown, cluster: boolean): Error {
   if (isLockError(error)) return error;
-  const { name = 'Error', message = String(error) } = innermost(error);
+  // If no node of a Cluster can be used, the reason is only in a property of the error.
+  const { name = 'Error', message = String(error) }: Partial<Error> = Object(error).lastNodeError ?? Object(error);
   const cause = Object.assign(new Error(message), { name });
   if (/\bOOM\b/.test(message)) {
     const problem = `redis: the server is out of memory, and grants no new locks until some is freed (${message})`;
@@ -49,10 +50,4 @@ export function classified(error: unknown, cluster: boolean): Error {
     : CONFIG.find(([pattern]) => pattern.test(message))?.[1];
   if (advice !== undefined) return new LockConfigError(`redis: ${advice} (${fact})`, undefined, { cause });
   return fact === message ? cause : new Error(fact, { cause });
-}
-
-/** If no node of a Cluster can be used, the reason is only in a property of the error. */
-function innermost(error: unknown): { readonly name?: string; readonly message?: string } {
-  const { lastNodeError } = Object(error) as { lastNodeError?: Error | null };
-  return lastNodeError ?? Object(error);
 }

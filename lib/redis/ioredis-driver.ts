@@ -1,7 +1,7 @@
 import type { Cluster, Redis, RedisOptions } from 'ioredis';
 import { LockConfigError } from '../core/errors.js';
 import type { IoredisConnection } from './options.js';
-import { addressOf, type Client, type ClientListeners, type Driver, type Server, serverOf } from './server-contract.js';
+import { addressOf, type Client, type ClientListeners, type Driver, type Server, serverOf } from './driver-contract.js';
 
 /** Kept, because jest refuses an import between two tests. */
 let loaded: Promise<Pick<typeof import('ioredis'), 'Redis'>> | undefined;

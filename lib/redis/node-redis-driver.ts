@@ -1,6 +1,6 @@
 import type { RedisClientType, RedisClusterType, RedisSentinelType } from 'redis';
 import type { NodeRedisClient } from './options.js';
-import { addressOf, type Client, type ClientListeners, type Driver, serverOf } from './server-contract.js';
+import { addressOf, type Client, type ClientListeners, type Driver, serverOf } from './driver-contract.js';
 
 /** A client of one server, as `createClient` returns it. */
 type ServerClient = RedisClientType;

@@ -45,16 +45,29 @@ export type RedisBackendOptions = RedisConnection & {
   readonly onWarning?: ((warning: string) => void) | undefined;
 };
 
-const CONNECTION = { url: true, options: true, client: true } as const;
+const NAMES = { url: true, options: true, client: true, prefix: true, commandTimeoutMs: true, onWarning: true };
 
 /**
- * Checks the names of the options, and returns how to connect.
+ * Returns the options with all defaults. `prefix` begins with the `keyPrefix` of ioredis.
  *
  * @throws LockConfigError without any part of a URL, because it may contain a password.
  */
-export function readConnection(options: Partial<Record<keyof typeof CONNECTION, unknown>>): RedisConnection {
-  checkNames(options ?? {}, { ...CONNECTION, prefix: true, commandTimeoutMs: true, onWarning: true });
-  const named = (['url', 'options', 'client'] as const).filter((each) => each in (options ?? {}));
+export function readOptions(options: RedisBackendOptions) {
+  checkNames(options ?? {}, NAMES);
+  const connection = readConnection(options ?? {});
+  const { prefix = 'lock', commandTimeoutMs = 1_000 } = options;
+  if (typeof prefix !== 'string' || /[{}]/.test(prefix)) {
+    throw new LockConfigError('prefix must be a string without braces, because braces select the hash slot');
+  }
+  if (!(commandTimeoutMs >= 10 && commandTimeoutMs <= 60_000)) {
+    throw new LockConfigError('commandTimeoutMs must be a number of milliseconds from 10 to 60000');
+  }
+  const onWarning = options.onWarning ?? ((warning) => process.emitWarning(warning, 'RedisLockWarning'));
+  return { connection, prefix: `${keyPrefixOf(connection)}${prefix}`, commandTimeoutMs, onWarning };
+}
+
+function readConnection(options: Partial<Record<'url' | 'options' | 'client', unknown>>): RedisConnection {
+  const named = (['url', 'options', 'client'] as const).filter((each) => each in options);
   const [way, ...others] = named.filter((each) => options[each] !== undefined);
   // Without a value, ioredis would connect to localhost.
   if (way === undefined && named[0] !== undefined)
@@ -76,6 +89,13 @@ export function readConnection(options: Partial<Record<keyof typeof CONNECTION, 
     );
   }
   return { [way]: given } as unknown as RedisConnection;
+}
+
+function keyPrefixOf(connection: RedisConnection): string {
+  // ioredis reads its options from the query of a URL.
+  if ('url' in connection) return new URL(connection.url).searchParams.get('keyPrefix') ?? '';
+  if ('options' in connection) return connection.options.keyPrefix ?? '';
+  return isIoredis(connection.client) ? (connection.client.options.keyPrefix ?? '') : '';
 }
 
 export function isIoredis(client: object): client is Redis | Cluster {

@@ -1,7 +1,8 @@
 import { LockConfigError } from '../core/errors.js';
 import { beforeSending, Connections } from './connection-lifetime.js';
 import { classified } from './error-classification.js';
-import type { Arguments, Driver, RedisPort, RedisPortListeners } from './server-contract.js';
+import type { Arguments, Driver } from './driver-contract.js';
+import type { RedisPort, RedisPortListeners } from './server-contract.js';
 import { loadScript, type Script } from './lua/calls.js';
 
 /** When to subscribe again after that has failed. */

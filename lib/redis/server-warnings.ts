@@ -1,6 +1,3 @@
-const OLDEST = [6, 2];
-const OLDEST_CLUSTER = [7, 0];
-
 /** Returns the settings of a server that may cost locks, one sentence each, from its reply to `INFO`. */
 export function serverWarnings(info: string, cluster: boolean): string[] {
   const facts = new Map(info.split(/\r?\n/).map((line) => line.split(':', 2) as [string, string]));
@@ -24,15 +21,10 @@ export function serverWarnings(info: string, cluster: boolean): string[] {
         'see its locks. Set client to a Cluster client.',
     );
   }
-  const valkey = facts.has('valkey_version');
   const version = facts.get('redis_version') ?? '';
-  const oldest = cluster ? OLDEST_CLUSTER : OLDEST;
-  const [major = 0, minor = 0] = version.split('.').map(Number);
-  const tooOld = major < oldest[0]! || (major === oldest[0] && minor < oldest[1]!);
-  if (!valkey && version !== '' && tooOld) {
-    warnings.push(
-      `Redis ${version} is too old. Locks need version ${oldest.join('.')}${cluster ? ' in a Cluster' : ''} or newer.`,
-    );
+  const oldest = cluster ? '7.0 in a Cluster' : '6.2';
+  if (!facts.has('valkey_version') && parseFloat(version) < parseFloat(oldest)) {
+    warnings.push(`Redis ${version} is too old. Locks need version ${oldest} or newer.`);
   }
   return warnings;
 }

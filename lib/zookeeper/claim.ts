@@ -2,7 +2,8 @@ import type { BackendClaim, ClaimRequest, ClaimStatus, Renewal } from '../core/b
 import { LockLostError } from '../core/errors.js';
 import { countHolders } from '../core/sharing-rule.js';
 import { type NodeTerms, ZooKeeperNode } from './joining-and-leaving.js';
-import { claimPrefix, encode, nodesToWatch } from './node-names.js';
+import { claimPrefix, encode } from './node-names.js';
+import { nodesToWatch } from './nodes-to-watch.js';
 import type { SessionPool } from './session-pool.js';
 import type { UnusedQueues } from './unused-queues.js';
 

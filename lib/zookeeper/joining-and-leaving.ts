@@ -1,6 +1,7 @@
 import { isLockError } from '../core/errors.js';
 import type { ZooKeeperClient } from './safe-driver-calls.js';
-import { claimData, type Queue, readQueue, sequenceFrom } from './node-names.js';
+import { claimData, type Queue, readQueue } from './node-names.js';
+import type { Stat } from './native-driver.js';
 import type { ZooKeeperSession } from './session-lifetime.js';
 
 /** What all nodes of a claim have in common. */
@@ -155,4 +156,19 @@ export class ZooKeeperNode {
       return readQueue(children?.names ?? []);
     });
   }
+}
+
+/**
+ * Returns the sequence of a new claim: the id of the transaction that created its node, which the server does not tell.
+ * It is that of the latest change of the queue, if nothing else changed between two readings just before and just after
+ * the creation. undefined: something did.
+ *
+ * `before` is undefined if the queue was created in the same flight.
+ */
+export function sequenceFrom(before: Stat | undefined, after: Stat): bigint | undefined {
+  const isSameQueue = before === undefined || before.czxid === after.czxid;
+  // The `cversion` counts the children that were created and those that were deleted.
+  const changes = after.cversion - (before?.cversion ?? 0);
+  const added = after.numChildren - (before?.numChildren ?? 0);
+  return isSameQueue && changes === 1 && added === 1 ? BigInt(after.pzxid) : undefined;
 }

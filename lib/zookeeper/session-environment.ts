@@ -67,7 +67,6 @@ export async function within<T>(clock: Clock, ms: number, promise: Promise<T>, p
   const timeout = new Promise<never>((_, reject) => {
     ({ cancel } = clock.alarm(ms, () => reject(new Error(`${problem} within ${Math.round(ms)} ms`))));
   });
-  promise.catch(() => undefined);
   try {
     return await Promise.race([promise, timeout]);
   } finally {
