@@ -1,4 +1,3 @@
-import { it } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { startRedisCluster } from '../support/redis-cluster.js';
 import { conformanceOnRedis, leastPermissions, clusterPermissions, type Started } from './redis-conformance.js';
@@ -20,5 +19,5 @@ const start = async (): Promise<Started> => {
 /** The cases of claims in one mode, and those of locks that concern connections. The others use the same calls. */
 const only = /^claims: (?!.*\[limit)|^locks: .*(reply|fails|killed)(?!.*\[limit)/;
 
-// The cases run one after another. Each client connects to all nodes, so ten concurrent cases would time out.
-conformanceOnRedis('Cluster, with the least permissions', start, { register: it, only });
+// Each client connects to all nodes, so ten concurrent cases would time out.
+conformanceOnRedis('Cluster, with the least permissions', start, { atOnce: 3, only });

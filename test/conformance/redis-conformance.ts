@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { RedisBackend, type RedisConnection } from '../../lib/redis/index.js';
-import { describeBackendConformance, type TestRunner } from '../../lib/conformance/index.js';
+import { describeBackendConformance } from '../../lib/conformance/index.js';
 import { paced } from '../support/paced.js';
-import { ONE_MODE } from './one-mode.js';
+import { lanes } from './lanes.js';
 
 /** The servers of one topology, and how a client connects to them. */
 export interface Started {
@@ -15,15 +15,16 @@ export interface Started {
 }
 
 /**
- * Runs the conformance suite on the servers that `start` starts. Its cases run concurrently unless `register` is given.
- * `only`: the cases that are run. Default: each in one mode.
+ * Runs the conformance suite on the servers that `start` starts. `only` selects the cases, and `atOnce` limits how many
+ * of them run concurrently.
  */
 export function conformanceOnRedis(
   name: string,
   start: () => Promise<Started>,
-  { register = it.concurrent, only = ONE_MODE }: { readonly register?: TestRunner['it']; readonly only?: RegExp } = {},
+  { only, atOnce = Infinity }: { readonly only: RegExp; readonly atOnce?: number },
 ): void {
   describe(`redis, ${name}`, () => {
+    const inLane = lanes(atOnce);
     let started: Started;
     beforeAll(async () => {
       started = await start();
@@ -42,7 +43,7 @@ export function conformanceOnRedis(
         },
         leaseMs: paced(600),
       },
-      { it: register, only },
+      { it: (title, run) => it.concurrent(title, () => inLane(run)), only },
     );
   });
 }

@@ -1,4 +1,3 @@
-import { it } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient, createCluster, createSentinel } from 'redis';
@@ -73,5 +72,5 @@ conformanceOnRedis(
     });
     return { connection: () => ({ client }), primaries: () => nodes.map(({ admin }) => admin), stop };
   },
-  { register: it, only },
+  { atOnce: 3, only },
 );

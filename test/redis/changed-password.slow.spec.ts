@@ -1,14 +1,13 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, expect } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient, createCluster } from 'redis';
 import { LockConfigError } from '../../lib/core/index.js';
 import type { RedisConnection } from '../../lib/redis/index.js';
-import { freePort } from '../support/free-port.js';
 import { describeOnRedis } from '../support/redis-installed.js';
-import { type RedisServer, startRedisServer } from '../support/redis-server.js';
+import { type RedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
-import { LockManagers } from './lock-managers.js';
+import { it, oneNodeCluster, type OwnRedis, untilWaiting } from './own-redis.js';
 
 const username = 'locks';
 
@@ -107,49 +106,23 @@ const ON_A_CLUSTER: readonly [name: string, connect: Connect][] = [
 ];
 
 describeOnRedis('after the password of Redis has changed, the locks log in with the new password of', () => {
-  const managers = new LockManagers();
-  let server: RedisServer;
-  afterEach(async () => {
-    await managers.close();
-    for (const close of closes.splice(0)) close();
-  });
+  afterAll(() => closes.forEach((close) => close()));
+  for (const [name, connect] of ON_A_SERVER) it(name, (redis) => changeTwice(redis, redis.server, connect));
+  for (const [name, connect] of ON_A_CLUSTER) {
+    it(name, async (redis) => changeTwice(redis, await oneNodeCluster(redis), connect));
+  }
 
-  describe('a client of one server:', () => {
-    beforeAll(async () => {
-      server = await startRedisServer();
-    });
-    afterAll(() => server.stop());
-    it.each(ON_A_SERVER)('%s', (_name, connect) => changeTwice(connect));
-  });
-
-  describe('a client of a Cluster:', () => {
-    beforeAll(async () => {
-      const config = async () => ({
-        'cluster-enabled': 'yes',
-        'cluster-port': await freePort(),
-        'cluster-announce-ip': '127.0.0.1',
-      });
-      server = await startRedisServer({ config });
-      await server.admin.call('CLUSTER', 'ADDSLOTSRANGE', '0', '16383');
-      await until('the Cluster has all slots', async () =>
-        String(await server.admin.call('CLUSTER', 'INFO')).includes('cluster_state:ok'),
-      );
-    });
-    afterAll(() => server.stop());
-    it.each(ON_A_CLUSTER)('%s', (_name, connect) => changeTwice(connect));
-  });
-
-  async function changeTwice(connect: Connect): Promise<void> {
+  async function changeTwice(redis: OwnRedis, server: RedisServer, connect: Connect): Promise<void> {
     const setUser = (...rules: string[]) => server.admin.call('ACL', 'SETUSER', username, ...rules);
     const killClients = () => server.admin.call('CLIENT', 'KILL', 'USER', username);
     await setUser('reset', 'on', '>first', '+@all', '~*', '&*');
     const { via, changePassword } = connect(server.port, 'first');
-    const locks = managers.open({ via, leaseMs: 30_000, waitMs: 20_000, localHandOffs: 0 });
+    const locks = redis.manager({ via, leaseMs: 30_000, localHandOffs: 0 });
     /** Needs both connections: one for commands and one for messages. */
     const handOver = async (): Promise<void> => {
       const lock = await locks.acquire('a');
       const waiting = locks.acquire('a');
-      await until('a caller waits', async () => (await locks.inspect('a')).waiters.length === 1);
+      await untilWaiting(locks);
       await lock.release();
       await (await waiting).release();
     };

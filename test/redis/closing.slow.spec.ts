@@ -2,8 +2,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { freePort } from '../support/free-port.js';
+import { expect, it } from '@jest/globals';
 import { startRedisCluster } from '../support/redis-cluster.js';
 import { describeOnRedis } from '../support/redis-installed.js';
 import { startRedisSentinel } from '../support/redis-sentinel.js';
@@ -14,7 +13,7 @@ import type { Scenario } from './closing.process.js';
 interface SetUp {
   readonly connection: Scenario['connection'];
   readonly servers: readonly RedisServer[];
-  stop(): Promise<void>;
+  readonly stop: () => Promise<void>;
 }
 
 async function oneServer(connectionTo: (url: string) => Scenario['connection']): Promise<SetUp> {
@@ -34,8 +33,6 @@ async function cluster(): Promise<SetUp> {
   return { connection: { nodes: startupNodes }, servers: nodes, stop };
 }
 
-const byIoredis = (url: string): Scenario['connection'] => ({ url });
-const byNodeRedis = (url: string): Scenario['connection'] => ({ nodeRedis: url });
 const EXITED = { code: 0, left: undefined };
 
 interface Way {
@@ -44,56 +41,45 @@ interface Way {
   readonly states: readonly Scenario['state'][];
   /** In this order, because the last one ends the servers. */
   readonly faults: readonly ('pause' | 'kill')[];
+  readonly statesWithoutServer?: readonly Scenario['state'][];
   /** ioredis opens more clients to query sentinels and to subscribe in a Cluster. They keep a process alive for 2 s. */
   readonly graceMs?: number;
 }
 
-const ALONE = { states: ['idle', 'connecting', 'holding', 'unclosed'], faults: ['pause', 'kill'] } as const;
+const ALONE = {
+  states: ['idle', 'connecting', 'holding', 'unclosed'],
+  faults: ['pause', 'kill'],
+  statesWithoutServer: ['connecting', 'unclosed'],
+} as const;
 const TOGETHER = { states: ['connecting', 'holding'], faults: ['kill'], graceMs: 8_000 } as const;
 const WAYS: readonly Way[] = [
-  { how: 'ioredis', start: () => oneServer(byIoredis), ...ALONE },
-  { how: 'node-redis', start: () => oneServer(byNodeRedis), ...ALONE },
+  { how: 'ioredis', start: () => oneServer((url) => ({ url })), ...ALONE },
+  { how: 'node-redis', start: () => oneServer((url) => ({ nodeRedis: url })), ...ALONE },
   { how: 'Sentinel', start: sentinel, ...TOGETHER },
   { how: 'a Cluster', start: cluster, ...TOGETHER },
 ];
 
 describeOnRedis('a process that has closed its lock manager, or has no work,', () => {
-  describe.each(WAYS)('with $how', ({ start, states, faults, graceMs }) => {
-    let setUp: SetUp;
-    beforeAll(async () => {
-      setUp = await start();
-    });
-    afterAll(() => setUp.stop());
-
-    it.each(states)('exits if it was %s', async (state) => {
-      expect(await run({ state, connection: setUp.connection })).toEqual(EXITED);
-    });
-
-    it.each(faults)('exits if it held a lock, after the %s of all servers', async (fault) => {
-      const strike = async (): Promise<void> => {
-        await Promise.all(setUp.servers.map((server) => server[fault]()));
-      };
-      const scenario: Scenario = { state: 'holding', connection: setUp.connection, ...(graceMs && { graceMs }) };
-      try {
-        expect(await run(scenario, strike)).toEqual(EXITED);
-      } finally {
-        for (const server of setUp.servers) server.resume();
+  it.concurrent.each(WAYS)('exits in each state, also after a fault of all servers, with $how', async (way) => {
+    const { states, faults, statesWithoutServer = [], graceMs } = way;
+    const { connection, servers, stop } = await way.start();
+    try {
+      for (const state of states) expect([state, await run({ state, connection })]).toEqual([state, EXITED]);
+      for (const fault of faults) {
+        const strike = () => Promise.all(servers.map((server) => server[fault]()));
+        const scenario: Scenario = { state: 'holding', connection, ...(graceMs && { graceMs }) };
+        expect([fault, await run(scenario, strike)]).toEqual([fault, EXITED]);
+        for (const server of servers) server.resume();
       }
-    });
-  });
-
-  it.each([
-    { how: 'ioredis', state: 'connecting', connectionTo: byIoredis },
-    { how: 'ioredis', state: 'unclosed', connectionTo: byIoredis },
-    { how: 'node-redis', state: 'connecting', connectionTo: byNodeRedis },
-    { how: 'node-redis', state: 'unclosed', connectionTo: byNodeRedis },
-  ] as const)('with $how exits if it was $state, and no server listens', async ({ state, connectionTo }) => {
-    expect(await run({ state, connection: connectionTo(`redis://127.0.0.1:${await freePort()}`) })).toEqual(EXITED);
+      for (const state of statesWithoutServer) expect(await run({ state, connection })).toEqual(EXITED);
+    } finally {
+      await stop();
+    }
   });
 });
 
 /** Runs a process. Returns its exit code, and the resources that kept it alive for longer than `graceMs`. */
-async function run(scenario: Scenario, whenHolding: () => Promise<void> = async () => undefined) {
+async function run(scenario: Scenario, whenHolding: () => Promise<unknown> = async () => undefined) {
   const child = fork(join(import.meta.dirname, 'closing.process.ts'), [JSON.stringify(scenario)], {
     execArgv: ['--import', join(import.meta.dirname, '../support/typescript.mjs')],
   });

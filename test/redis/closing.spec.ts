@@ -1,22 +1,15 @@
-import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
+import { execFile } from 'node:child_process';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { expect } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { freePort } from '../support/free-port.js';
 import { describeOnRedis } from '../support/redis-installed.js';
-import { type RedisServer, startRedisServer } from '../support/redis-server.js';
-import { LockManagers } from './lock-managers.js';
+import { it } from './own-redis.js';
 
 describeOnRedis('a lock manager on Redis', () => {
-  const managers = new LockManagers();
-  let server: RedisServer;
-
-  beforeAll(async () => {
-    server = await startRedisServer();
-  });
-  afterEach(() => managers.close());
-  afterAll(() => server.stop());
-
-  it('closes at once if its requests were never sent, because no server listens', async () => {
-    const locks = managers.open({ via: { port: await freePort() }, drainMs: 10_000 });
+  it('closes at once if its requests were never sent, because no server listens', async (redis) => {
+    const locks = redis.manager({ via: { port: await freePort() }, drainMs: 10_000 });
     await expect(locks.acquire('a', { waitMs: 0 })).rejects.toThrow(/ECONNREFUSED/);
     const startedAt = performance.now();
     await locks.close();
@@ -24,24 +17,32 @@ describeOnRedis('a lock manager on Redis', () => {
     expect(performance.now() - startedAt).toBeLessThan(2_400);
   });
 
-  it('frees a key in its minHoldMs when that is over, and not when the lease is', async () => {
-    const [closing, other] = [managers.open({ via: server, leaseMs: 60_000 }), managers.open({ via: server })];
-    const startedAt = performance.now();
-    await closing!.run('job', { minHoldMs: 2_000 }, () => undefined);
-    const next = other!.acquire('job', { waitMs: 40_000 });
-    await closing!.close();
-    await (await next).release();
-    expect(performance.now() - startedAt).toBeGreaterThan(1_900);
-  });
-
-  it('uses the same keys, whether a URL, options or a client have the keyPrefix', async () => {
-    const url = `${server.url}/0?keyPrefix=shop:`;
+  it('uses the same keys, whether a URL, options or a client have the keyPrefix', async (redis) => {
+    const url = `${redis.server.url}/0?keyPrefix=shop:`;
     const client = new Redis(url, { lazyConnect: true });
-    const options = { host: '127.0.0.1', port: server.port, keyPrefix: 'shop:' };
-    const locks = [{ url }, { client }, { options }].map((via) => managers.open({ via, waitMs: 0 }));
+    const options = { host: '127.0.0.1', port: redis.server.port, keyPrefix: 'shop:' };
+    const locks = [{ url }, { client }, { options }].map((via) => redis.manager({ via, waitMs: 0 }));
     const held = await locks[0]!.acquire('a');
     for (const other of locks.slice(1)) expect(await other.tryAcquire('a')).toBeNull();
     await held.release();
     client.disconnect();
+  });
+
+  it('leaves no lock behind after process.exit(), and no claim that joined last', async ({ server, admin }) => {
+    const args = ['--import', join(import.meta.dirname, '../support/typescript.mjs')];
+    await promisify(execFile)(process.execPath, [...args, join(import.meta.dirname, 'exit.process.ts'), server.url]);
+    expect(await admin.keys('*:queue:*')).toEqual([]);
+  });
+
+  it('returns from a locked method whose connection is lost after the attempt to release', async (redis) => {
+    const locks = redis.manager();
+    const seen: string[] = [];
+    locks.subscribe(({ type }) => void seen.push(type));
+    await locks.run('job', async () => {
+      await redis.server.kill();
+      // Then the client knows that it has no connection.
+      await expect(locks.inspect('another job')).rejects.toThrow();
+    });
+    expect(seen).toContain('release-failed');
   });
 });

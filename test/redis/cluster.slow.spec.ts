@@ -2,26 +2,29 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from '@jest/gl
 import { Cluster } from 'ioredis';
 import { createCluster } from 'redis';
 import { type LockManager } from '../../lib/core/index.js';
-import { clusterBucketOf } from '../../lib/redis/call-batching.js';
+import { clusterBucketOf } from '../../lib/redis/cluster-buckets.js';
 import { type RedisConnection } from '../../lib/redis/index.js';
-import { freePort } from '../support/free-port.js';
 import { type ClusterSetUp, startRedisCluster } from '../support/redis-cluster.js';
 import { describeOnRedis } from '../support/redis-installed.js';
 import { asks, startRedisProxy } from '../support/redis-proxy.js';
-import { type RedisServer, startRedisServer } from '../support/redis-server.js';
+import { type RedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
-import { LockManagers } from './lock-managers.js';
+import { clusterNode, OwnRedis, untilWaiting } from './own-redis.js';
 
 const CLIENTS = ['ioredis', 'node-redis'];
 const LEASE = 20_000;
-const managers = new LockManagers();
+/** The tests of a Cluster run one after the other, because they move its hash slots. */
 let setUp: ClusterSetUp;
+let redis: OwnRedis;
+
+async function start(): Promise<void> {
+  setUp = await startRedisCluster();
+  redis = new OwnRedis(setUp.nodes[0]!);
+}
 
 describeOnRedis('clients of a Cluster', () => {
-  beforeAll(async () => {
-    setUp = await startRedisCluster();
-  });
-  afterEach(() => managers.close());
+  beforeAll(start);
+  afterEach(() => redis.closeAll());
   afterAll(() => setUp.stop());
 
   it('return the result of the body if the reply to the release is lost', async () => {
@@ -29,12 +32,12 @@ describeOnRedis('clients of a Cluster', () => {
     const addresses = proxies.map(({ port }) => ({ host: '127.0.0.1', port }));
     const natMap = Object.fromEntries(setUp.nodes.map(({ port }, index) => [`127.0.0.1:${port}`, addresses[index]!]));
     const client = new Cluster(addresses, { lazyConnect: true, natMap });
-    const locks = managers.open({ via: { client } });
+    const locks = redis.manager({ via: { client } });
     await locks.run('a', () => 'connected');
     for (const proxy of proxies) proxy.dropRepliesThenReset(asks('w'));
     expect(await locks.run('a', () => 'done')).toBe('done');
     // The call does not wait for the reply.
-    await managers.close();
+    await locks.close();
     expect(proxies.reduce((lost, { repliesLost }) => lost + repliesLost, 0)).toBeGreaterThan(0);
     for (const proxy of proxies) proxy.close();
   });
@@ -84,7 +87,7 @@ describeOnRedis('clients of a Cluster', () => {
     const { end } = await beginMove('a');
     expect(await other!.tryAcquire('a')).toBeNull();
     const next = other!.acquire('a', { waitMs: 10_000 });
-    await until('the other client waits', async () => (await holder!.inspect('a')).waiters.length === 1);
+    await untilWaiting(holder!);
     expect(await again.release()).toBe(true);
     await (await next).release();
     await end();
@@ -92,17 +95,11 @@ describeOnRedis('clients of a Cluster', () => {
 });
 
 describeOnRedis('a primary of a Cluster that is killed, and replaced by its replica', () => {
-  let replica: RedisServer;
-  beforeEach(async () => {
-    setUp = await startRedisCluster();
-    replica = await startReplica(setUp.nodes[0]!);
-  });
-  afterEach(async () => {
-    await managers.close();
-    await Promise.all([setUp.stop(), replica.stop()]);
-  });
+  beforeEach(start);
+  afterEach(() => redis.closeAll().then(() => setUp.stop()));
 
   it.each(CLIENTS)('is found by clients of %s, which then lock and are notified', async (client) => {
+    const replica = await startReplica(setUp.nodes[0]!);
     const both = openTwo(client);
     // Spread over all nodes.
     const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
@@ -115,7 +112,7 @@ describeOnRedis('a primary of a Cluster that is killed, and replaced by its repl
 });
 
 function openTwo(client: string): readonly LockManager[] {
-  return [1, 2].map(() => managers.open({ via: connectionOf(client), leaseMs: LEASE, waitMs: 3 * LEASE }));
+  return [1, 2].map(() => redis.manager({ via: connectionOf(client), leaseMs: LEASE, waitMs: 3 * LEASE }));
 }
 
 function connectionOf(client: string): RedisConnection {
@@ -133,7 +130,7 @@ async function handOver(
 ): Promise<number> {
   const lock = await from!.acquire(key);
   const next = to!.acquire(key);
-  await until('the second client waits', async () => (await from!.inspect(key)).waiters.length === 1);
+  await untilWaiting(from!, 1, key);
   await meanwhile();
   const releasedAt = performance.now();
   await lock.release();
@@ -167,13 +164,7 @@ function inBucketOf(key: string): string {
 }
 
 async function startReplica(primary: RedisServer): Promise<RedisServer> {
-  const config = async () => ({
-    'cluster-enabled': 'yes',
-    'cluster-port': await freePort(),
-    'cluster-announce-ip': '127.0.0.1',
-    'repl-diskless-sync': 'no',
-  });
-  const replica = await startRedisServer({ config });
+  const replica = await clusterNode(redis, { 'repl-diskless-sync': 'no' });
   const nodes = String(await primary.admin.call('CLUSTER', 'NODES'));
   const [, id, busPort] = /^(\w+) \S+@(\d+)\S* myself/m.exec(nodes)!;
   await replica.admin.call('CLUSTER', 'MEET', '127.0.0.1', primary.port, busPort!);

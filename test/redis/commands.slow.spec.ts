@@ -1,50 +1,16 @@
 import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, beforeEach, expect, it } from '@jest/globals';
-import { LockManager, type LockManagerOptions } from '../../lib/index.js';
-import { RedisBackend } from '../../lib/redis/index.js';
-import { CommandWatch, type SeenCommand } from '../support/redis-commands.js';
+import { expect } from '@jest/globals';
+import { type LockManager, type LockManagerOptions } from '../../lib/index.js';
+import { type SeenCommand } from '../support/redis-commands.js';
 import { describeOnRedis } from '../support/redis-installed.js';
-import { type RedisServer, startRedisServer } from '../support/redis-server.js';
+import { it, type OwnRedis, untilWaiting } from './own-redis.js';
 
 /** The commands are counted on the server. */
 describeOnRedis('a lock manager on Redis', () => {
-  let server: RedisServer;
-  let watch: CommandWatch;
-  let managers: LockManager[];
-
-  beforeEach(async () => {
-    managers = [];
-    server = await startRedisServer();
-    watch = await CommandWatch.start(server);
-  });
-  afterEach(async () => {
-    await Promise.all(managers.map((manager) => manager.close()));
-    watch.stop();
-    await server.stop();
-  });
-
-  /**
-   * Opens a manager with connections of its own, as another process would have. Resolves when the manager is
-   * connected and the server has the script. It says nothing of itself, so it writes no reports.
-   */
-  async function connected(options: Partial<LockManagerOptions> = {}): Promise<LockManager> {
-    const manager = new LockManager({
-      backend: new RedisBackend({ url: server.url }),
-      leaseMs: 20_000,
-      waitMs: 60_000,
-      owner: false,
-      ...options,
-    });
-    managers.push(manager);
-    // An attempt that may wait also opens the connection for notifications.
-    await (await manager.acquire('warm-up')).release();
-    return manager;
-  }
-
-  it('sends 2 commands for an uncontended lock', async () => {
-    const manager = await connected();
-    await watch.take();
+  it('sends 2 commands for an uncontended lock', async (redis) => {
+    const manager = await connected(redis);
+    const watch = await redis.watch();
     for (let index = 0; index < 5; index += 1) await (await manager.acquire('free')).release();
     const { sent, pushes } = await watch.take();
     expect(sent.map((command) => callsOf(command).join())).toEqual(
@@ -54,9 +20,9 @@ describeOnRedis('a lock manager on Redis', () => {
     expect(pushes).toEqual([]);
   });
 
-  it('sends at most 2 commands, and gets at most 1 notification, for each lock that two processes take in turn', async () => {
-    const both = [await connected({ localHandOffs: 0 }), await connected({ localHandOffs: 0 })];
-    await watch.take();
+  it('sends at most 2 commands, and gets at most 1 notification, for each lock that two processes take in turn', async (redis) => {
+    const both = [await connected(redis, { localHandOffs: 0 }), await connected(redis, { localHandOffs: 0 })];
+    const watch = await redis.watch();
     const inTurn: number[] = [];
     const callers = Array.from({ length: 100 }, (_, index) => index % 2);
     await Promise.all(callers.map((process) => both[process]!.run('contended', async () => void inTurn.push(process))));
@@ -67,9 +33,9 @@ describeOnRedis('a lock manager on Redis', () => {
     expect(pushes.length).toBeLessThanOrEqual(callers.length);
   });
 
-  it('sends the calls for a hundred free keys that are locked together in commands of up to 32', async () => {
-    const manager = await connected();
-    await watch.take();
+  it('sends the calls for a hundred free keys that are locked together in commands of up to 32', async (redis) => {
+    const manager = await connected(redis);
+    const watch = await redis.watch();
     const keys = Array.from({ length: 100 }, (_, index) => `free ${index}`);
     await Promise.all(keys.map(async (key) => (await manager.acquire(key)).release()));
     const { sent } = await watch.take();
@@ -79,18 +45,18 @@ describeOnRedis('a lock manager on Redis', () => {
     expect(calls.length).toBeLessThanOrEqual(9);
   });
 
-  it('sends 1 attempt per lease for a hundred waiting callers', async () => {
+  it('sends 1 attempt per lease for a hundred waiting callers', async (redis) => {
     const leaseMs = 4_000;
-    const holder = await connected({ leaseMs });
-    const waiting = await connected({ leaseMs });
-    await watch.take();
-    const lock = await holder.acquire('long');
+    const holder = await connected(redis, { leaseMs });
+    const waiting = await connected(redis, { leaseMs });
+    const watch = await redis.watch();
+    await holder.acquire('long');
     const aborting = new AbortController();
     setMaxListeners(0, aborting.signal);
     const waiters = Array.from({ length: 100 }, () =>
       waiting.acquire('long', { signal: aborting.signal }).catch(() => 0),
     );
-    await sleep(500);
+    await untilWaiting(holder, 1, 'long');
     const joined = await watch.take();
     expect(joined.sent.flatMap(callsOf).filter((verb) => verb === 'attempt')).toHaveLength(2);
 
@@ -103,30 +69,28 @@ describeOnRedis('a lock manager on Redis', () => {
     expect(count('attempt') + count('renew')).toBe(calls.length);
     aborting.abort();
     await Promise.all(waiters);
-    await lock.release();
   });
 
-  it('sends nothing but renewals for locks that were waited for', async () => {
+  it('sends nothing but renewals for locks that were waited for', async (redis) => {
     const leaseMs = 6_000;
-    const [first, manager] = [await connected({ leaseMs }), await connected({ leaseMs })];
+    const [first, manager] = [await connected(redis, { leaseMs }), await connected(redis, { leaseMs })];
     const keys = Array.from({ length: 100 }, (_, index) => `waited for ${index}`);
     const before = await Promise.all(keys.map((key) => first.acquire(key)));
     const waiting = Promise.all(keys.map((key) => manager.acquire(key)));
-    await sleep(500);
+    await untilWaiting(first, 1, keys.at(-1));
     await Promise.all(before.map((lock) => lock.release()));
-    const locks = await waiting;
-    await watch.take();
+    await waiting;
+    const watch = await redis.watch();
     await sleep(leaseMs / 2);
     const { sent } = await watch.take();
     expect(new Set(sent.flatMap(callsOf))).toEqual(new Set(['renew']));
-    await Promise.all(locks.map((lock) => lock.release()));
   });
 
-  it('sends at most 8 commands to renew a thousand locks', async () => {
+  it('sends at most 8 commands to renew a thousand locks', async (redis) => {
     const leaseMs = 6_000;
-    const manager = await connected({ leaseMs });
+    const manager = await connected(redis, { leaseMs });
     const locks = await Promise.all(Array.from({ length: 1_000 }, (_, index) => manager.acquire(`held ${index}`)));
-    await watch.take();
+    const watch = await redis.watch();
     await sleep(leaseMs);
     const { sent } = await watch.take();
     const calls = sent.flatMap(callsOf);
@@ -135,11 +99,18 @@ describeOnRedis('a lock manager on Redis', () => {
     expect(renewals).toBeGreaterThanOrEqual(2_000);
     expect(sent.length).toBeLessThanOrEqual((8 * renewals) / locks.length);
     expect(locks.every(({ held }) => held)).toBe(true);
-    await Promise.all(locks.map((lock) => lock.release()));
   });
 });
 
-const CALLS: Readonly<Record<string, string>> = { r: 'renew', w: 'withdraw' };
+/** Resolves when a new manager is connected and the server has the script. It has no owner, so it writes no reports. */
+async function connected(redis: OwnRedis, options: Partial<LockManagerOptions> = {}): Promise<LockManager> {
+  const manager = redis.manager({ leaseMs: 20_000, owner: false, commandTimeoutMs: 30_000, drainMs: 0, ...options });
+  // An attempt that may wait also opens the connection for notifications.
+  await (await manager.acquire('warm-up')).release();
+  return manager;
+}
+
+const CALLS: Readonly<Record<string, string>> = { r: 'renew', w: 'withdraw', i: 'inspect' };
 
 /**
  * Returns the calls on claims that one command makes. The verbs of an attempt count as one. An `eval` counts as none: it

@@ -1,8 +1,9 @@
+import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
-import { createServer, type Server } from 'node:net';
+import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
-import { afterAll, afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { createClientPool } from 'redis';
 import { LockBackendError, LockConfigError, LockManager } from '../../lib/index.js';
@@ -10,30 +11,26 @@ import { RedisBackend, type RedisBackendOptions } from '../../lib/redis/index.js
 import { classified } from '../../lib/redis/error-classification.js';
 import { freePort } from '../support/free-port.js';
 import { describeOnRedis } from '../support/redis-installed.js';
-import { type RedisConfig, type RedisServer, startRedisServer } from '../support/redis-server.js';
+import { type RedisConfig, type RedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
+import { clusterNode, it, oneNodeCluster, type OwnRedis, untilClusterIsUp } from './own-redis.js';
 
 const PASSWORD = 'hush-hush-4711';
+const DEBUGGABLE = { 'enable-debug-command': 'yes' };
 
 /** Everything that a user can read: errors, events, warnings and the console. */
 const seen: unknown[] = [];
 /** Must not occur in `seen`. */
 const secrets = new Set<string>([PASSWORD]);
-const managers: LockManager[] = [];
-const stops: (() => unknown)[] = [];
 
-beforeEach(() => {
+beforeAll(() => {
   for (const method of ['log', 'info', 'warn', 'error', 'debug'] as const) {
     jest.spyOn(console, method).mockImplementation((...words: unknown[]) => void seen.push(words));
   }
 });
-afterEach(async () => {
-  await Promise.all(managers.splice(0).map((manager) => manager.close()));
-  for (const stop of stops.splice(0).toReversed()) await stop();
-  jest.restoreAllMocks();
-});
 // Checks the output of all tests together, because a single test without output would check nothing.
 afterAll(() => {
+  jest.restoreAllMocks();
   const output = inspect(seen.splice(0), {
     depth: Infinity,
     showHidden: true,
@@ -44,14 +41,8 @@ afterAll(() => {
   for (const secret of secrets) expect(output.includes(secret)).toBe(false);
 });
 
-async function serverWith(config: RedisConfig = {}): Promise<RedisServer> {
-  const server = await startRedisServer({ config: { 'enable-debug-command': 'yes', ...config } });
-  stops.push(() => server.stop());
-  return server;
-}
-
-function managerOf(connection: RedisBackendOptions): LockManager {
-  const backend = new RedisBackend({ commandTimeoutMs: 500, ...connection, onWarning: (text) => void seen.push(text) });
+function managerOf(redis: OwnRedis, connection: RedisBackendOptions = { url: redis.server.url }): LockManager {
+  const backend = redis.backend({ ...connection, onWarning: (text) => void seen.push(text) });
   const claim = backend.claim.bind(backend);
   jest.spyOn(backend, 'claim').mockImplementation((request) => {
     secrets.add(request.id);
@@ -59,7 +50,7 @@ function managerOf(connection: RedisBackendOptions): LockManager {
   });
   const manager = new LockManager({ backend, leaseMs: 10_000, drainMs: 100 });
   manager.subscribe((event) => void seen.push(event));
-  managers.push(manager);
+  redis.stops.push(() => manager.close());
   return manager;
 }
 
@@ -126,8 +117,8 @@ const TEMPORARY: readonly Trouble[] = [
     pattern: /LOADING|no connection|no answer/,
     begins: async ({ admin }) => {
       await admin.eval(`for i = 1, 1000 do redis.call('SET', 'x' .. i, string.rep('x', 100)) end`, 0);
-      // Loading takes 5 ms for each key, and the server reads requests every 1024 bytes.
-      await admin.config('SET', 'key-load-delay', '5000');
+      // Loading takes 8 ms for each key, and the server reads requests every 1024 bytes.
+      await admin.config('SET', 'key-load-delay', '8000');
       await admin.config('SET', 'loading-process-events-interval-bytes', '1024');
       // The server answers when it has loaded all keys.
       admin.call('DEBUG', 'RELOAD').catch(() => undefined);
@@ -173,31 +164,28 @@ const TEMPORARY: readonly Trouble[] = [
 ];
 
 describeOnRedis('the Redis backend, during a temporary error', () => {
-  it.each(TEMPORARY)(
-    'rejects when waitMs is over, and acquires the lock when the error is over: $name',
-    async ({ name, pattern, begins, ends }) => {
-      const server = await serverWith(name === 'CLUSTERDOWN' ? await clustered() : {});
-      if (name === 'CLUSTERDOWN') await oneNodeCluster(server);
-      const manager = managerOf({ url: server.url });
+  for (const { name, pattern, begins, ends } of TEMPORARY) {
+    it(`rejects when waitMs is over, and acquires the lock when the error is over: ${name}`, async (redis) => {
+      const server = name === 'CLUSTERDOWN' ? await oneNodeCluster(redis) : await redis.other(DEBUGGABLE);
+      const manager = managerOf(redis, { url: server.url });
       await (await manager.acquire('warm-up')).release();
 
       await begins(server);
-      const { error, cause } = await failure(manager, 1_500);
+      const { error, cause } = await failure(manager, 2_500);
       expect(error).toBeInstanceOf(LockBackendError);
       expect(cause).toMatch(pattern);
 
       const acquiring = manager.acquire('wanted', { waitMs: 60_000 });
       await ends(server);
       await (await acquiring).release();
-    },
-  );
+    });
+  }
 
-  it('acquires a lock at the first attempt in spite of NOSCRIPT', async () => {
-    const server = await serverWith();
-    const manager = managerOf({ url: server.url });
+  it('acquires a lock at the first attempt in spite of NOSCRIPT', async (redis) => {
+    const manager = managerOf(redis);
     await (await manager.acquire('a')).release();
     for (let flush = 0; flush < 5; flush += 1) {
-      await server.admin.script('FLUSH');
+      await redis.admin.script('FLUSH');
       await (await manager.acquire('a', { waitMs: 0 })).release();
     }
   });
@@ -206,89 +194,84 @@ describeOnRedis('the Redis backend, during a temporary error', () => {
 describeOnRedis('the Redis backend, after a permanent error', () => {
   const LOCKED = { requirepass: PASSWORD };
   const user = (...rules: string[]) => ({ user: `locks on >${PASSWORD} resetchannels ${rules.join(' ')}` });
-  it.each<[name: string, config: RedisConfig, userInfo: string, pattern: RegExp]>([
+  const LOGIN = `locks:${PASSWORD}@`;
+  const refusals: [name: string, config: RedisConfig, userInfo: string, pattern: RegExp][] = [
     ['NOAUTH: no password', LOCKED, '', /login refused.*\(NOAUTH Authentication required\.\)/],
     ['WRONGPASS: the wrong password', LOCKED, `:${PASSWORD}x@`, /login refused.*WRONGPASS/],
     ['WRONGPASS: no such user', LOCKED, `somebody:${PASSWORD}@`, /login refused.*WRONGPASS/],
-    [
-      'NOPERM: no scripts',
-      user('+@all', '-eval', '-evalsha', '&*', '~*'),
-      `locks:${PASSWORD}@`,
-      /permission denied.*NOPERM/,
-    ],
-    ['NOPERM: a command in a script', user('+@all', '-set', '&*', '~*'), `locks:${PASSWORD}@`, /permission denied/],
-    ['NOPERM: other keys', user('+@all', '&*', '~other:*'), `locks:${PASSWORD}@`, /permission denied/],
-    ['NOPERM: other channels', user('+@all', '&other:*', '~*'), `locks:${PASSWORD}@`, /permission denied/],
+    ['NOPERM: no scripts', user('+@all', '-eval', '-evalsha', '&*', '~*'), LOGIN, /permission denied.*NOPERM/],
+    ['NOPERM: a command in a script', user('+@all', '-set', '&*', '~*'), LOGIN, /permission denied/],
+    ['NOPERM: other keys', user('+@all', '&*', '~other:*'), LOGIN, /permission denied/],
+    ['NOPERM: other channels', user('+@all', '&other:*', '~*'), LOGIN, /permission denied/],
     ['unknown command: renamed', { 'rename-command': 'EVAL ""' }, '', /forbids a command.*unknown command/],
-  ])('rejects with LockConfigError for %s', async (_name, config, userInfo, pattern) => {
-    const server = await serverWith(config);
-    const manager = managerOf({ url: `redis://${userInfo}127.0.0.1:${server.port}` });
-    const { error, afterMs } = await failure(manager, 60_000);
-    expect(error).toBeInstanceOf(LockConfigError);
-    expect(error.message).toMatch(pattern);
-    expect(afterMs).toBeLessThan(30_000);
-  });
+  ];
+  for (const [name, config, userInfo, pattern] of refusals) {
+    it(`rejects with LockConfigError for ${name}`, async (redis) => {
+      const server = await redis.other(config);
+      const manager = managerOf(redis, { url: `redis://${userInfo}127.0.0.1:${server.port}` });
+      const { error, afterMs } = await failure(manager, 60_000);
+      expect(error).toBeInstanceOf(LockConfigError);
+      expect(error.message).toMatch(pattern);
+      expect(afterMs).toBeLessThan(30_000);
+    });
+  }
 
-  it('warns of missing channels before the first lock', async () => {
-    const server = await serverWith(user('+@all', '~*'));
-    const manager = managerOf({ url: `redis://locks:${PASSWORD}@127.0.0.1:${server.port}` });
+  it('warns of missing channels before the first lock', async (redis) => {
+    const server = await redis.other(user('+@all', '~*'));
+    const manager = managerOf(redis, { url: `redis://locks:${PASSWORD}@127.0.0.1:${server.port}` });
     await manager.inspect('a');
     const warning = /every lock that may wait fails.*permission denied.*NOPERM/;
     await until('the backend warns', () => manager.backend.warnings?.some((text) => warning.test(text)) === true);
   });
 
-  it('rejects with LockConfigError for WRONGPASS from all nodes of a Cluster', async () => {
-    const server = await serverWith({ ...(await clustered()), ...LOCKED });
+  it('rejects with LockConfigError for WRONGPASS from all nodes of a Cluster', async (redis) => {
+    const server = await clusterNode(redis, LOCKED);
     const client = new Cluster([{ host: '127.0.0.1', port: server.port }], {
       redisOptions: { password: `${PASSWORD}x` },
     });
     client.on('error', () => undefined);
-    stops.push(() => client.disconnect());
-    const { error } = await failure(managerOf({ client }), 60_000);
+    redis.stops.push(() => client.disconnect());
+    const { error } = await failure(managerOf(redis, { client }), 60_000);
     expect(error).toBeInstanceOf(LockConfigError);
   });
 
-  it('rejects with LockConfigError for WRONGTYPE: a key of another application', async () => {
-    const server = await serverWith();
-    await server.admin.set('lock:{0}:queue:wanted', 'mine');
-    const { error } = await failure(managerOf({ url: server.url }), 60_000);
+  it('rejects with LockConfigError for WRONGTYPE: a key of another application', async (redis) => {
+    await redis.admin.set('lock:{0}:queue:wanted', 'mine');
+    const { error } = await failure(managerOf(redis), 60_000);
     expect(error).toBeInstanceOf(LockConfigError);
     expect(error.message).toMatch(/Set another prefix.*WRONGTYPE/);
   });
 
-  it('rejects with LockConfigError for MOVED if the client does not support a Cluster', async () => {
-    const server = await serverWith(await clustered());
-    const other = await serverWith(await clustered());
-    await oneNodeCluster(other);
+  it('rejects with LockConfigError for MOVED if the client does not support a Cluster', async (redis) => {
+    const server = await clusterNode(redis);
+    const other = await oneNodeCluster(redis);
     await server.admin.call('CLUSTER', 'MEET', '127.0.0.1', other.port, await busPort(other));
-    await until('the server knows which node has the slots', async () =>
-      String(await server.admin.call('CLUSTER', 'INFO')).includes('cluster_state:ok'),
-    );
-    const { error } = await failure(managerOf({ url: server.url }), 60_000);
+    await untilClusterIsUp(server);
+    const { error } = await failure(managerOf(redis, { url: server.url }), 60_000);
     expect(error).toBeInstanceOf(LockConfigError);
     expect(error.message).toMatch(/Set client to a Cluster.*MOVED/);
   });
 
-  it('rejects if the server does not support TLS', async () => {
-    const server = await serverWith();
-    const { error } = await failure(managerOf({ url: `rediss://127.0.0.1:${server.port}` }), 2_000);
+  it('rejects if the server does not support TLS', async (redis) => {
+    const { error } = await failure(managerOf(redis, { url: `rediss://127.0.0.1:${redis.server.port}` }), 2_000);
     expect(error.name).toMatch(/LockConfigError|LockBackendError/);
   });
 
-  it('rejects with LockBackendError if the server is not Redis', async () => {
+  it('rejects with LockBackendError if the server is not Redis', async (redis) => {
     const webServer = createServer((socket) =>
       socket.on('error', () => undefined).end('HTTP/1.1 400 Bad Request\r\n\r\n'),
     );
-    const port = await listening(webServer);
-    stops.push(() => webServer.close());
-    const { error } = await failure(managerOf({ url: `redis://:${PASSWORD}@127.0.0.1:${port}` }), 2_000);
+    await once(webServer.listen(0, '127.0.0.1'), 'listening');
+    const { port } = webServer.address() as AddressInfo;
+    redis.stops.push(() => webServer.close());
+    const { error } = await failure(managerOf(redis, { url: `redis://:${PASSWORD}@127.0.0.1:${port}` }), 2_000);
     expect(error).toBeInstanceOf(LockBackendError);
   });
 });
 
 describe('invalid options of the Redis backend', () => {
   const NO_CLIENT = { duplicate: undefined };
-  it.each<[string, unknown]>([
+  test.each<[string, unknown]>([
     ['no options', undefined],
     ['no connection', {}],
     ['two connections', { url: 'redis://a', options: {} }],
@@ -321,7 +304,7 @@ describe('the classification of a failed command', () => {
   const nameOf = (message: string, cluster = false): string =>
     classified(Object.assign(new Error(message), { command: { args: [PASSWORD] } }), cluster).name;
 
-  it('recognizes the messages of other servers', () => {
+  test('recognizes the messages of other servers', () => {
     const inOldScript = (error: string): string => `ERR Error running script (call to f_0a): @user_script:1: ${error}`;
     expect(nameOf(inOldScript('-READONLY You can’t write against a read only replica.'))).toBe('Error');
     expect(nameOf(inOldScript('-OOM command not allowed when used memory > maxmemory'))).toBe('LockBackendError');
@@ -333,33 +316,18 @@ describe('the classification of a failed command', () => {
     expect(nameOf("Hostname/IP does not match certificate's altnames")).toBe('LockConfigError');
   });
 
-  it('names no option of ioredis', () => {
+  test('names no option of ioredis', () => {
     const error = new Error('All sentinels are unreachable and retry is disabled. Last error: connect ETIMEDOUT');
     expect(classified(error, false).message).toBe('no sentinel can be reached. Last error: connect ETIMEDOUT');
   });
 
-  it('treats a redirection as final only without a Cluster client', () => {
+  test('treats a redirection as final only without a Cluster client', () => {
     expect(nameOf('MOVED 866 127.0.0.1:7000')).toBe('LockConfigError');
     expect(nameOf('ASK 866 127.0.0.1:7000')).toBe('LockConfigError');
     expect(nameOf('MOVED 866 127.0.0.1:7000', true)).toBe('Error');
     expect(nameOf('Too many Cluster redirections. Last error: Error: MOVED 866 127.0.0.1:7000', true)).toBe('Error');
   });
 });
-
-/**
- * Returns the configuration of a Cluster node. It sets the port of the bus, because the default, the port plus 10000,
- * may exceed 65535.
- */
-async function clustered(): Promise<RedisConfig> {
-  return { 'cluster-enabled': 'yes', 'cluster-port': await freePort() };
-}
-
-async function oneNodeCluster({ admin }: RedisServer): Promise<void> {
-  await admin.call('CLUSTER', 'ADDSLOTSRANGE', '0', '16383');
-  await until('the Cluster has all slots', async () =>
-    String(await admin.call('CLUSTER', 'INFO')).includes('cluster_state:ok'),
-  );
-}
 
 async function busPort({ admin }: RedisServer): Promise<number> {
   const [, bus] = /@(\d+)/.exec(String(await admin.call('CLUSTER', 'NODES'))) ?? [];
@@ -374,10 +342,4 @@ async function killScript(port: number): Promise<void> {
   } finally {
     server.disconnect();
   }
-}
-
-function listening(server: Server): Promise<number> {
-  return new Promise((resolve) => {
-    server.listen(0, '127.0.0.1', () => resolve((server.address() as { port: number }).port));
-  });
 }

@@ -1,25 +1,17 @@
-import { afterEach, beforeEach, expect, it } from '@jest/globals';
-import { type Lock, type LockManager } from '../../lib/core/index.js';
+import { expect } from '@jest/globals';
+import { type Lock } from '../../lib/core/index.js';
 import { describeOnRedis } from '../support/redis-installed.js';
-import { type SentinelSetUp, startRedisSentinel } from '../support/redis-sentinel.js';
+import { startRedisSentinel } from '../support/redis-sentinel.js';
 import { until } from '../support/until.js';
 import { GuardedResource } from '../support/guarded-resource.js';
-import { LockManagers } from './lock-managers.js';
+import { it } from './own-redis.js';
 
 describeOnRedis('a failover of Sentinel that loses the last writes', () => {
-  const managers = new LockManagers();
-  let setUp: SentinelSetUp;
-
-  beforeEach(async () => {
-    setUp = await startRedisSentinel();
-  });
-  afterEach(async () => {
-    await managers.close();
-    await setUp.stop();
-  });
-
-  it('lets a second client acquire the lock with a larger token, after which the writes of the first are refused', async () => {
-    const [first, second, third] = [1, 2, 3].map(open) as [LockManager, LockManager, LockManager];
+  it('lets a second client acquire the lock with a larger token, after which the writes of the first are refused', async (redis) => {
+    const setUp = await startRedisSentinel();
+    redis.stops.push(() => setUp.stop());
+    const open = () => redis.manager({ via: { options: setUp.options }, leaseMs: 5_000, waitMs: 40_000 });
+    const [first, second, third] = [open(), open(), open()];
     const resource = new GuardedResource();
     const before = await first.acquire('a');
     resource.admits(before.fencingToken);
@@ -44,8 +36,4 @@ describeOnRedis('a failover of Sentinel that loses the last writes', () => {
     expect(await lock.release()).toBe(false);
     expect(await next.release()).toBe(true);
   });
-
-  function open(): LockManager {
-    return managers.open({ via: { options: setUp.options }, leaseMs: 5_000, waitMs: 40_000 });
-  }
 });

@@ -1,25 +1,16 @@
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../lib/core/index.js';
 import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
-import { startZooKeeperServer, type ZooKeeperServer } from '../support/zookeeper-server.js';
-import { LockManagers } from './lock-managers.js';
+import { OwnZooKeeper } from './own-zookeeper.js';
 
 const CALLS = 4_000;
 const WAITING = 2_000;
 
 describeOnZooKeeper('thousands of calls for different keys at once', () => {
-  const managers = new LockManagers();
-  let server: ZooKeeperServer;
-  beforeAll(async () => {
-    server = await startZooKeeperServer({ tickMs: 2_000 });
-  });
-  afterAll(async () => {
-    await managers.close();
-    await server.stop();
-  });
+  const zooKeeper = new OwnZooKeeper({ tickMs: 2_000 });
 
   it(`run if the keys are free: ${CALLS} calls delay neither the renewal nor the release of a lock held before`, async () => {
-    const locks = managers.open({ connect: server.connect, sessionTimeoutMs: 20_000, waitMs: 100_000 });
+    const locks = zooKeeper.manager({ sessionTimeoutMs: 20_000, waitMs: 100_000 });
     const kept = await locks.acquire('kept');
     const released = await locks.acquire('released');
     let ran = 0;
@@ -29,12 +20,13 @@ describeOnZooKeeper('thousands of calls for different keys at once', () => {
     await Promise.all(calls);
     expect(ran).toBe(CALLS);
     expect(await kept.release()).toBe(true);
+    await locks.close();
   });
 
   it(`report contention if ${WAITING} of them stop waiting at once, run if the keys are released, and keep a lock held before`, async () => {
-    const options = { connect: server.connect, sessionTimeoutMs: 20_000, waitMs: 100_000 };
-    const other = managers.open(options);
-    const locks = managers.open(options);
+    const options = { sessionTimeoutMs: 20_000, waitMs: 100_000 };
+    const other = zooKeeper.manager(options);
+    const locks = zooKeeper.manager(options);
     const keys = Array.from({ length: WAITING }, (_, n) => `held:${n}`);
     const held = await Promise.all(keys.map((key) => other.acquire(key)));
     const kept = await locks.acquire('kept');

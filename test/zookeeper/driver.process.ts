@@ -1,10 +1,12 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
+import { pipeline } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
 import { isLockError, LockManager } from '../../lib/index.js';
 import { CLOSE_INHERITED } from '../support/close-inherited.js';
+import { TcpProxy } from '../support/tcp-proxy.js';
 import { ZooKeeperProxies } from '../support/zookeeper-proxies.js';
 import { openDriver } from '../../lib/zookeeper/native-driver.js';
 import { ZooKeeperBackend } from '../../lib/zookeeper/index.js';
@@ -27,7 +29,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
 
   async 'closing while watches are delivered'(server) {
     const holder = open(server);
-    const keys = ['a', 'b', 'c', 'd'];
+    const keys = ['k', 'l', 'm', 'n'];
     const locks = await holder.acquire(keys);
     const backend = new ZooKeeperBackend({ connect: server, sessionTimeoutMs: 3_000 });
     const notified: Promise<void>[] = [];
@@ -47,8 +49,8 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const holder = open(server);
     const keys = ['e', 'f', 'g'];
     await holder.acquire(keys);
-    const through = await startProxy(server, Infinity, 0);
-    const backend = new ZooKeeperBackend({ connect: through.address, sessionTimeoutMs: 3_000 });
+    const through = await startProxy(server);
+    const backend = new ZooKeeperBackend({ connect: addressOf(through), sessionTimeoutMs: 3_000 });
     for (const key of keys) {
       const claim = backend.claim({ key, id: `of ${key}`, maxHolders: 1, leaseMs: 1_000 });
       claim.watch!(() => void backend.close());
@@ -56,7 +58,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     }
     through.cut();
     await sleep(500);
-    through.stop();
+    through.close();
     await backend.close();
     await holder.close();
     return 'closed';
@@ -67,10 +69,10 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const lost: Promise<unknown>[] = [];
     const others: ZooKeeperBackend[] = [];
     for (let n = 0; n < 5; n += 1) {
-      const through = await startProxy(server, Infinity, 0);
-      const backend = new ZooKeeperBackend({ connect: through.address, sessionTimeoutMs: 3_000 });
+      const through = await startProxy(server);
+      const backend = new ZooKeeperBackend({ connect: addressOf(through), sessionTimeoutMs: 3_000 });
       await backend.inspect('before');
-      through.hang();
+      through.toServer.blackHole();
       const claim = backend.claim({ key: 'lost', id: `of ${n}`, maxHolders: 1, leaseMs: 1_000 });
       const attempt = Promise.resolve(claim.attempt({ enqueue: true })).catch(async () => {
         const other = new ZooKeeperBackend({ connect: server, sessionTimeoutMs: 3_000 });
@@ -78,7 +80,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
         return other.inspect('lost');
       });
       await sleep(50);
-      through.stop();
+      through.close();
       lost.push(attempt);
     }
     const queues = await Promise.all(lost);
@@ -89,20 +91,18 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
   async 'requests right after the connection was reset'(server) {
     // The driver closes its socket while it sends, but the event loop still watches the file descriptor. It connects
     // again after a third of the session timeout, and a lease is half of it.
-    const through = await startProxy(server, Infinity, 0);
-    const backend = new ZooKeeperBackend({ connect: through.address, sessionTimeoutMs: 10_000 });
-    const manager = new LockManager({ backend, waitMs: 60_000, drainMs: 300 });
+    const through = await startProxy(server);
+    const manager = open(addressOf(through), 10_000);
+    const { backend } = manager;
     const lock = await manager.acquire('reset');
-    const watching = open(server);
+    const watching = open(server, 10_000);
     const awaited = await watching.acquire('awaited');
     const waiting = manager.acquire('awaited');
     await sleep(200);
-    const tokens: bigint[] = [];
     for (let n = 0; n < 3; n += 1) {
       await backend.inspect('reset');
-      through.reset();
-      const { fencingToken } = await manager.acquire(`reset ${n}`);
-      tokens.push(fencingToken);
+      through.cut();
+      await manager.acquire(`reset ${n}`);
     }
     await awaited.release();
     const waited = await waiting;
@@ -110,15 +110,14 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const seen = [lock.held, waited.held, queue?.sequence === lock.fencingToken >> 10n, await lock.release()];
     await manager.close();
     await watching.close();
-    through.stop();
+    through.close();
     return seen;
   },
 
   async 'lost connections while child processes run that have closed inherited files'(server) {
     // If the children kept the inherited files, the session would not come back, and the process would spin.
-    const through = await startProxy(server, Infinity, 0);
-    const backend = new ZooKeeperBackend({ connect: through.address, sessionTimeoutMs: 3_000 });
-    const manager = new LockManager({ backend, waitMs: 10_000, drainMs: 300 });
+    const through = await startProxy(server);
+    const manager = open(addressOf(through));
     await manager.run('child', () => undefined);
     const children = [];
     for (let n = 0; n < 3; n += 1) {
@@ -132,7 +131,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const { user, system } = process.cpuUsage(before);
     await manager.close();
     for (const child of children) child.kill('SIGKILL');
-    through.stop();
+    through.close();
     return user + system < 500_000 ? 'idle' : 'spins';
   },
 
@@ -160,16 +159,12 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     await backend.inspect('before');
     await proxies.turn(proxy, 'blackHole');
     for (let tries = 0; others.length === 0 && tries < 500; tries += 1) await sleep(20);
-    for (let times = 0; times < 40; times += 1) {
-      for (const other of others) other.write('x');
-      await sleep(100);
-    }
-    const answered = others.map(({ bytesRead }) => bytesRead >= 35);
+    const answered = await countEchoing(others.slice(0, 3), 40);
     others.forEach((other) => other.destroy());
     echo.stop();
     await backend.close();
     await proxies.stop();
-    return answered.slice(0, 3);
+    return answered;
   },
 
   async 'other sockets after the event loop was blocked'(server) {
@@ -184,11 +179,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
       for (let n = 0; n < 3; n += 1) others.push(connect(echo.port, '127.0.0.1'));
       await sleep(1_500);
     }
-    for (let times = 0; times < 10; times += 1) {
-      for (const other of others) other.write('x');
-      await sleep(100);
-    }
-    const answered = others.map(({ bytesRead }) => bytesRead >= 8);
+    const answered = await countEchoing(others, 10);
     others.forEach((other) => other.destroy());
     echo.stop();
     await backend.close();
@@ -203,13 +194,13 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
   },
 
   async 'a server that closes one connection after the other, as during an election'(server) {
-    const through = await startProxy(server, Infinity, 0);
+    const through = await startProxy(server);
     // Enough for a warning of Node if the listeners of each connection stay.
-    through.refuse(15);
-    const manager = open(through.address);
+    through.dropRepliesThenReset(() => true, 15);
+    const manager = open(addressOf(through));
     const code = await codeOf(manager.acquire('j'));
     await manager.close();
-    through.stop();
+    through.close();
     return code;
   },
 
@@ -225,18 +216,18 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
   },
 
   async 'a long answer in small pieces'(server) {
-    const through = await startProxy(server, 500, 1);
-    const [crowd, manager] = [new ZooKeeperBackend({ connect: server }), open(through.address, 20_000)];
+    const through = await startSlowProxy(server);
+    const [crowd, manager] = [new ZooKeeperBackend({ connect: server }), open(addressOf(through), 20_000)];
     const lock = await manager.acquire('long');
     const join = (n: number) =>
       crowd.claim({ key: 'long', id: `claim-${n}`, maxHolders: 1, leaseMs: 1_000 }).attempt({ enqueue: true });
-    await Promise.all(Array.from({ length: 300 }, (_, n) => join(n)));
+    for (let n = 0; n < 300; n += 1) await join(n);
     const { holders, waiters } = await manager.inspect('long');
     const seen = [holders.length, waiters.length, lock.held];
     await lock.release();
     await manager.close();
     await crowd.close();
-    through.stop();
+    through.close();
     return seen;
   },
 
@@ -248,12 +239,12 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
   },
 
   async 'a server that does not answer when the session is closed'(server) {
-    const through = await startProxy(server, Infinity, 0);
-    const manager = open(through.address);
+    const through = await startProxy(server);
+    const manager = open(addressOf(through));
     await manager.acquire('i');
-    through.hang();
+    through.toServer.blackHole();
     await manager.close();
-    through.stop();
+    through.close();
     return 'closed';
   },
 };
@@ -274,7 +265,7 @@ if (isMainThread) {
 function open(server: string, sessionTimeoutMs = 3_000): LockManager {
   return new LockManager({
     backend: new ZooKeeperBackend({ connect: server, sessionTimeoutMs }),
-    waitMs: 10_000,
+    waitMs: 60_000,
     drainMs: 300,
   });
 }
@@ -294,47 +285,37 @@ async function echoProcess(): Promise<{ port: number; stop: () => void }> {
   return { port, stop: () => void child.kill('SIGKILL') };
 }
 
-/** Starts a proxy that delivers answers in pieces of `size` bytes, with a pause of `pauseMs` after each. */
-async function startProxy(server: string, size: number, pauseMs: number) {
-  let hangs = false;
-  let refused = 0;
-  const open = new Set<Socket>();
-  const listener = createServer((client) => {
-    if (refused > 0) {
-      refused -= 1;
-      client.on('error', () => undefined).once('data', () => client.destroy());
-      return;
-    }
-    const [host, port] = server.split(':');
-    const target = connect(Number(port), host);
-    for (const socket of [client, target]) {
-      open.add(socket);
-      socket.setNoDelay(true);
-      socket.on('error', () => undefined);
-      socket.on('close', () => [client, target].forEach((each) => each.destroy()));
-    }
-    client.on('data', (bytes) => void (hangs || target.write(bytes)));
-    let turn = Promise.resolve();
-    target.on('data', (bytes: Buffer) => {
-      turn = turn.then(async () => {
-        for (let start = 0; start < bytes.length; start += size) {
-          client.write(bytes.subarray(start, start + size));
-          if (pauseMs > 0) await sleep(pauseMs);
-        }
-      });
-    });
+/** Sends a byte every 100 ms, so many times. Returns how many of the sockets get all of them back. */
+async function countEchoing(sockets: readonly Socket[], times: number): Promise<number> {
+  for (let sent = 0; sent < times; sent += 1) {
+    for (const socket of sockets) socket.write('x');
+    await sleep(100);
+  }
+  const echoing = (): number => sockets.filter(({ bytesRead }) => bytesRead === times).length;
+  for (let tries = 0; echoing() < sockets.length && tries < 200; tries += 1) await sleep(50);
+  return echoing();
+}
+
+function startProxy(server: string): Promise<TcpProxy> {
+  return TcpProxy.start(Number(server.split(':')[1]));
+}
+
+/** Starts a proxy that delivers answers in pieces of 500 bytes, with a pause after each. */
+async function startSlowProxy(server: string): Promise<{ port: number; close: () => void }> {
+  const listener = createServer({ noDelay: true }, (client) => {
+    const target = connect(Number(server.split(':')[1]), '127.0.0.1');
+    pipeline(client, target, inPieces, client, () => undefined);
   });
-  await new Promise<void>((resolve) => void listener.listen(0, '127.0.0.1', resolve));
-  const cut = (): void => open.forEach((socket) => socket.destroy());
-  return {
-    address: `127.0.0.1:${(listener.address() as AddressInfo).port}`,
-    cut,
-    reset: () => open.forEach((socket) => socket.resetAndDestroy()),
-    hang: () => void (hangs = true),
-    refuse: (connections: number) => void (refused = connections),
-    stop: () => {
-      listener.close();
-      cut();
-    },
-  };
+  await once(listener.listen(0, '127.0.0.1'), 'listening');
+  return { port: (listener.address() as AddressInfo).port, close: () => void listener.close() };
+}
+
+async function* inPieces(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
+  for await (const bytes of chunks) {
+    for (let start = 0; start < bytes.length; start += 500) yield await sleep(1, bytes.subarray(start, start + 500));
+  }
+}
+
+function addressOf({ port }: { readonly port: number }): string {
+  return `127.0.0.1:${port}`;
 }

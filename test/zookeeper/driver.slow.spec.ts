@@ -1,27 +1,26 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import { loadDriver } from '../../lib/zookeeper/native-driver.js';
+import { lanes } from '../conformance/lanes.js';
 import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
-import { startZooKeeperServer, type ZooKeeperServer } from '../support/zookeeper-server.js';
+import { OwnZooKeeper } from './own-zookeeper.js';
 
 describeOnZooKeeper('a process with the ZooKeeper driver', () => {
-  let server: ZooKeeperServer;
-  beforeAll(async () => {
-    server = await startZooKeeperServer({ tickMs: 500 });
-  });
-  afterAll(() => server.stop());
+  const zooKeeper = new OwnZooKeeper({ tickMs: 500 });
+  const inLane = lanes(3);
 
-  it.each<[string, unknown]>([
+  // Three at a time: they mostly wait, but more processes that start together would starve the sessions of others.
+  it.concurrent.each<[string, unknown]>([
     ['a second thread', { inThread: 'LOCK_CONFIG', held: true }],
     ['closing while watches are delivered', 'closed'],
     ['closing when the connection is lost, while several claims wait', 'closed'],
     ['a session that is opened when a call fails with its connection', 5],
     ['requests right after the connection was reset', [true, true, true, true]],
     ['lost connections while child processes run that have closed inherited files', 'idle'],
-    ['other sockets while a server does not answer', [true, true, true]],
-    ['other sockets after the event loop was blocked', Array.from({ length: 9 }, () => true)],
+    ['other sockets while a server does not answer', 3],
+    ['other sockets after the event loop was blocked', 9],
     ['an address that cannot be reached, beside a server that answers', 8],
     ['a server that closes one connection after the other, as during an election', 'acquired'],
     ['requests after closing, and closing again', [2, 'rejected', 'gone', true, 'rejected']],
@@ -29,7 +28,12 @@ describeOnZooKeeper('a process with the ZooKeeper driver', () => {
     ['a host name without an address, and a port without a server', ['LOCK_BACKEND', 'LOCK_BACKEND']],
     ['a server that does not answer when the session is closed', 'closed'],
   ])('survives, and exits when all is closed: %s', async (name, result) => {
-    expect(await run(name, server.connect)).toEqual({ code: 0, signal: null, result, errors: '' });
+    expect(await inLane(() => run(name, zooKeeper.server.connect))).toEqual({
+      code: 0,
+      signal: null,
+      result,
+      errors: '',
+    });
   });
 });
 
@@ -67,7 +71,7 @@ async function run(name: string, server: string) {
   let errors = '';
   child.on('message', (message) => (result = (message as { result: unknown }).result));
   child.stderr!.on('data', (text) => (errors += String(text)));
-  const hung = setTimeout(() => child.kill('SIGKILL'), 40_000);
+  const hung = setTimeout(() => child.kill('SIGKILL'), 120_000);
   const [code, signal] = (await once(child, 'close')) as [number | null, NodeJS.Signals | null];
   clearTimeout(hung);
   return { code, signal, result, errors };

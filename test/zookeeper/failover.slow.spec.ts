@@ -1,12 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, it, jest } from '@jest/globals';
+import { expect, it } from '@jest/globals';
+import { type LockManager } from '../../lib/core/index.js';
 import { ZooKeeperBackend } from '../../lib/zookeeper/index.js';
 import { until } from '../support/until.js';
 import { startZooKeeperEnsemble } from '../support/zookeeper-ensemble.js';
 import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
-import { LockManagers } from './lock-managers.js';
-
-jest.setTimeout(180_000);
+import { openManager } from './own-zookeeper.js';
 
 const SESSION_MS = 3_000;
 
@@ -21,14 +20,9 @@ describeOnZooKeeper('a follower that has lost the other servers', () => {
       expect(await claim.renew(1_000)).toBe('kept');
       for (const server of ensemble.servers) if (server !== follower) server.pause();
       // A server may still answer what it had received before the signal stopped it.
-      const failure = await until('a renewal fails', async () => {
-        try {
-          await claim.renew(1_000);
-          return undefined;
-        } catch (error) {
-          return String(error);
-        }
-      });
+      const failure = await until('a renewal fails', () =>
+        Promise.resolve(claim.renew(1_000)).then(() => false, String),
+      );
       expect(failure).toContain('did not answer');
     } finally {
       for (const server of ensemble.servers) server.resume();
@@ -43,13 +37,13 @@ describeOnZooKeeper('a follower that stops right after it has answered', () => {
     const timeoutMs = 8_000;
     const config = { maxSessionTimeout: timeoutMs, minSessionTimeout: 400, syncLimit: 100, initLimit: 100 };
     const ensemble = await startZooKeeperEnsemble({ tickMs: 200, config });
-    const managers = new LockManagers();
+    const managers: LockManager[] = [];
     try {
       const [follower] = await ensemble.followers();
       const leader = await ensemble.leader();
-      const open = (connect: string) =>
-        managers.open({ connect, sessionTimeoutMs: timeoutMs, waitMs: 40_000, drainMs: 0 });
-      const [one, other] = [open(follower!.connect), open(leader.connect)];
+      const options = { sessionTimeoutMs: timeoutMs, waitMs: 40_000, drainMs: 0 };
+      const [one, other] = [openManager(follower!.connect, options), openManager(leader.connect, options)];
+      managers.push(one, other);
       for (const each of [one, other]) await (await each.acquire('x')).release();
       await sleep(timeoutMs / 2);
       const lock = await one.acquire('x');
@@ -61,7 +55,7 @@ describeOnZooKeeper('a follower that stops right after it has answered', () => {
       await second.release();
     } finally {
       for (const server of ensemble.servers) server.resume();
-      await managers.close();
+      await Promise.all(managers.map((manager) => manager.close()));
       await ensemble.stop();
     }
   });

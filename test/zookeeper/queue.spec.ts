@@ -1,15 +1,10 @@
+import { ok } from 'node:assert/strict';
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
 import { countHolders } from '../../lib/core/sharing-rule.js';
-import {
-  claimPrefix,
-  decode,
-  encode,
-  nodesToWatch,
-  readClaimName,
-  readQueue,
-  sequenceFrom,
-} from '../../lib/zookeeper/node-names.js';
+import { sequenceFrom } from '../../lib/zookeeper/joining-and-leaving.js';
+import { claimPrefix, decode, encode, readClaimName, readQueue } from '../../lib/zookeeper/node-names.js';
+import { nodesToWatch } from '../../lib/zookeeper/nodes-to-watch.js';
 
 const maxHolders = fc.oneof(fc.constant(1), fc.integer({ min: 1, max: 4 }), fc.constant(Infinity));
 const queue = fc
@@ -23,7 +18,8 @@ describe('a queue on ZooKeeper', () => {
         for (const [rank, { name }] of all.entries()) {
           if (rank < countHolders(all)) continue;
           const watched = nodesToWatch(all, rank);
-          expect(watched.length).toBeGreaterThan(0);
+          // Not `expect`, which takes seconds for so many checks.
+          ok(watched.length > 0);
           let left = all;
           for (const each of departures) {
             const ahead = left.findIndex((claim) => claim.name === name);
@@ -31,7 +27,7 @@ describe('a queue on ZooKeeper', () => {
             left = left.toSpliced(each % ahead, 1);
             const notified = watched.some((one) => !left.some((claim) => claim.name === one));
             if (notified) break;
-            expect(ahead - 1).toBeGreaterThanOrEqual(countHolders(left));
+            ok(ahead - 1 >= countHolders(left));
           }
         }
       }),

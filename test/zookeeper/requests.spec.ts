@@ -1,13 +1,12 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
-import { type LockBackend, type ClaimStatus } from '../../lib/core/backend.js';
+import { afterEach, expect, it } from '@jest/globals';
+import { type LockBackend } from '../../lib/core/backend.js';
 import { ZooKeeperBackend } from '../../lib/zookeeper/index.js';
 import { type SessionClock, systemTime } from '../../lib/zookeeper/session-environment.js';
 import { until } from '../support/until.js';
 import { type TcpProxy } from '../support/tcp-proxy.js';
 import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { OPERATION, operationOf, startZooKeeperProxy } from '../support/zookeeper-proxy.js';
-import { startZooKeeperServer, type ZooKeeperServer } from '../support/zookeeper-server.js';
+import { OwnZooKeeper } from './own-zookeeper.js';
 
 /** Long, so that there are few heartbeats. */
 const SESSION_MS = 600_000;
@@ -28,17 +27,9 @@ interface Counted {
 
 describeOnZooKeeper('the ZooKeeper backend', () => {
   const clients: Counted[] = [];
-  let server: ZooKeeperServer;
-  beforeAll(async () => {
-    server = await startZooKeeperServer({ config: { maxSessionTimeout: SESSION_MS } });
-  });
-  afterAll(() => server.stop());
+  const zooKeeper = new OwnZooKeeper();
   afterEach(async () => {
-    // The driver blocks the event loop until the server has closed the session. So a proxy in this process could not
-    // forward that request.
-    for (const { proxy } of clients) proxy.close();
-    await sleep(50);
-    for (const { backend } of clients.splice(0)) await backend.close!();
+    for (const { backend, proxy } of clients.splice(0)) await backend.close!().finally(() => proxy.close());
   });
 
   it('acquires a free key in one round trip, and releases it in another', async () => {
@@ -82,18 +73,13 @@ describeOnZooKeeper('the ZooKeeper backend', () => {
     for (let n = 0; n < waiters; n += 1) others.push(await connect());
     const first = holder.backend.claim({ key: 'queue', id: 'first', maxHolders: 1, leaseMs: 1_000 });
     expect(await first.attempt({ enqueue: true })).toMatchObject({ held: true });
-    const statuses: { notified: ClaimStatus | undefined; times: number }[] = [];
+    const notifications = others.map(() => 0);
     const claims = [];
     for (const [n, { backend }] of others.entries()) {
       const claim = backend.claim({ key: 'queue', id: `waiter-${n}`, maxHolders: 1, leaseMs: 1_000 });
-      const status = { notified: undefined as ClaimStatus | undefined, times: 0 };
-      claim.watch!((notified) => {
-        status.notified = notified;
-        status.times += 1;
-      });
+      claim.watch!(() => void (notifications[n]! += 1));
       expect(await claim.attempt({ enqueue: true })).toMatchObject({ held: false, ahead: n + 1 });
       claims.push(claim);
-      statuses.push(status);
     }
     // Each has read the queue once, and watches its own node and one ahead of it.
     const reads = ({ requests }: Counted): number => requests.filter((name) => name === 'getChildren2').length;
@@ -106,9 +92,8 @@ describeOnZooKeeper('the ZooKeeper backend', () => {
         each.events = 0;
       }
       expect(await holding.withdraw()).toBe(true);
-      await until('the next waiter is notified', () => statuses[n]!.times > 0);
-      const held = statuses[n]!.notified ?? (await claim.attempt({ enqueue: true }));
-      expect(held).toMatchObject({ held: true });
+      await until('the next waiter is notified', () => notifications[n]! > 0);
+      expect(await claim.attempt({ enqueue: true })).toMatchObject({ held: true });
       // The last holder is told that its own node is gone, which it watched while it waited.
       expect(others.map(({ events }) => events)).toEqual(
         others.map((_, each) => (each === n || each === n - 1 ? 1 : 0)),
@@ -117,7 +102,7 @@ describeOnZooKeeper('the ZooKeeper backend', () => {
       holding = claim;
     }
     expect(Math.max(...readsAtHandOff)).toBeLessThanOrEqual(2);
-    expect(statuses.map(({ times }) => times)).toEqual(statuses.map(() => 1));
+    expect(notifications).toEqual(others.map(() => 1));
   });
 
   /** Creates the queue of a key with a claim that is withdrawn again, and does not count these requests. */
@@ -130,7 +115,7 @@ describeOnZooKeeper('the ZooKeeper backend', () => {
   }
 
   async function connect(): Promise<Counted> {
-    const proxy = await startZooKeeperProxy(server);
+    const proxy = await startZooKeeperProxy(zooKeeper.server);
     const backend = new ZooKeeperBackend(
       { connect: `127.0.0.1:${proxy.port}`, sessionTimeoutMs: SESSION_MS },
       { clock },

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, expect, it } from '@jest/globals';
+import { expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { LockConfigError, LockManager } from '../../lib/core/index.js';
@@ -7,20 +7,13 @@ import { type DriverHandle, openDriver } from '../../lib/zookeeper/native-driver
 import { until } from '../support/until.js';
 import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { ZooKeeperProxies } from '../support/zookeeper-proxies.js';
-import { startZooKeeperServer, type ZooKeeperServer } from '../support/zookeeper-server.js';
-import { LockManagers } from './lock-managers.js';
+import { OwnZooKeeper } from './own-zookeeper.js';
 
-describeOnZooKeeper('sessions on ZooKeeper', () => {
-  const managers = new LockManagers();
-  let server: ZooKeeperServer;
-  beforeAll(async () => {
-    server = await startZooKeeperServer();
-  });
-  afterAll(() => server.stop());
-  afterEach(() => managers.close());
+describeOnZooKeeper('sessions on ZooKeeper with many paths', () => {
+  const zooKeeper = new OwnZooKeeper();
 
   it('are as many as the nodes need, because the end of one with too many nodes is too large a transaction', async () => {
-    const manager = managers.open({ connect: server.connect, sessionTimeoutMs: 10_000, leaseMs: 60_000 });
+    const manager = zooKeeper.manager({ sessionTimeoutMs: 10_000, leaseMs: 60_000 });
     // Each byte of such a key takes three bytes in the path.
     const keys = Array.from({ length: 400 }, (_, n) => `${'é'.repeat(500)}${n}`);
     const locks = await inBatches(keys, (key) => manager.acquire(key));
@@ -34,30 +27,40 @@ describeOnZooKeeper('sessions on ZooKeeper', () => {
 
   it('are as many as the watches need, so that a client can reconnect and keeps its locks', async () => {
     const proxies = new ZooKeeperProxies();
-    const patient = await startZooKeeperServer({ config: { maxSessionTimeout: 30_000 } });
     try {
-      const port = await proxies.open(patient.port);
-      const holder = managers.open({ connect: patient.connect, sessionTimeoutMs: 30_000, localHandOffs: 0 });
-      const manager = managers.open({ connect: `127.0.0.1:${port}`, sessionTimeoutMs: 15_000 });
+      const port = await proxies.open(zooKeeper.server.port);
+      const holder = zooKeeper.manager({ sessionTimeoutMs: 30_000, localHandOffs: 0 });
+      const manager = zooKeeper.manager({ connect: `127.0.0.1:${port}`, sessionTimeoutMs: 15_000 });
       const lock = await manager.acquire('held');
       // The manager watches 1.5 MB of paths, for callers that have timed out.
       const keys = Array.from({ length: 1_500 }, (_, n) => `${'x'.repeat(950)}${n}`);
       await inBatches(keys, (key) => holder.acquire(key));
       await inBatches(keys, (key) => manager.acquire(key, { waitMs: 100 }).catch(() => undefined));
       await proxies.turn(port, 'cut');
-      await sleep(17_000);
+      // The first one may have been answered before the cut.
+      let renewals = 0;
+      manager.subscribe(({ type }) => void (renewals += Number(type === 'renewed')));
+      await until('the lock is renewed twice, or lost', () => renewals >= 2 || lock.signal.aborted);
       expect(lock.held).toBe(true);
       expect(await lock.release()).toBe(true);
+      await manager.close();
     } finally {
-      await managers.close();
       await proxies.stop();
-      await patient.stop();
     }
   });
 
-  it('are kept alive if the server grants a shorter timeout than requested', async () => {
-    // The server grants 20 ticks: 4 s.
-    const manager = managers.open({ connect: server.connect, sessionTimeoutMs: 60_000 });
+  /** Returns the number of open sessions, without the connection of this request. */
+  async function sessions(): Promise<number> {
+    return (await zooKeeper.server.fact('zk_num_alive_connections')) - 1;
+  }
+});
+
+describeOnZooKeeper('sessions on ZooKeeper', () => {
+  // The server grants sessions of 20 ticks at most: 4 s.
+  const zooKeeper = new OwnZooKeeper({ tickMs: 200 });
+
+  it.concurrent('are kept alive if the server grants a shorter timeout than requested', async () => {
+    const manager = zooKeeper.manager({ sessionTimeoutMs: 60_000 });
     await (await manager.acquire('idle')).release();
     await sleep(3_900);
     const lock = await manager.tryAcquire('idle');
@@ -66,7 +69,7 @@ describeOnZooKeeper('sessions on ZooKeeper', () => {
     expect(await lock!.release()).toBe(true);
   });
 
-  it('are replaced if their driver no longer answers', async () => {
+  it.concurrent('are replaced if their driver no longer answers', async () => {
     const states: { silent: boolean }[] = [];
     const openSilenceable = async (): Promise<DriverHandle> => {
       const state = { silent: false };
@@ -74,7 +77,7 @@ describeOnZooKeeper('sessions on ZooKeeper', () => {
       return silenceable(await openDriver(), state);
     };
     const backend = new ZooKeeperBackend(
-      { connect: server.connect, sessionTimeoutMs: 2_000 },
+      { connect: zooKeeper.server.connect, sessionTimeoutMs: 4_000 },
       { openDriver: openSilenceable },
     );
     const manager = new LockManager({ backend, drainMs: 500, waitMs: 20_000 });
@@ -88,59 +91,60 @@ describeOnZooKeeper('sessions on ZooKeeper', () => {
     await manager.close();
   });
 
-  it('with auth exclude clients without it, or with another one, from the locks below their root', async () => {
-    const root = '/guarded/locks';
-    const owner = managers.open({ connect: server.connect, root, auth: { user: 'locks', password: 'secret' } });
-    const lock = await owner.acquire('a');
-    for (const auth of [undefined, { user: 'locks', password: 'wrong' }]) {
-      const stranger = managers.open({ connect: server.connect, root, ...(auth && { auth }) });
-      for (const key of ['a', 'b']) {
-        const error = await stranger.tryAcquire(key).catch((each: unknown) => each);
-        expect(error).toBeInstanceOf(LockConfigError);
-        expect(String(error)).toMatch(/does not permit access below \/guarded\/locks/);
-        expect(String(error)).not.toMatch(/secret|wrong/);
+  it.concurrent(
+    'with auth exclude clients without it, or with another one, from the locks below their root',
+    async () => {
+      const root = '/guarded/locks';
+      const owner = zooKeeper.manager({ root, auth: { user: 'locks', password: 'secret' } });
+      const lock = await owner.acquire('a');
+      for (const auth of [undefined, { user: 'locks', password: 'wrong' }]) {
+        const stranger = zooKeeper.manager({ root, ...(auth && { auth }) });
+        for (const key of ['a', 'b']) {
+          const error = await stranger.tryAcquire(key).catch((each: unknown) => each);
+          expect(error).toBeInstanceOf(LockConfigError);
+          expect(String(error)).toMatch(/does not permit access below \/guarded\/locks/);
+          expect(String(error)).not.toMatch(/secret|wrong/);
+        }
       }
-    }
-    const friend = managers.open({ connect: server.connect, root, auth: { user: 'locks', password: 'secret' } });
-    expect(await friend.tryAcquire('a')).toBeNull();
-    expect(await lock.release()).toBe(true);
-    await (await friend.acquire('a')).release();
-  });
+      const friend = zooKeeper.manager({ root, auth: { user: 'locks', password: 'secret' } });
+      expect(await friend.tryAcquire('a')).toBeNull();
+      expect(await lock.release()).toBe(true);
+      await (await friend.acquire('a')).release();
+    },
+  );
 
-  it('last as long as the lock that a closing process leaves to its lease', async () => {
-    const manager = managers.open({ connect: server.connect, sessionTimeoutMs: 3_000, drainMs: 0 });
+  it.concurrent('last as long as the lock that a closing process leaves to its lease', async () => {
+    const manager = zooKeeper.manager({ drainMs: 0 });
     await manager.run('held for long', { minHoldMs: 60_000 }, () => undefined);
     const closedAt = performance.now();
     await manager.close();
-    const other = managers.open({ connect: server.connect });
+    const other = zooKeeper.manager();
     expect(await other.tryAcquire('held for long')).toBeNull();
     await (await other.acquire('held for long')).release();
     expect(performance.now() - closedAt).toBeGreaterThan(1_500);
   });
 
-  it('work below a chroot that does not exist yet', async () => {
-    const manager = managers.open({ connect: `${server.connect}/some/where`, root: '/locks' });
+  it.concurrent('work below a chroot that does not exist yet', async () => {
+    const manager = zooKeeper.manager({ connect: `${zooKeeper.server.connect}/some/where`, root: '/locks' });
     const lock = await manager.acquire('a');
-    expect(await server.ask('dump')).toContain('/some/where/locks/a/');
+    expect(await zooKeeper.server.ask('dump')).toContain('/some/where/locks/a/');
     expect(await lock.release()).toBe(true);
   });
 
-  it('do not reveal their password when the backend is printed, or in an error about its options', () => {
-    const auth = { user: 'locks', password: 'secret' };
-    const backend = new ZooKeeperBackend({ connect: server.connect, auth });
-    expect(inspect(backend, { depth: Infinity, showHidden: true })).not.toContain('secret');
-    expect(JSON.stringify(backend)).not.toContain('secret');
-    const mistyped = { connect: 'a:2181,locks:secret@b:2181' };
-    expect(() => new ZooKeeperBackend(mistyped)).toThrow('its server 2 does not');
-    expect(() => new ZooKeeperBackend(mistyped)).not.toThrow('secret');
-    const textual = { connect: server.connect, sessionTimeoutMs: '5000' as unknown as number };
-    expect(() => new ZooKeeperBackend(textual)).toThrow(LockConfigError);
-  });
-
-  /** Returns the number of open sessions, without the connection of this request. */
-  async function sessions(): Promise<number> {
-    return (await server.fact('zk_num_alive_connections')) - 1;
-  }
+  it.concurrent(
+    'do not reveal their password when the backend is printed, or in an error about its options',
+    async () => {
+      const auth = { user: 'locks', password: 'secret' };
+      const backend = new ZooKeeperBackend({ connect: zooKeeper.server.connect, auth });
+      expect(inspect(backend, { depth: Infinity, showHidden: true })).not.toContain('secret');
+      expect(JSON.stringify(backend)).not.toContain('secret');
+      const mistyped = { connect: 'a:2181,locks:secret@b:2181' };
+      expect(() => new ZooKeeperBackend(mistyped)).toThrow('its server 2 does not');
+      expect(() => new ZooKeeperBackend(mistyped)).not.toThrow('secret');
+      const textual = { connect: zooKeeper.server.connect, sessionTimeoutMs: '5000' as unknown as number };
+      expect(() => new ZooKeeperBackend(textual)).toThrow(LockConfigError);
+    },
+  );
 });
 
 /** Processes 50 keys at a time, so that a busy machine answers each call in time. */

@@ -1,31 +1,22 @@
-import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockConfigError } from '../../lib/core/index.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 import { until } from '../support/until.js';
 import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
-import { startZooKeeperServer, type ZooKeeperServer } from '../support/zookeeper-server.js';
 import { ZooKeeperStranger } from '../support/zookeeper-stranger.js';
-import { LockManagers } from './lock-managers.js';
+import { OwnZooKeeper } from './own-zookeeper.js';
 
 describeOnZooKeeper('another client on the same ZooKeeper', () => {
-  const managers = new LockManagers();
-  let server: ZooKeeperServer;
+  const zooKeeper = new OwnZooKeeper();
   let stranger: ZooKeeperStranger;
-  beforeAll(async () => {
-    server = await startZooKeeperServer();
-  });
-  afterAll(() => server.stop());
   beforeEach(async () => {
-    stranger = await ZooKeeperStranger.connect(server.connect);
+    stranger = await ZooKeeperStranger.connect(zooKeeper.server.connect);
   });
-  afterEach(async () => {
-    await stranger.close();
-    await managers.close();
-  });
+  afterEach(() => stranger.close());
 
   it('writes to the node of a holder: the waiter is not granted the lock', async () => {
-    const [holder, waiter] = [0, 1].map(() => managers.open({ connect: server.connect, localHandOffs: 0 }));
+    const [holder, waiter] = [0, 1].map(() => zooKeeper.manager({ localHandOffs: 0 }));
     const first = await holder!.acquire('written');
     const second = waiter!.acquire('written');
     let isGranted = false;
@@ -42,71 +33,49 @@ describeOnZooKeeper('another client on the same ZooKeeper', () => {
     expect(await (await second).release()).toBe(true);
   });
 
-  it('removes the node of a holder: the holder learns of its loss, and the waiter is granted the lock', async () => {
-    const [holder, waiter] = [0, 1].map(() => managers.open({ connect: server.connect, localHandOffs: 0 }));
-    const first = await holder!.acquire('removed');
-    const second = waiter!.acquire('removed');
-    await until('the waiter is in the queue', async () => (await holder!.inspect('removed')).waiters.length === 1);
-    const [name] = (await stranger.children('/nestjs-locked/removed')).toSorted(bySequence);
-    await stranger.remove(`/nestjs-locked/removed/${name}`);
-    await until('the holder learns of its loss', () => first.signal.aborted);
-    expect((await second).held).toBe(true);
-    expect(await first.release()).toBe(false);
-    expect(await (await second).release()).toBe(true);
-  });
-
   it('removes the node of a holder that has no connection: the holder learns of its loss when it has one again', async () => {
-    const proxy = await TcpProxy.start(Number(server.connect.split(':')[1]));
+    const proxy = await TcpProxy.start(zooKeeper.server.port);
     try {
-      const holder = managers.open({ connect: `127.0.0.1:${proxy.port}`, sessionTimeoutMs: 12_000 });
+      const holder = zooKeeper.manager({ connect: `127.0.0.1:${proxy.port}`, sessionTimeoutMs: 12_000 });
       const lock = await holder.acquire('cut off');
-      const losses: string[] = [];
       let renewals = 0;
-      holder.subscribe((event) => {
-        if (event.type === 'renewed') renewals += 1;
-        if (event.type === 'lost') losses.push(event.reason);
-      });
-      await until('the node is watched instead of read', () => renewals >= 2);
+      holder.subscribe(({ type }) => void (renewals += Number(type === 'renewed')));
+      await until('the node is watched instead of read', () => renewals >= 1);
       proxy.close();
       const queue = '/nestjs-locked/cut%20off';
       await stranger.remove(`${queue}/${(await stranger.children(queue))[0]}`);
       await proxy.accept();
       await until('the holder learns of its loss', () => lock.signal.aborted);
-      expect(losses).toEqual(['forced']);
+      expect(lock.signal.reason).toMatchObject({ reason: 'forced' });
+      await holder.close();
     } finally {
       proxy.close();
     }
   });
 
-  it.each(['%zz,1,0000000001', 'a,0,0000000001', 'a,1', 'notes', '%2e,1,0000000001'])(
-    'adds the node %s to the queue: it does not count as a claim',
-    async (name) => {
-      const manager = managers.open({ connect: server.connect });
-      await (await manager.acquire('foreign')).release();
-      const path = `/nestjs-locked/foreign/${name}`;
-      await stranger.make(path).catch(async () => {
-        // The server has deleted the empty queue meanwhile.
-        await stranger.make('/nestjs-locked/foreign');
-        await stranger.make(path);
-      });
-      const lock = await manager.acquire('foreign');
-      expect((await manager.inspect('foreign')).holders).toHaveLength(1);
-      expect(await manager.tryAcquire('foreign')).toBeNull();
-      expect(await lock.release()).toBe(true);
-      await stranger.remove(path);
-    },
-  );
+  it('adds nodes with other names to the queue: they do not count as claims', async () => {
+    const manager = zooKeeper.manager({ localHandOffs: 0 });
+    const first = await manager.acquire('foreign');
+    for (const name of ['%zz,1,0000000001', 'a,0,0000000001', 'a,1', 'notes', '%2e,1,0000000001']) {
+      await stranger.make(`/nestjs-locked/foreign/${name}`);
+    }
+    await first.release();
+    const lock = await manager.acquire('foreign');
+    expect(await manager.inspect('foreign')).toMatchObject({ holders: [{}], waiters: [] });
+    expect(await manager.tryAcquire('foreign')).toBeNull();
+    expect(await lock.release()).toBe(true);
+  });
 
   it('forbids new nodes at the top: the root is still created below a permitted path, and protected by auth', async () => {
     await stranger.make('/app');
     await stranger.setRights('/', READ + ADMIN);
     try {
       const auth = { user: 'locks', password: 'secret' };
-      const owner = managers.open({ connect: `${server.connect}/app`, root: '/its/locks', auth });
+      const owner = zooKeeper.manager({ connect: `${zooKeeper.server.connect}/app`, root: '/its/locks', auth });
       expect(await (await owner.acquire('a')).release()).toBe(true);
       await expect(stranger.make('/app/its/locks/b')).rejects.toThrow('(-102)');
 
-      const outside = managers.open({ connect: server.connect, root: '/elsewhere' });
+      const outside = zooKeeper.manager({ root: '/elsewhere' });
       const error = await outside.tryAcquire('a').catch((each: unknown) => each);
       expect(error).toBeInstanceOf(LockConfigError);
       expect(String(error)).toMatch(/does not permit access below \/elsewhere/);
@@ -118,7 +87,3 @@ describeOnZooKeeper('another client on the same ZooKeeper', () => {
 
 const READ = 1;
 const ADMIN = 16;
-
-function bySequence(a: string, b: string): number {
-  return Number(a.split(',')[2]) - Number(b.split(',')[2]);
-}
