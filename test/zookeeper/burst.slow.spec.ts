@@ -28,12 +28,15 @@ describeOnZooKeeper('thousands of calls for different keys at once', () => {
     const other = zooKeeper.manager(options);
     const locks = zooKeeper.manager(options);
     const keys = Array.from({ length: WAITING }, (_, n) => `held:${n}`);
+    const startedAt = performance.now();
     const held = await Promise.all(keys.map((key) => other.acquire(key)));
     const kept = await locks.acquire('kept');
+    // Each caller has to join its queue before it stops waiting. The acquisitions above show how fast the machine is.
+    const waitMs = Math.round(5_000 + 3 * (performance.now() - startedAt));
     // On a busy machine, ZooKeeper may be silent for more than a second.
-    const patience = { waitMs: 15_000, answerWithinMs: 60_000 };
+    const patience = { waitMs, answerWithinMs: 60_000 };
     const refused = await Promise.all(keys.map((key) => locks.acquire(key, patience).catch((error: unknown) => error)));
-    expect(refused.filter((error) => !(error instanceof LockUnavailableError))).toEqual([]);
+    expect(refused.filter((error) => !(error instanceof LockUnavailableError)).map(String)).toEqual([]);
     let ran = 0;
     const calls = keys.map((key) => locks.run(key, () => void (ran += 1)));
     await Promise.all(held.map((lock) => lock.release()));
