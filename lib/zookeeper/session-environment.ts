@@ -1,6 +1,6 @@
 import { uptime } from 'node:os';
 import { type Clock, systemClock } from '../core/clock.js';
-import type { OpenDriver } from './driver.js';
+import type { OpenDriver } from './native-driver.js';
 import type { ZooKeeperSettings } from './options.js';
 
 /** What a session uses of its environment. A simulation replaces it. */
@@ -67,7 +67,6 @@ export async function within<T>(clock: Clock, ms: number, promise: Promise<T>, p
   const timeout = new Promise<never>((_, reject) => {
     ({ cancel } = clock.alarm(ms, () => reject(new Error(`${problem} within ${Math.round(ms)} ms`))));
   });
-  promise.catch(() => undefined);
   try {
     return await Promise.race([promise, timeout]);
   } finally {
