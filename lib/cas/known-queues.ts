@@ -1,6 +1,6 @@
 import type { Clock } from '../core/clock.js';
-import { decodeQueue, type Entry } from './cas.queue.js';
-import type { Version, Versioned } from './cas.store.js';
+import { decodeQueue, type Entry } from './queue-format.js';
+import type { Version, Versioned } from './store-contract.js';
 
 /** A call to the store: when it was sent and when its answer arrived, by the clock of this process. */
 export interface Exchange {

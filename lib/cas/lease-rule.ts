@@ -1,5 +1,5 @@
 import type { Clock } from '../core/clock.js';
-import { type Entry, THIS_WRITE } from './cas.queue.js';
+import { type Entry, THIS_WRITE } from './queue-format.js';
 import type { Exchange, KnownQueue } from './known-queues.js';
 
 /**

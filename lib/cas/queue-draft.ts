@@ -1,6 +1,6 @@
 import { SharingSet } from '../core/sharing-rule.js';
-import { type Entry, THIS_WRITE } from './cas.queue.js';
-import type { Version } from './cas.store.js';
+import { type Entry, THIS_WRITE } from './queue-format.js';
+import type { Version } from './store-contract.js';
 import type { KnownQueue } from './known-queues.js';
 import type { Leases } from './lease-rule.js';
 

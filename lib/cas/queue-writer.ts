@@ -1,8 +1,8 @@
 import type { Alarm, Clock } from '../core/clock.js';
 import { isLockError, NotSentError } from '../core/errors.js';
-import type { CasClaim } from './cas.claim.js';
-import { asWritten, encodeQueue, THIS_WRITE } from './cas.queue.js';
-import type { CasStore, Version } from './cas.store.js';
+import type { CasClaim } from './claim.js';
+import { asWritten, encodeQueue, THIS_WRITE } from './queue-format.js';
+import type { CasStore, Version } from './store-contract.js';
 import { type KnownQueue, KnownQueues } from './known-queues.js';
 import type { Leases } from './lease-rule.js';
 import { QueueDraft } from './queue-draft.js';

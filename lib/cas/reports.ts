@@ -1,7 +1,7 @@
 import { REPORT_LIFETIME_MS, type StoredReport } from '../core/backend.js';
 import type { Clock } from '../core/clock.js';
 import { ReportAges } from '../reports/report-ages.js';
-import { type CasStore, REPORT_PREFIX, type Version, type Versioned } from './cas.store.js';
+import { type CasStore, REPORT_PREFIX, type Version, type Versioned } from './store-contract.js';
 
 /** The reports of processes. Each is a value of its own, so that processes never wait for each other to write one. */
 export class CasReports {

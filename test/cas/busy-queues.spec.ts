@@ -7,7 +7,7 @@ import { type BackendClaim, type Clock, LockManager } from '../../lib/core/index
 import { systemClock } from '../../lib/core/clock.js';
 import { NotSentError } from '../../lib/core/errors.js';
 import { settled, VirtualClock } from '../core/virtual-clock.js';
-import { GatedStore } from './gated.store.js';
+import { GatedStore } from './gated-store.js';
 
 const enqueue = { enqueue: true };
 

@@ -6,8 +6,8 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/glob
 import { EtcdStore, type EtcdStoreOptions } from '../../lib/cas/etcd/index.js';
 import { CasBackend } from '../../lib/cas/index.js';
 import { type BackendClaim, isLockError, LockConfigError } from '../../lib/core/index.js';
-import { EtcdGateway } from '../../lib/cas/stores/etcd.gateway.js';
-import { EtcdLeases } from '../../lib/cas/stores/etcd.leases.js';
+import { EtcdGateway } from '../../lib/cas/etcd/connections.js';
+import { EtcdLeases } from '../../lib/cas/etcd/leases.js';
 import { VirtualClock } from '../core/virtual-clock.js';
 import { makeCertificates } from '../support/certificates.js';
 import { type EtcdServer, startEtcd } from '../support/etcd-server.js';

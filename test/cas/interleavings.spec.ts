@@ -3,7 +3,7 @@ import { CasBackend, MemoryStore } from '../../lib/cas/index.js';
 import { type BackendClaim, LockManager } from '../../lib/core/index.js';
 import { settled, VirtualClock } from '../core/virtual-clock.js';
 import { outcome } from '../core/world.js';
-import { GatedStore } from './gated.store.js';
+import { GatedStore } from './gated-store.js';
 
 const LEASE = 1_000;
 

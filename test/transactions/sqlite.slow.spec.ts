@@ -7,7 +7,7 @@ import { LockManager, type RunOptions } from 'nestjs-locked';
 import { fence, FencedTransactions } from 'nestjs-locked/transactions';
 import { BrokenBackend } from '../../sample/09-transactions/broken.backend.js';
 import { MemoryBackend } from '../../lib/memory/index.js';
-import { loadSqlite, type SqliteDatabase } from '../../lib/cas/stores/sqlite.driver.js';
+import { loadSqlite, type SqliteDatabase } from '../../lib/cas/sqlite/driver.js';
 import { describeWithSqlite } from '../support/sqlite-node.js';
 
 const inTransaction: RunOptions = { transaction: true };

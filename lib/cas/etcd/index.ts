@@ -1,2 +1,2 @@
 export { type EtcdTls } from '../stores/etcd.http.js';
-export { EtcdStore, type EtcdStoreOptions } from '../stores/etcd.store.js';
+export { EtcdStore, type EtcdStoreOptions } from './store.js';

@@ -1,2 +1,2 @@
-export { MysqlStore, type MysqlStoreOptions } from '../stores/mysql.store.js';
-export { mysqlTableSql } from '../stores/mysql.table.js';
+export { MysqlStore, type MysqlStoreOptions } from './store.js';
+export { mysqlTableSql } from './table.js';

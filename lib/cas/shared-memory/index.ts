@@ -1,2 +1,2 @@
-export { type SharedMemorySize } from '../stores/shared-memory.buckets.js';
-export { SharedMemoryStore, type SharedMemoryStoreOptions } from '../stores/shared-memory.store.js';
+export { type SharedMemorySize } from './buckets.js';
+export { SharedMemoryStore, type SharedMemoryStoreOptions } from './store.js';

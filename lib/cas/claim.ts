@@ -1,13 +1,13 @@
 import type { BackendClaim, ClaimRequest, ClaimStatus, Renewal } from '../core/backend.js';
 import type { Clock, Random } from '../core/clock.js';
 import { LockLostError } from '../core/errors.js';
-import { type Entry, THIS_WRITE } from './cas.queue.js';
-import type { CasStore, Version } from './cas.store.js';
+import { type Entry, THIS_WRITE } from './queue-format.js';
+import type { CasStore, Version } from './store-contract.js';
 import type { Exchange } from './known-queues.js';
 import type { Leases } from './lease-rule.js';
 import { QueueDraft } from './queue-draft.js';
 import type { Decision, QueueWriter } from './queue-writer.js';
-import { departuresBefore, TurnWatch } from './turn-watch.js';
+import { departuresBefore, TurnWatch } from './when-waiters-read.js';
 
 /**
  * A waiting claim restarts its lease after these parts of it, at random in between. With a fixed time, claims that

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { PostgresCommands } from './postgres.commands.js';
-import type { PostgresTable } from './postgres.table.js';
-import { resultOf } from './timeouts.js';
-import type { Receive } from './watchers.js';
+import type { PostgresCommands } from './connections.js';
+import type { PostgresTable } from './table.js';
+import { resultOf } from '../stores/timeouts.js';
+import type { Receive } from '../stores/watchers.js';
 
 const PROBE_EVERY_MS = 5_000;
 const PROBE = 'probe';

@@ -1,8 +1,8 @@
 import pg, { type ClientBase, type Pool, type PoolClient, type QueryConfig, type QueryResult } from 'pg';
 import { LockConfigError } from '../../core/errors.js';
-import type { Statement } from './postgres.table.js';
-import { type FinalErrors, NO_TLS } from './server-errors.js';
-import { type Done, noteAnswer, SqlPool } from './sql-pool.js';
+import type { Statement } from './table.js';
+import { type FinalErrors, NO_TLS } from '../stores/final-errors.js';
+import { type Done, noteAnswer, SqlPool } from '../sql/pool.js';
 
 /**
  * The columns of all statements, as text. The type parsers of the pool are not used, because they may change bigints.

@@ -1,6 +1,6 @@
 import { checkNames } from '../../core/options.js';
-import type { CasStore, Version, Versioned, Written } from '../cas.store.js';
-import { allocate, Buckets, type Item, type SharedMemorySize, type Snapshot } from './shared-memory.buckets.js';
+import type { CasStore, Version, Versioned, Written } from '../store-contract.js';
+import { allocate, Buckets, type Item, type SharedMemorySize, type Snapshot } from './buckets.js';
 
 /** The options of a `SharedMemoryStore`, the same in all threads. */
 export interface SharedMemoryStoreOptions {

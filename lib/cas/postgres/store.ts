@@ -1,13 +1,13 @@
 import type { Pool } from 'pg';
 import { checkNames } from '../../core/options.js';
-import type { CasStore, Version, Versioned, Written } from '../cas.store.js';
-import { Batches } from './batches.js';
-import { PostgresCommands, type Row } from './postgres.commands.js';
-import { receiveNotifications } from './postgres.listener.js';
-import { type Deletion, type Insertion, PostgresTable, type Statement, topicOf } from './postgres.table.js';
-import { factsOf } from './server-errors.js';
-import { readSource, readTimeout, TABLE_OPTIONS, type TableOptions } from './server-options.js';
-import { Watchers } from './watchers.js';
+import type { CasStore, Version, Versioned, Written } from '../store-contract.js';
+import { Batches } from '../sql/batches.js';
+import { PostgresCommands, type Row } from './connections.js';
+import { receiveNotifications } from './notifications.js';
+import { type Deletion, type Insertion, PostgresTable, type Statement, topicOf } from './table.js';
+import { factsOf } from '../stores/final-errors.js';
+import { readSource, readTimeout, TABLE_OPTIONS, type TableOptions } from '../stores/options.js';
+import { Watchers } from '../stores/watchers.js';
 
 /** Either `url` or `pool` is required. */
 export interface PostgresStoreOptions extends TableOptions<Pool> {

@@ -1,11 +1,11 @@
 import { checkNames } from '../../core/options.js';
-import type { CasStore, Version, Versioned, Written } from '../cas.store.js';
-import { EtcdGateway } from './etcd.gateway.js';
-import type { EtcdTls } from './etcd.http.js';
-import { EtcdLeases } from './etcd.leases.js';
-import { EtcdWatch } from './etcd.watch.js';
-import { readTimeout, readUrl } from './server-options.js';
-import { Watchers } from './watchers.js';
+import type { CasStore, Version, Versioned, Written } from '../store-contract.js';
+import { EtcdGateway } from './connections.js';
+import type { EtcdTls } from '../stores/etcd.http.js';
+import { EtcdLeases } from './leases.js';
+import { EtcdWatch } from './notifications.js';
+import { readTimeout, readUrl } from '../stores/options.js';
+import { Watchers } from '../stores/watchers.js';
 
 /** Only `url` is required. */
 export interface EtcdStoreOptions {

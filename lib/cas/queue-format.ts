@@ -1,5 +1,5 @@
 import { LockBackendError } from '../core/errors.js';
-import type { Version, Versioned } from './cas.store.js';
+import type { Version, Versioned } from './store-contract.js';
 
 /** One claim in the queue of a key, as the store has it. */
 export interface Entry {

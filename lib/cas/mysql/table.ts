@@ -1,5 +1,5 @@
 import { LockConfigError, quote } from '../../core/errors.js';
-import type { Version } from '../cas.store.js';
+import type { Version } from '../store-contract.js';
 
 export interface MysqlStatement {
   readonly sql: string;

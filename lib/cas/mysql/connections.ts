@@ -7,10 +7,10 @@ import mysql, {
   type RowDataPacket,
 } from 'mysql2';
 import { LockConfigError, notSent } from '../../core/errors.js';
-import { Batches } from './batches.js';
-import type { MysqlStatement } from './mysql.table.js';
-import { factsOf, type FinalErrors, NO_TLS } from './server-errors.js';
-import { type Done, noteAnswer, SqlPool } from './sql-pool.js';
+import { Batches } from '../sql/batches.js';
+import type { MysqlStatement } from './table.js';
+import { factsOf, type FinalErrors, NO_TLS } from '../stores/final-errors.js';
+import { type Done, noteAnswer, SqlPool } from '../sql/pool.js';
 
 /**
  * Each statement is a transaction that reads what others have committed. It waits for the locks of others for a second at

@@ -1,6 +1,6 @@
 import { notSent } from '../../core/errors.js';
-import { EtcdHttp, type EtcdTls } from './etcd.http.js';
-import { classified, factsOf, type FinalErrors, NO_TLS } from './server-errors.js';
+import { EtcdHttp, type EtcdTls } from '../stores/etcd.http.js';
+import { classified, factsOf, type FinalErrors, NO_TLS } from '../stores/final-errors.js';
 
 /** How to reach a cluster. */
 export interface EtcdSettings {

@@ -1,5 +1,5 @@
 import { LockConfigError } from '../../core/errors.js';
-import { REPORT_PREFIX } from '../cas.store.js';
+import { REPORT_PREFIX } from '../store-contract.js';
 
 /** The options of `SharedMemoryStore.allocate`. */
 export interface SharedMemorySize {

@@ -1,7 +1,7 @@
 import { statfsSync, statSync } from 'node:fs';
 import { LockConfigError, quote } from '../../core/errors.js';
-import type { Version, Versioned, Written } from '../cas.store.js';
-import type { OpenSqlite, SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
+import type { Version, Versioned, Written } from '../store-contract.js';
+import type { OpenSqlite, SqliteDatabase, SqliteStatement } from './driver.js';
 
 /** Marks the file as one of this store: "nlck" in ASCII. */
 const APPLICATION_ID = 0x6e6c636b;

@@ -1,7 +1,7 @@
 import { notSent, NotSentError } from '../../core/errors.js';
 import { Unfinished } from '../../core/runtime.js';
-import { classified, factsOf, type FinalErrors } from './server-errors.js';
-import { resultOf } from './timeouts.js';
+import { classified, factsOf, type FinalErrors } from '../stores/final-errors.js';
+import { resultOf } from '../stores/timeouts.js';
 
 /** When each connection was opened or has last answered. All stores on a pool share its connections. */
 const answeredAt = new WeakMap<object, number>();

@@ -1,5 +1,5 @@
 import { LockConfigError, quote } from '../../core/errors.js';
-import type { Version } from '../cas.store.js';
+import type { Version } from '../store-contract.js';
 
 export interface Statement {
   /** The name under which a server may keep its plan. */

@@ -1,5 +1,5 @@
-import type { EtcdGateway } from './etcd.gateway.js';
-import type { Receive } from './watchers.js';
+import type { EtcdGateway } from './connections.js';
+import type { Receive } from '../stores/watchers.js';
 
 interface Message {
   readonly result?: {

@@ -1,11 +1,11 @@
 import type { Pool } from 'mysql2';
 import type { Pool as PromisePool } from 'mysql2/promise';
 import { checkNames } from '../../core/options.js';
-import type { CasStore, Version, Versioned, Written } from '../cas.store.js';
-import { isRolledBack, MysqlCommands } from './mysql.commands.js';
-import { bytesOf, MysqlTable } from './mysql.table.js';
-import { factsOf } from './server-errors.js';
-import { readSource, readTimeout, TABLE_OPTIONS, type TableOptions } from './server-options.js';
+import type { CasStore, Version, Versioned, Written } from '../store-contract.js';
+import { isRolledBack, MysqlCommands } from './connections.js';
+import { bytesOf, MysqlTable } from './table.js';
+import { factsOf } from '../stores/final-errors.js';
+import { readSource, readTimeout, TABLE_OPTIONS, type TableOptions } from '../stores/options.js';
 
 /** Either `url` or `pool` is required. */
 export type MysqlStoreOptions = TableOptions<Pool | PromisePool>;

@@ -2,10 +2,10 @@ import { resolve } from 'node:path';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { LockBackendError, LockConfigError, NotSentError, quote } from '../../core/errors.js';
 import { checkNames } from '../../core/options.js';
-import type { CasStore, Version, Versioned, Written } from '../cas.store.js';
-import { classified, type FinalErrors } from './server-errors.js';
-import { loadSqlite } from './sqlite.driver.js';
-import { SqliteFile } from './sqlite.file.js';
+import type { CasStore, Version, Versioned, Written } from '../store-contract.js';
+import { classified, type FinalErrors } from '../stores/final-errors.js';
+import { loadSqlite } from './driver.js';
+import { SqliteFile } from './file.js';
 
 export interface SqliteStoreOptions {
   /**

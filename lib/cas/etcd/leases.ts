@@ -1,7 +1,7 @@
 import { type Clock, type Instant, readClocks, systemClock } from '../../core/clock.js';
 import { notSent } from '../../core/errors.js';
 import { leaseLeftMs } from '../../core/lease.js';
-import type { EtcdGateway } from './etcd.gateway.js';
+import type { EtcdGateway } from './connections.js';
 
 /** A lease of etcd must last for so many times as long as the claims that are written with it. */
 const MARGIN = 1.25;

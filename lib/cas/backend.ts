@@ -2,8 +2,8 @@ import type { BackendClaim, ClaimRequest, LockBackend, QueueEntry } from '../cor
 import { type Clock, type Random, systemClock, systemRandom } from '../core/clock.js';
 import { LockConfigError } from '../core/errors.js';
 import { checkNames } from '../core/options.js';
-import { CasClaim, type CasParts } from './cas.claim.js';
-import { type CasStore, REPORT_PREFIX } from './cas.store.js';
+import { CasClaim, type CasParts } from './claim.js';
+import { type CasStore, REPORT_PREFIX } from './store-contract.js';
 import { Leases } from './lease-rule.js';
 import { QueueDraft } from './queue-draft.js';
 import { QueueWriter } from './queue-writer.js';
