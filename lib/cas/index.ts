@@ -1,3 +1,3 @@
 export { CasBackend, type CasBackendOptions } from './backend.js';
 export type { CasStore, Version, Versioned, Written } from './store-contract.js';
-export { MemoryStore } from './memory-store.js';
+export { MemoryStore } from './stores/memory-store.js';

@@ -56,25 +56,16 @@ class PendingCall {
 }
 
 /** The calls on one key that wait for the write before them. */
-class PendingCalls {
-  private calls: PendingCall[] = [];
-  private overtaking: Alarm | undefined;
+interface PendingCalls {
+  readonly calls: PendingCall[];
+  /** Writes them without waiting any longer, because the write before them may hang. */
+  overtaking?: Alarm | undefined;
+}
 
-  constructor(private readonly clock: Clock) {}
-
-  /** Calls `overtake` if the calls are not taken in time, because the write before them may hang. */
-  add(call: PendingCall, overtake: () => void): void {
-    this.calls.push(call);
-    // An eviction is not about a claim of this process.
-    const leaseMs = call.call.claim?.request.leaseMs ?? 10_000;
-    this.overtaking ??= this.clock.alarm(leaseMs * OVERTAKES_AFTER, overtake);
-  }
-
-  take(): readonly PendingCall[] {
-    this.overtaking?.cancel();
-    this.overtaking = undefined;
-    return this.calls.splice(0);
-  }
+function take(pending: PendingCalls): readonly PendingCall[] {
+  pending.overtaking?.cancel();
+  pending.overtaking = undefined;
+  return pending.calls.splice(0);
 }
 
 const ORDER = { withdraw: 0, renew: 1, attempt: 2 };
@@ -108,12 +99,14 @@ export class QueueWriter {
   /** Makes the call, and returns its answer. Rejects if it is not known whether it took effect. */
   settle<T>(key: string, call: Call<T>): Promise<T> {
     return new Promise<T>((resolve) => {
-      const settle = resolve as (answer: Promise<unknown>) => void;
-      const pendingCall = new PendingCall(call, settle);
+      const pendingCall = new PendingCall(call, resolve as (answer: Promise<unknown>) => void);
       const pending = this.pending.get(key);
-      if (pending === undefined) this.begin(key, [pendingCall]);
+      if (pending === undefined) return this.begin(key, [pendingCall]);
+      pending.calls.push(pendingCall);
+      // An eviction is not about a claim of this process.
+      const leaseMs = call.claim?.request.leaseMs ?? 10_000;
       // The two writes may conflict. Then one of them is decided again.
-      else pending.add(pendingCall, () => this.begin(key, pending.take()));
+      pending.overtaking ??= this.clock.alarm(leaseMs * OVERTAKES_AFTER, () => this.begin(key, take(pending)));
     });
   }
 
@@ -128,7 +121,7 @@ export class QueueWriter {
   }
 
   private begin(key: string, calls: readonly PendingCall[]): void {
-    const pending = new PendingCalls(this.clock);
+    const pending = { calls: [] };
     this.pending.set(key, pending);
     // Later in this turn, so that the other calls of the turn are in the first write.
     queueMicrotask(() => void this.settleAll(key, calls, pending));
@@ -138,7 +131,7 @@ export class QueueWriter {
     let calls = first;
     let queue = this.queues.recall(key);
     for (;;) {
-      calls = [...calls, ...pending.take()].filter(({ isSettled }) => !isSettled);
+      calls = [...calls, ...take(pending)].filter(({ isSettled }) => !isSettled);
       if (calls.length === 0) break;
       if (calls.length > 1) calls = calls.toSorted((a, b) => ORDER[a.call.kind] - ORDER[b.call.kind]);
       try {

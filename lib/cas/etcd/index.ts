@@ -1,2 +1,2 @@
-export { type EtcdTls } from '../stores/etcd.http.js';
+export { type EtcdTls } from './connections.js';
 export { EtcdStore, type EtcdStoreOptions } from './store.js';

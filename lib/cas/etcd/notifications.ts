@@ -29,14 +29,15 @@ export class EtcdWatch {
     clearTimeout(this.check);
     this.check = undefined;
     this.expect(1n);
-    const body = { create_request: this.range };
-    await this.gateway.stream<Message>('/v3/watch', body, connection.signal, ({ result }) => {
+    const receive = ({ result }: Message): void => {
       // Such as for an old token. The calls of the claims, which poll meanwhile, get a new one.
       if (result === undefined || result.canceled) throw new Error('the watch was refused');
       this.received = BigInt(result.header?.revision ?? 0n);
       if (result.created) connected();
       for (const { kv } of result.events ?? []) notify(kv.key);
-    });
+    };
+    const body = { create_request: this.range };
+    await this.gateway.send({ path: '/v3/watch', body, signal: connection.signal, receive });
   };
 
   /**

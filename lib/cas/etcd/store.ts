@@ -1,7 +1,7 @@
 import { checkNames } from '../../core/options.js';
 import type { CasStore, Version, Versioned, Written } from '../store-contract.js';
-import { EtcdGateway } from './connections.js';
-import type { EtcdTls } from '../stores/etcd.http.js';
+import { EtcdGateway, type EtcdTls } from './connections.js';
+import { BEHIND_ALL, listInPages } from '../stores/listing.js';
 import { EtcdLeases } from './leases.js';
 import { EtcdWatch } from './notifications.js';
 import { readTimeout, readUrl } from '../stores/options.js';
@@ -34,7 +34,6 @@ interface KeyValue {
 
 interface Range {
   readonly kvs?: readonly KeyValue[];
-  readonly more?: boolean;
 }
 
 interface Txn {
@@ -42,9 +41,6 @@ interface Txn {
   readonly succeeded?: boolean;
   readonly responses?: readonly { readonly response_range?: Range }[];
 }
-
-/** How many keys one request lists. */
-const LIST_PAGE = 1_000;
 
 /**
  * Stores locks in etcd 3.4 or later, through its JSON gateway: `new CasBackend({ store: new EtcdStore({ url }) })`.
@@ -74,17 +70,16 @@ export class EtcdStore implements CasStore {
     const user = name === undefined ? undefined : { name, password };
     const timeoutMs = readTimeout('EtcdStore', commandTimeoutMs);
     this.prefix = Buffer.from(prefix);
-    // No queue has such a key, because this byte is not valid in UTF-8.
-    this.marks = Buffer.concat([this.prefix, Buffer.of(0xff)]);
+    this.marks = Buffer.concat([this.prefix, BEHIND_ALL]);
     this.gateway = new EtcdGateway({ endpoints, user, tls, timeoutMs });
     this.leases = new EtcdLeases(this.gateway);
-    const range = { key: base64(this.marks), range_end: base64(endOf(this.prefix)) };
+    const range = { key: base64(this.marks), range_end: base64(this.marks, BEHIND_ALL) };
     this.changes = new EtcdWatch(this.gateway, range, timeoutMs);
     this.watchers = new Watchers(this.changes.receive);
   }
 
   async read(key: string): Promise<Versioned | null> {
-    return valueIn(await this.gateway.call<Range>('/v3/kv/range', { key: this.nameOf(key) }));
+    return valueIn(await this.gateway.call<Range>('/v3/kv/range', { key: base64(this.prefix, key) }));
   }
 
   async write(
@@ -94,8 +89,8 @@ export class EtcdStore implements CasStore {
     notify = true,
     deadAfterMs?: number,
   ): Promise<Written> {
-    const name = this.nameOf(key);
-    const mark = this.markOf(key);
+    const name = base64(this.prefix, key);
+    const mark = base64(this.marks, key);
     const put = async (value: Uint8Array): Promise<object[]> => {
       const lease = deadAfterMs === undefined ? undefined : await this.leases.idFor(deadAfterMs);
       const puts = [{ request_put: { key: name, value: base64(value), lease } }];
@@ -121,37 +116,22 @@ export class EtcdStore implements CasStore {
   }
 
   watch(key: string, changed: () => void): () => void {
-    return this.watchers.add(this.markOf(key), changed);
+    return this.watchers.add(base64(this.marks, key), changed);
   }
 
-  async *list(prefix: string): AsyncIterable<string> {
-    const start = Buffer.concat([this.prefix, Buffer.from(prefix)]);
-    const end = prefix === '' ? this.marks : endOf(start);
-    // etcd allows no empty key, so a range over all keys begins with a zero byte.
-    let key = start.length > 0 ? start : Buffer.of(0);
-    for (;;) {
-      const range = { key: base64(key), range_end: base64(end), limit: LIST_PAGE, keys_only: true };
-      const { kvs = [], more } = await this.gateway.call<Range>('/v3/kv/range', range);
-      for (const kv of kvs) {
-        key = Buffer.from(kv.key, 'base64');
-        yield key.toString('utf8', this.prefix.length);
-      }
-      if (!more) return;
-      key = Buffer.concat([key, Buffer.of(0)]);
-    }
+  list(prefix: string): AsyncIterable<string> {
+    return listInPages(prefix, async (from, end, limit) => {
+      // etcd allows no empty key, so a range over all keys begins with a zero byte.
+      const key = base64(this.prefix, from) || base64(Buffer.of(0));
+      const range = { key, range_end: base64(this.prefix, end), limit, keys_only: true };
+      const { kvs = [] } = await this.gateway.call<Range>('/v3/kv/range', range);
+      return kvs.map((kv) => Buffer.from(kv.key, 'base64').subarray(this.prefix.length));
+    });
   }
 
   async close(): Promise<void> {
     await this.watchers.close();
     this.gateway.close();
-  }
-
-  private nameOf(key: string): string {
-    return base64(Buffer.concat([this.prefix, Buffer.from(key)]));
-  }
-
-  private markOf(key: string): string {
-    return base64(Buffer.concat([this.marks, Buffer.from(key)]));
   }
 }
 
@@ -161,17 +141,7 @@ function valueIn({ kvs }: Range): Versioned | null {
   return { version: BigInt(kv.mod_revision), value: Buffer.from(kv.value ?? '', 'base64') };
 }
 
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString('base64');
-}
-
-/**
- * Returns the end of the range of all keys with the prefix, which etcd excludes. UTF-8 never ends with 0xff, so the
- * last byte can be raised. For an empty prefix, etcd takes a zero byte as "no end".
- */
-function endOf(prefix: Uint8Array): Buffer {
-  if (prefix.length === 0) return Buffer.of(0);
-  const end = Buffer.from(prefix);
-  end[end.length - 1]! += 1;
-  return end;
+/** Returns the parts in a row, as the gateway takes bytes. */
+function base64(...parts: readonly (Uint8Array | string)[]): string {
+  return Buffer.concat(parts.map((part) => Buffer.from(part))).toString('base64');
 }

@@ -1,16 +1,9 @@
 import type { Socket } from 'node:net';
-import mysql, {
-  type Pool,
-  type PoolConnection,
-  type QueryOptions,
-  type ResultSetHeader,
-  type RowDataPacket,
-} from 'mysql2';
+import mysql, { type Pool, type PoolConnection, type QueryOptions, type ResultSetHeader } from 'mysql2';
 import { LockConfigError, notSent } from '../../core/errors.js';
 import { Batches } from '../sql/batches.js';
-import type { MysqlStatement } from './table.js';
 import { factsOf, type FinalErrors, NO_TLS } from '../stores/final-errors.js';
-import { type Done, noteAnswer, SqlPool } from '../sql/pool.js';
+import { type Done, noteAnswer, type PoolSettings, SqlPool, type Statement } from '../sql/pool.js';
 
 /**
  * Each statement is a transaction that reads what others have committed. It waits for the locks of others for a second at
@@ -40,8 +33,6 @@ const RESULTS: Partial<QueryOptions> = { typeCast: (_field, next) => next(), row
 /** The server confirms the writes of a request one after the other, and all have to be confirmed in time. */
 const MAX_WRITES = 4;
 
-type Answer = RowDataPacket[] | ResultSetHeader | ResultSetHeader[];
-
 const FINAL_ERRORS: FinalErrors = {
   config: [
     [/^ER_(ACCESS_DENIED|NOT_SUPPORTED_AUTH|HOST_NOT)/, 'login refused. Check user name and password'],
@@ -64,32 +55,26 @@ const FINAL_ERRORS: FinalErrors = {
 };
 
 /** Runs statements on MySQL or MariaDB. */
-export class MysqlCommands extends SqlPool<PoolConnection> {
+export class MysqlConnections extends SqlPool<Pool, PoolConnection> {
   protected readonly name = 'mysql';
   protected readonly finalErrors = FINAL_ERRORS;
-  private readonly pool: Pool;
-  private readonly writes = new Batches<MysqlStatement, ResultSetHeader>((all) => this.writeAll(all), MAX_WRITES);
+  protected readonly noTable = 'ER_NO_SUCH_TABLE';
+  private readonly writes = new Batches<Statement, ResultSetHeader>((all) => this.writeAll(all), MAX_WRITES);
 
-  /** `source` is a pool of the application, or the URL for a pool of its own. */
-  constructor(source: Pool | string, timeoutMs: number) {
-    super(timeoutMs, typeof source === 'string');
-    this.pool = typeof source === 'string' ? createPool(source, timeoutMs) : source;
-    for (const event of ['connection', 'release']) this.pool.on(event, noteAnswer);
-    this.pool.setMaxListeners(this.pool.getMaxListeners() + 1);
-  }
-
-  run<Result extends Answer = RowDataPacket[]>({ sql, values, isFrequent = false }: MysqlStatement): Promise<Result> {
-    return this.send<Result>((connection, done) => {
-      const options = { sql, values, ...RESULTS };
-      // The server keeps a prepared statement until the connection is closed.
-      if (this.isOwn && isFrequent) connection.execute<Result>(options, done);
-      else connection.query<Result>(options, done);
-    });
+  constructor(settings: PoolSettings<Pool>) {
+    super(settings, createPool, { connection: noteAnswer, release: noteAnswer });
   }
 
   /** `together`: sends the write in one request with the others of this turn, if the pool allows that. */
-  write(statement: MysqlStatement, together = false): Promise<ResultSetHeader> {
-    return together && this.isOwn ? this.writes.add(statement) : this.run<ResultSetHeader>(statement);
+  write(statement: Statement, together: boolean): Promise<ResultSetHeader> {
+    return together && this.isOwn ? this.writes.add(statement) : this.run(statement);
+  }
+
+  protected query(connection: PoolConnection, { name, text, values }: Statement, done: Done<unknown>): void {
+    const options = { sql: text, values, ...RESULTS };
+    // The server keeps a prepared statement until the connection is closed.
+    if (this.isOwn && name !== undefined) connection.execute(options, done);
+    else connection.query(options, done);
   }
 
   protected connect(done: Done<PoolConnection>): void {
@@ -99,7 +84,7 @@ export class MysqlCommands extends SqlPool<PoolConnection> {
   /** The answer of the server to any statement tells. */
   protected async isFree(connection: PoolConnection): Promise<boolean> {
     if (this.isOwn) return true;
-    const begun = this.ask<ResultSetHeader>(connection, (done) => connection.query<ResultSetHeader>(BORROW, done));
+    const begun = this.ask<ResultSetHeader>(connection, { text: BORROW, values: [] });
     const { serverStatus } = await begun.catch((error: Error) => {
       throw notSent(error);
     });
@@ -125,21 +110,18 @@ export class MysqlCommands extends SqlPool<PoolConnection> {
     streamOf(connection).destroy();
   }
 
-  protected async end(): Promise<void> {
-    // The pool rejects if one of its connections was being opened and fails.
-    const ended = this.isOwn ? this.pool.promise().end() : undefined;
-    await ended?.catch(() => undefined);
-    for (const event of ['connection', 'release']) this.pool.off(event, noteAnswer);
-    this.pool.setMaxListeners(this.pool.getMaxListeners() - 1);
+  /** The pool fails if one of its connections was being opened and fails. */
+  protected endPool(): Promise<void> {
+    return new Promise((resolve) => this.pool.end(() => resolve()));
   }
 
   /** Sends several statements in one request. Each is a transaction of its own, and after an error the rest is not run. */
-  private async writeAll(statements: readonly MysqlStatement[]): Promise<readonly ResultSetHeader[]> {
+  private async writeAll(statements: readonly Statement[]): Promise<readonly ResultSetHeader[]> {
     if (statements.length === 1) return [await this.run<ResultSetHeader>(statements[0]!)];
-    const sql = statements.map((statement) => statement.sql).join(';');
+    const text = statements.map((statement) => statement.text).join(';');
     const values = statements.flatMap((statement) => statement.values);
     try {
-      return await this.run<ResultSetHeader[]>({ sql, values });
+      return await this.run<ResultSetHeader[]>({ text, values });
     } catch (error) {
       // The others may have taken effect.
       if (isRolledBack(error)) throw new Error(`one of ${statements.length} writes failed`, { cause: error });

@@ -1,19 +1,9 @@
-import pg, { type ClientBase, type Pool, type PoolClient, type QueryConfig, type QueryResult } from 'pg';
+import pg, { type ClientBase, type Pool, type PoolClient, type QueryConfig } from 'pg';
 import { LockConfigError } from '../../core/errors.js';
-import type { Statement } from './table.js';
 import { type FinalErrors, NO_TLS } from '../stores/final-errors.js';
-import { type Done, noteAnswer, SqlPool } from '../sql/pool.js';
+import { type Done, noteAnswer, type PoolSettings, SqlPool, type Statement } from '../sql/pool.js';
 
-/**
- * The columns of all statements, as text. The type parsers of the pool are not used, because they may change bigints.
- */
-export interface Row {
-  readonly place: string;
-  readonly version: string;
-  readonly value: string;
-  readonly age: string;
-}
-
+/** Returns all columns as text. The type parsers of the pool are not used, because they may change bigints. */
 const AS_TEXT = { getTypeParser: () => String };
 
 /**
@@ -40,30 +30,18 @@ const FINAL_ERRORS: FinalErrors = {
   refused: [[/^53100/, 'the disk of the server is full. It accepts no new claims until space is freed']],
 };
 
+/** Connections for which the server keeps the plans of statements. */
+const planned = new WeakSet<ClientBase>();
+
 /** Runs statements on PostgreSQL. */
-export class PostgresCommands extends SqlPool<PoolClient> {
+export class PostgresConnections extends SqlPool<Pool, PoolClient> {
   protected readonly name = 'postgres';
   protected readonly finalErrors = FINAL_ERRORS;
-  private readonly pool: Pool;
-  /** Connections for which the server keeps the plans of statements. */
-  private readonly planned = new WeakSet<ClientBase>();
+  protected readonly noTable = '42P01';
 
-  /** `source` is a pool of the application, or the URL for a pool of its own. */
-  constructor(source: Pool | string, timeoutMs: number) {
-    super(timeoutMs, typeof source === 'string');
-    this.pool = typeof source === 'string' ? this.createPool(source) : source;
-    // Without a listener, the loss of an idle connection ends the process.
-    this.pool.on('error', ignore).on('connect', noteAnswer).on('release', returned);
-    // Many stores may use the pool.
-    this.pool.setMaxListeners(this.pool.getMaxListeners() + 1);
-  }
-
-  async run({ name, text, values }: Statement): Promise<readonly Row[]> {
-    const { rows } = await this.send<QueryResult<Row>>((client, done) => {
-      const query = { text, values, types: AS_TEXT, ...(this.planned.has(client) && { name }) };
-      client.query(query as QueryConfig, done);
-    });
-    return rows;
+  constructor(settings: PoolSettings<Pool>) {
+    // Without a listener for errors, the loss of an idle connection ends the process.
+    super(settings, createPool, { error: ignore, connect: noteAnswer, release: returned });
   }
 
   /**
@@ -108,22 +86,23 @@ export class PostgresCommands extends SqlPool<PoolClient> {
     return /^(?!25006)\d/.test(sqlState);
   }
 
-  protected async end(): Promise<void> {
-    if (this.isOwn) await this.pool.end();
-    this.pool.off('error', ignore).off('connect', noteAnswer).off('release', returned);
-    this.pool.setMaxListeners(this.pool.getMaxListeners() - 1);
+  protected query(client: PoolClient, { name, text, values }: Statement, done: Done<unknown>): void {
+    client.query({ text, values, types: AS_TEXT, ...(planned.has(client) && { name }) } as QueryConfig, done);
   }
 
-  private createPool(connectionString: string): Pool {
-    const onConnect = async (client: ClientBase): Promise<void> => {
-      const { processID } = client as ClientBase & { readonly processID: number };
-      const { rowCount } = await client.query(SESSION, [processID]);
-      if (rowCount === 1) this.planned.add(client);
-    };
-    // Without a timeout, ten new connections to a server that does not answer would use up the pool for ever.
-    const connectionTimeoutMillis = this.timeoutMs;
-    return new pg.Pool({ connectionString, connectionTimeoutMillis, allowExitOnIdle: true, onConnect });
+  protected endPool(): Promise<void> {
+    return this.pool.end();
   }
+}
+
+/** Without a timeout, ten new connections to a server that does not answer would use up the pool for ever. */
+function createPool(connectionString: string, connectionTimeoutMillis: number): Pool {
+  const onConnect = async (client: ClientBase): Promise<void> => {
+    const { processID } = client as ClientBase & { readonly processID: number };
+    const { rowCount } = await client.query(SESSION, [processID]);
+    if (rowCount === 1) planned.add(client);
+  };
+  return new pg.Pool({ connectionString, connectionTimeoutMillis, allowExitOnIdle: true, onConnect });
 }
 
 /** Lets the process end although the connection is open. A waiting caller has a timer that keeps it alive. */

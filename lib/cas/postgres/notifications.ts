@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { PostgresCommands } from './connections.js';
-import type { PostgresTable } from './table.js';
-import { resultOf } from '../stores/timeouts.js';
+import type { PostgresConnections } from './connections.js';
+import { resultOf } from '../sql/pool.js';
 import type { Receive } from '../stores/watchers.js';
 
 const PROBE_EVERY_MS = 5_000;
@@ -14,14 +13,15 @@ const PROBE = 'probe';
  * LISTEN succeeds and no notification ever arrives. And the loss of a connection may stay unnoticed for long.
  */
 export async function receiveNotifications(
-  commands: PostgresCommands,
-  table: PostgresTable,
+  pool: PostgresConnections,
+  channel: string,
   ...[connection, connected, notify]: Parameters<Receive>
 ): Promise<void> {
   const { signal } = connection;
-  const client = await commands.borrowForGood();
+  const { timeoutMs } = pool.settings;
+  const client = await pool.borrowForGood();
   const ask = (text: string): Promise<unknown> =>
-    resultOf((done) => client.query(text, done), commands.timeoutMs, `${text} was not answered`);
+    resultOf((done) => client.query(text, done), timeoutMs, `${text} was not answered`);
   let echoed: (error?: unknown) => void = () => undefined;
   client.on('notification', ({ payload = '' }) => (payload === PROBE ? echoed() : notify(payload)));
   for (const event of ['error', 'end']) client.once(event, () => connection.abort());
@@ -31,12 +31,12 @@ export async function receiveNotifications(
     const send = (done: typeof echoed): void => {
       echoed = done;
       // On another connection, because one receives its own notifications even if it receives no others.
-      commands.run(table.notify(PROBE)).catch(done);
+      pool.run({ text: 'SELECT pg_notify($1, $2)', values: [channel, PROBE] }).catch(done);
     };
-    await resultOf(send, commands.timeoutMs, 'no notification arrived');
+    await resultOf(send, timeoutMs, 'no notification arrived');
   };
   try {
-    await ask(`LISTEN "${table.channel}"`);
+    await ask(`LISTEN "${channel}"`);
     await probe();
     connected();
     for (;;) {
@@ -45,7 +45,7 @@ export async function receiveNotifications(
     }
   } finally {
     // Behind a pooler, the connection to the server stays open, and another client gets it.
-    await ask(`UNLISTEN "${table.channel}"`).catch(() => undefined);
-    commands.giveBack(client, false);
+    await ask(`UNLISTEN "${channel}"`).catch(() => undefined);
+    pool.giveBack(client, false);
   }
 }

@@ -1,7 +1,27 @@
+import type { EventEmitter } from 'node:events';
 import { notSent, NotSentError } from '../../core/errors.js';
 import { Unfinished } from '../../core/runtime.js';
 import { classified, factsOf, type FinalErrors } from '../stores/final-errors.js';
-import { resultOf } from '../stores/timeouts.js';
+
+/** A statement, which is a transaction of its own. */
+export interface Statement {
+  /** Set if locks use it all the time, so that the server should keep its plan. */
+  readonly name?: string;
+  readonly text: string;
+  readonly values: unknown[];
+}
+
+export interface PoolSettings<Pool> {
+  /** A pool of the application, or the URL for a pool of its own. */
+  readonly source: Pool | string;
+  /** For each connection and each answer. */
+  readonly timeoutMs: number;
+  /** Creates the table, if the store may do that. */
+  readonly createTable: string | undefined;
+}
+
+/** Takes the result of a call of `pg` or `mysql2`. */
+export type Done<T> = (error?: unknown, result?: T) => void;
 
 /** When each connection was opened or has last answered. All stores on a pool share its connections. */
 const answeredAt = new WeakMap<object, number>();
@@ -11,9 +31,6 @@ export function noteAnswer(connection: object): void {
   answeredAt.set(connection, performance.now());
 }
 
-/** Takes the result of a call of `pg` or `mysql2`. */
-export type Done<T> = (error: unknown, result?: T) => void;
-
 /**
  * Sends statements over the connections of a pool, which the application may use, too.
  *
@@ -21,33 +38,61 @@ export type Done<T> = (error: unknown, result?: T) => void;
  * for its whole timeout, and locks are lost meanwhile. So after a call without an answer, a connection is used only if
  * it was opened or has answered since that call was sent. The others are closed.
  */
-export abstract class SqlPool<Connection extends object> {
+export abstract class SqlPool<Pool extends EventEmitter, Connection extends object> {
   protected abstract readonly name: string;
   protected abstract readonly finalErrors: FinalErrors;
+  /** The code of the error for a table that does not exist. */
+  protected abstract readonly noTable: string;
+  protected readonly pool: Pool;
+  /** Whether the store has created the pool. */
+  protected readonly isOwn: boolean;
   private readonly running = new Unfinished();
   private failedSince = -Infinity;
   private closing: Promise<void> | undefined;
 
-  /** `timeoutMs` is for each connection and each answer. `isOwn`: the store has created the pool. */
+  /** The pool has the `listeners` until the store is closed. */
   constructor(
-    readonly timeoutMs: number,
-    protected readonly isOwn: boolean,
-  ) {}
-
-  /** Resolves when all connections are back in the pool. Ends a pool of its own. */
-  close(): Promise<void> {
-    this.closing ??= this.running.none().then(() => this.end());
-    return this.closing;
+    readonly settings: PoolSettings<Pool>,
+    createPool: (url: string, timeoutMs: number) => Pool,
+    private readonly listeners: Readonly<Record<string, Parameters<EventEmitter['on']>[1]>>,
+  ) {
+    const { source, timeoutMs } = settings;
+    this.isOwn = typeof source === 'string';
+    this.pool = typeof source === 'string' ? createPool(source, timeoutMs) : source;
+    // Many stores may use the pool.
+    this.pool.setMaxListeners(this.pool.getMaxListeners() + 1);
+    for (const [event, listener] of Object.entries(listeners)) this.pool.on(event, listener);
   }
 
-  /** Sends a statement. Rejects with an error as the core needs it. */
-  protected async send<T>(start: (connection: Connection, done: Done<T>) => void): Promise<T> {
+  /**
+   * Returns the answer of the client, or rejects with an error as the core needs it. Creates the table when it is missing,
+   * and not before, because that needs a permission of its own.
+   */
+  run<Answer>(statement: Statement): Promise<Answer> {
+    return this.send<Answer>(statement).catch(async (error: Error) => {
+      const { createTable } = this.settings;
+      if (createTable === undefined || factsOf(error.cause).code !== this.noTable) throw error;
+      await this.send({ text: createTable, values: [] });
+      return this.send<Answer>(statement);
+    });
+  }
+
+  /** Resolves when all connections are back in the pool. Leaves the pool as it was, or ends a pool of its own. */
+  close(): Promise<void> {
+    return (this.closing ??= this.running.none().then(async () => {
+      if (this.isOwn) await this.endPool();
+      for (const [event, listener] of Object.entries(this.listeners)) this.pool.off(event, listener);
+      this.pool.setMaxListeners(this.pool.getMaxListeners() - 1);
+    }));
+  }
+
+  private async send<T>(statement: Statement): Promise<T> {
     // A pool that is being ended may never answer.
     if (this.closing !== undefined && this.isOwn) throw new NotSentError(new Error('the store is closed'));
     this.running.begin();
     try {
       const connection = await this.borrow();
-      const result = await this.ask<T>(connection, (done) => start(connection, done));
+      const result = await this.ask<T>(connection, statement);
       this.giveBack(connection, true);
       return result;
     } finally {
@@ -56,10 +101,11 @@ export abstract class SqlPool<Connection extends object> {
   }
 
   /** Sends a statement on a connection, and gives the connection back if that fails. */
-  protected async ask<T>(connection: Connection, start: (done: Done<T>) => void): Promise<T> {
+  protected async ask<T>(connection: Connection, statement: Statement): Promise<T> {
     const sentAt = performance.now();
     try {
-      return await resultOf(start, this.timeoutMs, 'the server did not answer');
+      const start = (done: Done<unknown>): void => this.query(connection, statement, done);
+      return (await resultOf(start, this.settings.timeoutMs, 'the server did not answer')) as T;
     } catch (error) {
       const isUsable = this.isRefusal(factsOf(error).code);
       if (!isUsable) this.failedSince = Math.max(this.failedSince, sentAt);
@@ -95,17 +141,42 @@ export abstract class SqlPool<Connection extends object> {
   protected abstract isRefusal(code: string): boolean;
   /** Returns a connection to the pool. One that is not usable is closed, because it may be dead or busy. */
   protected abstract giveBack(connection: Connection, isUsable: boolean): void;
-  /** Leaves the pool as it was. Ends a pool of its own. */
-  protected abstract end(): Promise<void>;
+  protected abstract query(connection: Connection, statement: Statement, done: Done<unknown>): void;
+  protected abstract endPool(): Promise<void>;
 
   private async connection(): Promise<Connection> {
     try {
       const problem = 'the pool provided no free or new connection';
       // The pool may still provide it after that.
       const late = (connection: Connection): void => this.giveBack(connection, true);
-      return await resultOf((done) => this.connect(done), this.timeoutMs, problem, late);
+      return await resultOf((done) => this.connect(done), this.settings.timeoutMs, problem, late);
     } catch (error) {
       throw notSent(classified(this.name, this.finalErrors, error));
     }
   }
+}
+
+/**
+ * Returns the result of a function with a Node callback. Rejects with `<problem> within <timeoutMs> ms` if it comes
+ * later, and then passes it to `late`.
+ */
+export function resultOf<T>(
+  start: (done: Done<T>) => void,
+  timeoutMs: number,
+  problem: string,
+  late: (result: T) => void = () => undefined,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    let isLate = false;
+    const timer = setTimeout(() => {
+      isLate = true;
+      reject(new Error(`${problem} within ${timeoutMs} ms`));
+    }, timeoutMs);
+    start((error, result) => {
+      clearTimeout(timer);
+      if (error) reject(error);
+      else if (isLate) late(result!);
+      else resolve(result!);
+    });
+  });
 }

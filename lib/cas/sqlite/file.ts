@@ -98,9 +98,9 @@ export class SqliteFile {
     });
   }
 
-  /** Returns up to `limit` keys in the order of their bytes, beginning with the first one that is not below `from`. */
-  list(from: Uint8Array, limit: number): readonly Buffer[] {
-    return this.statements.list.all(from, limit).map(({ key }) => Buffer.from(key));
+  /** Returns up to `limit` keys in the order of their bytes, from `from` on and below `end`. */
+  list(from: Uint8Array, end: Uint8Array, limit: number): readonly Buffer[] {
+    return this.statements.list.all(from, end, limit).map(({ key }) => Buffer.from(key));
   }
 
   close(): void {
@@ -166,7 +166,9 @@ function prepare(database: SqliteDatabase) {
     ),
     latestWrite: statement<{ data_version: number }>('PRAGMA data_version'),
     // An empty value may arrive as NULL.
-    list: statement<{ key: Uint8Array }>(`SELECT key FROM locks WHERE key >= ifnull(?, x'') ORDER BY key LIMIT ?`),
+    list: statement<{ key: Uint8Array }>(
+      `SELECT key FROM locks WHERE key >= ifnull(?, x'') AND key < ? ORDER BY key LIMIT ?`,
+    ),
     nextVersion: statement<{ version: number }>('UPDATE latest SET version = version + 1 RETURNING version'),
     put: statement(`REPLACE INTO locks VALUES (?, ifnull(?, x''), ?, ?)`),
     remove: statement('DELETE FROM locks WHERE key = ?'),

@@ -4,6 +4,7 @@ import { LockBackendError, LockConfigError, NotSentError, quote } from '../../co
 import { checkNames } from '../../core/options.js';
 import type { CasStore, Version, Versioned, Written } from '../store-contract.js';
 import { classified, type FinalErrors } from '../stores/final-errors.js';
+import { listInPages } from '../stores/listing.js';
 import { loadSqlite } from './driver.js';
 import { SqliteFile } from './file.js';
 
@@ -23,8 +24,6 @@ const LONGEST_PAUSE_MS = 10;
 const PAUSE_EVERY_MS = 5;
 /** How often waiting claims look for changes, in milliseconds. */
 const LOOK_EVERY_MS = 5;
-/** How many keys are listed at once. */
-const LIST_PAGE = 1_000;
 
 /** A waiting claim, with the version of its queue that it knows of. */
 interface Watcher {
@@ -103,18 +102,8 @@ export class SqliteStore implements CasStore {
     };
   }
 
-  async *list(prefix: string): AsyncIterable<string> {
-    const start = Buffer.from(prefix);
-    for (let from = start; ;) {
-      const keys = await this.run((file) => file.list(from, LIST_PAGE));
-      for (const key of keys) {
-        if (!key.subarray(0, start.length).equals(start)) return;
-        yield key.toString();
-      }
-      if (keys.length < LIST_PAGE) return;
-      // The first key after the last one.
-      from = Buffer.concat([keys.at(-1)!, Buffer.alloc(1)]);
-    }
+  list(prefix: string): AsyncIterable<string> {
+    return listInPages(prefix, (...page) => this.run((file) => file.list(...page)));
   }
 
   async close(): Promise<void> {

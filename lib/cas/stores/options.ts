@@ -1,4 +1,5 @@
 import { LockConfigError } from '../../core/errors.js';
+import type { PoolSettings } from '../sql/pool.js';
 
 /** The options of a store in a table of a database. Either `url` or `pool` is required. */
 export interface TableOptions<Pool> {
@@ -34,15 +35,18 @@ export interface TableOptions<Pool> {
 
 export const TABLE_OPTIONS = { url: true, pool: true, table: true, createTable: true, commandTimeoutMs: true } as const;
 
-/** Returns the pool, or else the URL. @throws LockConfigError unless exactly one is set. */
-export function readSource<Pool>(
+/** `definition` creates the table. @throws LockConfigError if an option is wrong. */
+export function readPoolSettings<Pool>(
   store: string,
-  { url, pool }: TableOptions<Pool>,
+  { url, pool, createTable, commandTimeoutMs }: TableOptions<Pool>,
   protocols: readonly string[],
-): Pool | string {
-  if (url !== undefined && pool === undefined) return readUrl(store, url, protocols);
-  if (url === undefined && pool !== undefined) return pool;
-  throw new LockConfigError(`${store}: set exactly one of url and pool. Is a setting missing, such as DATABASE_URL?`);
+  definition: string,
+): PoolSettings<Pool> {
+  if ((url === undefined) === (pool === undefined)) {
+    throw new LockConfigError(`${store}: set exactly one of url and pool. Is a setting missing, such as DATABASE_URL?`);
+  }
+  const source = pool ?? readUrl(store, url!, protocols);
+  return { source, timeoutMs: readTimeout(store, commandTimeoutMs), createTable: createTable ? definition : undefined };
 }
 
 /** @throws LockConfigError without any part of the URL, because it may contain a password. */

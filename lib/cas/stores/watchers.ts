@@ -1,8 +1,12 @@
+import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 /** How often watchers are called while the store receives no changes. */
 const POLL_EVERY_MS = 100;
 const LONGEST_PAUSE_MS = 30_000;
+
+/** Any program may send a topic, and Node would throw an event with the name `error`. */
+const eventOf = (topic: string): string => `change of ${topic}`;
 
 /**
  * Receives changes on a connection, and calls `notify` with the topic of each. Calls `connected` once nothing will be
@@ -19,7 +23,7 @@ export type Receive = (
  * has a topic. While there is no connection, all watchers are called every 100 ms instead, so that their claims ask.
  */
 export class Watchers {
-  private readonly watchers = new Map<string, Set<() => void>>();
+  private readonly watchers = new EventEmitter().setMaxListeners(0);
   private running: Promise<void> | undefined;
   private connection = new AbortController();
   private isClosed = false;
@@ -28,15 +32,9 @@ export class Watchers {
 
   /** Calls `changed` after each change of the topic, until the returned function is called. */
   add(topic: string, changed: () => void): () => void {
-    // A new function for each call, because the same one may be given twice.
-    const watcher = (): void => changed();
-    const all = this.watchers.get(topic) ?? new Set();
-    this.watchers.set(topic, all.add(watcher));
+    this.watchers.on(eventOf(topic), changed);
     this.running ??= this.run();
-    return () => {
-      all.delete(watcher);
-      if (all.size === 0 && this.watchers.get(topic) === all) this.watchers.delete(topic);
-    };
+    return () => void this.watchers.off(eventOf(topic), changed);
   }
 
   async close(): Promise<void> {
@@ -45,12 +43,8 @@ export class Watchers {
     await this.running;
   }
 
-  private notify(topic: string): void {
-    for (const changed of [...(this.watchers.get(topic) ?? [])]) changed();
-  }
-
   private async run(): Promise<void> {
-    const notifyAll = (): void => [...this.watchers.keys()].forEach((topic) => this.notify(topic));
+    const notifyAll = (): void => this.watchers.eventNames().forEach((event) => this.watchers.emit(event));
     for (let failures = 0; !this.isClosed; failures += 1) {
       // Timers do not keep the process alive, because a waiting caller has some of its own for that.
       const polling = setInterval(notifyAll, POLL_EVERY_MS).unref();
@@ -63,7 +57,7 @@ export class Watchers {
       this.connection = new AbortController();
       try {
         if (failures > 0) await sleep(pauseMs(failures), undefined, { signal: this.connection.signal, ref: false });
-        await this.receive(this.connection, connected, (topic) => this.notify(topic));
+        await this.receive(this.connection, connected, (topic) => this.watchers.emit(eventOf(topic)));
       } catch {
         // Not reported here. The calls of the claims report the error.
       }

@@ -1,4 +1,4 @@
-import type { CasStore, Version, Versioned, Written } from './store-contract.js';
+import type { CasStore, Version, Versioned, Written } from '../store-contract.js';
 
 /**
  * A store in the memory of one process, for tests of `CasBackend`, and as the shortest example of a store. An
