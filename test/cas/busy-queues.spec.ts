@@ -111,21 +111,12 @@ describe('a holder that others wait for', () => {
 describe('the claims of a process', () => {
   it('leave no timer behind when their calls are answered', async () => {
     const alarms = new Set<object>();
-    const clock: Clock = {
-      ...systemClock,
-      alarm(delayMs, ring) {
-        const alarm = systemClock.alarm(delayMs, () => {
-          alarms.delete(alarm);
-          ring();
-        });
-        alarms.add(alarm);
-        const cancel = (): void => {
-          alarms.delete(alarm);
-          alarm.cancel();
-        };
-        return { cancel, keepAlive: (keep) => alarm.keepAlive(keep) };
-      },
+    const alarm: Clock['alarm'] = () => {
+      const set = { cancel: () => void alarms.delete(set), keepAlive: () => undefined };
+      alarms.add(set);
+      return set;
     };
+    const clock = { ...systemClock, alarm };
     const backend = new CasBackend({ store: new MemoryStore() }, { clock });
     const locks = new LockManager({ backend, leaseMs: 200_000 });
     const run = (): Promise<void> => locks.run('k', { mode: { limit: 2 } }, async () => undefined);

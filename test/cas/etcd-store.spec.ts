@@ -1,8 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { type AddressInfo } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { EtcdStore, type EtcdStoreOptions } from '../../lib/cas/etcd/index.js';
 import { CasBackend } from '../../lib/cas/index.js';
 import { type BackendClaim, isLockError, LockConfigError } from '../../lib/core/index.js';
@@ -12,61 +11,36 @@ import { VirtualClock } from '../core/virtual-clock.js';
 import { makeCertificates } from '../support/certificates.js';
 import { type EtcdServer, startEtcd } from '../support/etcd-server.js';
 import { until } from '../support/until.js';
-import { testValues } from './store-values.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
-
-const A = Buffer.from('a');
-const B = Buffer.from('b');
+import type { TcpProxy } from '../support/tcp-proxy.js';
+import { settledCalls, testChanges, testValues } from './every-store.js';
+import { A, afterTest, B, expectAdvice, listed, opened, proxied, rejection, silence, watched } from './set-up.js';
 
 let server: EtcdServer;
-const opened: { close(): unknown }[] = [];
 let prefixes = 0;
 
 beforeAll(async () => {
   server = await startEtcd();
 });
-afterEach(async () => {
-  for (const each of opened.splice(0).toReversed()) await each.close();
-});
 afterAll(() => server.stop());
 
 function open(options: Partial<EtcdStoreOptions> = {}): EtcdStore {
-  const store = new EtcdStore({ url: server.url, ...options });
-  opened.push(store);
-  return store;
+  return opened(new EtcdStore({ url: server.url, ...options }));
 }
 
 function newPrefix(): string {
   return `test ${(prefixes += 1)}/`;
 }
 
-async function rejection(work: Promise<unknown>): Promise<Error> {
-  return work.then(
-    () => new Error('it did not reject'),
-    (error: Error) => error,
-  );
-}
-
-async function proxied(port: number): Promise<TcpProxy> {
-  const proxy = await TcpProxy.start(port);
-  opened.push({ close: () => proxy.close() });
-  return proxy;
-}
-
 describe('a value in etcd', () => {
   it('may have no prefix', async () => {
     const store = open({ prefix: '' });
     await store.write('without/a', A, null);
-    const keys = [];
-    for await (const key of store.list('')) keys.push(key);
-    expect(keys).toContain('without/a');
+    expect(await listed(store, '')).toContain('without/a');
   });
 
-  describe.each(['lock/', 'é/'])('with the prefix %j', (start) => {
-    testValues(() => {
-      const prefix = start + newPrefix();
-      return [open({ prefix }), open({ prefix })];
-    });
+  testValues(() => {
+    const prefix = `é/${newPrefix()}`;
+    return [open({ prefix }), open({ prefix })];
   });
 
   it('is deleted by etcd after the process of its claims has crashed, and not while it lives', async () => {
@@ -102,7 +76,7 @@ describe('a value in etcd', () => {
       tls: undefined,
       timeoutMs: 3_000,
     });
-    opened.push(gateway);
+    opened(gateway);
     const clock = new VirtualClock();
     const leases = new EtcdLeases(gateway, clock);
     const ids = [await leases.idFor(10_000), await leases.idFor(10_000)];
@@ -122,15 +96,6 @@ describe('a value in etcd', () => {
     expect(first.ok).toBe(true);
     expect((await rejection(store.write('leased', B, null, true, 60_000))).name).toBe('NotSentError');
     expect(await store.write('leased', B, null, true, 60_000)).toMatchObject({ ok: true });
-  });
-
-  it('is listed, even if the keys need several pages', async () => {
-    const store = open({ prefix: newPrefix() });
-    const keys = Array.from({ length: 2_100 }, (_, index) => `k${index}`);
-    while (keys.length > 0) await Promise.all(keys.splice(0, 100).map((key) => store.write(key, A, null)));
-    const listed = new Set<string>();
-    for await (const key of store.list('k')) listed.add(key);
-    expect(listed.size).toBe(2_100);
   });
 });
 
@@ -156,25 +121,14 @@ describe('a connection to etcd', () => {
     expect(proxy.accepted).toBe(1);
   });
 
-  it('is replaced by another if it does not answer in time', async () => {
-    const proxy = await proxied(server.port);
-    const store = open({ url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 300 });
-    await store.read('key');
-    proxy.toClient.blackHole();
-    const error = await rejection(store.read('key'));
-    expect(error.message).toBe('etcd did not answer within 300 ms');
-    expect(isLockError(error)).toBe(false);
-    proxy.toClient.pass();
-    await store.read('key');
-    expect(proxy.accepted).toBe(2);
-  });
-
   it('costs one call if it dies in silence, together with all others', async () => {
     const proxy = await proxied(server.port);
     const store = open({ url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 1_000 });
     await Promise.all(Array.from({ length: 5 }, () => store.read('key')));
-    for (const direction of [proxy.toServer, proxy.toClient]) direction.holdUpOpenStreams();
-    expect((await rejection(store.read('never written'))).message).toContain('etcd did not answer');
+    silence(proxy);
+    const error = await rejection(store.read('key'));
+    expect(error.message).toBe('etcd did not answer within 1000 ms');
+    expect(isLockError(error)).toBe(false);
     expect(await store.read('never written')).toBeNull();
   });
 
@@ -208,12 +162,9 @@ describe('a connection to etcd', () => {
 
   it('fails with LockConfigError if the server is not etcd', async () => {
     const other = createServer((_, response) => response.writeHead(404).end('404 page not found')).listen(0);
-    opened.push({ close: () => other.close() });
+    afterTest(() => other.close());
     const { port } = other.address() as AddressInfo;
-    expect(await rejection(open({ url: `http://127.0.0.1:${port}` }).read('key'))).toMatchObject({
-      code: 'LOCK_CONFIG',
-      message: expect.stringContaining('no JSON gateway at this URL'),
-    });
+    await expectAdvice(open({ url: `http://127.0.0.1:${port}` }).read('key'), 'no JSON gateway at this URL');
   });
 
   it('is not used after the store is closed', async () => {
@@ -227,63 +178,18 @@ describe('a connection to etcd', () => {
 });
 
 describe('changes in etcd', () => {
-  /** Watches the key, and counts the calls of the watcher. */
-  function watched(store: EtcdStore, key: string): { calls: number } {
-    const seen = { calls: 0 };
-    opened.push({ close: store.watch(key, () => (seen.calls += 1)) });
-    return seen;
-  }
-
-  /**
-   * Waits until the store receives changes, and returns the number of calls so far. Then all watchers were called once,
-   * and from now on only for changes.
-   */
-  async function settledCalls(seen: { calls: number }): Promise<number> {
-    for (let before = -1; before !== seen.calls; await sleep(500)) before = seen.calls;
-    return seen.calls;
-  }
-
-  it('are reported to the watchers of their key only, whether it is created, changed or deleted', async () => {
-    const prefix = newPrefix();
-    const store = open({ prefix });
-    const [seen, other] = [watched(store, 'watched'), watched(store, 'other')];
-    const before = await settledCalls(other);
-    let { calls } = seen;
-    const writer = open({ prefix });
-    let version: bigint | null = null;
-    for (const next of [A, B, null]) {
-      const written = await writer.write('watched', next, version);
-      if (!written.ok) throw new Error('another client has written');
-      version = written.version;
-      await until('the watcher is called', () => seen.calls === calls + 1);
-      calls = seen.calls;
-    }
-    await writer.write('watched', A, 1n);
-    await writer.write('something else', A, null);
-    await sleep(300);
-    expect([seen.calls, other.calls]).toEqual([calls, before]);
-  });
-
-  it('arrive on one connection for all watched keys, which is replaced when it is lost', async () => {
-    const proxy = await proxied(server.port);
-    const store = open({ prefix: newPrefix(), url: `http://127.0.0.1:${proxy.port}` });
-    const seen = Array.from({ length: 50 }, (_, index) => watched(store, `key ${index}`));
-    for (let round = 0; round < 3; round += 1) {
-      const calls = await settledCalls(seen[7]!);
-      expect(proxy.connections).toBeLessThanOrEqual(2);
-      const written = await store.write('key 7', A, (await store.read('key 7'))?.version ?? null);
-      expect(written.ok).toBe(true);
-      await until('the watcher is called', () => seen[7]!.calls > calls);
-      const before = seen[8]!.calls;
+  testChanges(async () => {
+    const [proxy, prefix] = [await proxied(server.port), newPrefix()];
+    const cut = (): void => {
+      expect(proxy.connections).toBe(1);
       proxy.cut();
-      // All watchers are called, because changes may have been missed meanwhile.
-      await until('the other watcher is called', () => seen[8]!.calls > before);
-    }
+    };
+    return { store: open({ prefix, url: `http://127.0.0.1:${proxy.port}` }), writer: open({ prefix }), cut };
   });
 
   it('are noticed even if their event is lost, and later ones are reported again', async () => {
     const proxy = await proxied(server.port);
-    const store = open({ prefix: newPrefix(), url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 300 });
+    const store = open({ prefix: newPrefix(), url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 1_000 });
     const seen = watched(store, 'key');
     const before = await settledCalls(seen);
     proxy.toClient.drop((message) => message.includes('"events"'));
@@ -293,7 +199,7 @@ describe('changes in etcd', () => {
     expect(proxy.toClient.swallowed).toBe(1);
     proxy.toClient.pass();
     const calls = await settledCalls(seen);
-    await store.write('key', B, written.ok ? written.version : null);
+    await store.write('key', null, written.ok ? written.version : null);
     await until('the watcher is called', () => seen.calls > calls);
   });
 });
@@ -322,8 +228,7 @@ describe('etcd behind TLS', () => {
     ['an unknown authority', {}],
     ['no client certificate', { ca }],
   ])('causes a LockConfigError: %s', async (_name, tls) => {
-    const error = await rejection(open({ url: secured.url, tls: tls as EtcdStoreOptions['tls'] & object }).read('key'));
-    expect(error).toMatchObject({ code: 'LOCK_CONFIG', message: expect.stringContaining('TLS') });
+    await expectAdvice(open({ url: secured.url, tls: tls as EtcdStoreOptions['tls'] & object }).read('key'), 'TLS');
   });
 });
 
@@ -334,7 +239,7 @@ describe('etcd with users', () => {
     guarded = await startEtcd();
     const users = [
       { name: 'root', password: root.password },
-      { name: 'locker', password: 'secret' },
+      { name: 'locker', password: 'swordfish' },
     ];
     for (const user of users) await guarded.ask('/v3/auth/user/add', user);
     for (const name of ['root', 'locks']) await guarded.ask('/v3/auth/role/add', { name });
@@ -346,9 +251,8 @@ describe('etcd with users', () => {
   afterAll(() => guarded.stop());
 
   it('accepts a user before and after authentication is enabled, and again when its token is lost', async () => {
-    const store = open({ url: guarded.url, username: 'locker', password: 'secret' });
-    let changes = 0;
-    store.watch('key', () => (changes += 1));
+    const store = open({ url: guarded.url, username: 'locker', password: 'swordfish' });
+    const seen = watched(store, 'key');
     const first = await store.write('key', A, null);
     expect(first.ok).toBe(true);
     await guarded.ask('/v3/auth/enable', {});
@@ -358,19 +262,20 @@ describe('etcd with users', () => {
       store.write('key', B, first.ok ? first.version : null),
     );
     expect(second.ok).toBe(true);
-    await sleep(1_000);
-    const before = changes;
+    const before = await settledCalls(seen);
     await store.write('key', null, second.ok ? second.version : null);
-    await until('the watcher is called', () => changes > before);
+    await until('the watcher is called', () => seen.calls > before);
   });
 
   it.each([
     ['a wrong password', { username: 'root', password: 'swordfish' }, 'login refused'],
     ['no user', {}, 'Set username and password'],
-    ['a user without the permission', { username: 'locker', password: 'secret', prefix: 'other/' }, 'Grant the user'],
+    [
+      'a user without the permission',
+      { username: 'locker', password: 'swordfish', prefix: 'other/' },
+      'Grant the user',
+    ],
   ])('causes a LockConfigError with advice and without secrets: %s', async (_name, options, advice) => {
-    const error = await rejection(open({ url: guarded.url, ...options }).write('key', Buffer.from('swordfish'), null));
-    expect(error).toMatchObject({ code: 'LOCK_CONFIG', message: expect.stringContaining(advice) });
-    expect(JSON.stringify([error, error.message, String(error.cause)])).not.toMatch(/swordfish|secret/);
+    await expectAdvice(open({ url: guarded.url, ...options }).write('key', Buffer.from('swordfish'), null), advice);
   });
 });

@@ -132,15 +132,15 @@ describe('a lease', () => {
     const world = new World();
     const keys = Array.from({ length: 11_000 }, (_, index) => `key ${index}`);
     await world.process().claim('dead').attempt(enqueue);
-    const busy = world.process();
-    for (const key of keys) await busy.claim('other', key).attempt(enqueue);
-    const { claim } = world.process();
+    const { value } = (await world.store.read('a'))!;
+    for (const key of keys) await world.store.write(key, value, null);
+    const { claim, backend } = world.process();
     const waiter = claim('waiter');
     const unwatch = waiter.watch!(() => undefined);
     let { held } = await waiter.attempt(enqueue);
     for (let part = 0; part < 3 && !held; part += 1) {
       await world.clock.pass(LEASE / 2);
-      for (const key of keys) await claim('another', key).attempt({ enqueue: false });
+      for (const key of keys) await backend.inspect(key);
       ({ held } = await waiter.attempt(enqueue));
     }
     expect(held).toBe(true);
@@ -149,7 +149,10 @@ describe('a lease', () => {
 });
 
 describe('a withdrawn claim', () => {
-  it('leaves nothing behind if its write to an existing queue arrives later', async () => {
+  it.each([
+    ['withdrawn', (claim: BackendClaim) => claim.withdraw()],
+    ['refused', async (claim: BackendClaim) => (await claim.attempt({ enqueue: false })).held],
+  ])('leaves nothing behind if it was %s, and its write to an existing queue arrives later', async (_how, leave) => {
     const world = new World();
     await world.process().claim('holder').attempt(enqueue);
     const { gate, claim, backend } = world.process();
@@ -158,7 +161,7 @@ describe('a withdrawn claim', () => {
     gate.next('write', { doneAfter: late.opens, notKnown: true });
     const given = claim('given up');
     await expect(given.attempt(enqueue)).rejects.toThrow('the outcome is not known');
-    expect(await given.withdraw()).toBe(false);
+    expect(await leave(given)).toBe(false);
     late.open();
     await settled();
     expect(await world.queue()).toEqual(['holder']);
@@ -197,21 +200,6 @@ describe('a withdrawn claim', () => {
     await settled();
     await given.withdraw();
     expect(await world.queue()).toEqual([]);
-  });
-
-  it('leaves nothing behind if it was refused, and an earlier write arrives later', async () => {
-    const world = new World();
-    await world.process().claim('holder').attempt(enqueue);
-    const { gate, claim, backend } = world.process();
-    await backend.inspect('a');
-    const late = gateThatOpens();
-    gate.next('write', { doneAfter: late.opens, notKnown: true });
-    const refused = claim('refused');
-    await expect(refused.attempt(enqueue)).rejects.toThrow('the outcome is not known');
-    expect((await refused.attempt({ enqueue: false })).held).toBe(false);
-    late.open();
-    await settled();
-    expect(await world.queue()).toEqual(['holder']);
   });
 
   it('leaves nothing behind if an attempt is still under way after a conflict', async () => {

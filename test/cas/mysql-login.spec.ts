@@ -1,9 +1,9 @@
 import type { Socket } from 'node:net';
-import { expect, it } from '@jest/globals';
+import { it } from '@jest/globals';
 import { type Connection, createServer } from 'mysql2';
 import { MysqlStore } from '../../lib/cas/mysql/index.js';
-import { LockConfigError } from '../../lib/core/index.js';
 import { freePort } from '../support/free-port.js';
+import { afterTest, expectAdvice, opened } from './set-up.js';
 
 /** Starts a server that answers each login with the demand to use this authentication plugin. Returns its URL. */
 async function startServer(plugin: string): Promise<{ readonly url: string; stop(): void }> {
@@ -18,7 +18,7 @@ async function startServer(plugin: string): Promise<{ readonly url: string; stop
   });
   const port = await freePort();
   server.listen(port);
-  return { url: `mysql://locks:secret@127.0.0.1:${port}/shop`, stop: () => server.close(() => undefined) };
+  return { url: `mysql://locks:swordfish@127.0.0.1:${port}/shop`, stop: () => server.close(() => undefined) };
 }
 
 it.each([
@@ -27,13 +27,7 @@ it.each([
   ['dialog', 'authPlugins'],
 ])('if the server wants a login with %s, the error names the option of a pool', async (plugin, option) => {
   const server = await startServer(plugin);
-  const store = new MysqlStore({ url: server.url });
-  const error = await store.read('a').then(String, (reason: Error) => reason);
-  expect(error).toBeInstanceOf(LockConfigError);
-  const { message } = error as Error;
-  expect(message).toMatch(/^mysql: login refused\. Set a pool of yours/);
-  expect(message).toContain(option);
-  expect(message).toContain(plugin);
-  await store.close();
-  server.stop();
+  afterTest(server.stop);
+  const reading = opened(new MysqlStore({ url: server.url })).read('a');
+  for (const part of ['mysql: login refused. Set a pool of yours', option, plugin]) await expectAdvice(reading, part);
 });

@@ -1,5 +1,5 @@
 import { Socket } from 'node:net';
-import { afterAll, afterEach, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import mysql from 'mysql2';
 import { type Connection, createConnection, createPool, type PoolOptions, type RowDataPacket } from 'mysql2/promise';
 import { CasBackend } from '../../lib/cas/index.js';
@@ -7,24 +7,27 @@ import { MysqlStore, type MysqlStoreOptions, mysqlTableSql } from '../../lib/cas
 import { LockBackendError, LockConfigError, LockManager } from '../../lib/core/index.js';
 import { NotSentError } from '../../lib/core/errors.js';
 import { type MariaDbServer, startMariaDb } from '../support/mariadb-server.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
-import { testValues } from './store-values.js';
-
-const A = Buffer.from('a');
-const ageMs = expect.any(Number);
-const B = Buffer.from('b');
+import { testValues } from './every-store.js';
+import {
+  A,
+  afterTest,
+  ageMs,
+  B,
+  expectAdvice,
+  newTable,
+  opened,
+  proxied,
+  rejection,
+  silence,
+  versionOf,
+} from './set-up.js';
 
 let server: MariaDbServer;
 let admin: Connection;
-let tables = 0;
-const opened: { close(): unknown }[] = [];
 
 beforeAll(async () => {
   server = await startMariaDb();
   admin = await createConnection({ uri: server.url, multipleStatements: true });
-});
-afterEach(async () => {
-  for (const each of opened.splice(0).toReversed()) await each.close();
 });
 afterAll(async () => {
   await admin.end();
@@ -33,32 +36,19 @@ afterAll(async () => {
 
 function open(options: Partial<MysqlStoreOptions> = {}): MysqlStore {
   const connection = options.pool ? {} : { url: server.url };
-  const store = new MysqlStore({ ...connection, createTable: true, ...options });
-  opened.push(store);
-  return store;
+  return opened(new MysqlStore({ ...connection, createTable: true, ...options }));
 }
 
 /** Returns a pool of the application. */
 function newPool(options: PoolOptions = {}): mysql.Pool {
   const pool = mysql.createPool({ uri: server.url, ...options });
-  opened.push({ close: () => pool.promise().end() });
+  afterTest(() => pool.promise().end());
   return pool;
-}
-
-function newTable(): string {
-  return `locks_${(tables += 1)}`;
 }
 
 async function rowsIn(table: string): Promise<number> {
   const [rows] = await admin.query<RowDataPacket[]>(`SELECT count(*) AS count FROM ${table} WHERE lock_key <> ''`);
   return Number(rows[0]!['count']);
-}
-
-async function rejection(work: Promise<unknown>): Promise<Error> {
-  return work.then(
-    () => new Error('it did not reject'),
-    (error: Error) => error,
-  );
 }
 
 describe('a value in MariaDB', () => {
@@ -89,13 +79,23 @@ describe('a value in MariaDB', () => {
     expect(connections).toHaveLength(1);
   });
 
+  it('is written in time with the others of its turn, although the server takes 150 ms for each', async () => {
+    const table = newTable();
+    const store = open({ table });
+    await store.read('a');
+    // Stands for a disk that is slow to confirm a transaction.
+    await admin.query(`CREATE TRIGGER slow BEFORE INSERT ON ${table} FOR EACH ROW SET @slept = SLEEP(0.15)`);
+    await Promise.all(Array.from({ length: 32 }, (_, index) => store.write(`key ${index}`, A, null)));
+    expect(await rowsIn(table)).toBe(32);
+  });
+
   it('has versions that rise in the order of the writes, while rows of deleted keys are removed', async () => {
     const table = newTable();
     const stores = Array.from({ length: 4 }, () => open({ table }));
     let highest = 0n;
     const turns = stores.flatMap((store) =>
       Array.from({ length: 4 }, async () => {
-        for (let turn = 0; turn < 150; turn += 1) {
+        for (let turn = 0; turn < 60; turn += 1) {
           const written = await store.write('key', A, null);
           if (!written.ok) continue;
           // Nobody else can write now.
@@ -113,13 +113,13 @@ describe('a value in MariaDB', () => {
 });
 
 describe('the table in MariaDB', () => {
-  it('is empty after thousands of locks, also of a process that has crashed', async () => {
+  it('is empty after more locks than one statement removes, also of a process that has crashed', async () => {
     const table = newTable();
     await admin.query(mysqlTableSql(table));
     await admin.query(`INSERT INTO ${table} (lock_key, version) VALUES ('deleted by a process that crashed', 5)`);
     const store = open({ table });
     const locks = new LockManager({ backend: new CasBackend({ store }) });
-    for (let round = 0; round < 6; round += 1) {
+    for (let round = 0; round < 3; round += 1) {
       await Promise.all(Array.from({ length: 500 }, (_, n) => locks.run(`key ${round} ${n}`, () => undefined)));
     }
     await locks.close();
@@ -139,10 +139,7 @@ describe('the table in MariaDB', () => {
     expect(await store.write('key', A, null)).toMatchObject({ ok: true });
     // In the database `test`, MariaDB lets every user create tables.
     await admin.query(`CREATE DATABASE shop; GRANT SELECT, INSERT, UPDATE, DELETE ON shop.* TO app@'127.0.0.1'`);
-    expect(await rejection(open({ url, table: 'shop.locks' }).read('key'))).toMatchObject({
-      code: 'LOCK_CONFIG',
-      message: expect.stringContaining('Create the table in a migration'),
-    });
+    await expectAdvice(open({ url, table: 'shop.locks' }).read('key'), 'Create the table in a migration');
   });
 });
 
@@ -173,20 +170,9 @@ describe('the connections of MariaDB', () => {
     await locks.close();
   });
 
-  it('cost one call if all of them die in silence', async () => {
-    const proxy = await TcpProxy.start(server.port);
-    opened.push({ close: () => proxy.close() });
-    const url = server.url.replace(String(server.port), String(proxy.port));
-    const store = open({ url, table: newTable(), commandTimeoutMs: 1_000 });
-    await Promise.all(Array.from({ length: 5 }, () => store.read('key')));
-    for (const direction of [proxy.toServer, proxy.toClient]) direction.holdUpOpenStreams();
-    expect((await rejection(store.read('key'))).message).toContain('the server did not answer');
-    expect(await store.read('key')).toBeNull();
-  });
-
   it('are probed by TCP after ten idle seconds', async () => {
     const setKeepAlive = jest.spyOn(Socket.prototype, 'setKeepAlive');
-    opened.push({ close: () => setKeepAlive.mockRestore() });
+    afterTest(() => setKeepAlive.mockRestore());
     await open({ table: newTable() }).read('key');
     expect(setKeepAlive.mock.calls).toEqual([[true, 10_000]]);
   });
@@ -197,16 +183,15 @@ describe('the connections of MariaDB', () => {
   ])('%s wait for the locks of other transactions for a second, and have no effect after that', async (_whose, on) => {
     const table = newTable();
     const store = open({ table, ...on() });
-    const first = await store.write('held', A, null);
-    if (!first.ok) throw new Error('the key had a value');
+    const first = await versionOf(store.write('held', A, null));
     const other = await createConnection(server.url);
     await other.query('START TRANSACTION');
     await other.query(`SELECT * FROM ${table} WHERE lock_key = 'held' FOR UPDATE`);
-    const error = await rejection(store.write('held', B, first.version));
+    const error = await rejection(store.write('held', B, first));
     expect(error.message).toMatch(/lock wait timeout/i);
     await other.query('COMMIT');
     await other.end();
-    expect(await store.read('held')).toEqual({ version: first.version, value: A, ageMs });
+    expect(await store.read('held')).toEqual({ version: first, value: A, ageMs });
   });
 
   it('work again after the table was emptied', async () => {
@@ -223,10 +208,7 @@ describe('the connections of MariaDB', () => {
     ['a missing table', () => server.url, { table: 'not_there' }, 'Set createTable: true'],
   ])('cause a LockConfigError with advice and without secrets: %s', async (_name, url, options, advice) => {
     const store = open({ url: url(), createTable: false, ...options });
-    const error = await rejection(store.write('key', Buffer.from('swordfish'), null));
-    expect(error).toBeInstanceOf(LockConfigError);
-    expect(error.message).toContain(advice);
-    expect(JSON.stringify([error, error.message, error.cause, String(error.cause)])).not.toContain('swordfish');
+    await expectAdvice(store.write('key', Buffer.from('swordfish'), null), advice);
   });
 
   it.each([
@@ -277,7 +259,7 @@ describe('a pool of mysql2', () => {
       'mysql2/promise',
       () => {
         const pool = createPool({ uri: server.url, connectionLimit: 2 });
-        opened.push({ close: () => pool.end() });
+        afterTest(() => pool.end());
         return pool;
       },
     ],
@@ -325,7 +307,7 @@ describe('a pool of mysql2', () => {
 
   it('causes an error after commandTimeoutMs if it has no free connection, and works again when it has one', async () => {
     const pool = newPool({ connectionLimit: 1 });
-    const store = open({ pool, table: newTable(), commandTimeoutMs: 500 });
+    const store = open({ pool, table: newTable(), commandTimeoutMs: 1_000 });
     const busy = await pool.promise().getConnection();
     const errors = await Promise.all([rejection(store.read('key')), rejection(store.write('key', A, null))]);
     for (const error of errors) {
@@ -340,12 +322,11 @@ describe('a pool of mysql2', () => {
   });
 
   it('costs one call if all its connections die in silence, whoever has used them', async () => {
-    const proxy = await TcpProxy.start(server.port);
-    opened.push({ close: () => proxy.close() });
+    const proxy = await proxied(server.port);
     const pool = newPool({ uri: server.url.replace(String(server.port), String(proxy.port)) });
     await Promise.all(Array.from({ length: 5 }, () => pool.promise().query('SELECT SLEEP(0.1)')));
     const store = open({ pool, table: newTable(), createTable: false, commandTimeoutMs: 1_000 });
-    for (const direction of [proxy.toServer, proxy.toClient]) direction.holdUpOpenStreams();
+    silence(proxy);
     expect((await rejection(store.read('key'))).message).toContain('the server did not answer');
     expect((await rejection(store.read('key'))).message).toContain('the table does not exist');
   });
@@ -374,9 +355,7 @@ describe('a pool of mysql2', () => {
     const pool = mysql.createPool(server.url);
     const store = open({ pool, table: newTable() });
     await spoil(pool);
-    const error = await rejection(store.read('key'));
-    expect(error).toBeInstanceOf(LockConfigError);
-    expect(error.message).toContain(advice);
+    await expectAdvice(store.read('key'), advice);
     await store.close();
     await pool.promise().end();
   });

@@ -1,70 +1,23 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { beforeAll, describe, expect, it } from '@jest/globals';
 import pg from 'pg';
-import { type Written } from '../../lib/cas/index.js';
-import { PostgresStore, type PostgresStoreOptions } from '../../lib/cas/postgres/index.js';
+import { PostgresStore } from '../../lib/cas/postgres/index.js';
 import { isLockError, LockConfigError } from '../../lib/core/index.js';
-import { type PostgresServer, startPostgres } from '../support/postgres-server.js';
 import { until } from '../support/until.js';
-import { TcpProxy } from '../support/tcp-proxy.js';
+import { settledCalls, testChanges } from './every-store.js';
+import { inOpenTransaction, open, pool, server } from './postgres-set-up.js';
+import { A, afterTest, expectAdvice, proxied, rejection, silence, versionOf, watched } from './set-up.js';
 
-const A = Buffer.from('a');
-const B = Buffer.from('b');
-
-let server: PostgresServer;
-const opened: { close(): unknown }[] = [];
-
-beforeAll(async () => {
-  server = await startPostgres();
-  await server.admin.query(`CREATE ROLE "needs a password" LOGIN PASSWORD 'secret'; CREATE ROLE "not welcome" LOGIN`);
-});
-afterEach(async () => {
-  for (const each of opened.splice(0).toReversed()) await each.close();
-});
-afterAll(() => server.stop());
-
-function pool(config: pg.PoolConfig = {}): pg.Pool {
-  const made = server.pool(config);
-  opened.push({ close: () => made.end() });
-  return made;
-}
-
-function open(options: Partial<PostgresStoreOptions> = {}): PostgresStore {
-  const store = new PostgresStore({ pool: options.pool ?? pool(), createTable: true, ...options });
-  opened.push(store);
-  return store;
-}
-
-async function rejection(work: Promise<unknown>): Promise<Error> {
-  return work.then(
-    () => new Error('it did not reject'),
-    (error: Error) => error,
-  );
-}
-
-async function versionOf(writing: Promise<Written>): Promise<bigint> {
-  const written = await writing;
-  if (!written.ok) throw new Error('another client has written');
-  return written.version;
-}
+beforeAll(() =>
+  server.admin.query(`CREATE ROLE "needs a password" LOGIN PASSWORD 'secret'; CREATE ROLE "not welcome" LOGIN`),
+);
 
 /** Runs as many queries at the same time, each on a connection of its own. Returns the ids of the connections. */
 async function useAtOnce(shared: pg.Pool, connections: number): Promise<number[]> {
   const idOfOne = async (): Promise<number> => (await shared.query('SELECT pg_backend_pid() AS id')).rows[0].id;
   return Promise.all(Array.from({ length: connections }, idOfOne));
-}
-
-/** Lets no store read or write until `work` has ended. */
-async function whileTableIsLocked(work: () => Promise<void>): Promise<void> {
-  const blocker = await server.admin.connect();
-  try {
-    await blocker.query('BEGIN; LOCK TABLE nestjs_locks');
-    await work();
-  } finally {
-    blocker.release(true);
-  }
 }
 
 describe('a pool of PostgreSQL', () => {
@@ -130,16 +83,14 @@ describe('a pool of PostgreSQL', () => {
     }
     const old = pool({ Client: OldClient, max: 1 });
     const store = open({ pool: old, listen: false });
-    for (const work of [() => store.read('old'), () => store.write('old', A, null)]) {
-      const message = expect.stringContaining('update pg to 8.21 or later');
-      expect(await rejection(work())).toMatchObject({ code: 'LOCK_CONFIG', message });
-    }
+    await expectAdvice(store.read('old'), 'update pg to 8.21 or later');
+    await expectAdvice(store.write('old', A, null), 'update pg to 8.21 or later');
     expect([old.totalCount, old.idleCount]).toEqual([1, 1]);
   });
 
   it('causes an error after commandTimeoutMs if it has no free connection', async () => {
     const one = pool({ max: 1 });
-    const store = open({ pool: one, commandTimeoutMs: 200 });
+    const store = open({ pool: one, commandTimeoutMs: 1_000 });
     const held = await one.connect();
     const errors = await Promise.all([rejection(store.read('busy')), rejection(store.write('busy', A, null))]);
     for (const error of errors) expect(error.message).toContain('the pool provided no free or new connection');
@@ -169,12 +120,11 @@ describe('a pool of PostgreSQL', () => {
   });
 
   it('costs one call if all its connections die in silence, whoever has used them', async () => {
-    const proxy = await TcpProxy.start(server.port);
-    opened.push({ close: () => proxy.close() });
+    const proxy = await proxied(server.port);
     const through = pool({ port: proxy.port, max: 5 });
     await useAtOnce(through, 5);
     const store = open({ pool: through, commandTimeoutMs: 1_000, listen: false });
-    for (const direction of [proxy.toServer, proxy.toClient]) direction.holdUpOpenStreams();
+    silence(proxy);
     expect((await rejection(store.read('never written'))).message).toContain('the server did not answer');
     // More than the pool has connections.
     const reads = Array.from({ length: 20 }, () => store.read('never written'));
@@ -182,14 +132,14 @@ describe('a pool of PostgreSQL', () => {
   });
 
   it('uses no dead connection after an outage in which it could open no new one', async () => {
-    const proxy = await TcpProxy.start(server.port);
+    const proxy = await proxied(server.port);
     const sockets = new Set<Socket>();
     const silent = createServer((socket) => void sockets.add(socket.on('error', () => undefined)));
     await once(silent.listen(0, '127.0.0.1'), 'listening');
     const through = pool({ port: proxy.port });
     await useAtOnce(through, 5);
     const store = open({ pool: through, commandTimeoutMs: 1_000, listen: false });
-    for (const direction of [proxy.toServer, proxy.toClient]) direction.holdUpOpenStreams();
+    silence(proxy);
     const { target } = proxy;
     proxy.target = (silent.address() as AddressInfo).port;
     await rejection(store.read('never written'));
@@ -200,7 +150,6 @@ describe('a pool of PostgreSQL', () => {
     } finally {
       for (const socket of sockets) socket.destroy();
       silent.close();
-      proxy.close();
     }
   });
 
@@ -209,12 +158,11 @@ describe('a pool of PostgreSQL', () => {
     const store = open({ pool: shared, commandTimeoutMs: 1_000, listen: false });
     await store.read('never written');
     const old = await useAtOnce(shared, 4);
-    let working: number[] = [];
-    await whileTableIsLocked(async () => {
-      const unanswered = rejection(store.read('never written'));
-      working = await useAtOnce(shared, 2);
-      expect((await unanswered).message).toContain('the server did not answer');
-    });
+    const blocker = await inOpenTransaction('LOCK TABLE nestjs_locks');
+    const unanswered = rejection(store.read('never written'));
+    const working = await useAtOnce(shared, 2);
+    expect((await unanswered).message).toContain('the server did not answer');
+    await blocker.query('ROLLBACK');
     await Promise.all(Array.from({ length: 3 }, () => store.read('never written')));
     // Of the four old connections, one gave no answer, and one was idle.
     const now = await useAtOnce(shared, 3);
@@ -222,27 +170,24 @@ describe('a pool of PostgreSQL', () => {
   });
 
   it('keeps its last connection if the server accepts no new one', async () => {
-    const proxy = await TcpProxy.start(server.port);
-    opened.push({ close: () => proxy.close() });
+    const proxy = await proxied(server.port);
     const shared = pool({ port: proxy.port });
     const store = open({ pool: shared, commandTimeoutMs: 1_000, listen: false });
     await store.read('never written');
     await useAtOnce(shared, 3);
-    await whileTableIsLocked(async () => {
-      expect((await rejection(store.read('never written'))).message).toContain('the server did not answer');
-    });
+    const blocker = await inOpenTransaction('LOCK TABLE nestjs_locks');
+    expect((await rejection(store.read('never written'))).message).toContain('the server did not answer');
+    await blocker.query('ROLLBACK');
     proxy.refuse();
     expect(await store.read('never written')).toBeNull();
     await useAtOnce(shared, 1);
   });
 
   it('is not exhausted by connections that were started while the server did not answer', async () => {
-    const proxy = await TcpProxy.start(server.port);
-    opened.push({ close: () => proxy.close() });
+    const proxy = await proxied(server.port);
     proxy.toClient.blackHole();
     const url = `postgres://postgres@127.0.0.1:${proxy.port}/postgres`;
-    const store = new PostgresStore({ url, createTable: true, commandTimeoutMs: 1_000 });
-    opened.push(store);
+    const store = open({ url, commandTimeoutMs: 1_000 });
     // More calls than the pool has connections.
     for (let round = 0; round < 2; round += 1) {
       await Promise.all(Array.from({ length: 10 }, () => rejection(store.read('never written'))));
@@ -268,18 +213,13 @@ describe('a pool of PostgreSQL', () => {
     ['a missing database', { database: 'nothing', password: secret }, 'the database does not exist'],
     ['a server without TLS', { ssl: true, password: secret }, 'Check the certificates, and ssl of the pool'],
   ])('causes a LockConfigError with advice and without secrets: %s', async (_name, config: pg.PoolConfig, advice) => {
-    const error = await rejection(open({ pool: pool(config) }).write('key', Buffer.from(secret), null));
-    expect(error).toMatchObject({ code: 'LOCK_CONFIG', message: expect.stringContaining(advice) });
-    expect(JSON.stringify([error, error.message, error.cause, String(error.cause)])).not.toContain(secret);
+    await expectAdvice(open({ pool: pool(config) }).write('key', Buffer.from(secret), null), advice);
   });
 
   it('causes a LockConfigError if it was ended', async () => {
     const ended = server.pool();
     await ended.end();
-    expect(await rejection(open({ pool: ended }).read('key'))).toMatchObject({
-      code: 'LOCK_CONFIG',
-      message: expect.stringContaining('End it after the application has closed its locks'),
-    });
+    await expectAdvice(open({ pool: ended }).read('key'), 'End it after the application has closed its locks');
   });
 
   it('causes an error that is worth a retry if no server listens', async () => {
@@ -290,59 +230,12 @@ describe('a pool of PostgreSQL', () => {
 });
 
 describe('changes in PostgreSQL', () => {
-  /** Watches the key, and counts the calls of the watcher. */
-  function watched(store: PostgresStore, key: string): { readonly calls: number } {
-    const seen = { calls: 0 };
-    opened.push({ close: store.watch!(key, () => (seen.calls += 1)) });
-    return seen;
-  }
-
-  /** Waits until a store with this `application_name` receives changes. */
-  async function listens(name: string): Promise<void> {
-    const listening = `SELECT FROM pg_stat_activity WHERE application_name = $1 AND query LIKE 'LISTEN%'`;
-    await until('the store listens', async () => (await server.admin.query(listening, [name])).rowCount === 1);
-    await sleep(300);
-  }
-
-  it('are reported to the watchers of their key only, once for each', async () => {
-    const writer = open();
-    let version = await versionOf(writer.write('watched', A, null));
-    const store = open({ pool: pool({ application_name: 'receives' }) });
-    const seen = watched(store, 'watched');
-    const other = watched(store, 'other');
-    await listens('receives');
-    const before = other.calls;
-    let { calls } = seen;
-    for (const next of [A, B, A]) {
-      version = await versionOf(writer.write('watched', next, version));
-      await until('the watcher is called', () => seen.calls === calls + 1);
-      calls = seen.calls;
-    }
-    // A write with a conflict changes nothing, so it is not reported.
-    await writer.write('watched', A, 1n);
-    await writer.write('something else', B, await versionOf(writer.write('something else', A, null)));
-    await sleep(300);
-    expect([seen.calls, other.calls]).toEqual([calls, before]);
-  });
-
-  it('arrive on one connection for all watched keys, which is replaced when it is lost', async () => {
-    const store = open({ pool: pool({ application_name: 'listens' }) });
-    const seen = Array.from({ length: 50 }, (_, index) => watched(store, `key ${index}`));
-    const listeners = `SELECT pid FROM pg_stat_activity WHERE application_name = 'listens' AND query LIKE 'LISTEN%'`;
-    const writer = open();
-    let version = await versionOf(writer.write('key 7', A, null));
-    for (let round = 0; round < 3; round += 1) {
-      await listens('listens');
-      const calls = seen[7]!.calls;
-      version = await versionOf(writer.write('key 7', A, version));
-      await until('the watcher is called', () => seen[7]!.calls > calls);
-      const { rows } = await server.admin.query<{ pid: number }>(listeners);
-      expect(rows).toHaveLength(1);
-      await server.admin.query('SELECT pg_terminate_backend($1)', [rows[0]!.pid]);
-      // All watchers are called, because changes may have been missed meanwhile.
-      const [before] = [seen[8]!.calls];
-      await until('the other watcher is called', () => seen[8]!.calls > before);
-    }
+  testChanges(async () => {
+    const cut = async (): Promise<void> => {
+      const listening = `pg_stat_activity WHERE application_name = 'listens' AND query LIKE 'LISTEN%'`;
+      expect((await server.admin.query(`SELECT pg_terminate_backend(pid) FROM ${listening}`)).rowCount).toBe(1);
+    };
+    return { store: open({ pool: pool({ application_name: 'listens' }) }), writer: open(), cut };
   });
 
   it.each([1, 2])('are polled on a pool of %i, until the watch ends, and no connection is kept', async (max) => {
@@ -364,7 +257,7 @@ describe('changes in PostgreSQL', () => {
     const listening = `SELECT FROM pg_stat_activity WHERE application_name = 'shared' AND query LIKE 'LISTEN%'`;
     await until('two stores listen', async () => (await server.admin.query(listening)).rowCount === 2);
     const busy = await shared.connect();
-    opened.push({ close: () => busy.release() });
+    afterTest(() => busy.release());
     const before = seen.map(({ calls }) => calls);
     // A store that does not listen notifies those that do.
     const other = open({ pool: shared });
@@ -375,10 +268,8 @@ describe('changes in PostgreSQL', () => {
   it('are neither sent nor received with listen: false', async () => {
     const silent = open({ listen: false });
     expect(silent.watch).toBeUndefined();
-    const listening = open({ pool: pool({ application_name: 'off' }) });
-    const seen = watched(listening, 'unreported key');
-    await listens('off');
-    const { calls } = seen;
+    const seen = watched(open(), 'unreported key');
+    const calls = await settledCalls(seen);
     await versionOf(silent.write('unreported key', A, await versionOf(silent.write('unreported key', A, null))));
     await sleep(300);
     expect(seen.calls).toBe(calls);

@@ -1,47 +1,16 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import pg from 'pg';
 import { CasBackend } from '../../lib/cas/index.js';
-import { PostgresStore, type PostgresStoreOptions, postgresTableSql } from '../../lib/cas/postgres/index.js';
+import { PostgresStore, postgresTableSql } from '../../lib/cas/postgres/index.js';
 import { LockConfigError, LockManager } from '../../lib/core/index.js';
 import { startPgbouncer } from '../support/pgbouncer.js';
-import { type PostgresServer, startPostgres } from '../support/postgres-server.js';
 import { until } from '../support/until.js';
-import { testValues } from './store-values.js';
-
-const A = Buffer.from('a');
-const ageMs = expect.any(Number);
-const B = Buffer.from('b');
-
-let server: PostgresServer;
-const opened: { close(): unknown }[] = [];
-let tables = 0;
-
-beforeAll(async () => {
-  server = await startPostgres();
-});
-afterEach(async () => {
-  for (const each of opened.splice(0).toReversed()) await each.close();
-});
-afterAll(() => server.stop());
-
-function pool(config: pg.PoolConfig = {}): pg.Pool {
-  const made = server.pool(config);
-  opened.push({ close: () => made.end() });
-  return made;
-}
-
-function open(options: Partial<PostgresStoreOptions> = {}): PostgresStore {
-  const store = new PostgresStore({ pool: options.pool ?? pool(), createTable: true, ...options });
-  opened.push(store);
-  return store;
-}
-
-function newTable(): string {
-  return `locks_${(tables += 1)}`;
-}
+import { testValues } from './every-store.js';
+import { inOpenTransaction, open, pool, server } from './postgres-set-up.js';
+import { A, afterTest, ageMs, B, expectAdvice, listed, newTable, opened, versionOf } from './set-up.js';
 
 describe('a value in PostgreSQL', () => {
   testValues(() => {
@@ -52,38 +21,15 @@ describe('a value in PostgreSQL', () => {
   it('is returned in its latest version if the write had to wait for another transaction', async () => {
     const table = newTable();
     const store = open({ table });
-    const first = await store.write('there', A, null);
-    if (!first.ok) throw new Error('the key had a value');
-    const other = await server.admin.connect();
-    try {
-      await other.query('BEGIN');
-      await other.query(`UPDATE ${table} SET value = 'b', version = 100`);
-      await other.query(`INSERT INTO ${table} VALUES ('new', 'b', 200)`);
-      const writes = [
-        store.write('there', A, first.version),
-        store.write('there', null, first.version),
-        store.write('new', A, null),
-      ];
-      const waiting = `SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock'`;
-      await until('all writes wait', async () => (await server.admin.query(waiting)).rowCount === 3);
-      await other.query('COMMIT');
-      const current = (version: bigint) => ({ ok: false, current: { version, value: B, ageMs } });
-      expect(await Promise.all(writes)).toEqual([current(100n), current(100n), current(200n)]);
-    } finally {
-      other.release(true);
-    }
-  });
-
-  it('is listed, even if the keys need several pages', async () => {
-    const table = newTable();
-    const store = open({ table });
-    await store.read('');
-    await server.admin.query(
-      `INSERT INTO ${table} SELECT convert_to('k' || n, 'UTF8'), 'v', n FROM generate_series(1, 2500) n`,
-    );
-    const keys = new Set<string>();
-    for await (const key of store.list('k')) keys.add(key);
-    expect(keys.size).toBe(2_500);
+    const first = await versionOf(store.write('there', A, null));
+    const other = await inOpenTransaction(`UPDATE ${table} SET value = 'b', version = 100`);
+    await other.query(`INSERT INTO ${table} VALUES ('new', 'b', 200)`);
+    const writes = [store.write('there', A, first), store.write('there', null, first), store.write('new', A, null)];
+    const waiting = `SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock'`;
+    await until('all writes wait', async () => (await server.admin.query(waiting)).rowCount === 3);
+    await other.query('COMMIT');
+    const current = (version: bigint) => ({ ok: false, current: { version, value: B, ageMs } });
+    expect(await Promise.all(writes)).toEqual([current(100n), current(100n), current(200n)]);
   });
 
   it('is read correctly with any type parsers of the pool and any bytea_output', async () => {
@@ -149,6 +95,17 @@ describe('writes that PostgreSQL gets at the same time', () => {
     expect((await server.admin.query(rows)).rows).toEqual([{ rows: 3, transactions: 2 }]);
   });
 
+  it('wait for a row that someone has locked by hand only for commandTimeoutMs', async () => {
+    const table = newTable();
+    const store = open({ table, commandTimeoutMs: 2_000 });
+    const keys = ['by hand', 'b', 'c'];
+    const versions = await Promise.all(keys.map((key) => versionOf(store.write(key, A, null))));
+    await inOpenTransaction(`SELECT FROM ${table} WHERE key = 'by hand' FOR UPDATE`);
+    const deleted = await Promise.allSettled(keys.map((key, index) => store.write(key, null, versions[index]!)));
+    expect(deleted.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled']);
+    expect(await listed(store, '')).toEqual(['by hand']);
+  });
+
   it('never wait for each other in a circle', async () => {
     const table = newTable();
     const stores = Array.from({ length: 4 }, () => open({ table, pool: pool({ max: 3 }) }));
@@ -177,8 +134,7 @@ describe('a connection of PostgreSQL that belongs to the store', () => {
     const table = newTable();
     await server.admin.query(`${postgresTableSql(table)}; ALTER TABLE ${table} SET (autovacuum_enabled = off)`);
     await server.admin.query(`VACUUM ${table}`);
-    const store = new PostgresStore({ url: server.url, table, listen: false });
-    opened.push(store);
+    const store = open({ url: server.url, table, listen: false });
     const use = async (): Promise<void> => {
       const written = await store.write('key', A, null, false);
       if (written.ok) await store.write('key', null, written.version, false);
@@ -197,9 +153,8 @@ describe('a connection of PostgreSQL that belongs to the store', () => {
 
   it('is left as it is if it belongs to a pooler', async () => {
     const pooler = await startPgbouncer(server, 3);
-    opened.push({ close: () => pooler.stop() });
-    const store = new PostgresStore({ url: pooler.url, table: newTable(), createTable: true, listen: false });
-    opened.push(store);
+    afterTest(() => pooler.stop());
+    const store = open({ url: pooler.url, table: newTable(), listen: false });
     for (let round = 0; round < 20; round += 1) {
       // One call after the other, so that each is a statement of its own, and several at the same time.
       const keys = Array.from({ length: 6 }, (_, index) => `key ${index}`);
@@ -211,7 +166,7 @@ describe('a connection of PostgreSQL that belongs to the store', () => {
       await Promise.all(keys.map(write));
     }
     const others = new pg.Pool({ connectionString: pooler.url, max: 6 });
-    opened.push({ close: () => others.end() });
+    afterTest(() => others.end());
     const settings = await Promise.all(
       Array.from({ length: 6 }, () =>
         others.query('SELECT pg_sleep(0.05), current_setting($1) AS scans', ['enable_seqscan']),
@@ -224,12 +179,10 @@ describe('a connection of PostgreSQL that belongs to the store', () => {
 describe('callers behind a pooler in transaction mode', () => {
   it('hold a key one after the other although no notification arrives, and leave no advisory lock behind', async () => {
     const pooler = await startPgbouncer(server, 3);
-    opened.push({ close: () => pooler.stop() });
+    afterTest(() => pooler.stop());
     const processes = Array.from({ length: 2 }, () => {
       const store = new PostgresStore({ url: pooler.url, createTable: true, commandTimeoutMs: 1_000 });
-      const locks = new LockManager({ backend: new CasBackend({ store }), localHandOffs: 0, waitMs: 60_000 });
-      opened.push(locks);
-      return locks;
+      return opened(new LockManager({ backend: new CasBackend({ store }), localHandOffs: 0, waitMs: 60_000 }));
     });
     let sum = 0;
     const add = async (): Promise<void> => {
@@ -249,11 +202,9 @@ describe('callers behind a pooler in transaction mode', () => {
 describe('a lock whose release has resolved', () => {
   it('is seen by no other connection, even if another caller gives up waiting for it meanwhile', async () => {
     const [holder, waiter, observer] = Array.from({ length: 3 }, () => {
-      const locks = new LockManager({ backend: new CasBackend({ store: open() }) });
-      opened.push(locks);
-      return locks;
+      return opened(new LockManager({ backend: new CasBackend({ store: open() }) }));
     }) as [LockManager, LockManager, LockManager];
-    for (let round = 0; round < 100; round += 1) {
+    for (let round = 0; round < 8 * 5; round += 1) {
       const lock = await holder.acquire(`key ${round}`);
       const other = waiter.run(lock.key, { waitMs: 1 + (round % 8) }, () => undefined).catch(() => undefined);
       await sleep(round % 5);
@@ -310,11 +261,7 @@ describe('the versions of a key', () => {
   it('rise over a table that is dropped and made anew, and over a restart of the server', async () => {
     const table = newTable();
     const versions: bigint[] = [];
-    const write = async (): Promise<void> => {
-      const written = await open({ table }).write('key', A, null);
-      if (!written.ok) throw new Error('the key had a value');
-      versions.push(written.version);
-    };
+    const write = async (): Promise<unknown> => versions.push(await versionOf(open({ table }).write('key', A, null)));
     await write();
     await server.admin.query(`DROP TABLE ${table}`);
     await write();
@@ -330,11 +277,7 @@ describe('a sequence that starts again at 1, as on a logical replica,', () => {
     const page = readFileSync(join(import.meta.dirname, '../../docs/backends/cas.md'), 'utf8');
     const [setOn] = /SELECT setval.*;/.exec(page)!;
     const store = open();
-    const version = async (): Promise<bigint> => {
-      const key = `version ${(keys += 1)}`;
-      const written = await store.write(key, A, null);
-      return written.ok ? written.version : 0n;
-    };
+    const version = (): Promise<bigint> => versionOf(store.write(`version ${(keys += 1)}`, A, null));
     let keys = 0;
     for (let last = await version(), round = 0; round < 2; round += 1) {
       await server.admin.query('ALTER SEQUENCE nestjs_locks_version RESTART');
@@ -353,28 +296,16 @@ describe('an insertion that has to wait for another transaction for longer than 
     const table = newTable();
     const store = open({ table, commandTimeoutMs: 1_000 });
     await store.read('key');
-    const blocker = await server.admin.connect();
-    try {
-      await blocker.query('BEGIN');
-      await blocker.query(`INSERT INTO ${table} VALUES ('key', 'b', 1)`);
-      await expect(store.write('key', A, null)).rejects.toThrow('lock timeout');
-      await blocker.query('ROLLBACK');
-      await sleep(200);
-      expect(await store.read('key')).toBeNull();
-      expect(await store.write('key', A, null)).toMatchObject({ ok: true });
-    } finally {
-      blocker.release(true);
-    }
+    const blocker = await inOpenTransaction(`INSERT INTO ${table} VALUES ('key', 'b', 1)`);
+    await expect(store.write('key', A, null)).rejects.toThrow('lock timeout');
+    await blocker.query('ROLLBACK');
+    await sleep(200);
+    expect(await store.read('key')).toBeNull();
+    expect(await store.write('key', A, null)).toMatchObject({ ok: true });
   });
 });
 
 describe('the table', () => {
-  const rejection = (work: Promise<unknown>): Promise<Error> =>
-    work.then(
-      () => new Error('it did not reject'),
-      (e: Error) => e,
-    );
-
   it('is created once if many stores need it at the same time', async () => {
     const table = newTable();
     const stores = Array.from({ length: 12 }, () => open({ table, pool: pool({ max: 2 }) }));
@@ -386,10 +317,7 @@ describe('the table', () => {
     await server.admin.query('CREATE SCHEMA IF NOT EXISTS locks');
     const table = `locks.${newTable()}`;
     const store = open({ table, createTable: false });
-    expect(await rejection(store.read('key'))).toMatchObject({
-      code: 'LOCK_CONFIG',
-      message: expect.stringContaining('Set createTable: true, or run postgresTableSql()'),
-    });
+    await expectAdvice(store.read('key'), 'Set createTable: true, or run postgresTableSql()');
     await server.admin.query(postgresTableSql(table));
     const written = await store.write('key', A, null);
     await server.admin.query(postgresTableSql(table));
@@ -412,19 +340,16 @@ describe('the table', () => {
     await open({ table }).read('key');
     await server.admin.query(`CREATE ROLE "${role}" LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
     const store = open({ table, pool: pool({ user: role }) });
-    expect(await rejection(store.write('key', A, null))).toMatchObject({
-      code: 'LOCK_CONFIG',
-      message: expect.stringContaining('grant the rights in docs/backends/cas.md'),
-    });
+    await expectAdvice(store.write('key', A, null), 'grant the rights in docs/backends/cas.md');
     await server.admin.query(`
       GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO "${role}";
       GRANT USAGE ON SEQUENCE ${table}_version TO "${role}"`);
     const written = await store.write('key', A, null);
     expect(written.ok && (await store.write('key', B, written.version))).toMatchObject({ ok: true });
-    expect(await rejection(open({ table: newTable(), pool: pool({ user: role }) }).read('key'))).toMatchObject({
-      code: 'LOCK_CONFIG',
-      message: expect.stringContaining('Create the table in a migration'),
-    });
+    await expectAdvice(
+      open({ table: newTable(), pool: pool({ user: role }) }).read('key'),
+      'Create the table in a migration',
+    );
   });
 
   it.each(['', 'a"b', 'a;b', 'a.b.c', '1a', 'a b', 'a'.repeat(52), '.a', 'a.'])('cannot have the name %j', (table) => {
@@ -434,9 +359,6 @@ describe('the table', () => {
   it('is rejected if it is not a table of locks', async () => {
     const table = newTable();
     await server.admin.query(`CREATE TABLE ${table} (id serial)`);
-    expect(await rejection(open({ table }).read('key'))).toMatchObject({
-      code: 'LOCK_CONFIG',
-      message: expect.stringContaining('the table was not made for locks'),
-    });
+    await expectAdvice(open({ table }).read('key'), 'the table was not made for locks');
   });
 });

@@ -14,56 +14,30 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, describe, expect, it } from '@jest/globals';
-import { type Written } from '../../lib/cas/index.js';
+import { afterAll, describe, expect, it } from '@jest/globals';
 import { SqliteStore } from '../../lib/cas/sqlite/index.js';
 import { loadSqlite, type SqliteDatabase } from '../../lib/cas/sqlite/driver.js';
 import { isOnNetwork, SqliteFile } from '../../lib/cas/sqlite/file.js';
 import { describeWithSqlite } from '../support/sqlite-node.js';
 import { until } from '../support/until.js';
-import { testValues } from './store-values.js';
 import type { Counting } from './sqlite-counter.process.js';
-
-const A = Buffer.from('a');
-const ageMs = expect.any(Number);
-const B = Buffer.from('b');
+import { testValues } from './every-store.js';
+import { A, ageMs, B, opened, rejection, versionOf } from './set-up.js';
 
 describeWithSqlite(import.meta.filename, 'SqliteStore', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-sqlite-'));
-  const opened: { close(): unknown }[] = [];
   let files = 0;
-  afterEach(async () => {
-    for (const each of opened.splice(0)) await each.close();
-  });
   afterAll(() => rmSync(folder, { recursive: true }));
 
   const newFile = (): string => join(folder, `locks-${(files += 1)}.sqlite`);
-  const open = (file = newFile()): SqliteStore => {
-    const store = new SqliteStore({ file });
-    opened.push(store);
-    return store;
-  };
+  const open = (file = newFile()): SqliteStore => opened(new SqliteStore({ file }));
   /** Opens the file as another program does. */
-  const openDatabase = async (file: string): Promise<SqliteDatabase> => {
-    const database = (await loadSqlite())(file);
-    opened.push(database);
-    return database;
-  };
+  const openDatabase = async (file: string): Promise<SqliteDatabase> => opened((await loadSqlite())(file));
 
   describe('a value', () => {
     testValues(() => {
       const file = newFile();
       return [open(file), open(file)];
-    });
-
-    it('is listed, even if the keys need several pages', async () => {
-      const file = newFile();
-      const store = open(file);
-      await store.write('other', A, null);
-      const database = await openDatabase(file);
-      database.exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2500)
-        INSERT INTO locks SELECT CAST('k' || i AS BLOB), x'00', i, 0 FROM n`);
-      expect(new Set(await listed(store, 'k')).size).toBe(2_500);
     });
   });
 
@@ -83,8 +57,9 @@ describeWithSqlite(import.meta.filename, 'SqliteStore', () => {
       const store = open(file);
       const versions = [await write(store), await write(store)];
       await store.close();
-      versions.push(await write(open(file)));
-      await opened.pop()!.close();
+      const restarted = open(file);
+      versions.push(await write(restarted));
+      await restarted.close();
       // A new file starts at the clock, and each opening has skipped 0.13 s.
       await sleep(300);
       rmSync(file);
@@ -149,11 +124,7 @@ describeWithSqlite(import.meta.filename, 'SqliteStore', () => {
       let killedAfter = 0;
       victim.on('message', () => (killedAfter += 1) === 20 && victim.kill('SIGKILL'));
       try {
-        expect(await Promise.all(ends)).toEqual([
-          [0, null],
-          [0, null],
-          [0, null],
-        ]);
+        expect(await Promise.all(ends)).toEqual(others.map(() => [0, null]));
         expect(victim.signalCode).toBe('SIGKILL');
         // The victim may have added once more without reporting it.
         const count = Number(readFileSync(counter, 'utf8'));
@@ -174,10 +145,9 @@ describeWithSqlite(import.meta.filename, 'SqliteStore', () => {
       let ticks = 0;
       const ticking = setInterval(() => (ticks += 1), 5);
       const written = store.write('key', B, version);
-      await sleep(200);
+      await until('timers have run', () => ticks > 10);
       database.exec('COMMIT');
       expect(await written).toMatchObject({ ok: true });
-      expect(ticks).toBeGreaterThan(10);
       clearInterval(ticking);
       database.exec('BEGIN IMMEDIATE');
       await expect(store.write('key', A, null)).rejects.toMatchObject({ name: 'NotSentError' });
@@ -192,7 +162,10 @@ describeWithSqlite(import.meta.filename, 'SqliteStore', () => {
       await store.read('key');
       let ticks = 0;
       const ticking = setInterval(() => (ticks += 1), 1);
-      for (const end = performance.now() + 200; performance.now() < end;) await store.read('key');
+      for (const end = performance.now() + 20_000; performance.now() < end;) {
+        await store.read('key');
+        if (ticks > 5) break;
+      }
       clearInterval(ticking);
       expect(ticks).toBeGreaterThan(5);
     });
@@ -301,25 +274,10 @@ describeWithSqlite(import.meta.filename, 'SqliteStore', () => {
   });
 
   async function fails(file: string, code: string, message: RegExp): Promise<void> {
-    const store = open(file);
-    await expect(store.write('key', A, null)).rejects.toMatchObject({
-      code,
-      message: expect.stringMatching(message),
-    });
+    const error = await rejection(open(file).write('key', A, null));
+    expect(error).toMatchObject({ code, message: expect.stringMatching(message) });
   }
 });
-
-async function versionOf(writing: Promise<Written>): Promise<bigint> {
-  const written = await writing;
-  if (!written.ok) throw new Error('the version was not the current one');
-  return written.version;
-}
-
-async function listed(store: SqliteStore, prefix: string): Promise<string[]> {
-  const keys = [];
-  for await (const key of store.list(prefix)) keys.push(key);
-  return keys.toSorted();
-}
 
 /** Root may write everything. */
 async function asOrdinaryUser(work: () => Promise<void>): Promise<void> {

@@ -1,7 +1,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockConfigError, LockLostError, LockManager, type RunOptions } from 'nestjs-locked';
-import { FencedTransactions, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
+import { fence, FencedTransactions, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
+import { balanceIn, createAccount, transactionsOf } from '../../sample/09-transactions/break-the-lock.js';
 import { BrokenBackend } from '../../sample/09-transactions/broken.backend.js';
 import { type Database } from '../../sample/09-transactions/database.js';
 import { systemClock } from '../../lib/core/clock.js';
@@ -114,6 +116,33 @@ describeDatabases('a fenced transaction', (current) => {
         });
         await Promise.all(readers);
       }
+    }
+  });
+
+  it('shows the last write to a reader that calls fence before it begins and at its end', async () => {
+    const { dialect, isolationLevels } = database;
+    for (const level of isolationLevels) {
+      await createAccount(database);
+      const writer = new LockManager({ backend: broken, transactions: transactionsOf(database, level, 'fence') });
+      let written: () => void;
+      const hasWritten = new Promise<void>((resolve) => (written = resolve));
+      const writing = writer.run('read', { transaction: true }, async () => {
+        await database.query('UPDATE account SET balance = 1');
+        written();
+        await sleep(100);
+      });
+      await hasWritten;
+      const reading = new LockManager({ backend: broken }).run('read', { mode: 'shared' }, async (lock) => {
+        const raise = (): Promise<void> => fence(lock, (sql, values) => database.query(sql, values), { dialect });
+        await raise();
+        return database.transaction(level, async () => {
+          const balance = await balanceIn(database);
+          await raise();
+          return balance;
+        });
+      });
+      expect({ level, balance: await reading }).toEqual({ level, balance: 1 });
+      await writing;
     }
   });
 

@@ -6,7 +6,7 @@ import { openDatabase } from '../../sample/09-transactions/open-database.js';
 import { startMariaDb } from '../support/mariadb-server.js';
 import { startPostgres } from '../support/postgres-server.js';
 
-it.each([
+it.concurrent.each([
   { start: startPostgres, limit: "ALTER ROLE postgres SET idle_in_transaction_session_timeout = '2s'" },
   { start: startMariaDb, limit: 'SET GLOBAL idle_transaction_timeout = 2' },
   // For MySQL, which has no other limit.

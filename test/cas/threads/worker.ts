@@ -2,7 +2,7 @@ import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { CasBackend } from '../../../lib/cas/index.js';
 import { SharedMemoryStore } from '../../../lib/cas/shared-memory/index.js';
 import { LockManager } from '../../../lib/core/index.js';
-import { type Job } from './job.js';
+import type { Job } from './rush.js';
 
 const { buffer, results, thread, callers, localHandOffs, leaseMs, untilMs, sections, die } = workerData as Job;
 

@@ -4,9 +4,12 @@ import { fenceTableSql } from 'nestjs-locked/transactions';
 import { type Pool } from 'pg';
 import { MemoryBackend } from '../../lib/memory/index.js';
 import { deposit, openPool } from '../../sample/00-readme/fence.js';
+import { breakTheLock } from '../../sample/09-transactions/break-the-lock.js';
+import { openDatabase } from '../../sample/09-transactions/open-database.js';
+import { startPgbouncer } from '../support/pgbouncer.js';
 import { type PostgresServer, startPostgres } from '../support/postgres-server.js';
 
-describe('a transaction that calls fence itself, as documented', () => {
+describe('a fenced transaction on PostgreSQL', () => {
   const locks = new LockManager({ backend: new MemoryBackend() }) as unknown as LockService;
   let postgres: PostgresServer;
   let pool: Pool;
@@ -21,7 +24,17 @@ describe('a transaction that calls fence itself, as documented', () => {
     await postgres?.stop();
   });
 
-  it('fails alone if PostgreSQL ends its connection, and the process goes on', async () => {
+  it('loses no update behind PgBouncer in transaction mode', async () => {
+    const pooler = await startPgbouncer(postgres, 3);
+    const database = openDatabase(pooler.url);
+    const { lost, committed } = await breakTheLock(database, 'READ COMMITTED', 'fence', 60);
+    await database.close();
+    await pooler.stop();
+    expect(lost).toBe(0);
+    expect(committed).toBeGreaterThan(0);
+  });
+
+  it('that calls fence itself, as documented, fails alone if the server ends its connection', async () => {
     await deposit(locks, pool, 1, 5);
     const reported = jest.spyOn(console, 'error').mockReturnValue();
     await postgres.admin.query(`
