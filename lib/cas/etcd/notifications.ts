@@ -15,7 +15,6 @@ export class EtcdWatch {
   private connection: AbortController | undefined;
   /** The latest revision that arrived on the present connection. */
   private received = 0n;
-  private check: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly gateway: EtcdGateway,
@@ -26,8 +25,6 @@ export class EtcdWatch {
   receive: Receive = async (connection, connected, notify) => {
     this.connection = connection;
     this.received = 0n;
-    clearTimeout(this.check);
-    this.check = undefined;
     this.expect(1n);
     const receive = ({ result }: Message): void => {
       // Such as for an old token. The calls of the claims, which poll meanwhile, get a new one.
@@ -46,9 +43,8 @@ export class EtcdWatch {
    */
   expect(revision: bigint): void {
     const { connection } = this;
-    if (connection === undefined || this.received >= revision || this.check !== undefined) return;
-    this.check = setTimeout(() => {
-      this.check = undefined;
+    if (connection === undefined || this.received >= revision) return;
+    setTimeout(() => {
       if (this.received < revision) connection.abort();
     }, this.timeoutMs).unref();
   }
