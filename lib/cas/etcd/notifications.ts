@@ -1,5 +1,5 @@
-import type { EtcdGateway } from './etcd.gateway.js';
-import type { Receive } from './watchers.js';
+import type { EtcdGateway } from './connections.js';
+import type { Receive } from '../stores/watchers.js';
 
 interface Message {
   readonly result?: {
@@ -15,7 +15,6 @@ export class EtcdWatch {
   private connection: AbortController | undefined;
   /** The latest revision that arrived on the present connection. */
   private received = 0n;
-  private check: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly gateway: EtcdGateway,
@@ -26,17 +25,16 @@ export class EtcdWatch {
   receive: Receive = async (connection, connected, notify) => {
     this.connection = connection;
     this.received = 0n;
-    clearTimeout(this.check);
-    this.check = undefined;
     this.expect(1n);
-    const body = { create_request: this.range };
-    await this.gateway.stream<Message>('/v3/watch', body, connection.signal, ({ result }) => {
+    const receive = ({ result }: Message): void => {
       // Such as for an old token. The calls of the claims, which poll meanwhile, get a new one.
       if (result === undefined || result.canceled) throw new Error('the watch was refused');
       this.received = BigInt(result.header?.revision ?? 0n);
       if (result.created) connected();
       for (const { kv } of result.events ?? []) notify(kv.key);
-    });
+    };
+    const body = { create_request: this.range };
+    await this.gateway.send({ path: '/v3/watch', body, signal: connection.signal, receive });
   };
 
   /**
@@ -45,9 +43,8 @@ export class EtcdWatch {
    */
   expect(revision: bigint): void {
     const { connection } = this;
-    if (connection === undefined || this.received >= revision || this.check !== undefined) return;
-    this.check = setTimeout(() => {
-      this.check = undefined;
+    if (connection === undefined || this.received >= revision) return;
+    setTimeout(() => {
       if (this.received < revision) connection.abort();
     }, this.timeoutMs).unref();
   }

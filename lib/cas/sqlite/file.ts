@@ -1,7 +1,7 @@
 import { statfsSync, statSync } from 'node:fs';
 import { LockConfigError, quote } from '../../core/errors.js';
-import type { Version, Versioned, Written } from '../cas.store.js';
-import type { OpenSqlite, SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
+import type { Version, Versioned, Written } from '../store-contract.js';
+import type { OpenSqlite, SqliteDatabase, SqliteStatement } from './driver.js';
 
 /** Marks the file as one of this store: "nlck" in ASCII. */
 const APPLICATION_ID = 0x6e6c636b;
@@ -98,9 +98,9 @@ export class SqliteFile {
     });
   }
 
-  /** Returns up to `limit` keys in the order of their bytes, beginning with the first one that is not below `from`. */
-  list(from: Uint8Array, limit: number): readonly Buffer[] {
-    return this.statements.list.all(from, limit).map(({ key }) => Buffer.from(key));
+  /** Returns up to `limit` keys in the order of their bytes, from `from` on and below `end`. */
+  list(from: Uint8Array, end: Uint8Array, limit: number): readonly Buffer[] {
+    return this.statements.list.all(from, end, limit).map(({ key }) => Buffer.from(key));
   }
 
   close(): void {
@@ -166,7 +166,9 @@ function prepare(database: SqliteDatabase) {
     ),
     latestWrite: statement<{ data_version: number }>('PRAGMA data_version'),
     // An empty value may arrive as NULL.
-    list: statement<{ key: Uint8Array }>(`SELECT key FROM locks WHERE key >= ifnull(?, x'') ORDER BY key LIMIT ?`),
+    list: statement<{ key: Uint8Array }>(
+      `SELECT key FROM locks WHERE key >= ifnull(?, x'') AND key < ? ORDER BY key LIMIT ?`,
+    ),
     nextVersion: statement<{ version: number }>('UPDATE latest SET version = version + 1 RETURNING version'),
     put: statement(`REPLACE INTO locks VALUES (?, ifnull(?, x''), ?, ?)`),
     remove: statement('DELETE FROM locks WHERE key = ?'),
