@@ -30,7 +30,7 @@ if (process.argv[2] !== 'install') {
     // Complete before it replaces dist, because another process may be using dist, or building it, too.
     const folder = `dist-${process.pid}`;
     process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
-    run(`node node_modules/typescript/bin/tsc -p tsconfig.build.json --outDir ${folder}`);
+    run(`node node_modules/typescript/bin/tsc -p tsconfig.build.json --checkers 1 --outDir ${folder}`);
     embedPage(folder);
     addCommonJs(folder);
     rmSync('dist', { recursive: true, force: true });

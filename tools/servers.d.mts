@@ -1,5 +1,4 @@
 export const zooKeeperClassPath: string;
-export function isZooKeeperInstalled(): boolean;
 export function programOf(
   name: 'postgres' | 'mariadbd' | 'etcd' | 'pgbouncer' | 'nginx' | 'chromium' | 'prometheus',
 ): string;

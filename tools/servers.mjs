@@ -86,7 +86,7 @@ function postgresFolders() {
 }
 
 /** Returns whether Java and ZooKeeper are installed. */
-export function isZooKeeperInstalled() {
+function isZooKeeperInstalled() {
   return runs('java', '-version') && existsSync(zooKeeperClassPath.split(':')[0]);
 }
 

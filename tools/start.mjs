@@ -12,7 +12,7 @@ run('tools/prepare.mjs');
 // The packages are installed without their scripts, so the driver of ZooKeeper must be built.
 if (process.argv.some((argument) => /^(--backend=)?zookeeper$/.test(argument)))
   run('tools/servers.mjs', 'zookeeper-driver');
-run('node_modules/typescript/bin/tsc', '-p', 'sample/tsconfig.json');
+run('node_modules/typescript/bin/tsc', '-p', 'sample/tsconfig.json', '--checkers', '1');
 
 // Runs the sample in this process, so that exit codes and signals need no forwarding.
 const [name, ...others] = process.argv.slice(2);

@@ -1,6 +1,7 @@
 import type { LockBackend } from '../core/backend.js';
 import { LockConfigError } from '../core/errors.js';
 import type { LockManagerOptions } from '../core/options.js';
+import { MemoryBackend } from '../memory/backend.js';
 import type { LockErrorAnswering } from './error-responses.js';
 
 /** Options of `LockModule.forRoot` and of the factory of `forRootAsync`. All durations are in milliseconds. */

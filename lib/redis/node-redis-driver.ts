@@ -1,9 +1,20 @@
+import type { EventEmitter } from 'node:events';
 import type { RedisClientType, RedisClusterType, RedisSentinelType } from 'redis';
 import type { NodeRedisClient } from './options.js';
 import { addressOf, type Client, type ClientListeners, type Driver, serverOf } from './driver-contract.js';
 
-/** A client of one server, as `createClient` returns it. */
-type ServerClient = RedisClientType;
+/** Only what is used here, because the compiler needs half a minute to compare the complete types. */
+type ServerClient = Pick<
+  RedisClientType,
+  'options' | 'connect' | 'destroy' | 'isOpen' | 'sendCommand' | 'sSubscribe' | 'subscribe' | 'unref'
+> &
+  EventEmitter & { duplicate(options: object): ServerClient };
+type ClusterClient = Pick<RedisClusterType, '_options' | 'masters'> &
+  EventEmitter & {
+    connect(): Promise<unknown>;
+    nodeClient(node: object): Promise<unknown>;
+    duplicate(options: object): ClusterClient;
+  };
 type Options = Partial<ServerClient['options']>;
 type Credentials = Options['credentialsProvider'];
 type Found = Pick<Driver, 'primaries' | 'connect'>;
@@ -12,7 +23,7 @@ type Found = Pick<Driver, 'primaries' | 'connect'>;
 export function nodeRedisDriver(client: NodeRedisClient, timeoutMs: number): Driver {
   const cluster = 'nodeClient' in client;
   let found: Found;
-  if (cluster) found = clusterDriver(client as unknown as RedisClusterType, timeoutMs);
+  if (cluster) found = clusterDriver(client as unknown as ClusterClient, timeoutMs);
   else if ('getMasterNode' in client) found = sentinelDriver(client as unknown as RedisSentinelType, timeoutMs);
   else found = serverDriver(client as unknown as ServerClient, timeoutMs);
   // The client writes in a later turn of the event loop.
@@ -51,8 +62,8 @@ function sentinelDriver(sentinel: RedisSentinelType, timeoutMs: number): Found {
   };
 }
 
-function clusterDriver(cluster: RedisClusterType, timeoutMs: number): Found {
-  const duplicate = (socket?: object): RedisClusterType => {
+function clusterDriver(cluster: ClusterClient, timeoutMs: number): Found {
+  const duplicate = (socket?: object): ClusterClient => {
     // oxlint-disable-next-line no-underscore-dangle -- the client's name
     const { defaults = {} } = cluster._options;
     const options = {
@@ -61,7 +72,7 @@ function clusterDriver(cluster: RedisClusterType, timeoutMs: number): Found {
       clientSideCache: undefined,
       defaults: { ...defaults, ...reliable(defaults as Options, timeoutMs, socket) },
     };
-    return cluster.duplicate(options as object);
+    return cluster.duplicate(options);
   };
   return {
     primaries: async () => {

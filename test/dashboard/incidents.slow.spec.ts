@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, beforeEach, expect, it } from '@jest/globals';
-import { describeOnRedis } from '../support/redis-installed.js';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { startRedisProxy } from '../support/redis-proxy.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { type OpenPage, withBrowser } from './browser.js';
@@ -9,7 +8,7 @@ import { Replica } from './replicas.js';
 /** On a quiet machine, the page needs 3 to 9 seconds. */
 const WITHIN_MS = 20_000;
 
-describeOnRedis('the page of one of three replicas', () => {
+describe('the page of one of three replicas', () => {
   const browser = withBrowser();
   let server: RedisServer;
   let replicas: Replica[];

@@ -7,17 +7,17 @@ import { ClientTCP, MessagePattern, Transport } from '@nestjs/microservices';
 import { lastValueFrom, timeout } from 'rxjs';
 import { Locked, LockErrorFilter, LockModule, LockService } from 'nestjs-locked';
 import { serve } from '../nest/apps.js';
-import { describeOnRedis, redisInstalled, type SomeRedis, someRedis } from '../support/redis-installed.js';
+import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { Cell, type EntryPoint, type ScopeName } from './cell.js';
 import { outcome } from './entries/application.js';
 import { entries, entryPoints } from './entries/index.js';
 import { observe, type Observation } from './observe.js';
 import { KEY } from './workshop.js';
 
-let redis: SomeRedis | undefined;
+let redis: RedisServer | undefined;
 
 beforeAll(async () => {
-  if (redisInstalled) redis = await someRedis();
+  redis = await startRedisServer();
   // All requests belong to one tenant, so its durable providers live as long as the application.
   const tenant = ContextIdFactory.create();
   ContextIdFactory.apply({
@@ -39,7 +39,7 @@ const SAME_SCOPES = /Fastify|streamed file|mutation|over Redis|socket\.io/;
 for (const name of entryPoints) {
   const entryPoint: EntryPoint = entries[name];
   const { scopes = ['singleton', 'REQUEST', 'durable'], workers, shows = 'mine' } = entryPoint;
-  (entryPoint.needsRedis ? describeOnRedis : describe)(name, () => {
+  (entryPoint.needsRedis ? describe : describe)(name, () => {
     describe.each(SAME_SCOPES.test(name) ? (['singleton'] as const) : scopes)('%s', (scope) => {
       let without: Observation;
 

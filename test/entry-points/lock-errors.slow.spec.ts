@@ -4,15 +4,15 @@ import { Observable, of } from 'rxjs';
 import { type LockErrorAnswer, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { Locked, LockModule, LockUnavailableError } from 'nestjs-locked';
 import { type Client, Log, serve, until } from '../nest/apps.js';
-import { describeOnRedis, redisInstalled, type SomeRedis, someRedis } from '../support/redis-installed.js';
+import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { Cell } from './cell.js';
 import { entries, type EntryPointName, entryPoints } from './entries/index.js';
 import { KEY, Workshop } from './workshop.js';
 
-let redis: SomeRedis | undefined;
+let redis: RedisServer | undefined;
 
 beforeAll(async () => {
-  if (redisInstalled) redis = await someRedis();
+  redis = await startRedisServer();
 });
 
 afterAll(() => redis?.stop());
@@ -87,7 +87,7 @@ const other: LockErrorAnswer = {
 };
 
 for (const name of entryPoints.filter((each) => answers[each] !== 'an event in a response that has begun')) {
-  (entries[name].needsRedis ? describeOnRedis : describe)(name, () => {
+  (entries[name].needsRedis ? describe : describe)(name, () => {
     it('reports that the key is locked', async () => {
       await expectAnswer(name, { waitMs: 0 }, busy);
     });

@@ -1,9 +1,8 @@
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Installation, pack } from '../package/installation.js';
 import { packageJson, ROOT } from '../package/source.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { startRedisServer } from '../support/redis-server.js';
 import { RollingDeploy } from './rolling-deploy.js';
 
@@ -32,7 +31,7 @@ interface Outcome {
 }
 
 /** The pages in docs/moving show the code of these replicas. */
-describeOnRedis('a rolling deploy', () => {
+describe('a rolling deploy', () => {
   const installed = new Installation();
 
   beforeAll(() => {

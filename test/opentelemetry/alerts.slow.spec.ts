@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type INestApplication, Module } from '@nestjs/common';
 import { metrics } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
@@ -12,7 +12,6 @@ import { RedisBackend } from 'nestjs-locked/redis';
 import { start } from '../nest/apps.js';
 import { freePort } from '../support/free-port.js';
 import { type PrometheusServer, startPrometheus } from '../support/prometheus-server.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 
@@ -22,7 +21,7 @@ const RULES = readFileSync(join(import.meta.dirname, '../../sample/08-observabil
   '',
 );
 
-describeOnRedis('the alert rules', () => {
+describe('the alert rules', () => {
   let redis: RedisServer;
   let exporter: PrometheusExporter;
   let prometheus: PrometheusServer;

@@ -40,9 +40,8 @@ import { Telemetry } from '../opentelemetry/telemetry.js';
 import { startPostgres } from '../support/postgres-server.js';
 import { LeaderController } from '../../sample/00-readme/who-leads.js';
 import { ConsensusWalletModule } from '../../sample/00-readme/zookeeper.js';
-import { someRedis } from '../support/redis-installed.js';
+import { startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
-import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { startZooKeeperServer } from '../support/zookeeper-server.js';
 
 /** README and the pages in docs copy their code from these files, so the files must do what the text says. */
@@ -56,7 +55,7 @@ describe('the code of the documentation', () => {
   });
 
   it('Redis: a request waits for the lock of another application, and gets 423 after waitMs', async () => {
-    const redis = await someRedis();
+    const redis = await startRedisServer();
     process.env['REDIS_URL'] = redis.url;
     try {
       await within(OrderModule, (app) =>
@@ -120,7 +119,7 @@ describe('the code of the documentation', () => {
     rmSync(folder, { recursive: true });
   });
 
-  describeOnZooKeeper('ZooKeeper', () => {
+  describe('ZooKeeper', () => {
     it('makes two applications exclude each other', async () => {
       const server = await startZooKeeperServer();
       process.env['ZOOKEEPER_CONNECT'] = server.connect;

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { afterEach, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it } from '@jest/globals';
 import { LockModule, LockService } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { Test } from '@nestjs/testing';
@@ -9,7 +9,6 @@ import { clusterPermissions, leastPermissions } from '../conformance/redis-confo
 import { makeCertificates } from '../support/certificates.js';
 import { freePort } from '../support/free-port.js';
 import { startRedisCluster } from '../support/redis-cluster.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { startRedisSentinel } from '../support/redis-sentinel.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 
@@ -21,7 +20,7 @@ afterEach(async () => {
   for (const stop of stops.splice(0).toReversed()) await stop();
 });
 
-describeOnRedis('the code of docs/backends/redis.md', () => {
+describe('the code of docs/backends/redis.md', () => {
   it('locks on a single server, also with TLS', async () => {
     const { ca, cert, key, remove } = makeCertificates();
     stops.push(remove);

@@ -1,10 +1,9 @@
-import { afterAll, expect } from '@jest/globals';
+import { afterAll, describe, expect } from '@jest/globals';
 import { Cluster, Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient, createCluster } from 'redis';
 import { LockConfigError } from '../../lib/core/index.js';
 import type { RedisConnection } from '../../lib/redis/index.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { it, oneNodeCluster, type OwnRedis, untilWaiting } from './own-redis.js';
@@ -105,7 +104,7 @@ const ON_A_CLUSTER: readonly [name: string, connect: Connect][] = [
   ],
 ];
 
-describeOnRedis('after the password of Redis has changed, the locks log in with the new password of', () => {
+describe('after the password of Redis has changed, the locks log in with the new password of', () => {
   afterAll(() => closes.forEach((close) => close()));
   for (const [name, connect] of ON_A_SERVER) it(name, (redis) => changeTwice(redis, redis.server, connect));
   for (const [name, connect] of ON_A_CLUSTER) {

@@ -1,6 +1,5 @@
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { MovableClock } from '../support/movable-clock.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { it, type OwnRedis, untilWaiting } from './own-redis.js';
@@ -8,7 +7,7 @@ import { it, type OwnRedis, untilWaiting } from './own-redis.js';
 const HOUR_S = 3_600;
 const LEASE_MS = 2_000;
 
-describeOnRedis('locks on Redis when the clock of the server is set', () => {
+describe('locks on Redis when the clock of the server is set', () => {
   it('forward: a waiter acquires the lock with a larger token, and the holder learns that its lock is lost', async (redis) => {
     const { open, setClock } = await withMovableClock(redis);
     const lock = await open().acquire('a');

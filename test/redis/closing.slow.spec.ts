@@ -2,9 +2,8 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, it } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import { startRedisCluster } from '../support/redis-cluster.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { startRedisSentinel } from '../support/redis-sentinel.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import type { Scenario } from './closing.process.js';
@@ -59,7 +58,7 @@ const WAYS: readonly Way[] = [
   { how: 'a Cluster', start: cluster, ...TOGETHER },
 ];
 
-describeOnRedis('a process that has closed its lock manager, or has no work,', () => {
+describe('a process that has closed its lock manager, or has no work,', () => {
   it.concurrent.each(WAYS)('exits in each state, also after a fault of all servers, with $how', async (way) => {
     const { states, faults, statesWithoutServer = [], graceMs } = way;
     const { connection, servers, stop } = await way.start();

@@ -1,13 +1,12 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { Redis } from 'ioredis';
 import { freePort } from '../support/free-port.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { it } from './own-redis.js';
 
-describeOnRedis('a lock manager on Redis', () => {
+describe('a lock manager on Redis', () => {
   it('closes at once if its requests were never sent, because no server listens', async (redis) => {
     const locks = redis.manager({ via: { port: await freePort() }, drainMs: 10_000 });
     await expect(locks.acquire('a', { waitMs: 0 })).rejects.toThrow(/ECONNREFUSED/);

@@ -1,11 +1,10 @@
-import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { Cluster } from 'ioredis';
 import { createCluster } from 'redis';
 import { type LockManager } from '../../lib/core/index.js';
 import { clusterBucketOf } from '../../lib/redis/cluster-buckets.js';
 import { type RedisConnection } from '../../lib/redis/index.js';
 import { type ClusterSetUp, startRedisCluster } from '../support/redis-cluster.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { asks, startRedisProxy } from '../support/redis-proxy.js';
 import { type RedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
@@ -22,7 +21,7 @@ async function start(): Promise<void> {
   redis = new OwnRedis(setUp.nodes[0]!);
 }
 
-describeOnRedis('clients of a Cluster', () => {
+describe('clients of a Cluster', () => {
   beforeAll(start);
   afterEach(() => redis.closeAll());
   afterAll(() => setUp.stop());
@@ -94,7 +93,7 @@ describeOnRedis('clients of a Cluster', () => {
   });
 });
 
-describeOnRedis('a primary of a Cluster that is killed, and replaced by its replica', () => {
+describe('a primary of a Cluster that is killed, and replaced by its replica', () => {
   beforeEach(start);
   afterEach(() => redis.closeAll().then(() => setUp.stop()));
 

@@ -1,13 +1,12 @@
 import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { type LockManager, type LockManagerOptions } from '../../lib/index.js';
 import { type SeenCommand } from '../support/redis-commands.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { it, type OwnRedis, untilWaiting } from './own-redis.js';
 
 /** The commands are counted on the server. */
-describeOnRedis('a lock manager on Redis', () => {
+describe('a lock manager on Redis', () => {
   it('sends 2 commands for an uncontended lock', async (redis) => {
     const manager = await connected(redis);
     const watch = await redis.watch();

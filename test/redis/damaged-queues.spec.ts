@@ -1,10 +1,9 @@
-import { expect } from '@jest/globals';
-import { describeOnRedis } from '../support/redis-installed.js';
+import { describe, expect } from '@jest/globals';
 import { asks } from '../support/redis-proxy.js';
 import { until } from '../support/until.js';
 import { it, untilWaiting } from './own-redis.js';
 
-describeOnRedis('the Redis backend', () => {
+describe('the Redis backend', () => {
   it('serves the waiters soon after Redis was restarted without its data', async (redis) => {
     const locks = redis.manager({ leaseMs: 20_000, localHandOffs: 0 });
     const lock = await locks.acquire('a');

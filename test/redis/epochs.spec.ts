@@ -1,10 +1,9 @@
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { freePort } from '../support/free-port.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { until } from '../support/until.js';
 import { it, type OwnRedis, untilWaiting } from './own-redis.js';
 
-describeOnRedis('a claim on Redis when a server becomes the primary', () => {
+describe('a claim on Redis when a server becomes the primary', () => {
   it('gets a new sequence, above all that were given before, because those may have been granted', async (redis) => {
     const [first, second, third] = [1, 2, 3].map(() => redis.manager({ leaseMs: 10_000 }));
     const holder = await first!.acquire('a');

@@ -10,7 +10,6 @@ import { LockBackendError, LockConfigError, LockManager } from '../../lib/index.
 import { RedisBackend, type RedisBackendOptions } from '../../lib/redis/index.js';
 import { classified } from '../../lib/redis/error-classification.js';
 import { freePort } from '../support/free-port.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisConfig, type RedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { clusterNode, it, oneNodeCluster, type OwnRedis, untilClusterIsUp } from './own-redis.js';
@@ -163,7 +162,7 @@ const TEMPORARY: readonly Trouble[] = [
   },
 ];
 
-describeOnRedis('the Redis backend, during a temporary error', () => {
+describe('the Redis backend, during a temporary error', () => {
   for (const { name, pattern, begins, ends } of TEMPORARY) {
     it(`rejects when waitMs is over, and acquires the lock when the error is over: ${name}`, async (redis) => {
       const server = name === 'CLUSTERDOWN' ? await oneNodeCluster(redis) : await redis.other(DEBUGGABLE);
@@ -191,7 +190,7 @@ describeOnRedis('the Redis backend, during a temporary error', () => {
   });
 });
 
-describeOnRedis('the Redis backend, after a permanent error', () => {
+describe('the Redis backend, after a permanent error', () => {
   const LOCKED = { requirepass: PASSWORD };
   const user = (...rules: string[]) => ({ user: `locks on >${PASSWORD} resetchannels ${rules.join(' ')}` });
   const LOGIN = `locks:${PASSWORD}@`;

@@ -1,12 +1,11 @@
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { type Lock } from '../../lib/core/index.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { startRedisSentinel } from '../support/redis-sentinel.js';
 import { until } from '../support/until.js';
 import { GuardedResource } from '../support/guarded-resource.js';
 import { it } from './own-redis.js';
 
-describeOnRedis('a failover of Sentinel that loses the last writes', () => {
+describe('a failover of Sentinel that loses the last writes', () => {
   it('lets a second client acquire the lock with a larger token, after which the writes of the first are refused', async (redis) => {
     const setUp = await startRedisSentinel();
     redis.stops.push(() => setUp.stop());

@@ -1,11 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { type Lock, type LockManager } from '../../lib/core/index.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { until } from '../support/until.js';
 import { it, type OwnRedis, untilWaiting } from './own-redis.js';
 
-describeOnRedis('a half-open connection to Redis, which loses messages without an error', () => {
+describe('a half-open connection to Redis, which loses messages without an error', () => {
   for (const direction of ['toServer', 'toClient'] as const) {
     it(`of a holder, ${direction}: the holder sees its loss before the next client acquires the lock`, async (redis) => {
       const { proxy, far, near } = await connect(redis);

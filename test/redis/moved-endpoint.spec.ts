@@ -1,12 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect } from '@jest/globals';
-import { describeOnRedis } from '../support/redis-installed.js';
+import { describe, expect } from '@jest/globals';
 import { type RedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { it, untilWaiting } from './own-redis.js';
 
 // The proxy is like a virtual address: new connections lead to the new primary, and open ones stay with the old one.
-describeOnRedis('a primary that is replaced behind its address', () => {
+describe('a primary that is replaced behind its address', () => {
   it('grants the lock to one client at a time, in order, even if one still listens to the old primary', async (redis) => {
     const before = redis.server;
     await before.admin.config('SET', 'repl-diskless-sync', 'no');

@@ -1,13 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { createClient, createSentinel } from 'redis';
 import { LockBackendError } from '../../lib/core/index.js';
 import { killSubscribers } from '../support/redis-commands.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { until } from '../support/until.js';
 import { it, type OwnRedis, untilWaiting } from './own-redis.js';
 
-describeOnRedis('a lock manager with a client of node-redis', () => {
+describe('a lock manager with a client of node-redis', () => {
   it('connects again, and is notified again, after its connections were cut', async (redis) => {
     const { proxy, far, near } = await connect(redis);
     for (let cut = 0; cut < 3; cut += 1) {

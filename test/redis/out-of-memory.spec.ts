@@ -1,10 +1,9 @@
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { LockBackendError } from '../../lib/core/index.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { until } from '../support/until.js';
 import { it, type OwnRedis, untilWaiting } from './own-redis.js';
 
-describeOnRedis('Redis that is out of memory, and must not evict keys,', () => {
+describe('Redis that is out of memory, and must not evict keys,', () => {
   it('refuses to grant a held lock, which is still renewed and released', async (redis) => {
     const [first, second] = [redis.manager({ leaseMs: 4_500 }), redis.manager({ leaseMs: 4_500 })];
     const lock = await first.acquire('a');

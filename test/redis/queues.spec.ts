@@ -1,14 +1,13 @@
 import { randomUUID } from 'node:crypto';
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { type BackendClaim, type ClaimRequest, type ClaimStatus } from '../../lib/core/index.js';
 import { type RedisBackend } from '../../lib/redis/index.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { until } from '../support/until.js';
 import { it } from './own-redis.js';
 
 const QUEUE = 'lock:{0}:queue:a';
 
-describeOnRedis('a thin lock on Redis', () => {
+describe('a thin lock on Redis', () => {
   it('is one string with all that people need to know', async (redis) => {
     const backend = redis.backend();
     const sequence = await sequenceOf(claim(backend, 'one', { owner: 'me, myself' }));
@@ -107,7 +106,7 @@ describeOnRedis('a thin lock on Redis', () => {
   });
 });
 
-describeOnRedis('a renewal on Redis', () => {
+describe('a renewal on Redis', () => {
   it('tells the holder that it was evicted, in one command, and its withdrawal deletes the note of that', async (redis) => {
     const backend = redis.backend();
     const evicted = claim(backend, 'evicted');
@@ -141,7 +140,7 @@ describeOnRedis('a renewal on Redis', () => {
   });
 });
 
-describeOnRedis('the queue of a key on Redis', () => {
+describe('the queue of a key on Redis', () => {
   for (const limits of [[1_000], [1_000, 1_001]]) {
     it(`counts the holders once for all that leave together, with the limits ${limits}`, async (redis) => {
       const one = redis.backend();

@@ -1,13 +1,12 @@
-import { expect } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { LockBackendError } from '../../lib/core/index.js';
 import { LockOwner } from '../support/lock-owner.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { until } from '../support/until.js';
 import { it } from './own-redis.js';
 
 const LEASE_MS = 2_000;
 
-describeOnRedis('locks when a process is stopped (SIGSTOP)', () => {
+describe('locks when a process is stopped (SIGSTOP)', () => {
   for (const { who, closes } of [
     { who: 'a client that has had locks before', closes: false },
     // This client does not know the server's clock yet, by which the server rejects attempts that arrive too late.

@@ -1,14 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Controller, type INestApplication, Module, Param, Post } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Locked, LockManager, LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { freePort } from '../support/free-port.js';
 import { type NginxServer, startNginx } from '../support/nginx-server.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 
@@ -19,7 +18,7 @@ function documentedSettings(ports: readonly number[]): string {
   return ports.reduce((text, port, n) => text.replace(`shop-${n + 1}:3000`, `127.0.0.1:${port}`), settings!);
 }
 
-describeOnRedis('two replicas behind nginx, with the settings of the documentation', () => {
+describe('two replicas behind nginx, with the settings of the documentation', () => {
   let redis: RedisServer;
   let nginx: NginxServer;
   let ports: readonly number[];

@@ -1,6 +1,6 @@
 import { Agent, request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import {
   Controller,
   Global,
@@ -17,7 +17,6 @@ import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
 import { Locked, LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { Log } from '../nest/apps.js';
@@ -26,7 +25,7 @@ const CLIENTS = 50;
 const DRAIN_MS = 5_000;
 const ADAPTERS = { Express: () => new ExpressAdapter(), Fastify: () => new FastifyAdapter() };
 
-describeOnRedis('a replica that is closed while 50 clients keep their connections busy', () => {
+describe('a replica that is closed while 50 clients keep their connections busy', () => {
   let redis: RedisServer;
   /** The bookings of each room. */
   const rooms = new Map<string, number>();

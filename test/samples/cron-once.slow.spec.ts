@@ -1,7 +1,6 @@
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { MovableClock } from '../support/movable-clock.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { SampleProcess } from './sample-process.js';
@@ -12,7 +11,7 @@ const TICKS = 60;
 /** Offset of the clock of each replica, in ms. */
 const CLOCKS = [0, -2_000];
 
-describeOnRedis('sample 02-cron-once with two replicas whose clocks are 2 s apart', () => {
+describe('sample 02-cron-once with two replicas whose clocks are 2 s apart', () => {
   const clocks: MovableClock[] = [];
   const replicas: SampleProcess[] = [];
   let redis: RedisServer;

@@ -1,7 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { describeOnRedis } from '../support/redis-installed.js';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { type Answer, send } from './http.js';
@@ -16,7 +15,7 @@ interface Series {
   readonly value: number;
 }
 
-describeOnRedis('sample 08-observability', () => {
+describe('sample 08-observability', () => {
   let redis: RedisServer;
   let sample: SampleProcess;
 

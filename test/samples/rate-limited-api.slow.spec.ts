@@ -1,7 +1,6 @@
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../lib/core/index.js';
 import { RedisBackend } from '../../lib/redis/index.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { HeldServer } from './held-server.js';
@@ -10,7 +9,7 @@ import { SampleProcess } from './sample-process.js';
 
 const LIMIT = 3;
 
-describeOnRedis('sample 07-rate-limited-api with two replicas', () => {
+describe('sample 07-rate-limited-api with two replicas', () => {
   const replicas: SampleProcess[] = [];
   let redis: RedisServer;
   let partner: HeldServer;

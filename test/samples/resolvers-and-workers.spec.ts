@@ -2,7 +2,6 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type ClientProxy, ClientProxyFactory, Transport } from '@nestjs/microservices';
 import { Queue } from 'bullmq';
 import { lastValueFrom, timeout } from 'rxjs';
-import { describeOnRedis, redisInstalled } from '../support/redis-installed.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import { send } from './http.js';
@@ -12,7 +11,7 @@ let redis: RedisServer;
 const onRedis = () => ({ REDIS_URL: redis.url });
 
 beforeAll(async () => {
-  if (redisInstalled) redis = await startRedisServer();
+  redis = await startRedisServer();
 });
 afterAll(() => redis?.stop());
 
@@ -47,7 +46,7 @@ describe('sample 04-graphql', () => {
   }
 });
 
-describeOnRedis('sample 05-microservice with two replicas', () => {
+describe('sample 05-microservice with two replicas', () => {
   const clients: ClientProxy[] = [];
   afterAll(() => clients.forEach((client) => client.close()));
   const replicas = twoReplicas('05-microservice', onRedis);
@@ -75,7 +74,7 @@ describeOnRedis('sample 05-microservice with two replicas', () => {
   }
 });
 
-describeOnRedis('sample 06-bullmq with two workers of four jobs at a time', () => {
+describe('sample 06-bullmq with two workers of four jobs at a time', () => {
   const CUSTOMERS = ['ann', 'ben', 'cid'];
   const EACH = 12;
   const workers = twoReplicas('06-bullmq', onRedis);
@@ -113,7 +112,7 @@ describeOnRedis('sample 06-bullmq with two workers of four jobs at a time', () =
   });
 });
 
-describeOnRedis('sample 10-leader with two replicas', () => {
+describe('sample 10-leader with two replicas', () => {
   const replicas = twoReplicas('10-leader', onRedis);
 
   it('sends invoices from one replica, and from the other one when the first has stopped', async () => {

@@ -8,7 +8,6 @@ import { LockHealthIndicator } from 'nestjs-locked/terminus';
 import { always } from '../../lib/conformance/fault-plan.js';
 import { FaultyBackend } from '../../lib/conformance/faulty-backend.js';
 import { Log, serve, start } from '../nest/apps.js';
-import { describeOnRedis } from '../support/redis-installed.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 
@@ -136,7 +135,7 @@ describe('LockHealthIndicator', () => {
   });
 });
 
-describeOnRedis('LockHealthIndicator on Redis', () => {
+describe('LockHealthIndicator on Redis', () => {
   let redis: RedisServer;
   afterEach(() => redis.stop());
 

@@ -1,12 +1,11 @@
-import { expect, it } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import { LockUnavailableError } from '../../lib/core/index.js';
-import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { OwnZooKeeper } from './own-zookeeper.js';
 
 const CALLS = 4_000;
 const WAITING = 2_000;
 
-describeOnZooKeeper('thousands of calls for different keys at once', () => {
+describe('thousands of calls for different keys at once', () => {
   const zooKeeper = new OwnZooKeeper({ tickMs: 2_000 });
 
   it(`run if the keys are free: ${CALLS} calls delay neither the renewal nor the release of a lock held before`, async () => {

@@ -4,10 +4,9 @@ import { join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
 import { loadDriver } from '../../lib/zookeeper/native-driver.js';
 import { lanes } from '../conformance/lanes.js';
-import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { OwnZooKeeper } from './own-zookeeper.js';
 
-describeOnZooKeeper('a process with the ZooKeeper driver', () => {
+describe('a process with the ZooKeeper driver', () => {
   const zooKeeper = new OwnZooKeeper({ tickMs: 500 });
   const inLane = lanes(3);
 

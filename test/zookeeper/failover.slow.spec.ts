@@ -1,15 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, it } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import { type LockManager } from '../../lib/core/index.js';
 import { ZooKeeperBackend } from '../../lib/zookeeper/index.js';
 import { until } from '../support/until.js';
 import { startZooKeeperEnsemble } from '../support/zookeeper-ensemble.js';
-import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { openManager } from './own-zookeeper.js';
 
 const SESSION_MS = 3_000;
 
-describeOnZooKeeper('a follower that has lost the other servers', () => {
+describe('a follower that has lost the other servers', () => {
   it('confirms no renewal, although it still answers that the node exists', async () => {
     const ensemble = await startZooKeeperEnsemble({ config: { syncLimit: 100 } });
     const [follower] = await ensemble.followers();
@@ -32,7 +31,7 @@ describeOnZooKeeper('a follower that has lost the other servers', () => {
   });
 });
 
-describeOnZooKeeper('a follower that stops right after it has answered', () => {
+describe('a follower that stops right after it has answered', () => {
   it('does not cause two holders: the client that it answered gives up its lock before the next one acquires it', async () => {
     const timeoutMs = 8_000;
     const config = { maxSessionTimeout: timeoutMs, minSessionTimeout: 400, syncLimit: 100, initLimit: 100 };

@@ -1,10 +1,9 @@
-import { afterEach, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it } from '@jest/globals';
 import { type LockBackend } from '../../lib/core/backend.js';
 import { ZooKeeperBackend } from '../../lib/zookeeper/index.js';
 import { type SessionClock, systemTime } from '../../lib/zookeeper/session-environment.js';
 import { until } from '../support/until.js';
 import { type TcpProxy } from '../support/tcp-proxy.js';
-import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { OPERATION, operationOf, startZooKeeperProxy } from '../support/zookeeper-proxy.js';
 import { OwnZooKeeper } from './own-zookeeper.js';
 
@@ -25,7 +24,7 @@ interface Counted {
   events: number;
 }
 
-describeOnZooKeeper('the ZooKeeper backend', () => {
+describe('the ZooKeeper backend', () => {
   const clients: Counted[] = [];
   const zooKeeper = new OwnZooKeeper();
   afterEach(async () => {

@@ -1,15 +1,14 @@
-import { expect, it } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { LockConfigError, LockManager } from '../../lib/core/index.js';
 import { ZooKeeperBackend } from '../../lib/zookeeper/index.js';
 import { type DriverHandle, openDriver } from '../../lib/zookeeper/native-driver.js';
 import { until } from '../support/until.js';
-import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { ZooKeeperProxies } from '../support/zookeeper-proxies.js';
 import { OwnZooKeeper } from './own-zookeeper.js';
 
-describeOnZooKeeper('sessions on ZooKeeper with many paths', () => {
+describe('sessions on ZooKeeper with many paths', () => {
   const zooKeeper = new OwnZooKeeper();
 
   it('are as many as the nodes need, because the end of one with too many nodes is too large a transaction', async () => {
@@ -55,7 +54,7 @@ describeOnZooKeeper('sessions on ZooKeeper with many paths', () => {
   }
 });
 
-describeOnZooKeeper('sessions on ZooKeeper', () => {
+describe('sessions on ZooKeeper', () => {
   // The server grants sessions of 20 ticks at most: 4 s.
   const zooKeeper = new OwnZooKeeper({ tickMs: 200 });
 

@@ -1,13 +1,12 @@
-import { afterEach, beforeEach, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockConfigError } from '../../lib/core/index.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 import { until } from '../support/until.js';
-import { describeOnZooKeeper } from '../support/zookeeper-installed.js';
 import { ZooKeeperStranger } from '../support/zookeeper-stranger.js';
 import { OwnZooKeeper } from './own-zookeeper.js';
 
-describeOnZooKeeper('another client on the same ZooKeeper', () => {
+describe('another client on the same ZooKeeper', () => {
   const zooKeeper = new OwnZooKeeper();
   let stranger: ZooKeeperStranger;
   beforeEach(async () => {
