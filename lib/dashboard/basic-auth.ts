@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http';
 import { type CanActivate, type ExecutionContext, HttpException, Logger, UnauthorizedException } from '@nestjs/common';
 import { LockConfigError } from '../core/errors.js';
 import { checkNames } from '../core/options.js';
-import type { FrameworkRequest } from './raw-http.js';
+import type { FrameworkRequest } from './who-may-ask.js';
 
 /** The user name and the password that `basicAuth` accepts. */
 export interface BasicAuthOptions {
@@ -31,25 +31,18 @@ export function basicAuth(options: BasicAuthOptions): CanActivate {
     throw new LockConfigError(`basicAuth: ${name} must be a string that is not empty. Is its variable set?`);
   }
   if (user.includes(':')) throw new LockConfigError('basicAuth: user must not contain a colon');
-  return new BasicAuthGuard(user, digestOf(`${user}:${password}`));
-}
-
-class BasicAuthGuard implements CanActivate {
-  private readonly log = new Logger('LockDashboard');
+  const log = new Logger('LockDashboard');
+  const expected = digestOf(`${user}:${password}`);
   /** Until when no password from an address is checked. */
-  private readonly penalties = new Map<string, number>();
+  const penalties = new Map<string, number>();
+  return { canActivate };
 
-  constructor(
-    private readonly user: string,
-    private readonly expected: Buffer,
-  ) {}
-
-  canActivate(context: ExecutionContext): boolean {
+  function canActivate(context: ExecutionContext): boolean {
     const http = context.switchToHttp();
-    const request = http.getRequest<FrameworkRequest & { user?: unknown }>();
+    const request = http.getRequest<FrameworkRequest>();
     const [, credentials] = /^Basic +(\S+)$/i.exec(request.headers.authorization ?? '') ?? [];
-    if (credentials !== undefined && this.isRight(credentials, request.ip ?? String(request.socket.remoteAddress))) {
-      request.user ??= { name: this.user };
+    if (credentials !== undefined && isRight(credentials, request.ip ?? String(request.socket.remoteAddress))) {
+      request.user ??= { name: user };
       return true;
     }
     const response = http.getResponse<ServerResponse & { readonly raw?: ServerResponse }>();
@@ -58,16 +51,16 @@ class BasicAuthGuard implements CanActivate {
     throw new UnauthorizedException('The lock dashboard needs a user name and a password.');
   }
 
-  private isRight(credentials: string, address: string): boolean {
+  function isRight(credentials: string, address: string): boolean {
     const now = performance.now();
-    for (const [each, until] of this.penalties) if (until <= now) this.penalties.delete(each);
-    if (this.penalties.has(address)) {
+    for (const [each, until] of penalties) if (until <= now) penalties.delete(each);
+    if (penalties.has(address)) {
       throw new HttpException('A wrong password was sent from this address. Try again in a second.', 429);
     }
     // Digests have the same length, so the time of the comparison says nothing about the password.
-    if (timingSafeEqual(digestOf(Buffer.from(credentials, 'base64')), this.expected)) return true;
-    this.penalties.set(address, now + PENALTY_MS);
-    this.log.warn(`Wrong user name or password for the lock dashboard from ${address}`);
+    if (timingSafeEqual(digestOf(Buffer.from(credentials, 'base64')), expected)) return true;
+    penalties.set(address, now + PENALTY_MS);
+    log.warn(`Wrong user name or password for the lock dashboard from ${address}`);
     return false;
   }
 }

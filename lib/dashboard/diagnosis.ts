@@ -186,7 +186,7 @@ function isSilent({ ageMs }: SeenProcess): boolean {
 }
 
 /** Returns whether the process keeps its locks with this one. The trouble of others is for their own dashboards. */
-function isHere({ place }: SeenProcess): boolean {
+export function isHere({ place }: SeenProcess): boolean {
   return place === undefined;
 }
 

@@ -1,12 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { LockConfigError } from '../core/errors.js';
-import type { ClaimReport, QueueReport } from '../core/inspection.js';
+import type { QueueReport } from '../core/inspection.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { readReport } from '../reports/process-report.js';
-import { diagnose, type Finding, type SeenProcess, type Situation } from './diagnosis.js';
+import { diagnose, type Finding, isHere, type SeenProcess, type Situation } from './diagnosis.js';
 
 /** A queue as the survey saw it last. */
-export interface KnownQueue extends Pick<QueueReport, 'holders' | 'waiters'> {
+export interface KnownQueue extends QueueReport {
   /** Since when its first holder has been seen in front. By the monotonic clock, in milliseconds. */
   readonly heldSince: number;
   readonly readAt: number;
@@ -29,6 +28,8 @@ const KEYS_AT_A_TIME = 500;
 const QUEUES_AT_A_TIME = 10;
 /** How many keys are read in a round although no caller is known to wait for them, and no viewer sees them. */
 const OTHERS_PER_ROUND = 100;
+/** How many of the keys that viewers see are read in a round, however many viewers there are. */
+const SEEN_PER_ROUND = 100;
 /** Two reports of each process. */
 const PAST_MS = 7_000;
 
@@ -37,16 +38,14 @@ export class Survey {
   findings: readonly Finding[] = [];
   /** Called when the findings are new. */
   onRound = (): void => undefined;
-  /** Up to MAX_KEYS, in no order. */
+  /** Up to MAX_KEYS, from A to Z, so that a filter need not look at each. */
   keys: readonly string[] = [];
   isTruncated = false;
-  /** How often it has read the locks. */
-  rounds = 0;
   /** The queues of the keys that were read. */
   readonly queues = new Map<string, KnownQueue>();
   /** The latest situations, in order. */
   private readonly past: Situation[] = [];
-  private wanted = new Set<string>();
+  private readonly wanted = new Set<string>();
   private processes: readonly SeenProcess[] = [];
   private round: Promise<void> | undefined;
   private roundEndedAt = -Infinity;
@@ -76,18 +75,17 @@ export class Survey {
     this.roundEndedAt = -Infinity;
   }
 
-  /** Reads a key in the next round, because a viewer sees it. */
-  want(key: string): void {
-    this.wanted.add(key);
+  /** Reads keys in the next round, because a viewer sees them. If viewers see many, those that were read last must wait. */
+  want(keys: readonly string[]): void {
+    for (const key of keys) this.wanted.add(key);
   }
 
-  /** Shows the locks to a viewer, the selected keys as they are now. Never rejects. */
-  async view(selected: readonly string[]): Promise<void> {
+  /** Shows the locks to a viewer, the selected key as it is now. Never rejects. */
+  async view(selected: string | undefined): Promise<void> {
     this.viewedAt = performance.now();
-    for (const key of selected) this.want(key);
     await this.refresh();
-    const unknown = selected.filter((key) => !this.queues.has(key));
-    await endsInTime(Promise.allSettled(unknown.map((key) => this.readQueue(key))));
+    // A link may have a key that no lock can have. The page then says that its holder is not known.
+    if (selected !== undefined) await endsInTime(this.readQueue(selected).catch(() => undefined));
   }
 
   /** Reads again if the latest round is over for a while. Without a viewer, it reads only what the reports name. */
@@ -110,7 +108,6 @@ export class Survey {
     this.findings = diagnose(situation, this.past);
     this.past.push(situation);
     while (situation.at - this.past[0]!.at > PAST_MS) this.past.shift();
-    this.rounds += 1;
     this.roundEndedAt = performance.now();
     this.onRound();
   }
@@ -118,14 +115,14 @@ export class Survey {
   private look(): Situation {
     const now = performance.now();
     const isSilent = this.work !== undefined && now - this.answeredAt >= TIMEOUT_MS;
-    const contended = [...this.queues].filter(([, { waiters }]) => waiters.length > 0);
+    const contended = [...this.queues.values()].filter(({ waiters }) => waiters.length > 0);
     return {
       at: now,
       backend: this.locks.backend.name,
       problem: this.failure ?? (isSilent ? `no answer within ${TIMEOUT_MS} ms` : undefined),
       processes: this.processes,
       // As they were when they were read. While the backend is silent, it is not known who holds a key.
-      queues: contended.map(([key, { holders, waiters, heldSince, readAt }]) => ({
+      queues: contended.map(({ key, holders, waiters, heldSince, readAt }) => ({
         key,
         owner: holders[0]?.owner,
         heldMs: readAt - heldSince,
@@ -161,15 +158,20 @@ export class Survey {
   private async list(): Promise<void> {
     const startedAt = performance.now();
     const found = new Set<string>();
+    const sorted: string[] = [];
     this.isTruncated = false;
     for await (const key of this.locks.list()) {
-      this.isTruncated = found.size === MAX_KEYS && !found.has(key);
+      if (found.has(key)) continue;
+      this.isTruncated = found.size === MAX_KEYS;
       if (this.isTruncated) break;
       found.add(key);
-      if (found.size % KEYS_AT_A_TIME === 0) await nextTurn();
+      if (sorted.push(key) % KEYS_AT_A_TIME !== 0) continue;
+      // Sorting all at once would keep the process busy for too long. This merges the new keys with the sorted ones.
+      sorted.sort();
+      await nextTurn();
     }
     this.answeredAt = performance.now();
-    this.keys = [...found];
+    this.keys = sorted.toSorted();
     // Those with waiting callers are read in each round anyway, also if the list has no room for them.
     for (const [key, { waiters }] of this.queues) if (waiters.length === 0 && !found.has(key)) this.queues.delete(key);
     const tookMs = this.answeredAt - startedAt;
@@ -178,38 +180,27 @@ export class Survey {
 
   /** Returns the keys that are read in this round: first those with waiting callers and those that viewers see. */
   private due(): ReadonlySet<string> {
-    const { keys, processes, queues, wanted } = this;
-    this.wanted = new Set();
-    const own = processes.filter(({ place }) => place === undefined);
-    const reported = own.flatMap(({ waiting }) => waiting.map(({ key }) => key));
-    const contended = [...queues].flatMap(([key, { waiters }]) => (waiters.length > 0 ? key : []));
+    const { keys, processes, queues, situation, wanted } = this;
+    const reported = processes.filter(isHere).flatMap(({ waiting }) => waiting);
+    const contended = [...reported, ...situation.queues].map(({ key }) => key);
+    const readAt = (key: string): number => queues.get(key)?.readAt ?? 0;
+    const seen = [...wanted].toSorted((a, b) => readAt(a) - readAt(b)).slice(0, SEEN_PER_ROUND);
+    wanted.clear();
     if (this.next >= keys.length) this.next = 0;
     const others = keys.slice(this.next, (this.next += OTHERS_PER_ROUND));
-    return new Set([...reported, ...contended, ...wanted, ...others]);
+    return new Set([...contended, ...seen, ...others]);
   }
 
   private async readQueue(key: string): Promise<void> {
-    const report = await this.locks.inspect(key).catch((error: unknown) => {
-      // A link may have a key that no lock can have. It must not disturb the other viewers.
-      if (error instanceof LockConfigError) return undefined;
-      throw error;
-    });
-    if (report === undefined) return;
-    const { holders, waiters } = report;
+    const report = await this.locks.inspect(key);
     const now = performance.now();
     this.answeredAt = now;
-    const before = this.queues.get(key);
-    this.queues.set(key, { holders, waiters, heldSince: heldSince(holders[0], waiters, before, now), readAt: now });
+    this.queues.set(key, { ...report, heldSince: heldSince(report, this.queues.get(key), now), readAt: now });
   }
 }
 
 /** Returns since when a claim is known to hold the key. One that may have waited before has held it since now. */
-function heldSince(
-  holder: ClaimReport | undefined,
-  waiters: readonly ClaimReport[],
-  before: KnownQueue | undefined,
-  now: number,
-): number {
+function heldSince({ holders: [holder], waiters }: QueueReport, before: KnownQueue | undefined, now: number): number {
   if (holder === undefined) return now;
   if (before?.holders[0]?.claim === holder.claim) return before.heldSince;
   const isFirst = before === undefined && waiters.length === 0 && holder.since !== undefined;

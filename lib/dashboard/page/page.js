@@ -3,7 +3,7 @@ const RETRY_MS = 2_000;
 const TIMEOUT_MS = 10_000;
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
-/** The latest state that the server has sent; see `PageState` in page-state.ts. */
+/** The latest state that the server has sent; see page-state.ts. */
 let state;
 let receivedAt;
 /** The result of the latest button that was pressed. */
@@ -82,7 +82,7 @@ function selectedKey() {
 }
 
 function linkTo({ service, key }) {
-  const name = service === state.services[0].name ? '' : `&service=${encodeURIComponent(service)}`;
+  const name = service === state.services[0] ? '' : `&service=${encodeURIComponent(service)}`;
   return `#${encodeURI(key).replace(/[#&]/g, encodeURIComponent)}${name}`;
 }
 
@@ -132,7 +132,7 @@ function keys({ isTruncated, matching, rows }) {
     make('a', { href: linkTo({ service, key }), class: 'key', title: visible(key) }, visible(key)),
     waiters === 0 ? '' : waiters.toLocaleString('en'),
     holder === undefined ? '' : `${callerText(holder)}${holder.isLeader ? ' (leader)' : ''}`,
-    holder === undefined ? '' : duration(holder.heldMs),
+    holder === undefined ? '' : duration(holder.forMs),
     `${isHanging ? 'hangs' : ''}${serviceText(service)}`,
   ]);
   return [make('p', { class: 'soft' }, number), tableOf(['Key', 'Waiting', 'Held by', 'Held for', ''], table)];

@@ -32,11 +32,8 @@ export interface LockDashboardExtras {
   readonly imports?: ModuleMetadata['imports'] | undefined;
 }
 
-/** Injection token of the options after `checkOptions`. */
-export const DASHBOARD_OPTIONS = 'LOCK_DASHBOARD_OPTIONS';
-
 /** @throws LockConfigError if an option is wrong, or if everyone could open the page in production. */
-export function checkOptions(options: LockDashboardOptions & Partial<LockDashboardExtras>): LockDashboardOptions {
+export function checkOptions(options: LockDashboardOptions & Partial<LockDashboardExtras>): void {
   requireOptions(options, 'LockDashboardModule');
   if (options.path !== undefined) {
     throw new LockConfigError(
@@ -62,5 +59,4 @@ export function checkOptions(options: LockDashboardOptions & Partial<LockDashboa
         'insecure: true',
     );
   }
-  return options;
 }

@@ -1,6 +1,6 @@
 import { channel } from 'node:diagnostics_channel';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Logger } from '@nestjs/common';
+import { Logger } from '@nestjs/common';
 import type { LockEvent } from '../core/events.js';
 import type { Survey } from './survey.js';
 
@@ -18,47 +18,39 @@ const findingChannel = channel('nestjs-locked:finding');
  * Tells each finding of a survey once: the log, and the subscribers of the channel `nestjs-locked:finding`. If callers of this
  * process suffer, it looks for findings also without a viewer. Without trouble, the backend gets no requests.
  */
-export class Explanations {
+export function logFindings(survey: Survey): void {
+  const { locks, name: service } = survey;
+  const log = new Logger('LockDashboard');
   /** The findings that were told, and when. */
-  private readonly told = new Map<string, number>();
-  private isLooking = false;
+  const told = new Map<string, number>();
+  let looking: Promise<void> | undefined;
+  survey.onRound = tell;
+  locks.subscribe((event) => {
+    if (!isTrouble(event)) return;
+    // An unknown report of another process must not end this one.
+    looking ??= look()
+      .catch((error: unknown) => log.error(error))
+      .finally(() => (looking = undefined));
+  });
 
-  constructor(
-    private readonly survey: Survey,
-    private readonly log: Logger,
-  ) {
-    survey.onRound = () => this.tell();
+  /** Looks at the locks now, because a deadlock soon ends, and again when the reports know of a loss. */
+  async function look(): Promise<void> {
+    if (!locks.isClosing) await survey.refresh();
+    await sleep(REPORT_DELAY_MS, undefined, { ref: false });
+    if (!locks.isClosing) await survey.refresh();
   }
 
-  /** Looks at the locks if the event is trouble: now, because a deadlock soon ends, and when the reports know of a loss. */
-  async heard(event: LockEvent): Promise<void> {
-    if (this.isLooking || !isTrouble(event)) return;
-    this.isLooking = true;
-    try {
-      await this.look();
-      await sleep(REPORT_DELAY_MS, undefined, { ref: false });
-      await this.look();
-    } finally {
-      this.isLooking = false;
-    }
-  }
-
-  private async look(): Promise<void> {
-    if (!this.survey.locks.isClosing) await this.survey.refresh();
-  }
-
-  private tell(): void {
-    const { findings, locks, name: service } = this.survey;
+  function tell(): void {
     if (locks.isClosing) return;
     const now = performance.now();
-    for (const [id, at] of this.told) if (now - at >= REPEAT_MS) this.told.delete(id);
-    for (const finding of findings) {
+    for (const [id, at] of told) if (now - at >= REPEAT_MS) told.delete(id);
+    for (const finding of survey.findings) {
       const { keys, remedy, sentence } = finding;
       // The times and numbers in a sentence change, but its remedy does not. Without a key, the sentence names a process.
       const id = JSON.stringify([keys, remedy, keys.length === 0 && sentence.replace(/\d+/g, '')]);
-      if (this.told.has(id)) continue;
-      this.told.set(id, now);
-      this.log.warn(`${sentence} ${remedy}`);
+      if (told.has(id)) continue;
+      told.set(id, now);
+      log.warn(`${sentence} ${remedy}`);
       findingChannel.publish({ service, ...finding });
     }
   }

@@ -8,16 +8,10 @@ import {
 } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import { LockConfigError } from '../core/errors.js';
-import { ChosenGuard, createGuard, DASHBOARD_GUARD } from './chosen-guard.js';
-import { KnownHosts } from './known-hosts.js';
-import { LockDashboardController } from './lock-dashboard.controller.js';
-import { LockDashboard } from './lock-dashboard.js';
-import {
-  checkOptions,
-  DASHBOARD_OPTIONS,
-  type LockDashboardExtras,
-  type LockDashboardOptions,
-} from './lock-dashboard.options.js';
+import type { LockDashboardExtras, LockDashboardOptions } from './options.js';
+import { Polling } from './polling.js';
+import { LockDashboardController } from './routes.js';
+import { ACCESS, AccessGuard, readAccess } from './who-may-ask.js';
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } =
   new ConfigurableModuleBuilder<LockDashboardOptions>({ moduleName: 'LockDashboard' })
@@ -32,9 +26,8 @@ function withPage(definition: DynamicModule, { path, imports = [] }: LockDashboa
     controllers: [controllerAt(path)],
     providers: [
       ...(definition.providers ?? []),
-      { provide: DASHBOARD_OPTIONS, inject: [MODULE_OPTIONS_TOKEN], useFactory: checkOptions },
-      { provide: DASHBOARD_GUARD, inject: [DASHBOARD_OPTIONS, ModuleRef], useFactory: createGuard },
-      LockDashboard,
+      { provide: ACCESS, inject: [MODULE_OPTIONS_TOKEN, ModuleRef], useFactory: readAccess },
+      Polling,
     ],
   };
 }
@@ -47,7 +40,7 @@ function controllerAt(path = '/locks'): typeof LockDashboardController {
   }
   const AtPath = class extends LockDashboardController {};
   Controller({ path, version: VERSION_NEUTRAL })(AtPath);
-  UseGuards(KnownHosts, ChosenGuard)(AtPath);
+  UseGuards(AccessGuard)(AtPath);
   return AtPath;
 }
 
