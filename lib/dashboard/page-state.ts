@@ -77,7 +77,15 @@ function processRows({ name: service, situation: { processes } }: Survey): reado
 function keyRow(survey: Survey, key: string): { readonly waiters: number; readonly [fact: string]: unknown } {
   // undefined: the key has not been read yet, or no caller holds it.
   const holder = survey.queues.get(key)?.holders[0];
-  return { ...keyFacts(survey, key), holder: holder && callerOf(survey, key, holder) };
+  const { name: service, situation } = survey;
+  const waiters = lengthOf(key, situation);
+  return {
+    service,
+    key,
+    waiters,
+    isHanging: isHangingIn(survey, key),
+    holder: holder && callerOf(survey, key, holder),
+  };
 }
 
 /** Returns the claims from the front, as far as there is room for them. Returns undefined if the queue is not known. */
@@ -91,27 +99,26 @@ function queueView(survey: Survey, key: string): object | undefined {
     leaseLeftMs: report.leaseLeftMs === Infinity ? null : report.leaseLeftMs,
     token: report.fencingToken?.toString(),
   }));
-  return { ...keyFacts(survey, key), claims };
+  return { ...keyRow(survey, key), claims };
 }
 
-function keyFacts({ findings, name: service, situation }: Survey, key: string) {
-  // Only if its holder hangs, it helps to free the key.
-  const isHanging = findings.some((finding) => finding.isHanging && finding.keys.includes(key));
-  return { service, key, isHanging, waiters: lengthOf(key, situation) };
+/** Returns whether the holder hangs. Only then it helps to free the key. */
+function isHangingIn({ findings }: Survey, key: string): boolean {
+  return findings.some(({ isHanging, keys }) => isHanging && keys.includes(key));
 }
 
 /** Returns who is behind a claim, and for how long it has held the key or waited for it. */
 function callerOf({ queues, situation: { processes } }: Survey, key: string, claim: ClaimReport): object {
   const { owner, since } = claim;
   const { heldSince, holders, waiters } = queues.get(key)!;
-  const caller = { site: owner?.site, process: owner && nameOf(owner, processes) };
-  if (claim !== holders[0]) return { ...caller, forMs: since && Math.max(0, Date.now() - since) };
+  const process = owner && nameOf(owner, processes);
+  if (claim !== holders[0]) return { process, site: owner?.site, forMs: since && Math.max(0, Date.now() - since) };
   // A claim names the first caller of its process. A report knows the present one.
   const reported = holderOf(key, owner, processes);
   return {
-    ...caller,
-    site: reported?.site ?? caller.site,
-    forMs: reported?.forMs ?? performance.now() - heldSince,
+    process,
+    site: reported?.site ?? owner?.site,
+    forMs: reported?.forMs ?? Math.round(performance.now() - heldSince),
     isLeader: reported?.isPatient === true && (waiters.length === 0 || isLed(key, processes)),
   };
 }

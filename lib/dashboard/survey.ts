@@ -21,15 +21,14 @@ const MAX_KEYS = 20_000;
 const LIST_INTERVAL_MS = 5_000;
 /** Longer than any page waits before it asks again. */
 const VIEWED_MS = 30_000;
-/** On Redis, a list reads the whole database. So the backend is busy with it for at most a fiftieth of the time. */
-const INTERVAL_PER_COST = 50;
+/** A list of 20,000 keys is expensive. So the process and the backend are busy with it for at most 1 % of the time. */
+const INTERVAL_PER_COST = 100;
 /** How many keys are listed or read before the event loop can do other things, which takes a few milliseconds. */
 const KEYS_AT_A_TIME = 500;
 const QUEUES_AT_A_TIME = 10;
-/** How many keys are read in a round although no caller is known to wait for them, and no viewer sees them. */
+/** How many keys without known waiters are read in a round: of those that viewers see, and of all others in turn. */
+const SEEN_PER_ROUND = 50;
 const OTHERS_PER_ROUND = 100;
-/** How many of the keys that viewers see are read in a round, however many viewers there are. */
-const SEEN_PER_ROUND = 100;
 /** Two reports of each process. */
 const PAST_MS = 7_000;
 
