@@ -7,10 +7,10 @@ import { logFindings } from './findings-log.js';
 import { pageState } from './page-state.js';
 import { Survey } from './survey.js';
 
-/** How often a page asks, and how far apart the requests of all pages are. So 200 viewers ask every ten seconds. */
+/** How often a page asks, and how far apart the requests of all pages are. So 200 viewers ask every twenty seconds. */
 const POLL_MS = 2_000;
-const LONGEST_POLL_MS = 10_000;
-const APART_MS = 50;
+const LONGEST_POLL_MS = 20_000;
+const APART_MS = 100;
 
 /** Answers the pages that ask for the state of the locks, from one survey for each lock service. */
 @Injectable()
