@@ -1,4 +1,4 @@
-import { afterEach } from '@jest/globals';
+import { afterAll, afterEach } from '@jest/globals';
 import type { INestApplication, ModuleMetadata } from '@nestjs/common';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
@@ -7,11 +7,15 @@ import { Log } from '../nest/apps.js';
 
 const open = new Set<INestApplication>();
 
-afterEach(async () => {
+afterEach(closeAll);
+// Jest runs no afterEach for concurrent tests.
+afterAll(closeAll);
+
+async function closeAll(): Promise<void> {
   const all = [...open];
   open.clear();
   await Promise.all(all.map((app) => app.close()));
-});
+}
 
 export const PLATFORMS = {
   Express: () => new ExpressAdapter(),
@@ -26,17 +30,15 @@ export interface Running {
 interface RunOptions {
   readonly platform?: keyof typeof PLATFORMS;
   readonly prepare?: (app: INestApplication) => unknown;
-  /** Whether closing the application waits for open connections. */
-  readonly isPatient?: boolean;
 }
 
 /** Starts an application on the loopback interface. It is closed after the test. */
 export async function run(
   metadata: ModuleMetadata,
-  { platform = 'Express', prepare, isPatient = false }: RunOptions = {},
+  { platform = 'Express', prepare }: RunOptions = {},
 ): Promise<Running> {
   const module = await Test.createTestingModule(metadata).setLogger(new Log()).compile();
-  const app = module.createNestApplication(PLATFORMS[platform](!isPatient), { forceCloseConnections: !isPatient });
+  const app = module.createNestApplication(PLATFORMS[platform](true), { forceCloseConnections: true });
   prepare?.(app);
   await app.listen(0, '127.0.0.1');
   open.add(app);

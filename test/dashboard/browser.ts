@@ -25,6 +25,8 @@ export function withBrowser(): { open(url: string, options?: BrowserContextOptio
     async open(url, options) {
       const context = await browser.newContext({ viewport: { width: 1360, height: 860 }, ...options });
       const page = await context.newPage();
+      // Ends a test that hangs, and not one that shares a busy machine with other pages.
+      page.setDefaultTimeout(100_000);
       const complaints: string[] = [];
       page.on('console', (message) => {
         if (['error', 'warning'].includes(message.type())) complaints.push(message.text());

@@ -21,7 +21,7 @@ async function hang(locks: LockService, key: string, page: Page): Promise<void> 
 describe('the page', () => {
   const browser = withBrowser();
 
-  it.each(['light', 'dark'] as const)(
+  it.concurrent.each(['light', 'dark'] as const)(
     'is accessible with the %s colour scheme, and frees a key',
     async (colorScheme) => {
       const { app, url } = await run({
@@ -53,7 +53,7 @@ describe('the page', () => {
     },
   );
 
-  it('needs five requests, and shows a key of 500 letters in one line', async () => {
+  it.concurrent('needs five requests, and shows a key of 500 letters in one line', async () => {
     const { app, url } = await run({ imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()] });
     const key = 'x'.repeat(500);
     await app.get(LockService).acquire(key);
@@ -67,7 +67,7 @@ describe('the page', () => {
     await close();
   });
 
-  it('opens a link to one key', async () => {
+  it.concurrent('opens a link to one key', async () => {
     const key = 'order:47/11 50% #1&2';
     const { app, url } = await run({ imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()] });
     await app.get(LockService).acquire(key, { site: 'Orders.pack' });
@@ -81,7 +81,7 @@ describe('the page', () => {
     await close();
   });
 
-  it('shows a hostile key, owner and service as plain text', async () => {
+  it.concurrent('shows a hostile key, owner and service as plain text', async () => {
     const backend = new MemoryBackend();
     const owner = { application: '<b>x' };
     const { app, url } = await run({
@@ -105,7 +105,7 @@ describe('the page', () => {
     await close();
   });
 
-  it('says that a backend does not answer, and then what has become of the locks', async () => {
+  it.concurrent('says that a backend does not answer, and then what has become of the locks', async () => {
     const backend = new HangingBackend();
     const { app, url } = await run({ imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot()] });
     await app.get(LockService).acquire('order:1');
@@ -119,7 +119,7 @@ describe('the page', () => {
     await close();
   });
 
-  it('goes blank after a logout', async () => {
+  it.concurrent('goes blank after a logout', async () => {
     let isAllowed = true;
     const guard: CanActivate = { canActivate: () => isAllowed };
     const { app, url } = await run({
@@ -134,7 +134,7 @@ describe('the page', () => {
     await close();
   });
 
-  it('marks its data as outdated when the application does not answer', async () => {
+  it.concurrent('marks its data as outdated when the application does not answer', async () => {
     const { app, url } = await run({ imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()] });
     const { page, close } = await browser.open(`${url}/locks`);
     await hang(app.get(LockService), 'a', page);

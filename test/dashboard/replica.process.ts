@@ -3,9 +3,9 @@ import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { LockModule, LockService } from 'nestjs-locked';
-import { LockDashboardModule } from 'nestjs-locked/dashboard';
-import { RedisBackend } from 'nestjs-locked/redis';
+import { LockModule, LockService } from '../../lib/index.js';
+import { LockDashboardModule } from '../../lib/dashboard/index.js';
+import { RedisBackend } from '../../lib/redis/index.js';
 
 /** An order to a replica. All work goes on until the process ends. */
 export type Order =
@@ -16,6 +16,8 @@ export type Order =
   /** Begins so many calls for the key, each of which holds it for 20 ms. */
   | { readonly type: 'crowd'; readonly site: string; readonly key: string; readonly callers: number }
   | { readonly type: 'lead'; readonly key: string }
+  /** Answers with what the process has used and lost. */
+  | { readonly type: 'costs' }
   /** Blocks the event loop for so long, again and again. */
   | { readonly type: 'block'; readonly forMs: number };
 
@@ -38,13 +40,18 @@ await app.listen(0, '127.0.0.1');
 const locks = app.get(LockService);
 process.on('message', (order) => void obey(order as Order));
 process.on('disconnect', () => process.exit());
-process.send!(await app.getUrl());
+let lost = 0;
+locks.subscribe(({ type }) => void (type === 'lost' && (lost += 1)));
+process.send!({ url: await app.getUrl(), name: `(pid ${process.pid})` });
 
 async function obey(order: Order): Promise<void> {
   if (order.type === 'nest') await nest(order.site, order.keys);
   else if (order.type === 'leak') await leak(order.site, order.keys);
   else if (order.type === 'lead') await locks.lead(order.key, () => sleep(3_600_000), { site: 'Mail.send' });
-  else if (order.type === 'crowd') {
+  else if (order.type === 'costs') {
+    const { system, user } = process.cpuUsage();
+    process.send!({ cpuMs: (system + user) / 1_000, lost });
+  } else if (order.type === 'crowd') {
     const { callers, key, site } = order;
     const call = (): Promise<void> => locks.run(key, { site }, () => sleep(20));
     await Promise.all(Array.from({ length: callers }, call));

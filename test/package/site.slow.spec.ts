@@ -42,18 +42,15 @@ describe('the site of the documentation', () => {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  const open = async (width: number, colorScheme: 'light' | 'dark'): Promise<OpenPage> => {
-    const opened = await browser.open('about:blank', { viewport: { width, height: 800 }, colorScheme });
-    opened.page.setDefaultTimeout(100_000);
-    return opened;
-  };
+  const open = (width: number, colorScheme: 'light' | 'dark'): Promise<OpenPage> =>
+    browser.open('about:blank', { viewport: { width, height: 800 }, colorScheme });
   /** Returns what the page has loaded from other servers. */
   const foreign = ({ page }: OpenPage): Promise<unknown> =>
     page.evaluate(
       `performance.getEntriesByType('resource').map(({ name }) => name).filter((name) => !name.startsWith(location.origin) && !name.startsWith('data:'))`,
     );
 
-  it.each([
+  it.concurrent.each([
     [390, 'dark'],
     [1280, 'light'],
   ] as const)('is accessible and fits on a screen of %i pixels, with the %s colour scheme', async (width, scheme) => {
@@ -69,7 +66,7 @@ describe('the site of the documentation', () => {
     await close();
   });
 
-  it('finds an error by a word of its message, without another server', async () => {
+  it.concurrent('finds an error by a word of its message, without another server', async () => {
     const opened = await open(390, 'light');
     const { page, complaints, close } = opened;
     await page.goto(url);
@@ -85,7 +82,7 @@ describe('the site of the documentation', () => {
     await close();
   });
 
-  it('plays a story, in which money is lost unless the account checks fencing tokens', async () => {
+  it.concurrent('plays a story, in which money is lost unless the account checks fencing tokens', async () => {
     const { page, complaints, close } = await open(1280, 'light');
     await page.goto(`${url}/try.html`);
     const story = page.frameLocator('iframe');
