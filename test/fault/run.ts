@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { seededChance } from '../../lib/conformance/fault-plan.js';
-import { Compiled } from '../support/compiled.js';
+import { type Compiled } from '../support/compiled.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 import { until } from '../support/until.js';
 import { FencedCounters } from './counters.js';
@@ -33,12 +33,12 @@ export class Run implements AsyncDisposable {
   /** How many processes ended by themselves. */
   crashes = 0;
   faults = 0;
-  private readonly program = new Compiled('lib', 'test/fault', 'test/support');
   private readonly chance: () => number;
   private started = 0;
   private hasFailed = false;
 
   constructor(
+    private readonly program: Compiled,
     readonly site: Site,
     private readonly options: RunOptions,
   ) {
@@ -99,7 +99,6 @@ export class Run implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.killAll();
-    this.program[Symbol.dispose]();
   }
 
   private async startWorker(): Promise<void> {

@@ -25,7 +25,8 @@ describeWithSpin('model', () => {
   });
   afterEach(() => rmSync(folder, { recursive: true, force: true }));
 
-  function check(model: string, ...defined: readonly string[]): Verdict {
+  /** `level`: optimizing takes a second, which pays only for a search of all states. */
+  function check(model: string, defined: readonly string[], level = '-O1'): Verdict {
     const run = (command: string, ...args: string[]): string =>
       execFileSync(command, args, {
         cwd: folder,
@@ -34,7 +35,7 @@ describeWithSpin('model', () => {
         stdio: ['ignore', 'pipe', 'pipe'],
       });
     run('spin', '-a', ...defined.map((name) => `-D${name}`), join(MODELS, model));
-    run('cc', '-w', '-O1', '-DSAFETY', '-o', 'pan', 'pan.c');
+    run('cc', '-w', level, '-DSAFETY', '-o', 'pan', 'pan.c');
     // -E: a model that comes to its end is not an error.
     const output = run(join(folder, 'pan'), '-E', '-m200000');
     expect(output).not.toContain('max search depth too small');
@@ -54,7 +55,7 @@ describeWithSpin('model', () => {
       checks: ['P2', 'SUM'],
     },
   ])('$model $property', ({ model, checks }) => {
-    const { states, errors } = check(model, ...checks);
+    const { states, errors } = check(model, checks);
     expect(errors).toBe(0);
     // A model that stops early has few states, and shows nothing.
     expect(states).toBeGreaterThan(100_000);
@@ -72,10 +73,10 @@ describeWithSpin('model', () => {
     ['fencing.pml', 'FENCE_FOR_WRITES_ONLY', 'SUM'],
     ['fencing.pml', 'HANDED_OVER_WITH_ITS_TOKEN', 'SUM'],
   ])('%s fails with the mistake %s', (model, ...defined) => {
-    expect(check(model, ...defined).errors).toBe(1);
+    expect(check(model, defined, '-O0').errors).toBe(1);
   });
 
   it('fencing.pml keeps writes in order even if reads are not fenced', () => {
-    expect(check('fencing.pml', 'FENCE_FOR_WRITES_ONLY', 'P2').errors).toBe(0);
+    expect(check('fencing.pml', ['FENCE_FOR_WRITES_ONLY', 'P2']).errors).toBe(0);
   });
 });

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { Installation, pack } from '../package/installation.js';
 import { packageJson, ROOT } from '../package/source.js';
+import { lanes } from '../support/lanes.js';
 import { describeOnRedis } from '../support/redis-installed.js';
 import { startRedisServer } from '../support/redis-server.js';
 import { RollingDeploy } from './rolling-deploy.js';
@@ -34,6 +35,8 @@ interface Outcome {
 /** The pages in docs/moving show the code of these replicas. */
 describeOnRedis('a rolling deploy', () => {
   const installed = new Installation();
+  /** The replicas of a deploy wait for each other, so that one deploy leaves a core idle. */
+  const inLane = lanes(2);
 
   beforeAll(() => {
     const peers = JSON.parse(readFileSync(join(ROOT, 'bench/peers/package.json'), 'utf8')) as {
@@ -51,30 +54,26 @@ describeOnRedis('a rolling deploy', () => {
   }, 300_000);
   afterAll(() => installed.remove());
 
-  it.each([
+  it.concurrent.each([
     ['murlock', ['murlock/before', 'murlock/during', 'after'], []],
     ['redlock 4', ['redlock/before', 'redlock/during', 'redlock/after'], ['redlock4']],
     ['redlock 5', ['redlock/before', 'redlock/during', 'redlock/after'], ['redlock']],
     ['@sesamecare-oss/redlock', ['redlock/before', 'redlock/during', 'redlock/after'], ['@sesamecare-oss/redlock']],
     ['redis-semaphore', ['redis-semaphore/before', 'redis-semaphore/during', 'after'], []],
-  ])(
-    'from %s loses no deposit if it takes both locks first',
-    async (_name, versions, args) => {
-      const { balance, deposits } = await deploy(versions, args);
-      expect(balance).toBe(deposits);
-    },
-    300_000,
-  );
+  ])('from %s loses no deposit if it takes both locks first', async (_name, versions, args) => {
+    const { balance, deposits } = await inLane(() => deploy(versions, args));
+    expect(balance).toBe(deposits);
+  });
 
-  it('from the semaphores of redis-semaphore keeps their limit if it takes both locks first', async () => {
-    const { most } = await deploy(['semaphore/before', 'semaphore/during', 'semaphore/after']);
+  it.concurrent('from the semaphores of redis-semaphore keeps their limit if it takes both locks first', async () => {
+    const { most } = await inLane(() => deploy(['semaphore/before', 'semaphore/during', 'semaphore/after']));
     expect(most).toBe(2);
-  }, 300_000);
+  });
 
-  it('loses deposits if it replaces the old lock at once', async () => {
-    const { balance, deposits } = await deploy(['redis-semaphore/before', 'after']);
+  it.concurrent('loses deposits if it replaces the old lock at once', async () => {
+    const { balance, deposits } = await inLane(() => deploy(['redis-semaphore/before', 'after']));
     expect(balance).toBeLessThan(deposits);
-  }, 300_000);
+  });
 
   /** Replaces the replicas of each version by those of the next one. */
   async function deploy(versions: readonly string[], args: readonly string[] = []): Promise<Outcome> {

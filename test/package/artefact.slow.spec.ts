@@ -180,6 +180,7 @@ describe('the published package', () => {
   describe.each(APPLICATIONS)('in an application with $name', (application) => {
     const { type, manager, nest, terminus, typescript, modules, runner } = application;
     let installed: Installation;
+    let addedTypes: string | undefined;
 
     beforeAll(() => {
       installed = new Installation(type, manager);
@@ -212,7 +213,7 @@ describe('the published package', () => {
     });
 
     it('exports the same names as the source', async () => {
-      installed.add(`@nestjs/terminus@${terminus}`, ...CLIENTS);
+      addOptional(NODE_TYPES[0]!);
       installed.write('names.mjs', NAMES);
       const names = JSON.parse(installed.run('names.mjs', ...ENTRIES)) as Record<string, string[]>;
       for (const entry of ENTRIES) {
@@ -221,7 +222,7 @@ describe('the published package', () => {
     });
 
     it.each(NODE_TYPES)('has declarations that compile with @types/node %s', (version) => {
-      installed.add(`@nestjs/terminus@${terminus}`, ...CLIENTS, `@types/node@${version}`);
+      addOptional(version);
       typeCheck(ALL_TYPES);
     });
 
@@ -254,6 +255,13 @@ describe('the published package', () => {
         });
       }
     });
+
+    /** Installs the optional packages with these types of Node, unless the test before has done so. */
+    function addOptional(nodeTypes: string): void {
+      if (addedTypes !== nodeTypes)
+        installed.add(`@nestjs/terminus@${terminus}`, ...CLIENTS, `@types/node@${nodeTypes}`);
+      addedTypes = nodeTypes;
+    }
 
     function typeCheck(text: string): void {
       installed.write('types.ts', text);
