@@ -33,6 +33,8 @@ const shared = {
 };
 
 const unit = ['core', 'memory', 'nest', 'reports', 'testing', 'types'].map((folder) => `<rootDir>/test/${folder}/`);
+// The driver of ZooKeeper can be loaded only once in a process.
+const zookeeper = '(zookeeper/[^/.]+|conformance/zookeeper|readme-code)\\.spec\\.ts$';
 const slow = '\\.slow\\.spec\\.ts$';
 
 /** @type {import('jest').Config} */
@@ -47,7 +49,13 @@ export default {
     },
     // What takes long or computes much, and tests that an everyday test covers in part.
     { ...shared, displayName: 'slow', testRegex: slow },
-    { ...shared, displayName: 'everyday', testRegex: '\\.spec\\.ts$', testPathIgnorePatterns: [...unit, slow] },
+    { ...shared, displayName: 'zookeeper', testRegex: zookeeper },
+    {
+      ...shared,
+      displayName: 'everyday',
+      testRegex: '\\.spec\\.ts$',
+      testPathIgnorePatterns: [...unit, slow, zookeeper],
+    },
   ],
   testSequencer: '<rootDir>/test/sequencer.mjs',
   // Ends tests that hang, not tests on a busy machine.
@@ -55,6 +63,6 @@ export default {
   // One more than there are cores, because most tests wait for a server or for a lease to end.
   maxWorkers: availableParallelism() + 1,
   maxConcurrency: 10,
-  // A new process for each file, because the driver of ZooKeeper can be loaded only once in a process.
+  // A new process for each file, because it may load the driver of ZooKeeper. `npm test` spares the other files that.
   workerIdleMemoryLimit: 0,
 };

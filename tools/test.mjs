@@ -10,7 +10,10 @@ import { dirname, join, relative } from 'node:path';
 
 const root = dirname(import.meta.dirname);
 const JEST = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
-const SPEEDS = { unit: ['unit'], everyday: ['unit', 'everyday'], slow: ['slow'], all: ['unit', 'everyday', 'slow'] };
+const EVERYDAY = ['unit', 'everyday', 'zookeeper'];
+const SPEEDS = { everyday: EVERYDAY, slow: ['slow'], all: [...EVERYDAY, 'slow'] };
+/** For files that do not load the driver of ZooKeeper. A process for each file would take a second more for each. */
+const REUSE_PROCESSES = '--workerIdleMemoryLimit=1GB';
 const BACKENDS = ['redis', 'zookeeper', 'postgres', 'etcd', 'shared-memory'];
 
 /** The failure of a part that has already reported its reason. */
@@ -35,7 +38,7 @@ async function run() {
   const dependencies = () => part('dependencies', () => node('tools/prepare.mjs', 'install'));
   if (speed === 'unit') {
     await dependencies();
-    return part('unit tests', () => jest(['unit'], paths));
+    return part('unit tests', () => jest(['unit'], paths, REUSE_PROCESSES));
   }
   const hasChecks = speed !== 'slow' && paths.length === 0;
   await both(
@@ -68,10 +71,9 @@ async function checks() {
 }
 
 async function everyday() {
-  // Together, so that the unit tests compute while the others wait for their servers.
   await both(
-    () => part('unit tests', () => jest(['unit'])),
-    () => part('tests on servers', () => jest(['everyday'])),
+    () => part('tests', () => jest(['unit', 'everyday'], [], REUSE_PROCESSES)),
+    () => part('tests on ZooKeeper', () => jest(['zookeeper'], [], '--maxWorkers=1')),
   );
   await part('ticket sale', () => node('tools/start.mjs'));
 }
@@ -120,13 +122,11 @@ function succeeds(command, args) {
   });
 }
 
-async function jest(projects, patterns = []) {
+async function jest(projects, patterns = [], ...options) {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-'));
   try {
     const output = join(folder, 'jest.json');
-    // Unit tests do not load the driver of ZooKeeper, for which jest.config.js starts a new process for each file.
-    const reuse = projects.join() === 'unit' ? ['--workerIdleMemoryLimit=1GB', '--maxWorkers=50%'] : [];
-    const args = [...JEST, '--json', `--outputFile=${output}`, ...reuse, '--selectProjects', ...projects];
+    const args = [...JEST, '--json', `--outputFile=${output}`, ...options, '--selectProjects', ...projects];
     const ok = await succeeds(process.execPath, [...args, '--', ...patterns]);
     const failures = existsSync(output) ? count(JSON.parse(readFileSync(output, 'utf8'))) : 0;
     if (!ok || failures > 0) throw new Failure();
