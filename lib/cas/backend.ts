@@ -9,6 +9,10 @@ import { QueueDraft } from './queue-draft.js';
 import { QueueWriter } from './queue-writer.js';
 import { CasReports } from './reports.js';
 
+/** When a process with locks looks for queues that have expired, in milliseconds after its start and after that. */
+const FIRST_SWEEP_MS = 60_000;
+const SWEEP_EVERY_MS = 3_600_000;
+
 export interface CasBackendOptions {
   /** Where the queues are stored, such as `new PostgresStore({ url })`. */
   readonly store: CasStore;
@@ -50,7 +54,14 @@ export class CasBackend implements LockBackend {
     // Without a list, no process would find the reports, and none would delete those of crashed processes.
     if (store.list === undefined) return;
     const reports = new CasReports(store, clock);
-    this.publish = (id, report) => reports.publish(id, report);
+    let sweepAt = clock.now() + FIRST_SWEEP_MS;
+    this.publish = (id, report) => {
+      if (report !== undefined && clock.now() >= sweepAt) {
+        sweepAt = clock.now() + SWEEP_EVERY_MS;
+        this.sweep().catch(() => undefined);
+      }
+      return reports.publish(id, report);
+    };
     this.reports = () => reports.read();
   }
 
@@ -89,5 +100,21 @@ export class CasBackend implements LockBackend {
 
   async close(): Promise<void> {
     await this.parts.store.close?.();
+  }
+
+  /**
+   * Deletes the queues in which all claims have expired. No process may ever ask for their keys again, such as those of the
+   * ticks of a job. One by one, so that no lock has to wait for a connection.
+   */
+  private async sweep(): Promise<void> {
+    const { leases, writer } = this.parts;
+    const decide = (draft: QueueDraft): (() => void) => {
+      draft.removeExpired();
+      return () => undefined;
+    };
+    for await (const key of this.list()) {
+      const { entries } = new QueueDraft(await writer.read(key), leases);
+      if (entries.length === 0) await writer.settle(key, { kind: 'withdraw', decide });
+    }
   }
 }

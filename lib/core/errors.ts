@@ -169,6 +169,14 @@ export function quote(key: string): string {
   return shown.length > 120 ? `${shown.slice(0, 117)}…"` : shown;
 }
 
+/** Returns milliseconds for a message, in the unit that fits. */
+export function duration(ms: number): string {
+  if (ms < 1_000) return `${Math.round(ms)} ms`;
+  const seconds = Math.round(ms / 1_000);
+  if (seconds < 120) return `${seconds} s`;
+  return seconds < 7_200 ? `${Math.round(seconds / 60)} minutes` : `${Math.round(seconds / 3_600)} hours`;
+}
+
 /** Returns a wrong value for a message. */
 export function show(value: unknown): string {
   return typeof value === 'string'

@@ -32,7 +32,32 @@ export type Happening =
   /** The `signal` of the caller aborted while it waited. */
   | (Subject<'aborted'> & { readonly waitedMs: number })
   /** `forceRelease` of this manager removed a claim. */
-  | (Subject<'forced'> & Claimed & { readonly owner: LockOwner | undefined });
+  | (Subject<'forced'> & Claimed & { readonly owner: LockOwner | undefined })
+  /** A tick of a job has come to its outcome. One replica reports it. Several may report `'unknown'`. */
+  | (Subject<'tick'> & TickFacts);
+
+/**
+ * What became of a tick of a job:
+ * - `'done'`, `'failed'`: the method has returned, or has thrown.
+ * - `'skipped'`: `@WithoutOverlapping` left it out, because an earlier run goes on.
+ * - `'died'`: its replica has been silent for 30 s. If that replica was only paused, it still reports how the run ends.
+ * - `'missed'`: it ran on no replica.
+ * - `'unknown'`: this replica was away, or without a backend, for longer than the keys of a tick are kept. That holds for
+ *   the earlier ticks of that time, too.
+ */
+export type TickOutcome = 'done' | 'failed' | 'skipped' | 'died' | 'missed' | 'unknown';
+
+interface TickFacts {
+  /** Name of the job: its option `key`, or class and method. */
+  readonly job: string;
+  /** undefined: the job has no `@OnOneInstance`. */
+  readonly plannedAt: Date | undefined;
+  readonly outcome: TickOutcome;
+  /** How long the run lasted, in milliseconds, if that is known. For `'skipped'`: how long the earlier run has lasted. */
+  readonly ranMs: number | undefined;
+  /** The process of the run that died, or of the earlier run that goes on. */
+  readonly owner: LockOwner | undefined;
+}
 
 interface Subject<Type extends string> {
   readonly type: Type;

@@ -23,7 +23,7 @@ export {
   type LossReason,
   NotSentError,
 } from './errors.js';
-export type { LockEvent, LockListener, LockOwner } from './events.js';
+export type { LockEvent, LockListener, LockOwner, TickOutcome } from './events.js';
 export type { ClaimReport, QueueReport } from './inspection.js';
 export type { LeadOptions } from './leadership.js';
 export type { Lock } from './lock.js';

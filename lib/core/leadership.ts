@@ -1,7 +1,7 @@
 import { LockBackendError, LockLostError, LockUnavailableError } from './errors.js';
 import type { Lock, OwnedLock } from './lock.js';
 import { checkNames, type RunOptions } from './options.js';
-import { retryDelayMs, type Runtime, whenAborted } from './runtime.js';
+import { pause, retryDelayMs, type Runtime, whenAborted } from './runtime.js';
 
 /** Options of `lead`, as of `run`. */
 export type LeadOptions = Pick<RunOptions, 'leaseMs' | 'signal' | 'site'>;
@@ -10,31 +10,21 @@ const LEAD_OPTIONS: Record<keyof LeadOptions, true> = { leaseMs: true, signal: t
 
 type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
-/** What a leader needs of its lock manager. `closing` aborts when the manager begins to close. */
-interface Parts {
-  readonly locks: { run<T>(key: string, options: RunOptions, body: Body<T>): Promise<T> };
-  readonly runtime: Runtime;
-  readonly closing: AbortSignal;
-}
-
 /** How a leader has ended: by itself, because it had lost or released the lock, or with an error. */
 type End = 'complete' | 'stopped' | { readonly error: unknown };
 
 /** Competes to be the leader again and again, until a `body` ends that was not told to stop. See `LockManager.lead`. */
 export async function lead(
-  { locks, runtime, closing }: Parts,
+  locks: { run<T>(key: string, options: RunOptions, body: Body<T>): Promise<T> },
+  runtime: Runtime,
   key: string,
   body: Body<unknown>,
   options: LeadOptions,
 ): Promise<void> {
   checkNames(options, LEAD_OPTIONS);
   const stop = new AbortController();
-  let endPause = (): void => undefined;
-  const abort = (reason: unknown): void => {
-    stop.abort(reason);
-    endPause();
-  };
-  const stopListening = [closing, options.signal].map((signal) => signal && whenAborted(signal, abort));
+  const abort = (reason: unknown): void => stop.abort(reason);
+  const stopListening = [runtime.closing, options.signal].map((signal) => signal && whenAborted(signal, abort));
   const untilReleased = { ...options, signal: stop.signal, waitMs: Infinity, onLost: 'ignore' } as const;
   let failures = 0;
   try {
@@ -54,14 +44,7 @@ export async function lead(
       if (end === 'complete' || stop.signal.aborted) return;
       // A leader that gives up, and has no successor, must not lead again without a pause.
       failures = end === 'stopped' ? 1 : failures + 1;
-      const due = runtime.clock.now() + retryDelayMs(runtime, failures);
-      await new Promise<void>((resolve) => {
-        const timer = runtime.timers.set(due, true, resolve);
-        endPause = () => {
-          runtime.timers.cancel(timer);
-          resolve();
-        };
-      });
+      await pause(runtime, retryDelayMs(runtime, failures), stop.signal, true);
     }
   } finally {
     stopListening.forEach((end) => end?.());

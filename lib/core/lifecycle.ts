@@ -23,8 +23,6 @@ export class Lifecycle {
   private readonly begun = this.calls;
   /** Counts the bodies that run, whatever became of their locks. */
   readonly bodies = new Unfinished();
-  /** Aborts when the lock manager begins to drain. */
-  readonly drainStart = new AbortController();
   private draining: Promise<void> | undefined;
   private closing: Promise<void> | undefined;
   private drainEnd: Timer | undefined;
@@ -35,6 +33,7 @@ export class Lifecycle {
     private readonly runtime: Runtime,
     private readonly drainMs: number,
     private readonly queues: ReadonlyMap<string, KeyQueue>,
+    private readonly drainStart: AbortController,
   ) {
     const { backend } = runtime;
     managersOf.set(backend, (managersOf.get(backend) ?? 0) + 1);

@@ -55,6 +55,7 @@ export class LockManager {
     this.origin = { service: this.defaults.name, backend: backend.name };
     const context = new AsyncResource('LockManager');
     const detached = <T>(work: () => T): T => context.runInAsyncScope(work);
+    const drainStart = new AbortController();
     this.runtime = {
       backend,
       clock,
@@ -66,11 +67,12 @@ export class LockManager {
       unfinished: new Unfinished(),
       detached,
       stage: 'open',
+      closing: drainStart.signal,
       answers: 0,
       renewedAt: undefined,
       losses: [],
     };
-    this.lifecycle = new Lifecycle(this.runtime, this.defaults.drainMs, this.queues);
+    this.lifecycle = new Lifecycle(this.runtime, this.defaults.drainMs, this.queues, drainStart);
   }
 
   /** The innermost lock that the running code holds: that of a `run` body or of a `@Locked` method. undefined: none. */
@@ -178,8 +180,7 @@ export class LockManager {
    * @throws the error of `body`. @throws LockConfigError if the key or an option is wrong.
    */
   async lead(key: string, body: (lock: Lock) => unknown, options: LeadOptions = {}): Promise<void> {
-    const { runtime, lifecycle } = this;
-    await lead({ locks: this, runtime, closing: lifecycle.drainStart.signal }, key, body, options);
+    await lead(this, this.runtime, key, body, options);
   }
 
   /**
@@ -372,6 +373,11 @@ export class LockManager {
       throw asLockError(error, { key, backend: this.backend.name });
     }
   }
+}
+
+/** Returns the inside of a lock manager, for the parts of this package that are built on it. */
+export function runtimeOf(locks: LockManager): Runtime {
+  return locks['runtime'];
 }
 
 function turnsFor({ maxAttempts }: LockBackend): Turns | undefined {

@@ -32,6 +32,8 @@ export interface Runtime {
    */
   readonly detached: <T>(work: () => T) => T;
   stage: Stage;
+  /** Aborts when the stage is no longer `open`. */
+  readonly closing: AbortSignal;
   /** How many calls the backend has answered. */
   answers: number;
   renewedAt: number | undefined;
@@ -108,6 +110,25 @@ export function ask<T>(
 export function retryDelayMs({ random }: Runtime, failures: number): number {
   const longest = Math.min(LONGEST_RETRY_MS, FIRST_RETRY_MS * 2 ** (failures - 1));
   return longest * (0.5 + random.fraction() / 2);
+}
+
+/**
+ * Resolves to true after so many milliseconds, or to false when the signal aborts. The process may end meanwhile, unless
+ * `keepAlive` is set.
+ */
+export function pause({ clock }: Runtime, forMs: number, signal?: AbortSignal, keepAlive = false): Promise<boolean> {
+  return new Promise((resolve) => {
+    const alarm = clock.alarm(forMs, () => {
+      stopListening?.();
+      resolve(true);
+    });
+    alarm.keepAlive(keepAlive);
+    const aborted = (): void => {
+      alarm.cancel();
+      resolve(false);
+    };
+    const stopListening = signal && whenAborted(signal, aborted);
+  });
 }
 
 /** Counts work that a shutdown waits for. */

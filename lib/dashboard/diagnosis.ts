@@ -1,7 +1,9 @@
-import { quote } from '../core/errors.js';
+import { duration, quote } from '../core/errors.js';
 import type { LockOwner } from '../core/events.js';
+import { sentenceOf } from '../jobs/sentences.js';
 import type { HoldingCaller, ProcessReport, WaitingCaller } from '../reports/process-report.js';
 import { SLOW_MS } from '../reports/reporter.js';
+import { type SeenRun, timeOf } from './job-runs.js';
 
 /** Something that a person should know, with what to do about it. */
 export interface Finding {
@@ -10,6 +12,8 @@ export interface Finding {
   readonly keys: readonly string[];
   /** Whether a holder of the keys hangs, so that it may help to free one of them. */
   readonly isHanging: boolean;
+  /** The job that it is about. Its replicas have logged it already. */
+  readonly job?: string;
 }
 
 export interface SeenProcess extends ProcessReport {
@@ -40,6 +44,8 @@ export interface Situation {
   readonly problem: string | undefined;
   readonly processes: readonly SeenProcess[];
   readonly queues: readonly SeenQueue[];
+  /** The last runs of each job, the latest first. */
+  readonly runs: readonly SeenRun[];
 }
 
 /** Two reports are missing. */
@@ -55,6 +61,8 @@ const MANY_CALLERS = 10;
 const LONG_QUEUE = 100;
 /** A queue that has not become shorter in this time does not get shorter. */
 const PACE_MS = 5_000;
+/** For how long a run that went wrong is told of, although a later one is done. */
+const RECENT_MS = 300_000;
 
 type Rule = (now: Situation, past: readonly Situation[]) => readonly Finding[];
 
@@ -68,6 +76,7 @@ const RULES: readonly Rule[] = [
   slowBackend,
   hangingHolders,
   longQueues,
+  unfinishedRuns,
   otherPlaces,
   otherVersions,
 ];
@@ -311,6 +320,25 @@ export function lengthOf(key: string, { processes, queues }: Pick<Situation, 'pr
   return Math.max(reported, queues.find((queue) => queue.key === key)?.waiters ?? 0);
 }
 
+/** Tells of the latest run of each job that went wrong, unless it was repeated. */
+function unfinishedRuns({ processes, runs }: Situation): readonly Finding[] {
+  return [...new Set(runs.map(({ job }) => job))].flatMap((job) => {
+    const own = runs.filter((run) => run.job === job);
+    const latestDone = own.find(({ outcome }) => outcome === 'done');
+    const run = own.find(({ begunAt = 0, number, outcome, ranMs = 0, tick }) => {
+      const isRepeated = own.some((other) => other.tick === tick && other.number > number);
+      const isOutdated = latestDone !== undefined && latestDone.tick > tick && Date.now() - begunAt - ranMs > RECENT_MS;
+      return !['running', 'done', 'skipped'].includes(outcome) && !isRepeated && !isOutdated;
+    });
+    if (run === undefined || run.outcome === 'running') return [];
+    const replica = run.owner && nameOf(run.owner, processes);
+    return {
+      ...finding(...sentenceOf({ job, tick: timeOf(run), outcome: run.outcome, ranMs: run.ranMs, replica })),
+      job,
+    };
+  });
+}
+
 function otherPlaces({ processes }: Situation): readonly Finding[] {
   const here = processes.filter(isHere);
   const isSame = ({ owner }: SeenProcess): boolean =>
@@ -364,11 +392,4 @@ function capital(text: string): string {
 
 function count(number: number, one: string): string {
   return `${number.toLocaleString('en')} ${one}${number === 1 ? '' : 's'}`;
-}
-
-function duration(ms: number): string {
-  if (ms < 1_000) return `${Math.round(ms)} ms`;
-  const seconds = Math.round(ms / 1_000);
-  if (seconds < 120) return `${seconds} s`;
-  return seconds < 7_200 ? `${Math.round(seconds / 60)} minutes` : `${Math.round(seconds / 3_600)} hours`;
 }

@@ -48,7 +48,7 @@ export function logFindings(survey: Survey): void {
       const { keys, remedy, sentence } = finding;
       // The times and numbers in a sentence change, but its remedy does not. Without a key, the sentence names a process.
       const id = JSON.stringify([keys, remedy, keys.length === 0 && sentence.replace(/\d+/g, '')]);
-      if (told.has(id)) continue;
+      if (told.has(id) || finding.job !== undefined) continue;
       told.set(id, now);
       log.warn(`${sentence} ${remedy}`);
       findingChannel.publish({ service, ...finding });

@@ -1,5 +1,6 @@
 import type { ClaimReport } from '../core/inspection.js';
 import { holderOf, isLed, lengthOf, nameOf } from './diagnosis.js';
+import { timeOf } from './job-runs.js';
 import type { Survey } from './survey.js';
 
 const MAX_ROWS = 50;
@@ -22,6 +23,7 @@ export function pageState(
     services: surveys.map(({ name }) => name),
     findings: surveys.flatMap(({ findings, name }) => findings.map((finding) => ({ ...finding, service: name }))),
     processes: surveys.flatMap(processRows),
+    runs: surveys.flatMap(runRows),
     keys: {
       // How many keys begin with the prefix, how many all are, and how many of them have been read so far.
       matching: matches.reduce((total, { count }) => total + count, 0),
@@ -71,6 +73,13 @@ function processRows({ name: service, situation: { processes } }: Survey): reado
     // Those who may see this page need not know the keys of other applications.
     const losses = place === undefined ? process.losses.slice(0, 1) : [];
     return { service, name, application, version, place, ageMs, renewedMs, latencyMs, pauses, lossCount, losses };
+  });
+}
+
+function runRows({ name: service, situation: { processes, runs } }: Survey): readonly object[] {
+  return runs.map((run) => {
+    const { job, number, outcome, owner, ranMs } = run;
+    return { service, job, tick: timeOf(run), number, outcome, ranMs, process: owner && nameOf(owner, processes) };
   });
 }
 

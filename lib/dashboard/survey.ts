@@ -1,8 +1,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { QueueReport } from '../core/inspection.js';
-import type { LockManager } from '../core/lock-manager.js';
+import { type LockManager, runtimeOf } from '../core/lock-manager.js';
 import { readReport } from '../reports/process-report.js';
 import { diagnose, type Finding, isHere, type SeenProcess, type Situation } from './diagnosis.js';
+import { readRuns, type SeenRun, splitKeys } from './job-runs.js';
 
 /** A queue as the survey saw it last. */
 export interface KnownQueue extends QueueReport {
@@ -37,7 +38,7 @@ export class Survey {
   findings: readonly Finding[] = [];
   /** Called when the findings are new. */
   onRound = (): void => undefined;
-  /** Up to MAX_KEYS, from A to Z, so that a filter need not look at each. */
+  /** Up to MAX_KEYS, without those of jobs, from A to Z, so that a filter need not look at each. */
   keys: readonly string[] = [];
   isTruncated = false;
   /** The queues of the keys that were read. */
@@ -46,6 +47,7 @@ export class Survey {
   private readonly past: Situation[] = [];
   private readonly wanted = new Set<string>();
   private processes: readonly SeenProcess[] = [];
+  private runs: readonly SeenRun[] = [];
   private round: Promise<void> | undefined;
   private roundEndedAt = -Infinity;
   /** A round that takes long goes on, and the next one waits for it. */
@@ -120,6 +122,7 @@ export class Survey {
       backend: this.locks.backend.name,
       problem: this.failure ?? (isSilent ? `no answer within ${TIMEOUT_MS} ms` : undefined),
       processes: this.processes,
+      runs: this.runs,
       // As they were when they were read. While the backend is silent, it is not known who holds a key.
       queues: contended.map(({ key, holders, waiters, heldSince, readAt }) => ({
         key,
@@ -170,11 +173,13 @@ export class Survey {
       await nextTurn();
     }
     this.answeredAt = performance.now();
-    this.keys = sorted.toSorted();
+    const { ofJobs, others } = splitKeys(sorted.toSorted());
+    this.keys = others;
     // Those with waiting callers are read in each round anyway, also if the list has no room for them.
     for (const [key, { waiters }] of this.queues) if (waiters.length === 0 && !found.has(key)) this.queues.delete(key);
     const tookMs = this.answeredAt - startedAt;
     this.listDueAt = this.answeredAt + Math.max(LIST_INTERVAL_MS, INTERVAL_PER_COST * tookMs);
+    this.runs = await readRuns(runtimeOf(this.locks), ofJobs, this.runs);
   }
 
   /** Returns the keys that are read in this round: first those with waiting callers and those that viewers see. */

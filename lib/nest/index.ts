@@ -1,4 +1,10 @@
-export { type JobOptions, OnOneInstance, WithoutOverlapping } from './jobs/job.js';
+export {
+  currentTick,
+  type JobOptions,
+  OnOneInstance,
+  type OnOneInstanceOptions,
+  WithoutOverlapping,
+} from './jobs/decorators.js';
 export {
   LeaderElection,
   type LeaderElectionOptions,

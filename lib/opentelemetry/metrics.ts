@@ -4,7 +4,7 @@ import { wasPaused } from '../core/errors.js';
 import type { LockEvent } from '../core/events.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { acquiring, type LockTrace } from '../core/tracing.js';
-import { sitesOfJobs } from '../nest/jobs/job.js';
+import { sitesOfJobs } from '../nest/jobs/decorators.js';
 import { contendedHolds } from '../reports/contended-holds.js';
 import { type AttributesOf, attributesWith, errorTypeOf, NAME } from './attributes.js';
 import { listen } from './failing-sdk.js';
@@ -62,6 +62,12 @@ export function observeMetrics(meter: Meter, attributesOf: AttributesOf, stopped
         return instruments.renewalFailures.add(1, attributes());
       case 'release-failed':
         return instruments.releaseFailures.add(1, attributes());
+      case 'tick':
+        return instruments.ticks.add(1, {
+          ...attributesOf(event, []),
+          'lock.job': event.job,
+          'lock.job.outcome': event.outcome,
+        });
       default:
     }
   };
@@ -129,6 +135,7 @@ function createMetrics(meter: Meter) {
     held: present('held', '{lock}', 'Keys that are held now'),
     unavailable: count('unavailable', '{caller}', 'Calls that failed to acquire their lock'),
     losses: count('losses', '{lock}', 'Locks that were lost while they were held'),
+    ticks: count('job.ticks', '{tick}', 'Ticks of jobs, by what became of them'),
     renewalFailures: count(
       'renewal.failures',
       '{renewal}',

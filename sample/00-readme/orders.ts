@@ -16,3 +16,9 @@ export class Orders {
     this.parcels.push(id);
   }
 }
+
+/** Stands for a table into which the orders of each day are imported. */
+@Injectable()
+export class OrderArchive {
+  async replaceDay(_day: string): Promise<void> {}
+}

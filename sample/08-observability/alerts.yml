@@ -39,3 +39,12 @@ groups:
         annotations:
           summary: 'More than a tenth of the calls of {{ $labels.lock_site }} give up waiting for their lock.'
           action: Do less under the lock, lock smaller parts with a key for each, or raise waitMs.
+
+      - alert: JobDidNotRun
+        expr: >-
+          sum by (lock_job, lock_job_outcome) (lock_job_ticks_total{lock_job_outcome=~"died|missed|unknown"})
+          > (sum by (lock_job, lock_job_outcome) (last_over_time(lock_job_ticks_total[2m] offset 5m))
+          or 0 * sum by (lock_job, lock_job_outcome) (lock_job_ticks_total))
+        annotations:
+          summary: 'A tick of {{ $labels.lock_job }} did not run to its end ({{ $labels.lock_job_outcome }}).'
+          action: The log and the lock dashboard name the tick. Check whether its work is done.

@@ -121,3 +121,14 @@ it('the report of a process that has crashed is deleted by the first one that re
   expect(await reader.reports!()).toEqual([]);
   expect(await keysOf({ list: () => store.list('') })).toBe(0);
 });
+
+it('the queue of a key that no process asks for again is deleted by a process that has locks', async () => {
+  const { clock, store } = new World();
+  const [crashed, living] = [new CasBackend({ store }, { clock }), new CasBackend({ store }, { clock })];
+  await crashed.claim({ key: 'dead', id: '1', maxHolders: 1, leaseMs: LEASE }).attempt({ enqueue: false });
+  await crashed.claim({ key: 'kept', id: '2', maxHolders: 1, leaseMs: 600 * LEASE }).attempt({ enqueue: false });
+  await clock.pass(60_000);
+  await living.publish!('living', 'its report');
+  await clock.pass(0);
+  expect([await keysOf(living), await living.inspect('kept')]).toEqual([1, [expect.anything()]]);
+});

@@ -1,8 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import type { HoldingCaller, ReportedLoss, WaitingCaller } from '../../lib/reports/process-report.js';
+import type { SeenRun } from '../../lib/dashboard/job-runs.js';
 import { diagnose, type SeenProcess, type SeenQueue, type Situation } from '../../lib/dashboard/diagnosis.js';
 
-const calm: Situation = { at: 100_000, backend: 'redis', problem: undefined, processes: [], queues: [] };
+const calm: Situation = { at: 100_000, backend: 'redis', problem: undefined, processes: [], queues: [], runs: [] };
 
 function process(host: string, facts: Partial<SeenProcess> = {}): SeenProcess {
   return {
@@ -39,10 +40,37 @@ function queue(key: string, facts: Partial<SeenQueue> = {}): SeenQueue {
   return { key, owner, heldMs: 9_000, waiters: 1, waitingMs: 8_000, ...facts };
 }
 
+/** A run of long ago, on web-3. */
+function run(day: number, outcome: SeenRun['outcome'], facts: Partial<SeenRun> = {}): SeenRun {
+  const owner = { application: 'shop', host: 'web-3', pid: 1, site: undefined };
+  return {
+    job: 'Reports.sendDaily',
+    tick: `2020-12-${day}T06:00:00Z`,
+    number: 1,
+    outcome,
+    ranMs: 40_000,
+    owner,
+    begunAt: 0,
+    ...facts,
+  };
+}
+
 const ship = waits('stock:3', 'Orders.ship', { holds: ['order:7'] });
 const move = waits('order:7', 'Stock.move', { holds: ['stock:3'] });
 
 const incidents: readonly [name: string, now: Partial<Situation>, sentences: readonly string[]][] = [
+  [
+    'a run that died',
+    { runs: [run(25, 'running'), run(24, 'died'), run(23, 'done')] },
+    ['`Reports.sendDaily` of 2020-12-24 06:00 UTC died with web-3 after 40 s.'],
+  ],
+  [
+    'a tick that was missed just now',
+    { runs: [run(25, 'done'), run(24, 'missed', { begunAt: Date.now() })] },
+    ['`Reports.sendDaily` of 2020-12-24 06:00 UTC ran on no replica.'],
+  ],
+  ['a run that died and was repeated', { runs: [run(24, 'done', { number: 2 }), run(24, 'died')] }, []],
+  ['a run that failed long before one that is done', { runs: [run(25, 'done'), run(24, 'failed')] }, []],
   [
     'a holder that hangs',
     { processes: [process('web-1', { holding: [holds('order:7', 'Orders.ship')] })], queues: [queue('order:7')] },

@@ -1,134 +1,170 @@
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
-import { type Address } from '../support/backend-address.js';
+import { Dice } from '../simulation/kernel/dice.js';
 import { MovableClock } from '../support/movable-clock.js';
+import { OwnProcess } from '../support/own-process.js';
 import { startPostgres } from '../support/postgres-server.js';
 import { startRedisServer } from '../support/redis-server.js';
-import { until } from './apps.js';
+import { until } from '../support/until.js';
+import type { Message, Settings } from './jobs.process.js';
 
-/** `TICKS=300` makes a long run of it, of five minutes. */
-const TICKS = Number(process.env['TICKS'] ?? 30);
+/** Together 1,000 ticks. `SECONDS_OF_TICKS=1000` makes a long run of it, with one job and twenty times the faults. */
+const SECONDS = Number(process.env['SECONDS_OF_TICKS'] ?? 50);
+const JOBS = Math.ceil(1_000 / SECONDS);
 const SECOND = 1_000;
-/** Each fault takes up to this long, with the start of the next replica. */
-const FAULT_EVERY_MS = 5_000;
-const servers = { redis: startRedisServer, postgres: startPostgres };
 /** The clock of each replica, in seconds. */
 const CLOCKS = [0, -2, 1];
+const FAULTS = ['crash', 'pause', 'all are busy', 'deploy', 'restart of the server', 'crash of all'] as const;
+const servers = {
+  redis: () => startRedisServer({ config: { appendonly: 'yes' } }),
+  postgres: () => startPostgres(),
+};
 
-/** Replicas of `jobs.process.ts`, and how often each tick ran. */
+/** Replicas of `jobs.process.ts`, and what they have told of each run. */
 class Replicas {
-  readonly runs = new Map<string, number>();
-  readonly killedAt: number[] = [];
-  private readonly running: ChildProcess[] = [];
+  readonly told = new Map<string, string[]>();
+  readonly running: OwnProcess[] = [];
 
   constructor(
-    private readonly address: Address,
+    private readonly settings: Settings,
     private readonly clocks: readonly Pick<MovableClock, 'env'>[],
-    private readonly busyMs = 0,
   ) {}
 
-  async start(at: number): Promise<void> {
-    const child = fork(join(import.meta.dirname, 'jobs.process.ts'), [JSON.stringify(this.address), `${this.busyMs}`], {
-      execArgv: ['--disable-warning=ExperimentalWarning', '--import', './test/support/typescript.mjs'],
-      env: { ...process.env, ...this.clocks[at]!.env },
-    });
-    this.running[at] = child;
-    child.on('message', (key: string) => void this.runs.set(key, (this.runs.get(key) ?? 0) + 1));
-    await once(child, 'message');
+  /** Starts all replicas, or one, after the end of the one before. */
+  async start(signal: NodeJS.Signals = 'SIGKILL', only?: number): Promise<void> {
+    const replace = async ({ env }: Pick<MovableClock, 'env'>, at: number): Promise<void> => {
+      if (only !== undefined && only !== at) return;
+      await this.running[at]?.stop(signal);
+      const replica = new OwnProcess(join(import.meta.dirname, 'jobs.process.ts'), [JSON.stringify(this.settings)], {
+        env,
+      });
+      let isReady = false;
+      this.running[at] = replica;
+      replica.onMessage((message) => {
+        if (message === 'ready') isReady = true;
+        else this.hear(message as Exclude<Message, 'ready'>);
+      });
+      await until('the replica has started', () => isReady);
+    };
+    await Promise.all(this.clocks.map(replace));
   }
 
-  /** Kills a replica, stops it in order, or pauses it, and starts the next one in its place. */
-  async disturb(at: number, fault: 'kill' | 'stop' | 'pause'): Promise<void> {
-    const child = this.running[at]!;
-    if (fault === 'pause') {
-      child.kill('SIGSTOP');
-      await sleep(2 * SECOND);
-      child.kill('SIGCONT');
-      return;
-    }
-    if (fault === 'kill') this.killedAt.push(Date.now());
-    const ended = once(child, 'exit');
-    child.kill(fault === 'kill' ? 'SIGKILL' : 'SIGTERM');
-    await ended;
-    await this.start(at);
+  private hear([key, what]: Exclude<Message, 'ready'>): void {
+    this.told.set(key, [...(this.told.get(key) ?? []), what]);
   }
 
-  end(): void {
-    for (const child of this.running) child.kill('SIGKILL');
+  count(key: string, what: string): number {
+    return (this.told.get(key) ?? []).filter((each) => each === what).length;
   }
-}
 
-function keyOf(job: string, time: number): string {
-  return `Jobs.${job}@${new Date(time).toISOString().replace('.000', '')}`;
-}
-
-/** Disturbs replicas for as long as the ticks take. Returns the ticks that ran twice, and those that no kill excuses. */
-async function runTicks(kind: 'redis' | 'postgres', clocks: readonly MovableClock[]): Promise<unknown[][]> {
-  const server = await servers[kind]();
-  const replicas = new Replicas({ kind, port: server.port }, clocks);
-  try {
-    await Promise.all(CLOCKS.map((_, at) => replicas.start(at)));
-    await sleep(3 * SECOND);
-    const first = Math.ceil(Date.now() / SECOND) * SECOND;
-    const last = first + (TICKS - 1) * SECOND;
-    for (let n = 0; Date.now() < last; n += 1) {
-      const next = Date.now() + FAULT_EVERY_MS;
-      await replicas.disturb(n % CLOCKS.length, (['kill', 'stop', 'pause'] as const)[(n % 4) % 3]!);
-      await sleep(Math.max(0, Math.min(next, last) - Date.now()));
-    }
-    // The slowest clock reaches the last tick.
-    await sleep(4 * SECOND);
-
-    const ticks = Array.from({ length: TICKS }, (_, n) => first + n * SECOND);
-    const missed = ticks.filter((tick) => !replicas.runs.has(keyOf('eachSecond', tick)));
-    const excuse = (tick: number): number => replicas.killedAt.findIndex((time) => Math.abs(time - tick) < 3 * SECOND);
-    const twice = [...replicas.runs].flatMap(([key, runs]) => (runs > 1 && key.endsWith('Z') ? key : []));
-    // A kill excuses one tick.
-    return [twice, missed.filter((tick, n) => excuse(tick) < 0 || missed.map(excuse).indexOf(excuse(tick)) !== n)];
-  } finally {
-    replicas.end();
-    await server.stop();
+  async end(): Promise<void> {
+    await Promise.all(this.running.map((replica) => replica.stop()));
   }
 }
 
-it('each tick and the job at the start run once, while all replicas are busy for 1.5 of 3 seconds', async () => {
-  const server = await startRedisServer();
-  const replicas = new Replicas({ kind: 'redis', port: server.port }, [{ env: {} }, { env: {} }], 1_500);
-  try {
-    await Promise.all([replicas.start(0), replicas.start(1)]);
-    const first = Math.ceil(Date.now() / (3 * SECOND)) * 3 * SECOND;
-    const ticks = Array.from({ length: 5 }, (_, n) => keyOf('eachThirdSecond', first + n * 3 * SECOND));
-    await until(() => replicas.runs.has(ticks.at(-1)!));
-    // Another replica could run the last tick now.
-    await sleep(3 * SECOND);
-    const expected = ['Jobs.atStart@start', ...ticks];
-    expect(expected.map((key) => [key, replicas.runs.get(key)])).toEqual(expected.map((key) => [key, 1]));
-  } finally {
-    replicas.end();
-    await server.stop();
-  }
-});
+function keyOf(job: number, time: number): string {
+  return `job ${job}@${new Date(time).toISOString().replace('.000', '')}`;
+}
 
-it(
-  'each tick runs once on Redis and on PostgreSQL, while replicas are killed, stopped, paused and started',
-  async () => {
-    const clocks = CLOCKS.map((seconds) => {
-      const clock = new MovableClock();
-      clock.move(seconds);
-      return clock;
-    });
+it.concurrent.each(['redis', 'postgres'] as const)(
+  'each of 1,000 ticks runs once on %s, or is reported, while replicas and the server crash, pause and restart',
+  async (kind) => {
+    const seed = Number(process.env['SEED'] ?? 1);
+    const dice = new Dice(seed);
+    const clocks = CLOCKS.map(() => new MovableClock());
+    clocks.forEach((clock, at) => clock.move(CLOCKS[at]!));
+    const server = await servers[kind]();
+    const replicas = new Replicas({ address: { kind, port: server.port }, jobs: JOBS, busyMs: 0 }, clocks);
+    /** Times in which no tick can run. */
+    const gaps: { readonly from: number; readonly until: number }[] = [];
+    const disturb = async (fault: (typeof FAULTS)[number]): Promise<void> => {
+      const [at, ms, from] = [dice.below(CLOCKS.length), 2_000 + dice.below(3_000), Date.now()];
+      if (fault === 'crash') await replicas.start('SIGKILL', at);
+      else if (fault === 'deploy') for (const each of CLOCKS.keys()) await replicas.start('SIGTERM', each);
+      else if (fault === 'all are busy')
+        await Promise.all([sleep(ms), ...replicas.running.map((each) => each.send(ms))]);
+      else if (fault === 'pause') {
+        replicas.running[at]!.pause();
+        await sleep(ms);
+        replicas.running[at]!.resume();
+      } else {
+        await (fault === 'crash of all'
+          ? replicas.start()
+          : server
+              .kill()
+              .then(() => sleep(ms))
+              .then(() => server.restart()));
+        gaps.push({ from, until: Date.now() });
+      }
+    };
     try {
-      const found = await Promise.all([runTicks('redis', clocks), runTicks('postgres', clocks)]);
-      expect(found).toEqual([
-        [[], []],
-        [[], []],
-      ]);
+      await replicas.start();
+      await until('the first ticks have run', () => replicas.told.size > 5 * JOBS);
+      const first = Math.ceil(Date.now() / SECOND) * SECOND + 3 * SECOND;
+      for (let count = 0; count < FAULTS.length || Date.now() < first + SECONDS * SECOND; count += 1) {
+        await sleep(dice.below(2_000));
+        await disturb(FAULTS[count] ?? dice.oneOf(...FAULTS));
+      }
+      const ticks = Array.from({ length: Math.floor((Date.now() - first) / SECOND) }, (_, n) => first + n * SECOND);
+      const keysOf = (times: readonly number[]) =>
+        times.flatMap((time) => Array.from({ length: JOBS }, (_, job) => keyOf(job, time)));
+      const has = (key: string, ...whats: string[]): boolean => whats.some((what) => replicas.count(key, what) > 0);
+      // The first job repeats a run that has died.
+      const runsOf = (key: string): string[] =>
+        key.startsWith('job 0@') && has(key, 'died') ? [key, `${key}#2`] : [key];
+      const open = (): string[] =>
+        keysOf(ticks)
+          .flatMap(runsOf)
+          .filter((key) => !has(key, 'ended', 'died', 'missed'));
+      await until('each tick has an outcome', () => sleep(500).then(() => open().length === 0), 120_000).catch(
+        () => undefined,
+      );
+
+      // A tick is worth running for 30 s. On a busy machine, the replicas may need longer to start.
+      const hadReplica = ticks.filter(
+        (tick) =>
+          !gaps.some(
+            (gap) =>
+              tick > gap.from - 10 * SECOND && tick < gap.until - 15 * SECOND && gap.until - gap.from > 10 * SECOND,
+          ),
+      );
+      const all = [...replicas.told.keys()].filter((key) => key.startsWith('job'));
+      const died = all.filter((key) => has(key, 'died'));
+      console.log(
+        `${kind}, seed ${seed}: ${ticks.length * JOBS} ticks, ${died.length} died, ${all.filter((key) => has(key, 'missed')).length} missed`,
+      );
+      expect({
+        withoutOutcome: open(),
+        twice: all.filter(
+          (key) => replicas.count(key, 'began') + replicas.count(key, 'missed') > 1 || replicas.count(key, 'died') > 1,
+        ),
+        missed: keysOf(hadReplica).filter((key) => has(key, 'missed', 'unknown')),
+        hasDeaths: died.length > 0,
+      }).toEqual({ withoutOutcome: [], twice: [], missed: [], hasDeaths: true });
     } finally {
+      await replicas.end();
+      await server.stop();
       for (const clock of clocks) clock.remove();
     }
   },
-  90_000 + TICKS * 2 * SECOND,
+  600_000 + SECONDS * SECOND,
 );
+
+it.concurrent('the job at the start runs once, although all replicas are busy then', async () => {
+  const server = await startRedisServer();
+  const replicas = new Replicas({ address: { kind: 'redis', port: server.port }, jobs: 0, busyMs: 1_500 }, [
+    { env: {} },
+    { env: {} },
+  ]);
+  try {
+    await replicas.start();
+    await until('the job has ended', () => replicas.count('Start.migrate@start', 'done') > 0);
+    // The other replica could run it now.
+    await sleep(3 * SECOND);
+    expect([...replicas.told]).toEqual([['Start.migrate@start', ['began', 'ended', 'done']]]);
+  } finally {
+    await replicas.end();
+    await server.stop();
+  }
+});

@@ -6,7 +6,6 @@ import { CronTime } from 'cron';
 import {
   type BackendClaim,
   type ClaimRequest,
-  LockBackendError,
   LockModule,
   LockService,
   OnOneInstance,
@@ -235,36 +234,6 @@ describe('@OnOneInstance', () => {
     const tick = 'Jobs.report@2026-12-24T06:00:00Z';
     afterEach(() => void jest.useRealTimers());
 
-    it.each([
-      { lateSeconds: 5, expected: [[tick], []] },
-      { lateSeconds: 35, expected: [[], [expect.stringContaining(`Skipped ${tick}`)]] },
-    ])('skips the tick if another replica may have run it: $lateSeconds s late', async ({ lateSeconds, expected }) => {
-      const log = new Log();
-      jest.useFakeTimers({ now: new Date('2026-12-24T05:59:59Z') });
-      await startReplicas(1, [Jobs], log);
-      jest.setSystemTime(Date.now() + lateSeconds * 1_000);
-      await jest.advanceTimersByTimeAsync(1_000);
-      expect([runs, log.warnings]).toEqual(expected);
-    });
-
-    it.each([
-      { awaySeconds: 25, expected: [tick], errors: 0 },
-      { awaySeconds: 35, expected: [], errors: 2 },
-    ])(
-      'asks for the tick until the backend answers: after $awaySeconds s',
-      async ({ awaySeconds, expected, errors }) => {
-        jest.useFakeTimers({ now: new Date('2026-12-24T05:59:59Z') });
-        const upAt = Date.now() + (1 + awaySeconds) * 1_000;
-        const backend = new WatchedBackend(() => {
-          if (Date.now() < upAt) throw new Error('no connection');
-        });
-        const log = new Log();
-        await startReplicas(2, [Jobs], log, { backend });
-        await jest.advanceTimersByTimeAsync(50_000);
-        expect([runs, log.errors]).toEqual([expected, Array(errors).fill(expect.any(LockBackendError))]);
-      },
-    );
-
     it('runs a job for a date once', async () => {
       @Injectable()
       class Christmas {
@@ -307,10 +276,13 @@ describe('@OnOneInstance', () => {
     try {
       const log = new Log();
       // Another replica may have run the tick, and its key is free again.
-      const backend = new WatchedBackend(() => jest.setSystemTime(Date.now() + 300_000));
+      const backend = new WatchedBackend(() => jest.setSystemTime(Date.now() + 900_000));
       await startReplicas(1, [Jobs], log, { backend });
       await jest.advanceTimersByTimeAsync(60_000);
-      expect([runs, log.warnings]).toEqual([[], [expect.stringContaining('Skipped Jobs.report@')]]);
+      expect([runs, log.errors]).toEqual([
+        [],
+        expect.arrayContaining([expect.stringContaining('It is not known whether `Jobs.report` of')]),
+      ]);
     } finally {
       jest.useRealTimers();
     }
@@ -333,7 +305,10 @@ describe('@OnOneInstance', () => {
       // Another replica has run the job meanwhile, and its key is free again.
       jest.setSystemTime(Date.now() + 68_000);
       await jest.advanceTimersByTimeAsync(2_000);
-      expect([runs, log.warnings]).toEqual([[], [expect.stringContaining('Skipped Jobs.report@start')]]);
+      expect([runs, log.errors]).toEqual([
+        [],
+        [expect.stringContaining('not known whether `Jobs.report` of the start')],
+      ]);
       await replica.get(Jobs).report();
       expect(runs).toEqual(['Jobs.report@start']);
     } finally {

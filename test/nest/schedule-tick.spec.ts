@@ -1,7 +1,9 @@
 import 'reflect-metadata';
 import { describe, expect, it } from '@jest/globals';
 import { Interval, Timeout } from '@nestjs/schedule';
-import { ScheduleTicks } from '../../lib/nest/jobs/tick.js';
+import { ScheduleTicks } from '../../lib/nest/jobs/which-tick.js';
+
+const withoutCron = (): ScheduleTicks => new ScheduleTicks(undefined as never);
 
 describe('the ticks of an interval', () => {
   const scheduled = (timeout: number): object => {
@@ -11,7 +13,7 @@ describe('the ticks of an interval', () => {
   };
 
   it('have names of their own, although timers are late or a little early', () => {
-    const ticks = new ScheduleTicks();
+    const ticks = withoutCron();
     const method = scheduled(100);
     const names = new Set<string>();
     for (let n = 0, now = 1_700_000_000_000; n < 20_000; n += 1, now += 99 + (n % 5)) {
@@ -23,7 +25,7 @@ describe('the ticks of an interval', () => {
   it('have the same names in replicas that start within the interval, and are kept until the last one may ask', () => {
     const method = scheduled(60_000);
     const start = 1_700_000_040_000;
-    const [one, other] = [new ScheduleTicks(), new ScheduleTicks()];
+    const [one, other] = [withoutCron(), withoutCron()];
     const first = one.present(method, undefined, start);
     expect(other.present(method, undefined, start + 45_000)!.name).toBe(first!.name);
     // A replica that was paused asks late, and takes the nearest number.
@@ -39,7 +41,7 @@ describe('the ticks of an interval', () => {
     // From its first ring on, the second timer makes the ticks.
     { apartMs: 45_000, count: 101 },
   ])('are as many if a job is registered twice, and its timers ring $apartMs ms apart', ({ apartMs, count }) => {
-    const ticks = new ScheduleTicks();
+    const ticks = withoutCron();
     const method = scheduled(60_000);
     const names = new Set<string>();
     for (let n = 0, now = 1_700_000_000_000; n < 100; n += 1, now += 60_000) {
@@ -50,7 +52,7 @@ describe('the ticks of an interval', () => {
 
   it('are those of the topmost schedule decorator, which is the only one that Nest registers', () => {
     const method = scheduled(60_000);
-    const tick = (): string => new ScheduleTicks().present(method, undefined, 1_700_000_000_000)!.name;
+    const tick = (): string => withoutCron().present(method, undefined, 1_700_000_000_000)!.name;
     Timeout(1)({}, 'method', { value: method });
     expect(tick()).toBe('start');
     Interval(60_000)({}, 'method', { value: method });

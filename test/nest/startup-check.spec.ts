@@ -14,7 +14,7 @@ import { ModuleRef, REQUEST } from '@nestjs/core';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Locked, type LockedOptions, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { ScheduledJob } from '../../lib/nest/jobs/job.js';
+import { ScheduledJob } from '../../lib/nest/jobs/decorators.js';
 import { errorOf, Log, problemsOf, start, until } from './apps.js';
 
 const problems = (metadata: ModuleMetadata): Promise<string[]> => problemsOf(withLocks(metadata));

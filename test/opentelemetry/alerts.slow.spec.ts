@@ -2,11 +2,12 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type INestApplication, Module } from '@nestjs/common';
+import { type INestApplication, Injectable, Module } from '@nestjs/common';
+import { Timeout } from '@nestjs/schedule';
 import { metrics } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import { LockModule, LockService } from 'nestjs-locked';
+import { LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { start } from '../nest/apps.js';
@@ -20,6 +21,14 @@ const RULES = readFileSync(join(import.meta.dirname, '../../sample/08-observabil
   /^ +for: .*\n/gm,
   '',
 );
+
+@Injectable()
+class Jobs {
+  /** The test calls it, in place of the schedule. */
+  @Timeout(0)
+  @OnOneInstance()
+  async migrate(): Promise<void> {}
+}
 
 describe('the alert rules', () => {
   let redis: RedisServer;
@@ -44,7 +53,10 @@ describe('the alert rules', () => {
   /** Starts an application that has used a lock, and expects that no alert fires. */
   async function calm(): Promise<void> {
     const backend = new RedisBackend({ url: redis.url, onWarning: () => undefined });
-    @Module({ imports: [LockModule.forRoot({ backend, drainMs: 100 }), LockTelemetryModule.forRoot()] })
+    @Module({
+      imports: [LockModule.forRoot({ backend, drainMs: 100 }), LockTelemetryModule.forRoot()],
+      providers: [Jobs],
+    })
     class AppModule {}
     app = await start({ imports: [AppModule] });
     locks = app.get(LockService);
@@ -63,6 +75,10 @@ describe('the alert rules', () => {
     void locks.run('hangs', { site: 'Orders.cancel', waitMs: 600_000 }, () => never).catch(() => undefined);
     await fires('LockHolderHangs');
     expect(await prometheus.alerts()).toEqual(['LockHolderHangs']);
+
+    // More than 30 s after it was due.
+    await app.get(Jobs).migrate();
+    await fires('JobDidNotRun');
 
     const tries = async (): Promise<unknown> =>
       Promise.all(Array.from({ length: 20 }, () => locks.tryAcquire('hangs', { site: 'Orders.look' })));

@@ -14,12 +14,13 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   // What a process tells the others about itself.
   reports: ['core'],
   memory: ['core'],
+  jobs: ['core'],
   redis: ['core', 'ioredis'],
   zookeeper: ['core', 'reports', 'zookeeper'],
   cas: ['core', 'reports', 'better-sqlite3', 'mysql2', 'pg'],
   // The backend in memory is the default, and the only one that nest imports.
-  nest: ['core', 'memory', 'reports', ...nest],
-  dashboard: ['core', 'nest', 'reports', ...nest],
+  nest: ['core', 'jobs', 'memory', 'reports', ...nest],
+  dashboard: ['core', 'jobs', 'nest', 'reports', ...nest],
   opentelemetry: ['core', 'nest', 'reports', '@nestjs/common', '@nestjs/core', '@opentelemetry/api'],
   terminus: ['core', 'nest', '@nestjs/common', '@nestjs/core', '@nestjs/terminus'],
   // Transactions in SQLite take turns with a lock in memory.

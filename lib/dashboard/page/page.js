@@ -102,6 +102,8 @@ function showState() {
   document.title = length === 0 ? 'Locks' : `(${length}) Locks`;
   show('diagnosis', ...diagnosis(state));
   show('keys', ...keys(state.keys));
+  byId('jobs').hidden = state.runs.length === 0;
+  show('jobs', make('h2', {}, 'Jobs'), runs(state.runs));
   show('processes', processes(state.processes));
   byId('queue').hidden = location.hash.length < 2;
   show('queue', ...queue(state.queue));
@@ -136,6 +138,21 @@ function keys({ isTruncated, matching, rows }) {
     `${isHanging ? 'hangs' : ''}${serviceText(service)}`,
   ]);
   return [make('p', { class: 'soft' }, number), tableOf(['Key', 'Waiting', 'Held by', 'Held for', ''], table)];
+}
+
+function runs(all) {
+  const rows = all.map(({ job, number, outcome, process = '', ranMs, service, tick }, index) => [
+    job === all[index - 1]?.job ? '' : make('span', { class: 'key' }, `${visible(job)}${serviceText(service)}`),
+    `${tick}${number > 1 ? `, run ${number}` : ''}`,
+    make(
+      'span',
+      /^(running|done|skipped)$/.test(outcome) ? {} : { class: 'problem' },
+      outcome.replace('died', 'died with its replica'),
+    ),
+    visible(process),
+    ranMs === undefined ? '' : duration(ranMs),
+  ]);
+  return tableOf(['Job', 'Tick', 'Outcome', 'Replica', 'Ran for'], rows);
 }
 
 function processes(all) {

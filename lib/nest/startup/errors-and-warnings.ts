@@ -3,7 +3,7 @@ import { Inject, Injectable, Logger, type OnModuleDestroy, type OnModuleInit } f
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigError } from '../../core/errors.js';
 import { importedLockModules, type ImportedLockModule } from '../imported-modules.js';
-import { ScheduledJob } from '../jobs/job.js';
+import { ScheduledJob } from '../jobs/decorators.js';
 import { declarationsOf, type LockedDeclaration } from '../locked/metadata.js';
 import { reportHandlers } from '../locked/abandoned-requests.js';
 import { hasLockService, type LockService, withoutService } from '../service.js';

@@ -1,4 +1,7 @@
 import type { ModulesContainer } from '@nestjs/core';
+import type { MissedTicks } from '../../jobs/missed-ticks.js';
+import { LATE_MS, type Tick } from '../../jobs/tick-runner.js';
+import { type CronTime, latestTick, nameOfTick, type Timetable, timetableOf } from '../../jobs/timetable.js';
 import { findProvided } from '../startup/find-providers.js';
 
 /** What is used here of `SchedulerRegistry` of `@nestjs/schedule`, and of the package `cron`. */
@@ -7,14 +10,9 @@ interface SchedulerRegistry {
 }
 interface CronJob {
   readonly waitForCompletion?: boolean;
-  readonly cronTime: {
-    /** An expression, or the only date of the job. */
-    readonly source: unknown;
-    readonly realDate: boolean;
-    readonly timeZone?: string;
-    readonly utcOffset?: number;
-    getNextDateFrom(start: Date, zone: string | number | undefined): { toMillis(): number };
-  };
+  readonly cronTime: CronTime;
+  /** Whether its timer runs. */
+  readonly isActive?: boolean;
   /** Whether it calls its method now. */
   readonly isCallbackRunning?: boolean;
   /** When it ran last. The job sets it just before it calls the method. */
@@ -23,7 +21,13 @@ interface CronJob {
 
 /** What `@Cron`, `@Interval` and `@Timeout` write into the metadata of a method. */
 interface Schedule {
-  readonly cron?: { readonly cronTime: unknown; readonly name?: string };
+  readonly cron?: {
+    readonly cronTime: unknown;
+    readonly name?: string;
+    readonly timeZone?: string;
+    readonly utcOffset?: number;
+    readonly disabled?: boolean;
+  };
   readonly interval?: { readonly timeout: number };
   readonly timeout?: { readonly timeout: number };
 }
@@ -31,23 +35,7 @@ interface Schedule {
 /** The decorators by the type that they write. */
 const KINDS = [undefined, 'CRON', 'TIMEOUT', 'INTERVAL'] as const;
 
-export interface Tick {
-  /** The time for which it was planned, in ISO format, or `'start'` for `@Timeout`. All replicas find the same one. */
-  readonly name: string;
-  /** When this replica was due to run it, by the system clock. */
-  readonly dueAt: number;
-  /** How long the replica that runs it keeps its key, in milliseconds. */
-  readonly keptMs: number;
-}
-
 const SECOND = 1_000;
-/**
- * How late a replica may begin a tick, in milliseconds. Later, the key of the tick may be free again, although another
- * replica has run it.
- */
-export const MAX_LATE_MS = 30 * SECOND;
-/** Other replicas may be late, and due up to 30 s later: by their clocks, or because they started later. */
-const KEPT_MS = MAX_LATE_MS + 30 * SECOND;
 /** Longer intervals are rare, and longer leases are not possible. */
 const MAX_KEPT_MS = 2 ** 30;
 
@@ -63,6 +51,8 @@ export class ScheduleTicks {
   private last = Number.NaN;
   private lastAt = 0;
 
+  constructor(private readonly missed: Pick<MissedTicks, 'called'>) {}
+
   /**
    * Returns the present tick, even if the call itself is late. undefined: the method has no schedule, or `@Cron` does not
    * make this call. `now` is the time by the system clock.
@@ -73,20 +63,20 @@ export class ScheduleTicks {
       const { startedAt } = this;
       // Later calls are not those of the schedule.
       this.startedAt = undefined;
-      return { name: 'start', dueAt: startedAt === undefined ? now : startedAt + timeout.timeout, keptMs: KEPT_MS };
+      return singleTick('start', startedAt === undefined ? now : startedAt + timeout.timeout);
     }
     if (interval !== undefined) {
       // Replicas start at any time within the interval, and a late call gets the nearest number.
-      const keptMs = Math.min(KEPT_MS + 2 * interval.timeout, MAX_KEPT_MS);
-      return { name: iso(this.intervalTick(interval.timeout, now)), dueAt: now, keptMs };
+      return singleTick(nameOfTick(this.intervalTick(interval.timeout, now)), now, 2 * interval.timeout);
     }
     const job = cron && modules && callingJob(cron, modules, now);
     if (job === undefined) return undefined;
-    const due = latestTick(job, now);
+    const timetable = job.cronTime.realDate ? undefined : timetableOf(job.cronTime);
+    const due = timetable === undefined ? Number(job.cronTime.source) : latestTick(timetable, now);
     // The job calls the method once. If the system clock is set back, it repeats the tick.
     if (!job.isCallbackRunning && this.lastCronTick === due) return undefined;
     this.lastCronTick = due;
-    return { name: iso(due), dueAt: due, keptMs: KEPT_MS };
+    return timetable === undefined ? singleTick(nameOfTick(due), due) : this.missed.called(timetable, due);
   }
 
   /** Counts intervals since 1970. Each replica has its own phase, so that none of its ticks is near the next number. */
@@ -100,6 +90,26 @@ export class ScheduleTicks {
     }
     return this.last * intervalMs;
   }
+}
+
+/** Returns a tick without a timetable. Other replicas may be late, and due up to 30 s and `spreadMs` later. */
+function singleTick(name: string, dueAt: number, spreadMs = 0): Tick {
+  const keptMs = Math.min(2 * LATE_MS + spreadMs, MAX_KEPT_MS);
+  return { name, dueAt, worthUntil: dueAt + LATE_MS, knownMs: LATE_MS, keptMs };
+}
+
+/** Returns whether a method has `@Cron` with an expression, and not with a date. */
+export function hasTimetable(method: object): boolean {
+  return typeof scheduleOf(method).cron?.cronTime === 'string';
+}
+
+/** Returns the timetable of such a method. undefined: its job is not registered yet, or does not run. */
+export function activeTimetable(method: object, modules: ModulesContainer): Timetable | undefined {
+  const { cron } = scheduleOf(method);
+  // A job without a name cannot be told from another one with the same times.
+  if (cron === undefined || (cron.disabled && cron.name === undefined)) return undefined;
+  const job = jobsOf(cron, modules).find(({ isActive }) => isActive);
+  return job === undefined || job.cronTime.realDate ? undefined : timetableOf(job.cronTime);
 }
 
 /** Returns one for each `ScheduleModule.forRoot()` that the application imports. Each of them registers all jobs. */
@@ -124,15 +134,8 @@ function scheduleOf(method: object): Schedule {
 }
 
 /** Returns the job that makes this call, or has made one within a second. undefined: the application makes it itself. */
-function callingJob(
-  { cronTime, name }: NonNullable<Schedule['cron']>,
-  modules: ModulesContainer,
-  now: number,
-): CronJob | undefined {
-  const recent = schedulerRegistriesIn(modules)
-    .flatMap((registry) => [...registry.getCronJobs()])
-    .filter(([each, job]) => (name === undefined ? isSameTime(job.cronTime.source, cronTime) : each === name))
-    .map(([, job]) => job)
+function callingJob(cron: NonNullable<Schedule['cron']>, modules: ModulesContainer, now: number): CronJob | undefined {
+  const recent = jobsOf(cron, modules)
     .filter((job) => isCalling(job) || now - Number(job.lastDate()) < SECOND)
     .toSorted((a, b) => Number(b.lastDate()) - Number(a.lastDate()));
   // If another decorator calls the method later, the job no longer counts as running.
@@ -144,26 +147,15 @@ function isCalling({ isCallbackRunning = false, waitForCompletion = false }: Cro
   return isCallbackRunning && !waitForCompletion;
 }
 
-/** Compares two expressions, or two dates. */
-function isSameTime(one: unknown, other: unknown): boolean {
-  return one === other || Number(one) === Number(other);
-}
-
-/** Returns when the job was due last. Doubles the time to look back until it finds a tick, then halves it. */
-function latestTick({ cronTime }: CronJob, now: number): number {
-  if (cronTime.realDate) return Number(cronTime.source);
-  // `cron` takes an offset of 0 for none.
-  const zone = cronTime.timeZone ?? (cronTime.utcOffset || 'UTC');
-  const after = (time: number): number => cronTime.getNextDateFrom(new Date(time), zone).toMillis();
-  let backMs = SECOND;
-  while (after(now - backMs) > now) backMs *= 2;
-  let from = now - backMs;
-  for (let stepMs = backMs / 2; stepMs >= SECOND; stepMs /= 2) {
-    if (after(from + stepMs) <= now) from += stepMs;
-  }
-  return after(from);
-}
-
-function iso(time: number): string {
-  return new Date(time).toISOString().replace('.000', '');
+/** Returns the registered jobs that may be that of a method: those with its name, or else those with its times. */
+function jobsOf(cron: NonNullable<Schedule['cron']>, modules: ModulesContainer): readonly CronJob[] {
+  const { cronTime, name, timeZone, utcOffset } = cron;
+  const ownZone = timeZone ?? utcOffset ?? Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const hasSameTimes = ({ source, ...zone }: CronTime): boolean =>
+    (source === cronTime || Number(source) === Number(cronTime)) &&
+    (zone.timeZone ?? zone.utcOffset ?? ownZone) === ownZone;
+  return schedulerRegistriesIn(modules)
+    .flatMap((registry) => [...registry.getCronJobs()])
+    .filter(([each, job]) => (name === undefined ? hasSameTimes(job.cronTime) : each === name))
+    .map(([, job]) => job);
 }

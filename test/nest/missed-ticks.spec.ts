@@ -1,0 +1,236 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { type INestApplication, Injectable, type Provider, type Type } from '@nestjs/common';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import {
+  currentTick,
+  type LockEvent,
+  LockModule,
+  LockService,
+  OnOneInstance,
+  type OnOneInstanceOptions,
+  WithoutOverlapping,
+} from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { NightlyImport } from '../../sample/00-readme/nightly-import.js';
+import { OrderArchive } from '../../sample/00-readme/orders.js';
+import { Network } from '../core/world.js';
+import { create, Log } from './apps.js';
+
+const SECOND = 1_000;
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+
+/** Replicas of an application on a backend that keeps its data, with the timers of jest. */
+class Shop {
+  /** The planned time of each run, such as `'24 06:00:00'`. */
+  readonly runs: string[] = [];
+  readonly events: (LockEvent & { readonly type: 'tick' })[] = [];
+  readonly log = new Log();
+  readonly replicas: { readonly app: INestApplication; readonly network: Network }[] = [];
+  work = async (): Promise<unknown> => undefined;
+
+  constructor(private readonly memory = new MemoryBackend({ expires: true })) {}
+
+  job(options: OnOneInstanceOptions = {}, expression = '0 6 * * *', apart: MethodDecorator = () => undefined): Type {
+    const run = (): Promise<unknown> => {
+      this.runs.push(timeOf(currentTick()));
+      return this.work();
+    };
+    @Injectable()
+    class Reports {
+      @Cron(expression, { timeZone: 'UTC', name: 'send' })
+      @OnOneInstance(options)
+      @apart
+      async send(): Promise<void> {
+        await run();
+      }
+    }
+    return Reports;
+  }
+
+  async start(...providers: readonly Provider[]): Promise<INestApplication> {
+    const network = new Network(this.memory);
+    const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: network })];
+    const app = await create({ imports, providers: [...providers] }, this.log);
+    this.replicas.push({ app, network });
+    app.get(LockService).subscribe((event) => event.type === 'tick' && this.events.push(event));
+    await app.init();
+    await pass(SECOND);
+    return app;
+  }
+
+  /** With `crash`, the backend hears nothing more of the replica. */
+  async stop(how: 'close' | 'crash' = 'close'): Promise<void> {
+    const { app, network } = this.replicas.shift()!;
+    if (how === 'crash') network.fate = () => 'not sent';
+    await Promise.all([app.close(), pass(15 * SECOND)]);
+  }
+
+  get outcomes(): readonly string[] {
+    return this.events.map(({ outcome, plannedAt }) => `${timeOf(plannedAt)} ${outcome}`);
+  }
+}
+
+const timeOf = (date: Date | undefined): string => date?.toISOString().slice(8, 19).replace('T', ' ') ?? 'no tick';
+const pass = (ms: number): Promise<void> => jest.advanceTimersByTimeAsync(ms);
+const passUntil = (time: string): Promise<void> => pass(Date.parse(`2026-12-${time.replace(' ', 'T')}Z`) - Date.now());
+
+/** Lets time pass without a timer, as a blocked event loop does. */
+const block = (ms: number): void => jest.setSystemTime(Date.now() + ms);
+
+let shop: Shop;
+
+describe('a job with @OnOneInstance', () => {
+  beforeEach(() => {
+    jest.useFakeTimers({ now: new Date('2026-12-24T05:59:00Z') });
+    shop = new Shop();
+  });
+  afterEach(async () => {
+    while (shop.replicas.length > 0) await shop.stop();
+    jest.useRealTimers();
+  });
+
+  it('runs its tick late if all replicas were busy', async () => {
+    await shop.start(shop.job());
+    await shop.start(shop.job());
+    block(5 * MINUTE);
+    await pass(2 * MINUTE);
+    expect([shop.runs, shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00'], ['24 06:00:00 done'], []]);
+  });
+
+  it('runs the ticks that the schedule has left out meanwhile, and reports those that are older than 30 s', async () => {
+    await shop.start(shop.job({}, '*/20 * * * * *'));
+    block(65 * SECOND);
+    await pass(20 * SECOND);
+    expect(shop.runs.toSorted()).toEqual(['24 06:00:00', '24 06:00:20']);
+    expect(shop.outcomes.filter((each) => each.endsWith('missed'))).toEqual([
+      '24 05:59:20 missed',
+      '24 05:59:40 missed',
+    ]);
+  });
+
+  it('does not make up for the time in which the application had stopped it', async () => {
+    const app = await shop.start(shop.job({}, '*/10 * * * * *'));
+    const job = app.get(SchedulerRegistry).getCronJob('send');
+    await job.stop();
+    await passUntil('24 05:59:35');
+    job.start();
+    await pass(10 * SECOND);
+    expect(shop.outcomes).toEqual(['24 05:59:40 done']);
+  });
+
+  it.each([
+    { backAt: '06:00:25', options: {}, outcome: 'done' },
+    { backAt: '06:00:35', options: {}, outcome: 'missed' },
+    { backAt: '06:04:00', options: { catchUpMs: 5 * MINUTE }, outcome: 'done' },
+    { backAt: '06:06:00', options: { catchUpMs: 5 * MINUTE }, outcome: 'missed' },
+  ])('is $outcome with $options if the backend is back at $backAt', async ({ backAt, options, outcome }) => {
+    await shop.start(shop.job(options));
+    await shop.start(shop.job(options));
+    for (const { network } of shop.replicas) network.fate = () => 'not sent';
+    await passUntil(`24 ${backAt}`);
+    for (const { network } of shop.replicas) network.fate = () => 'answered';
+    await pass(MINUTE);
+    expect([shop.runs.length, shop.outcomes]).toEqual([Number(outcome === 'done'), [`24 06:00:00 ${outcome}`]]);
+    expect(shop.log.errors).toEqual(
+      outcome === 'done' ? [] : [expect.stringContaining('`Reports.send` of 2026-12-24T06:00:00Z ran on no replica.')],
+    );
+  });
+
+  it('catches up on the latest tick once, and reports those before (recipe "import each night")', async () => {
+    const days: string[] = [];
+    const providers = [
+      NightlyImport,
+      { provide: OrderArchive, useValue: { replaceDay: async (day: string) => days.push(day) } },
+    ];
+    await shop.start(...providers);
+    await shop.stop('crash');
+    await passUntil('26 14:00:00');
+    await Promise.all([shop.start(...providers), shop.start(...providers)]);
+    await shop.stop();
+    await shop.start(...providers);
+    await pass(MINUTE);
+    expect([days, shop.outcomes]).toEqual([['2026-12-25'], ['25 03:00:00 missed', '26 03:00:00 done']]);
+  });
+
+  it.each([
+    { what: 'a changed expression', expression: '30 6 * * *' },
+    { what: 'a new name', key: 'other' },
+  ])('does not run a tick from before the deploy of $what', async ({ expression, key }) => {
+    await shop.start(shop.job({ catchUpMs: HOUR }));
+    await passUntil('24 06:45:00');
+    await shop.start(shop.job({ catchUpMs: HOUR, key }, expression));
+    await pass(MINUTE);
+    expect(shop.outcomes).toEqual(['24 06:00:00 done']);
+  });
+
+  it('does not catch up on a backend that forgets the keys of a process, and says so', async () => {
+    shop = new Shop(new MemoryBackend());
+    await shop.start(shop.job({ catchUpMs: HOUR }));
+    await passUntil('24 06:10:00');
+    await shop.stop();
+    await shop.start(shop.job({ catchUpMs: HOUR }));
+    expect([shop.runs.length, shop.log.warnings[0]]).toEqual([1, expect.stringContaining('catchUpMs cannot catch up')]);
+  });
+
+  it.each([
+    { crashRetries: 0, outcomes: ['died'] },
+    { crashRetries: 1, outcomes: ['died', 'done'] },
+  ])('reports a run that died, once, with crashRetries: $crashRetries', async ({ crashRetries, outcomes }) => {
+    for (let replicas = 0; replicas < 3; replicas += 1) await shop.start(shop.job({ crashRetries }));
+    shop.work = () => new Promise(() => undefined);
+    await passUntil('24 06:00:41');
+    shop.work = async () => undefined;
+    await shop.stop('crash');
+    await pass(2 * MINUTE);
+    expect(shop.runs).toEqual(Array(1 + crashRetries).fill('24 06:00:00'));
+    expect(shop.events.map(({ outcome }) => outcome)).toEqual(outcomes);
+    expect(shop.log.errors).toEqual([
+      expect.stringMatching(/^`Reports.send` of \S+ died with \S+ \(pid \d+\) after 40 s\./),
+    ]);
+  });
+
+  it('does not take a run for dead that is long, has failed, or has ended before a deploy', async () => {
+    await shop.start(shop.job({ crashRetries: 1 }));
+    await shop.start(shop.job({ crashRetries: 1 }));
+    shop.work = () => new Promise((_, reject) => setTimeout(reject, 3 * MINUTE, new Error('out of paper')));
+    await passUntil('24 06:03:01');
+    await shop.stop();
+    await shop.start(shop.job({ crashRetries: 1 }));
+    await pass(2 * MINUTE);
+    expect([shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00 failed'], [new Error('out of paper')]]);
+  });
+
+  it('says for which run @WithoutOverlapping skips a tick', async () => {
+    const logged = jest.spyOn(shop.log, 'log');
+    await shop.start(shop.job({}, '* * * * *', WithoutOverlapping() as MethodDecorator));
+    shop.work = () => new Promise((resolve) => setTimeout(resolve, 90 * SECOND));
+    await passUntil('24 06:01:40');
+    expect(shop.events).toMatchObject([
+      { outcome: 'skipped', ranMs: MINUTE, owner: { pid: process.pid } },
+      { outcome: 'done' },
+    ]);
+    expect(logged.mock.lastCall).toEqual([
+      expect.stringMatching(/of \S+T06:01:00\S+, because the run of \S+T06:00:00\S+ is still going on at /),
+      'LockModule',
+    ]);
+  });
+
+  it('has no tick if the application calls the method', async () => {
+    const job = shop.job();
+    await (await shop.start(job)).get(job).send();
+    expect([shop.runs, shop.events]).toEqual([['no tick'], []]);
+  });
+
+  it('fails the start with a wrong option', async () => {
+    @Injectable()
+    class Often {
+      @Interval(MINUTE)
+      @OnOneInstance({ catchUpMs: HOUR })
+      async poll(): Promise<void> {}
+    }
+    await expect(shop.start(Often)).rejects.toThrow('Often.poll: catchUpMs needs @Cron');
+    await expect(shop.start(shop.job({ catchUpMs: '1h' as never }))).rejects.toThrow('catchUpMs must be from 0 to');
+    await expect(shop.start(shop.job({ crashRetries: -1 }))).rejects.toThrow('crashRetries must be a whole number');
+  });
+});

@@ -1,0 +1,152 @@
+import { expect, it } from '@jest/globals';
+import { CronTime } from 'cron';
+import { Dice } from '../kernel/dice.js';
+import { CLOCK_ERROR_MS, Cluster, type JobSettings } from './cluster.js';
+
+const SECOND = 1_000;
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+const SEED = Number(process.env['SEED'] ?? 1);
+
+interface Scenario extends Omit<JobSettings, 'cronTime'> {
+  readonly cron: string;
+  readonly zone: string;
+  readonly from: string;
+  readonly days: number;
+  /** Returns the same text for all times that belong to one tick, from the local date and time. It does not use `cron`. */
+  readonly slotOf: (local: string, time: number) => string;
+  readonly slots: number;
+  /** The longest time without a replica. */
+  readonly gapMs: number;
+}
+
+const YEAR = { from: '2027-01-01T12:00:00Z', days: 365, runMs: 5 * MINUTE, gapMs: 3 * DAY };
+const DAILY = { ...YEAR, slotOf: (local: string) => local.slice(0, 10), slots: 365 };
+// In all three zones, the time of the job is left out in one night, and repeated in another.
+const SCENARIOS: readonly Scenario[] = [
+  { ...DAILY, cron: '30 2 * * *', zone: 'Europe/Berlin', catchUpMs: 3 * HOUR, crashRetries: 2 },
+  { ...DAILY, cron: '30 1 * * *', zone: 'America/New_York' },
+  { ...DAILY, cron: '30 2 * * *', zone: 'Australia/Sydney', catchUpMs: HOUR },
+  { ...YEAR, cron: '0 0 1 * *', zone: 'Asia/Kolkata', catchUpMs: DAY, slotOf: (local) => local.slice(0, 7), slots: 12 },
+  // These gaps may be longer than the keys are kept.
+  {
+    ...{
+      cron: '*/5 * * * *',
+      zone: 'Europe/Berlin',
+      from: '2027-10-30T12:02:00Z',
+      days: 1,
+      runMs: MINUTE,
+      gapMs: 90 * MINUTE,
+    },
+    ...{ slotOf: (_: string, time: number) => `${Math.floor(time / (5 * MINUTE))}`, slots: 288 },
+  },
+];
+
+/** `cron` needs a millisecond for a date, and ignores the milliseconds of the start. */
+function remembering(cronTime: CronTime): CronTime {
+  const dates = new Map<number, ReturnType<CronTime['getNextDateFrom']>>();
+  const next = cronTime.getNextDateFrom.bind(cronTime);
+  cronTime.getNextDateFrom = (start, zone) => {
+    const second = Math.floor(Number(start) / SECOND);
+    if (!dates.has(second)) dates.set(second, next(start, zone));
+    return dates.get(second)!;
+  };
+  return cronTime;
+}
+
+/** Lets a fault happen, and waits for its end. Returns whether no tick could run meanwhile. */
+async function disturb(cluster: Cluster, dice: Dice, gapMs: number): Promise<boolean> {
+  const { replicas } = cluster;
+  const pass = (ms: number): Promise<void> => cluster.passUntil(cluster.now + ms);
+  const at = dice.below(3);
+  const fault = dice.oneOf('crash', 'crash', 'all are busy', 'pause', 'deploy', 'outage', 'crash of all');
+  if (fault === 'all are busy')
+    for (const { machine } of replicas) machine.stall(dice.fraction() * dice.oneOf(5 * SECOND, 2 * MINUTE));
+  if (fault === 'pause') replicas[at]!.machine.stall(dice.fraction() * 3 * MINUTE);
+  for (const each of fault === 'deploy' ? replicas.keys() : []) {
+    const { locks, machine } = replicas[each]!;
+    cluster.start(each);
+    await pass(dice.fraction() * 20 * SECOND);
+    void locks.close().then(() => machine.crash());
+  }
+  if (fault === 'outage') cluster.isBackendUp = false;
+  const crashed = fault === 'crash' ? [at] : fault === 'crash of all' ? [0, 1, 2] : [];
+  for (const each of crashed) replicas[each]!.machine.crash();
+  const isGap = fault === 'outage' || fault === 'crash of all';
+  // An outage is shorter, because each replica asks again each second.
+  await pass(isGap ? dice.fraction() ** 3 * (fault === 'outage' ? 5 * MINUTE : gapMs) : 3 * MINUTE);
+  cluster.isBackendUp = true;
+  for (const each of crashed) cluster.start(each);
+  return isGap;
+}
+
+it.each(SCENARIOS)(
+  'each tick of $cron in $zone runs once, or is reported, over $days days with faults',
+  async (scenario) => {
+    const { catchUpMs = 0, crashRetries = 0, cron, days, from, gapMs, slotOf, zone } = scenario;
+    const dice = new Dice(SEED);
+    const cronTime = remembering(new CronTime(cron, zone));
+    const after = (time: number): number => cronTime.getNextDateFrom(new Date(time), zone).toMillis();
+    const [start, end] = [Date.parse(from), Date.parse(from) + days * DAY];
+    const cluster = new Cluster({ ...scenario, cronTime }, dice, start);
+    const gaps: { readonly from: number; readonly until: number }[] = [];
+    for (const at of [0, 1, 2]) cluster.start(at);
+    await cluster.passUntil(start + MINUTE);
+    // Near a tick, where a fault does harm, and in the hour after it, which may be a repeated one.
+    for (let tick = after(start); tick < end - HOUR; tick = after(Math.max(tick, cluster.now))) {
+      for (const offsetMs of [dice.oneOf(20 * SECOND, 3 * MINUTE) * (dice.fraction() * 2 - 1), 40 * MINUTE]) {
+        if (tick + offsetMs < cluster.now || tick + offsetMs > after(tick)) continue;
+        await cluster.passUntil(tick + offsetMs);
+        const begunAt = cluster.now;
+        if (await disturb(cluster, dice, gapMs)) gaps.push({ from: begunAt, until: cluster.now });
+        await cluster.passUntil(cluster.now + MINUTE);
+      }
+    }
+    await cluster.passUntil(end + 30 * MINUTE);
+
+    const local = new Intl.DateTimeFormat('sv', { timeZone: zone, dateStyle: 'short', timeStyle: 'medium' });
+    const ticks: number[] = [];
+    for (let tick = after(start); tick < end; tick = after(tick)) ticks.push(tick);
+    expect(new Set(ticks.map((tick) => slotOf(local.format(tick), tick))).size).toBe(scenario.slots);
+    expect(ticks).toHaveLength(scenario.slots);
+    const { events, runs } = cluster;
+    const planned = [...runs.map(({ plannedAt }) => plannedAt), ...events.map(({ plannedAt }) => Number(plannedAt))];
+    expect(planned.filter((time) => time < end && !ticks.includes(time))).toEqual([]);
+
+    const wrong = ticks.flatMap((tick, index) => {
+      const own = runs.filter(({ plannedAt }) => plannedAt === tick);
+      const outcomes = events.filter(({ plannedAt }) => Number(plannedAt) === tick).map(({ outcome }) => outcome);
+      const deaths = outcomes.filter((outcome) => outcome === 'died').length;
+      const worthUntil = tick + Math.max(30 * SECOND, Math.min(catchUpMs, (ticks[index + 1] ?? Infinity) - tick));
+      const slackMs = CLOCK_ERROR_MS + 2 * SECOND;
+      const gap = gaps.find((each) => each.from < tick + slackMs + scenario.runMs + MINUTE && each.until > tick);
+      const hadNoReplica = gaps.some((each) => each.from < tick + slackMs && each.until > worthUntil - slackMs);
+      const isInUnknownSpan = events.some(({ outcome, plannedAt }) => {
+        return (
+          outcome === 'unknown' && gap !== undefined && Number(plannedAt) >= tick && Number(plannedAt) <= gap.until
+        );
+      });
+      const problems = {
+        'ran twice':
+          own.length > 1 + Math.min(deaths, crashRetries) || new Set(own.map(({ key }) => key)).size < own.length,
+        'ran, and is reported as missed': own.length > 0 && outcomes.includes('missed'),
+        'is reported as missed twice': outcomes.filter((outcome) => outcome === 'missed').length > 1,
+        'was missed although a replica could run it': own.length + deaths === 0 && !hadNoReplica,
+        'is missing without a report':
+          !own.some(({ hasEnded }) => hasEnded) && deaths === 0 && !outcomes.includes('missed') && !isInUnknownSpan,
+        'was not repeated': deaths > 0 && deaths <= crashRetries && !own.some(({ hasEnded }) => hasEnded),
+        'ran too late': own[0]?.key.endsWith('Z') === true && own[0].begunAt > worthUntil + 3 * MINUTE,
+      };
+      return Object.entries(problems).flatMap(([problem, holds]) =>
+        holds ? `${new Date(tick).toISOString()} ${problem}: ${outcomes.join()}` : [],
+      );
+    });
+    const count = (outcome: string): number => events.filter((event) => event.outcome === outcome).length;
+    console.log(
+      `${cron} in ${zone}: ${ticks.length} ticks, ${['done', 'died', 'missed', 'unknown'].map((each) => `${count(each)} ${each}`).join(', ')}`,
+    );
+    expect(wrong).toEqual([]);
+    if (ticks.length > 100) expect(Math.min(count('died'), count('missed'))).toBeGreaterThan(0);
+  },
+);
