@@ -32,7 +32,9 @@ const shared = {
   },
 };
 
-const unit = ['core', 'memory', 'nest', 'reports', 'testing', 'types'].map((folder) => `<rootDir>/test/${folder}/`);
+const unit = ['core', 'memory', 'nest', 'overlaps', 'reports', 'testing', 'types'].map(
+  (folder) => `<rootDir>/test/${folder}/`,
+);
 // The driver of ZooKeeper can be loaded only once in a process.
 const zookeeper = '(zookeeper/[^/.]+|conformance/zookeeper|readme-code)\\.spec\\.ts$';
 const slow = '\\.slow\\.spec\\.ts$';

@@ -3,7 +3,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 
-const UNIT_TEST = /^(core|memory|nest|testing|types)\/.+(?<!\.slow)\.spec\.ts$/;
+const UNIT_TEST = /^(core|memory|nest|overlaps|testing|types)\/.+(?<!\.slow)\.spec\.ts$/;
 
 const names = readdirSync(join(import.meta.dirname, '..'), { recursive: true, encoding: 'utf8' });
 for (const name of names.map((each) => each.replaceAll('\\', '/')).toSorted()) {

@@ -281,7 +281,10 @@ export class ScheduledJob {
     };
     if (!(await mayAsk(locks))) return undefined;
     sitesOfJobs.add(site);
-    return runLocked({ locks, keys: [job], options: { site, waitMs: 0, answerWithinMs: LATE_MS }, onBusy: skip }, body);
+    return runLocked(
+      { locks, keys: [job], options: { site, waitMs: 0, answerWithinMs: LATE_MS, enforce: true }, onBusy: skip },
+      body,
+    );
   }
 
   /** Jobs that a class inherits are its own, so the name comes from the class of the instance. */

@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { LockLostError } from '../../core/errors.js';
-import type { Lock } from '../../core/lock.js';
+import type { Lock, OwnedLock } from '../../core/lock.js';
 
 /** How long the lock of a result is held if no reader begins, in milliseconds. */
 const UNREAD_MS = 10_000;
@@ -54,7 +54,10 @@ export class OpenRun {
    * disconnected, its result is never read, and the lock would be held for ever.
    */
   unlessRead(giveUp: (reason: LockLostError) => void): () => void {
-    const timer = setTimeout(() => giveUp(new LockLostError(this.lock.key, 'released')), UNREAD_MS).unref();
+    // Without a lock, a late reader does no harm. The call only no longer counts as running.
+    const unread = (): void =>
+      (this.lock as OwnedLock).isEnforced ? giveUp(new LockLostError(this.lock.key, 'released')) : this.finish();
+    const timer = setTimeout(unread, UNREAD_MS).unref();
     return () => clearTimeout(timer);
   }
 
