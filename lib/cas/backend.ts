@@ -40,6 +40,7 @@ export class CasBackend implements LockBackend {
   readonly publish?: NonNullable<LockBackend['publish']>;
   readonly reports?: NonNullable<LockBackend['reports']>;
   private readonly parts: CasParts;
+  private isClosed = false;
 
   /** `ports` are for tests and simulations. @throws LockConfigError if an option is wrong. */
   constructor(options: CasBackendOptions, ports: { readonly clock?: Clock; readonly random?: Random } = {}) {
@@ -99,6 +100,7 @@ export class CasBackend implements LockBackend {
   }
 
   async close(): Promise<void> {
+    this.isClosed = true;
     await this.parts.store.close?.();
   }
 
@@ -113,6 +115,7 @@ export class CasBackend implements LockBackend {
       return () => undefined;
     };
     for await (const key of this.list()) {
+      if (this.isClosed) return;
       const { entries } = new QueueDraft(await writer.read(key), leases);
       if (entries.length === 0) await writer.settle(key, { kind: 'withdraw', decide });
     }

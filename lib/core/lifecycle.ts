@@ -2,7 +2,7 @@ import type { LockBackend } from './backend.js';
 import type { Timer } from './clock.js';
 import { LockBackendError } from './errors.js';
 import type { KeyQueue } from './key-queue.js';
-import { ask, NoAnswerError, type Runtime, Unfinished } from './runtime.js';
+import { answerTo, NoAnswerError, type Runtime, Unfinished } from './runtime.js';
 
 /**
  * How long a shutdown waits for the answer to callers, and for its last withdrawals unless the backend was silent before, in
@@ -117,10 +117,9 @@ export class Lifecycle {
   }
 
   /** A shutdown must end even if the backend is dead. */
-  private waitUpTo(limitMs: number, wait: () => Promise<unknown>): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const failed = (error: unknown): void => (error instanceof NoAnswerError ? resolve() : reject(error));
-      ask(this.runtime, { send: wait, answered: () => resolve(), failed }, this.runtime.clock.now(), limitMs);
+  private async waitUpTo(limitMs: number, wait: () => Promise<unknown>): Promise<void> {
+    await answerTo(this.runtime, wait, limitMs).catch((error: unknown) => {
+      if (!(error instanceof NoAnswerError)) throw error;
     });
   }
 }

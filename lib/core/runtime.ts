@@ -103,6 +103,11 @@ export function ask<T>(
   );
 }
 
+/** Returns the answer to a call. @throws its error, or NoAnswerError after `withinMs`. */
+export function answerTo<T>(runtime: Runtime, send: () => Answer<T>, withinMs = CALL_TIMEOUT_MS): Promise<T> {
+  return new Promise((answered, failed) => ask(runtime, { send, answered, failed }, runtime.clock.now(), withinMs));
+}
+
 /**
  * Returns how long to wait before the next try, in milliseconds. It doubles with each failure in a row from 50 ms to 1
  * s, and its upper half is random, so that processes which failed together do not retry together.

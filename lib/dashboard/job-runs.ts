@@ -1,6 +1,15 @@
 import type { LockOwner, TickOutcome } from '../core/events.js';
 import type { Runtime } from '../core/runtime.js';
-import { jobOfNote, keyOfRun, readEnding, readNote, type RunName, runOfKey } from '../jobs/kept-keys.js';
+import {
+  heartbeatAgeMs,
+  jobOfNote,
+  keyOfRun,
+  readEnding,
+  readNote,
+  type RunName,
+  runOfKey,
+} from '../jobs/kept-keys.js';
+import { SILENT_MS } from '../jobs/tick-runner.js';
 
 export interface SeenRun extends RunName {
   readonly outcome: TickOutcome | 'running';
@@ -54,12 +63,13 @@ export async function readRuns(
 /** Returns nothing if its keys have expired since they were listed. */
 async function readRun(runtime: Runtime, run: RunName): Promise<SeenRun | []> {
   const begun = await readNote(runtime, keyOfRun(run));
+  const ageMs = await heartbeatAgeMs(runtime, keyOfRun(run));
   const ending = await readEnding(runtime, keyOfRun(run));
   if (begun === undefined && ending === undefined) return [];
-  const { outcome, ranMs } = ending ?? {
-    outcome: 'running',
-    ranMs: begun?.since && Math.max(0, Date.now() - begun.since),
-  };
+  const forMs = begun?.since && Math.max(0, Date.now() - begun.since);
+  // No replica may be left that could report the death.
+  const isDead = ageMs === undefined && forMs !== undefined && forMs > SILENT_MS;
+  const { outcome, ranMs } = ending ?? (isDead ? { outcome: 'died' } : { outcome: 'running', ranMs: forMs });
   // A replica takes the key of a missed tick only to report it.
   return { ...run, outcome, ranMs, owner: outcome === 'missed' ? undefined : begun?.owner, begunAt: begun?.since };
 }

@@ -1,6 +1,7 @@
+import type { BackendClaim } from '../core/backend.js';
 import type { LockOwner, TickOutcome } from '../core/events.js';
 import { readOwner } from '../core/inspection.js';
-import { pause, retryDelayMs, type Runtime } from '../core/runtime.js';
+import { answerTo, pause, retryDelayMs, type Runtime } from '../core/runtime.js';
 
 /**
  * All that the replicas know of a job is in keys that stay locked for a while. The lock of a run is an ordinary one. The
@@ -14,6 +15,7 @@ import { pause, retryDelayMs, type Runtime } from '../core/runtime.js';
  * <run>/ended                       the method has ended, or was left out     done|failed|skipped <ms>
  * <run>/unfinished                  it has not, and one replica has said so   died|missed|unknown <ms>
  * <job>@schedule/<schedule>/<week>  a replica had this schedule in that week  since when, in ms since 1970
+ * <job>@schedule/changed/<week>     the application has set other times
  * ```
  */
 const KEY_OF_RUN = /^(.+)@(\d{4}-[\dT:.-]+Z|start)(?:#(\d+))?(?:\/(running|ended|unfinished))?$/s;
@@ -80,8 +82,8 @@ export interface Note {
 }
 
 /** Returns the first claim on a key. undefined: there is none. */
-export async function readNote({ backend }: Runtime, key: string): Promise<Note | undefined> {
-  const [first] = await backend.inspect(key);
+export async function readNote(runtime: Runtime, key: string): Promise<Note | undefined> {
+  const [first] = await answerTo(runtime, () => runtime.backend.inspect(key));
   return first && { owner: readOwner(first.owner), since: first.since, leaseLeftMs: first.leaseLeftMs };
 }
 
@@ -96,24 +98,27 @@ export async function writeNote(
   keptMs: number,
   maxHolders = 1,
 ): Promise<boolean> {
-  const { backend, clock, closing, random } = runtime;
+  const { backend, clock, random } = runtime;
   const owner = JSON.stringify([null, null, null, text]);
   const claim = backend.claim({ key, id: random.id(), maxHolders, leaseMs: Math.ceil(keptMs), owner });
   const until = clock.now() + keptMs;
   for (let failures = 1; runtime.stage !== 'closed' && clock.now() < until; failures += 1) {
     try {
-      const { held } = await claim.attempt({ enqueue: false });
-      // In memory and on ZooKeeper, a claim does not expire by itself.
-      if (held)
-        pause(runtime, keptMs, closing)
-          .then((isOver) => isOver && claim.withdraw())
-          .catch(() => undefined);
-      return held;
+      const status = await answerTo(runtime, () => claim.attempt({ enqueue: false }));
+      if (status.held) keep(runtime, claim, keptMs, status.leaseMs).catch(() => undefined);
+      return status.held;
     } catch {
       await pause(runtime, retryDelayMs(runtime, failures));
     }
   }
   return false;
+}
+
+/** Withdraws a note when its time is over, because in memory and on ZooKeeper, a claim does not expire by itself. */
+async function keep(runtime: Runtime, claim: BackendClaim, keptMs: number, grantedMs: number): Promise<void> {
+  if (await pause(runtime, keptMs, runtime.closing)) await claim.withdraw();
+  // A renewal with another duration keeps the session of ZooKeeper for a while, so that the other replicas can read the note.
+  else if (grantedMs < keptMs / 2) await claim.renew(Math.ceil(keptMs / 2));
 }
 
 const HEARTBEAT_MS = 2_500;
@@ -127,10 +132,7 @@ export async function beat(runtime: Runtime, run: string, ended: AbortSignal): P
   if (!(await pause(runtime, HEARTBEAT_MS, ended))) return;
   const terms = { key: `${run}/running`, id: runtime.random.id(), maxHolders: 1, leaseMs: HEARTBEAT_LEASE_MS };
   const claim = runtime.backend.claim(terms);
-  const quietly = (call: () => unknown): Promise<unknown> =>
-    Promise.resolve()
-      .then(call)
-      .catch(() => undefined);
+  const quietly = (call: () => unknown): Promise<unknown> => answerTo(runtime, call).catch(() => undefined);
   do await quietly(() => claim.attempt({ enqueue: false }));
   while ((await pause(runtime, HEARTBEAT_MS, ended)) && runtime.stage !== 'closed');
   await quietly(() => claim.withdraw());

@@ -9,6 +9,8 @@ const WEEK = 7 * DAY;
 /** The keys of a tick are kept for so many further ticks, within these times. Much longer leases are not possible. */
 const HISTORY = { ticks: 10, leastMs: 300 * SECOND, mostMs: 12 * DAY };
 export const MAX_CATCH_UP_MS = WEEK;
+/** Stands for the schedule of a job whose times the application sets while it runs. */
+const CHANGED = 'changed';
 
 /**
  * Finds the ticks of a cron job for which the schedule does not call the method: those before the start of this replica, and
@@ -17,6 +19,9 @@ export const MAX_CATCH_UP_MS = WEEK;
 export class MissedTicks {
   /** The tick that the schedule calls next. undefined: the job is stopped, so the ticks until its next call are not wanted. */
   private expected: { readonly timetable: string; readonly dueAt: number } | undefined;
+  /** The timetable with which the job has started, and whether the application has changed it. */
+  private started: string | undefined;
+  private isChanged = false;
   /** Whether the backend keeps a key for its whole lease. ZooKeeper keeps it only as long as its process lives. */
   private keepsKeys = true;
 
@@ -28,26 +33,38 @@ export class MissedTicks {
 
   /** Returns the tick for which the schedule calls the method now, and makes up for those that it has left out. */
   called(timetable: Timetable, dueAt: number): Tick {
-    const { expected, runner } = this;
-    if (expected?.timetable === timetable.name) {
-      for (const tick of this.ticksBetween(timetable, expected.dueAt, dueAt - 1).toReversed()) runner.makeUp(tick);
+    const { expected, runner, started } = this;
+    const { clock, detached } = runner.runtime;
+    if (expected?.timetable === timetable.name && expected.dueAt < dueAt) {
+      detached(() => this.makeUpBetween(timetable, expected.dueAt, dueAt - 1)).catch(runner.job.log);
+    }
+    // The application has called `setTime`. After a restart, it will begin with the other times again, whose ticks are not wanted.
+    if (started !== undefined && started !== timetable.name && !this.isChanged) {
+      this.isChanged = true;
+      void detached(() => this.announce(CHANGED));
     }
     this.expect(timetable, dueAt);
-    const tick = this.tickAt(timetable, dueAt);
+    const tick = this.tickAt(timetable, dueAt, ticksAfter(timetable, dueAt));
     // However busy this replica was.
-    return { ...tick, worthUntil: Math.max(tick.worthUntil, runner.runtime.clock.wall() + LATE_MS) };
+    return { ...tick, worthUntil: Math.max(tick.worthUntil, clock.wall() + LATE_MS) };
   }
 
   /** Makes up for the ticks before now. Then tells each day that the job exists, until the application shuts down. */
   async start(timetable: Timetable): Promise<void> {
     const { runtime } = this.runner;
     const startedAt = runtime.clock.wall();
+    this.started = timetable.name;
     if (this.expected === undefined) this.expect(timetable, startedAt);
-    await this.announce(timetable);
-    for (let failures = 1; !(await this.lookBack(timetable, startedAt).catch(() => false)); failures += 1) {
+    await this.announce(timetable.name);
+    const lookedBack = (): Promise<boolean> =>
+      this.lookBack(timetable, startedAt).then(
+        () => true,
+        () => false,
+      );
+    for (let failures = 1; !(await lookedBack()); failures += 1) {
       if (!(await pause(runtime, retryDelayMs(runtime, failures), runtime.closing))) return;
     }
-    while (await pause(runtime, DAY, runtime.closing)) await this.announce(timetable);
+    while (await pause(runtime, DAY, runtime.closing)) await this.announce(this.isChanged ? CHANGED : timetable.name);
   }
 
   /** The timer of the schedule is due before this one. So if this one rings first, the job was stopped. */
@@ -60,71 +77,89 @@ export class MissedTicks {
     });
   }
 
-  private async announce(timetable: Timetable): Promise<void> {
-    const now = this.runner.runtime.clock.wall();
-    await writeNote(this.runner.runtime, this.keyOfSchedule(timetable, now), `${Math.ceil(now)}`, 3 * WEEK);
-  }
-
-  private keyOfSchedule({ name }: Timetable, time: number): string {
-    return keyOfSchedule(this.runner.job.name, name, Math.floor(time / WEEK));
+  private async announce(schedule: string): Promise<void> {
+    const { job, runtime } = this.runner;
+    const now = Math.ceil(runtime.clock.wall());
+    await writeNote(runtime, keyOfSchedule(job.name, schedule, Math.floor(now / WEEK)), `${now}`, 3 * WEEK);
   }
 
   /**
-   * A tick without a key was missed only if the job existed by then. So a new job, a new expression and a backend that has
-   * lost its data repeat nothing.
+   * Returns since when the backend has known that the job has this schedule, and has kept the keys of ended processes. Infinity:
+   * it has not. So a new job, a new expression and a backend that has lost its data repeat nothing.
    */
-  private async lookBack(timetable: Timetable, startedAt: number): Promise<true> {
+  private async knownSince(schedule: string): Promise<number> {
+    const { job, runtime } = this.runner;
+    const week = Math.floor(runtime.clock.wall() / WEEK);
+    const notes = await Promise.all(
+      [0, 1, 2].map((weeks) => readNote(runtime, keyOfSchedule(job.name, schedule, week - weeks))),
+    );
+    if (notes[0] !== undefined) this.keepsKeys = notes[0].leaseLeftMs > DAY;
+    if (!this.keepsKeys || notes.some((note) => note?.leaseLeftMs === Infinity)) return Infinity;
+    return Math.min(...notes.map((note) => Number(note?.owner?.site ?? Infinity)));
+  }
+
+  private async lookBack(timetable: Timetable, startedAt: number): Promise<void> {
     const { runner } = this;
-    const { runtime } = runner;
-    const keys = [0, 1, 2].map((weeks) => this.keyOfSchedule(timetable, startedAt - weeks * WEEK));
-    const notes = (await Promise.all(keys.map((key) => readNote(runtime, key)))).filter((note) => note !== undefined);
-    const leftMs = notes[0]?.leaseLeftMs ?? WEEK;
-    this.keepsKeys = leftMs > DAY;
-    if (!this.keepsKeys || leftMs === Infinity) {
-      const problem = `catchUpMs cannot catch up after a restart, because ${runtime.backend.name} forgets the keys of a process that has ended`;
-      if (this.catchUpMs !== undefined) this.warn(`${runner.job.site}: ${problem}. Use Redis, a database or etcd.`);
-      return true;
+    const { job, runtime } = runner;
+    const since = await this.knownSince(timetable.name);
+    if (since === Infinity || (await this.knownSince(CHANGED)) < Infinity) {
+      const reason =
+        since === Infinity
+          ? `${runtime.backend.name} forgets the keys of a process that has ended`
+          : 'the application calls setTime';
+      if (this.catchUpMs !== undefined)
+        this.warn(`${job.site}: catchUpMs cannot catch up after a restart, because ${reason}.`);
+      return;
     }
-    const since = Math.min(startedAt, ...notes.map(({ owner }) => Number(owner?.site ?? startedAt)));
-    const open: Tick[] = [];
     let isGap = false;
     for (const tick of this.ticksBetween(timetable, since + 1, startedAt)) {
       const ending = await readEnding(runtime, runner.keyOf(tick));
-      if (runtime.clock.wall() > tick.dueAt + tick.knownMs) {
-        // It is too old to have keys. It counts only if the ticks after it were missed.
-        if (isGap && ending === undefined) open.push(tick);
-        break;
-      }
+      const now = runtime.clock.wall();
+      let isOpen = ending === undefined;
+      // A tick that is too old to have keys counts only if the one after it was missed.
+      if (now > tick.dueAt + tick.knownMs) isOpen &&= isGap;
+      // A person may have done the work of a run that was reported as dead long ago.
+      else if (ending?.outcome === 'died')
+        isOpen = now < tick.worthUntil || (await readNote(runtime, runner.keyOf(tick, 2))) !== undefined;
       isGap = ending === undefined && (await readNote(runtime, runner.keyOf(tick))) === undefined;
-      if (ending === undefined || ending.outcome === 'died') open.push(tick);
+      if (isOpen) runner.makeUp(tick);
     }
-    for (const tick of open.toReversed()) runner.makeUp(tick);
-    return true;
   }
 
-  /** Returns the ticks from `to` back to `from`, as far as their keys are kept, and one more that stands for all before. */
-  private ticksBetween(timetable: Timetable, from: number, to: number): readonly Tick[] {
-    const now = this.runner.runtime.clock.wall();
-    const ticks: Tick[] = [];
-    for (let until = to; until >= from;) {
-      const dueAt = latestTick(timetable, until);
-      if (dueAt < from) break;
-      const tick = this.tickAt(timetable, dueAt);
-      ticks.push(tick);
-      if (now > dueAt + tick.knownMs) break;
-      until = dueAt - 1;
+  /** One in each turn of the event loop, because there may be hundreds, and after the tick of the call. */
+  private async makeUpBetween(timetable: Timetable, from: number, to: number): Promise<void> {
+    for (const tick of this.ticksBetween(timetable, from, to)) {
+      await pause(this.runner.runtime, 0);
+      this.runner.makeUp(tick);
     }
-    return ticks;
   }
 
-  private tickAt(timetable: Timetable, dueAt: number): Tick {
-    const next = timetable.after(dueAt);
-    let last = next;
-    for (let ticks = 1; ticks < HISTORY.ticks && last - dueAt < HISTORY.mostMs; ticks += 1)
-      last = timetable.after(last);
-    const knownMs = this.keepsKeys ? Math.min(Math.max(last - dueAt, HISTORY.leastMs), HISTORY.mostMs) : LATE_MS;
+  /** Yields the ticks from `to` back to `from`, as far as their keys are kept, and one more that stands for all before. */
+  private *ticksBetween(timetable: Timetable, from: number, to: number): Iterable<Tick> {
+    let later = ticksAfter(timetable, to);
+    for (let dueAt = latestTick(timetable, to); dueAt >= from; dueAt = latestTick(timetable, dueAt - 1)) {
+      const tick = this.tickAt(timetable, dueAt, later);
+      const isKnown = this.runner.runtime.clock.wall() <= dueAt + tick.knownMs;
+      yield tick;
+      if (!isKnown) return;
+      later = [dueAt, ...later].slice(0, HISTORY.ticks);
+    }
+  }
+
+  private tickAt({ name }: Timetable, dueAt: number, later: readonly number[]): Tick {
+    const historyMs = Math.min(Math.max(Math.max(...later) - dueAt, HISTORY.leastMs), HISTORY.mostMs);
+    const knownMs = this.keepsKeys ? historyMs : LATE_MS;
     // Only the latest tick is caught up.
-    const worthUntil = Math.max(dueAt + LATE_MS, Math.min(dueAt + (this.catchUpMs ?? 0), next));
-    return { name: nameOfTick(dueAt), dueAt, worthUntil, knownMs, keptMs: knownMs + LATE_MS };
+    const worthUntil = Math.max(dueAt + LATE_MS, Math.min(dueAt + (this.catchUpMs ?? 0), ...later));
+    const isRemembered = async (): Promise<boolean> => (await this.knownSince(name)) < dueAt;
+    return { name: nameOfTick(dueAt), dueAt, worthUntil, knownMs, keptMs: knownMs + LATE_MS, isRemembered };
   }
+}
+
+/** Returns the ticks after a time, for as long as the keys of a tick at that time are kept. */
+function ticksAfter(timetable: Timetable, time: number): readonly number[] {
+  const ticks: number[] = [];
+  for (let last = time; ticks.length < HISTORY.ticks && last - time < HISTORY.mostMs;)
+    ticks.push((last = timetable.after(last)));
+  return ticks;
 }

@@ -4,7 +4,16 @@ import type { LockOwner, TickOutcome } from '../core/events.js';
 import { type LockManager, runtimeOf } from '../core/lock-manager.js';
 import type { Lock } from '../core/lock.js';
 import { pause, retryDelayMs, type Runtime } from '../core/runtime.js';
-import { beat, type Ending, heartbeatAgeMs, keyOfRun, readEnding, readNote, writeEnding } from './kept-keys.js';
+import {
+  beat,
+  type Ending,
+  heartbeatAgeMs,
+  keyOfRun,
+  type Note,
+  readEnding,
+  readNote,
+  writeEnding,
+} from './kept-keys.js';
 import { sentenceOf } from './sentences.js';
 
 /** One time at which a job is due. Times are by the system clock, and all figures in milliseconds. */
@@ -19,6 +28,8 @@ export interface Tick {
   readonly knownMs: number;
   /** How long its key stays locked: longer than `knownMs`, because other replicas may be due later. */
   readonly keptMs: number;
+  /** Returns whether the backend still has what it had before the tick. Default: that is not known. */
+  readonly isRemembered?: () => Promise<boolean>;
 }
 
 /** By how much the clocks of two replicas may differ, and how late each tick is still worth running. */
@@ -27,6 +38,7 @@ export const LATE_MS = 30_000;
 const LOOK_MS = 5_000;
 /** A run has died if so many looks in a row, in 30 s, find no heartbeat. A job may block its event loop for a while. */
 const SILENT_LOOKS = 7;
+export const SILENT_MS = SILENT_LOOKS * LOOK_MS;
 
 export interface Job {
   /** The same in all replicas. */
@@ -34,6 +46,10 @@ export interface Job {
   /** Class and method. */
   readonly site: string;
   readonly crashRetries: number;
+  /** Whether its schedule starts no run while an earlier one of this process goes on. */
+  readonly waitsForCompletion: boolean;
+  /** Returns false while the application has stopped it. */
+  isActive(): boolean;
   /** Calls the method for a run that the schedule has not called it for. */
   call(): unknown;
   log(error: unknown): void;
@@ -67,6 +83,8 @@ export function currentRun(): Run | undefined {
  */
 export class TickRunner {
   readonly runtime: Runtime;
+  /** How many runs of this process go on. */
+  private running = 0;
 
   constructor(
     private readonly locks: LockManager,
@@ -82,6 +100,7 @@ export class TickRunner {
 
   /** The same for a tick that the schedule has left out. */
   makeUp(tick: Tick, number = 1): void {
+    if (this.locks.isClosing || !this.job.isActive()) return;
     this.runtime.detached(() => this.compete({ ...tick, number })).catch(this.job.log);
   }
 
@@ -113,8 +132,14 @@ export class TickRunner {
         return await locks.run(key, { ...terms, answerWithinMs }, (lock) => {
           isGranted = true;
           const isKnown = runtime.clock.wall() <= knownUntil;
-          if (isKnown && isInTime) return this.perform(attempt, lock, body);
-          return this.end(attempt, { outcome: isKnown ? 'missed' : 'unknown', ranMs: undefined });
+          const mustWait = this.job.waitsForCompletion && this.running > 0;
+          if (isKnown && isInTime && !mustWait) return this.perform(attempt, lock, body);
+          const ending = {
+            outcome: isKnown ? (isInTime ? 'skipped' : 'missed') : 'unknown',
+            ranMs: undefined,
+          } as const;
+          this.report(attempt, ending);
+          return this.end(attempt, ending);
         });
       } catch (error) {
         if (isGranted || !isLockError(error)) throw error;
@@ -133,21 +158,24 @@ export class TickRunner {
     const begunAt = clock.now();
     let outcome: TickOutcome = 'failed';
     runs.set(lock, run);
+    this.running += 1;
     void detached(() => beat(this.runtime, lock.key, ended.signal));
     try {
       const result = await (body ?? this.job.call)();
       outcome = run.state === 'skipped' ? 'skipped' : 'done';
       return result;
     } finally {
-      this.end(attempt, { outcome, ranMs: clock.now() - begunAt }, ended);
+      const ending = { outcome, ranMs: clock.now() - begunAt };
+      this.running -= 1;
+      // `@WithoutOverlapping` has reported its skip, with the run that goes on.
+      if (outcome !== 'skipped') this.report(attempt, ending);
+      this.end(attempt, ending, ended);
     }
   }
 
-  /** Tells how a tick with a key of this replica has ended. The caller does not wait for the backend, but a shutdown does. */
+  /** Writes how a tick with a key of this replica has ended. The caller does not wait for the backend, but a shutdown does. */
   private end(attempt: Try, ending: Ending, heartbeat?: AbortController): void {
     const unfinished = this.runtime.unfinished.begin();
-    // `@WithoutOverlapping` has reported it, with the run that goes on.
-    if (ending.outcome !== 'skipped') this.report(attempt, ending);
     void this.runtime.detached(async () => {
       await this.write(attempt, ending);
       heartbeat?.abort();
@@ -160,39 +188,48 @@ export class TickRunner {
     const { runtime } = this;
     const key = this.keyOf(attempt, attempt.number);
     // The run had not ended by then.
-    let openAt = attempt.dueAt;
+    let openAt: number | undefined;
     let aliveAt: number | undefined;
-    let begun: Awaited<ReturnType<typeof readNote>>;
+    let begun: Note | undefined;
     let ending: Ending | undefined;
     for (let silentLooks = 0; ending === undefined;) {
       if (!(await pause(runtime, LOOK_MS, runtime.closing))) return;
       const now = runtime.clock.wall();
-      try {
-        // In this order, because a run writes how it has ended before its heartbeat stops.
-        const ageMs = await heartbeatAgeMs(runtime, key);
-        ending = await readEnding(runtime, key);
-        if (ending !== undefined) break;
-        if (begun === undefined) {
-          begun = await readNote(runtime, key);
-          openAt = Math.min(openAt, begun?.since ?? openAt);
-        }
-        if (ageMs !== undefined) aliveAt = now - ageMs;
-        silentLooks = ageMs === undefined ? silentLooks + 1 : 0;
-      } catch {
-        // The other replica may have had no connection either.
-        silentLooks = 0;
-        continue;
-      }
+      const seen = await this.look(attempt, begun).catch(() => undefined);
+      // After a failure, the other replica may have had no connection either.
+      silentLooks = seen !== undefined && seen.heartbeatAgeMs === undefined ? silentLooks + 1 : 0;
+      if (seen === undefined) continue;
+      ({ begun, ending } = seen);
+      if (ending !== undefined) break;
+      if (seen.isWithdrawn) return this.makeUp(attempt, attempt.number);
+      if (seen.heartbeatAgeMs !== undefined) aliveAt = now - seen.heartbeatAgeMs;
       // The note of its end may have come and gone since the look before.
-      if (runtime.clock.wall() - openAt > attempt.keptMs)
+      else if (runtime.clock.wall() - (openAt ?? Math.min(attempt.dueAt, begun?.since ?? now)) > attempt.keptMs) {
         return this.report(attempt, { outcome: 'unknown', ranMs: undefined });
+      }
       openAt = now;
       if (silentLooks < SILENT_LOOKS) continue;
       ending = { outcome: 'died', ranMs: aliveAt && begun?.since && Math.max(0, aliveAt - begun.since) };
       if (await this.write(attempt, ending)) this.report(attempt, ending, begun?.owner);
     }
     if (ending.outcome !== 'died' || attempt.number > this.job.crashRetries) return;
-    this.makeUp({ ...attempt, dueAt: openAt, worthUntil: Infinity }, attempt.number + 1);
+    this.makeUp({ ...attempt, dueAt: openAt ?? attempt.dueAt, worthUntil: Infinity }, attempt.number + 1);
+  }
+
+  /** Returns what the keys of a run say. `before`: who had begun it, by the earlier looks. */
+  private async look(attempt: Try, before: Note | undefined) {
+    const { runtime } = this;
+    const key = this.keyOf(attempt, attempt.number);
+    // In this order, because a run writes how it has ended before its heartbeat stops.
+    const ageMs = await heartbeatAgeMs(runtime, key);
+    const ending = await readEnding(runtime, key);
+    if (ageMs !== undefined && before !== undefined) return { heartbeatAgeMs: ageMs, ending, begun: before };
+    const begun = ending === undefined ? await readNote(runtime, key) : before;
+    // The other replica has not learned that it had the key, and has given up. Or the backend has lost its data.
+    const isFree =
+      begun === undefined && ending === undefined && runtime.clock.wall() <= attempt.dueAt + attempt.knownMs;
+    const isWithdrawn = isFree && (await attempt.isRemembered?.()) === true;
+    return { heartbeatAgeMs: ageMs, ending, begun: begun ?? before, isWithdrawn };
   }
 
   /** The note outlasts the key of the run, so that a replica which finds that key locked finds the note, too. */
@@ -205,7 +242,7 @@ export class TickRunner {
     const key = this.keyOf(attempt, attempt.number);
     this.runtime.events.emit({ type: 'tick', key, site, job, plannedAt: plannedAt(attempt), outcome, ranMs, owner });
     // The schedule logs the error of a method.
-    if (outcome === 'done' || outcome === 'failed') return;
+    if (outcome === 'done' || outcome === 'failed' || outcome === 'skipped') return;
     const replica = owner && `${owner.host} (pid ${owner.pid})`;
     log(sentenceOf({ job, tick: attempt.name, outcome, ranMs, replica }).join(' '));
   }

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { REPORT_LIFETIME_MS } from '../core/backend.js';
 import type { Verdict } from '../core/events.js';
 import type { LockRequest } from '../core/options.js';
-import { ask, pause, type Runtime } from '../core/runtime.js';
+import { answerTo, pause, type Runtime } from '../core/runtime.js';
 import type { OverlapTotals } from '../reports/process-report.js';
 import { isPage, type LoggedCall, readPage, writePages } from './call-log.js';
 import { KeyReplay } from './replay.js';
@@ -94,12 +94,10 @@ export class OverlapCounter {
   }
 
   /** Never rejects, and ends within a round. If it fails, only the overlaps with other processes are missed. */
-  private exchange(): Promise<void> {
-    const { runtime } = this;
-    const send = (): Promise<unknown> => Promise.allSettled([this.publish(), this.read()]);
-    return new Promise((resolve) => {
-      ask(runtime, { send, answered: () => resolve(), failed: () => resolve() }, runtime.clock.now(), ROUND_MS);
-    });
+  private async exchange(): Promise<void> {
+    await answerTo(this.runtime, () => Promise.allSettled([this.publish(), this.read()]), ROUND_MS).catch(
+      () => undefined,
+    );
   }
 
   private async publish(): Promise<void> {

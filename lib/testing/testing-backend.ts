@@ -4,6 +4,7 @@ import { quote } from '../core/errors.js';
 import type { Lock } from '../core/lock.js';
 import { LockManager } from '../core/lock-manager.js';
 import type { AcquireOptions } from '../core/options.js';
+import { jobOfNote } from '../jobs/kept-keys.js';
 import { MemoryBackend } from '../memory/backend.js';
 
 /** A claim of the application under test. */
@@ -73,10 +74,10 @@ export class TestingBackend extends MemoryBackend {
     for (const { claim } of await this.heldClaims(key)) await claim.withdraw();
   }
 
-  /** Returns the keys that are locked now, sorted. Includes those of `busy`. */
+  /** Returns the keys that are locked now, sorted. Includes those of `busy`, but not the history that jobs keep beside their locks. */
   async heldKeys(): Promise<string[]> {
     const keys: string[] = [];
-    for await (const key of this.list()) keys.push(key);
+    for await (const key of this.list()) if (jobOfNote(key) === undefined) keys.push(key);
     return keys.toSorted();
   }
 

@@ -119,6 +119,14 @@ describe('the page of one of three replicas', () => {
     await says('keeps its locks elsewhere (prefix other)', other.name);
   });
 
+  incident('shows a job that runs, and names the replica with which it has died', async ({ page, replicas, says }) => {
+    replicas[1]!.does({ type: 'job' });
+    await page.locator('#jobs').getByRole('cell', { name: 'running' }).waitFor();
+    await replicas[1]!.stop();
+    await page.locator('#jobs').getByText('died with its replica').waitFor();
+    await says('`Reports.sendDaily` of the start died with', replicas[1]!.name);
+  });
+
   const slowRedis = async ({ proxy, says }: Shop): Promise<void> => {
     proxy!.toServer.delay(700);
     await says('Redis answers in');

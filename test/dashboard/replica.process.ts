@@ -1,9 +1,10 @@
 // One replica of a shop with the lock dashboard. The parent makes incidents in it.
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Module } from '@nestjs/common';
+import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { LockModule, LockService } from '../../lib/index.js';
+import { Timeout } from '@nestjs/schedule';
+import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
 import { LockDashboardModule } from '../../lib/dashboard/index.js';
 import { RedisBackend } from '../../lib/redis/index.js';
 
@@ -16,6 +17,8 @@ export type Order =
   /** Begins so many calls for the key, each of which holds it for 20 ms. */
   | { readonly type: 'crowd'; readonly site: string; readonly key: string; readonly callers: number }
   | { readonly type: 'lead'; readonly key: string }
+  /** Begins a tick of a job, or watches the replica that has begun it. */
+  | { readonly type: 'job' }
   /** Answers with what the process has used and lost. */
   | { readonly type: 'costs' }
   /** Blocks the event loop for so long, again and again. */
@@ -23,7 +26,18 @@ export type Order =
 
 const [url = '', prefix = ''] = process.argv.slice(2);
 
+@Injectable()
+class Reports {
+  /** An order calls it, in place of the schedule. */
+  @Timeout(600_000)
+  @OnOneInstance()
+  async sendDaily(): Promise<void> {
+    await sleep(3_600_000);
+  }
+}
+
 @Module({
+  providers: [Reports],
   imports: [
     LockModule.forRoot({
       backend: new RedisBackend({ url, prefix, onWarning: () => undefined }),
@@ -48,6 +62,7 @@ async function obey(order: Order): Promise<void> {
   if (order.type === 'nest') await nest(order.site, order.keys);
   else if (order.type === 'leak') await leak(order.site, order.keys);
   else if (order.type === 'lead') await locks.lead(order.key, () => sleep(3_600_000), { site: 'Mail.send' });
+  else if (order.type === 'job') await app.get(Reports).sendDaily();
   else if (order.type === 'costs') {
     const { system, user } = process.cpuUsage();
     process.send!({ cpuMs: (system + user) / 1_000, lost });

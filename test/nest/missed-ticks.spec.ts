@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { type INestApplication, Injectable, type Provider, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { CronTime } from 'cron';
 import {
   currentTick,
   type LockEvent,
@@ -11,6 +12,7 @@ import {
   WithoutOverlapping,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
+import { giveLocks } from 'nestjs-locked/testing';
 import { NightlyImport } from '../../sample/00-readme/nightly-import.js';
 import { OrderArchive } from '../../sample/00-readme/orders.js';
 import { Network } from '../core/world.js';
@@ -103,7 +105,7 @@ describe('a job with @OnOneInstance', () => {
     block(65 * SECOND);
     await pass(20 * SECOND);
     expect(shop.runs.toSorted()).toEqual(['24 06:00:00', '24 06:00:20']);
-    expect(shop.outcomes.filter((each) => each.endsWith('missed'))).toEqual([
+    expect(shop.outcomes.filter((each) => each.endsWith('missed')).toSorted()).toEqual([
       '24 05:59:20 missed',
       '24 05:59:40 missed',
     ]);
@@ -150,7 +152,7 @@ describe('a job with @OnOneInstance', () => {
     await shop.stop();
     await shop.start(...providers);
     await pass(MINUTE);
-    expect([days, shop.outcomes]).toEqual([['2026-12-25'], ['25 03:00:00 missed', '26 03:00:00 done']]);
+    expect([days, shop.outcomes.toSorted()]).toEqual([['2026-12-25'], ['25 03:00:00 missed', '26 03:00:00 done']]);
   });
 
   it.each([
@@ -199,6 +201,61 @@ describe('a job with @OnOneInstance', () => {
     await shop.start(shop.job({ crashRetries: 1 }));
     await pass(2 * MINUTE);
     expect([shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00 failed'], [new Error('out of paper')]]);
+  });
+
+  it('runs a tick whose key another replica had for a moment, without knowing it', async () => {
+    await shop.start(shop.job());
+    await shop.start(shop.job());
+    const { network } = shop.replicas[0]!;
+    network.fate = (call) => (call === 'attempt' ? 'reply lost' : 'answered');
+    await passUntil('24 06:00:01');
+    await shop.stop();
+    await pass(MINUTE);
+    expect(shop.outcomes).toEqual(['24 06:00:00 done']);
+  });
+
+  it('does not repeat a run that died long ago, or while the application has stopped the job', async () => {
+    await shop.start(shop.job({ crashRetries: 1 }));
+    const app = await shop.start(shop.job({ crashRetries: 1 }));
+    shop.work = () => new Promise(() => undefined);
+    await passUntil('24 06:00:01');
+    await app.get(SchedulerRegistry).getCronJob('send').stop();
+    await shop.stop('crash');
+    await pass(2 * MINUTE);
+    await shop.start(shop.job({ crashRetries: 1 }));
+    await pass(MINUTE);
+    expect([shop.runs.length, shop.outcomes]).toEqual([1, ['24 06:00:00 died']]);
+  });
+
+  it('does not catch up on the times that the application has replaced', async () => {
+    const app = await shop.start(shop.job({ catchUpMs: HOUR }));
+    app.get(SchedulerRegistry).getCronJob('send').setTime(new CronTime('5 6 * * *', 'UTC'));
+    await passUntil('24 06:10:00');
+    await shop.start(shop.job({ catchUpMs: HOUR }));
+    expect([shop.outcomes, shop.log.warnings]).toEqual([['24 06:05:00 done'], [expect.stringContaining('setTime')]]);
+  });
+
+  it('makes up only for the latest tick with waitForCompletion', async () => {
+    @Injectable()
+    class Slow {
+      @Cron('*/10 * * * * *', { waitForCompletion: true })
+      @OnOneInstance()
+      async poll(): Promise<void> {
+        shop.runs.push(timeOf(currentTick()));
+        await new Promise((resolve) => setTimeout(resolve, 3 * SECOND));
+      }
+    }
+    await shop.start(Slow);
+    await shop.stop();
+    await passUntil('24 05:59:32');
+    await shop.start(Slow);
+    expect(shop.runs).toEqual(['24 05:59:30']);
+  });
+
+  it('runs with a mock in the place of the lock service', async () => {
+    const job = shop.job();
+    await giveLocks(new job(), { run: jest.fn() } as never).send();
+    expect(shop.runs).toHaveLength(1);
   });
 
   it('says for which run @WithoutOverlapping skips a tick', async () => {

@@ -27,7 +27,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   // Transactions in SQLite take turns with a lock in memory.
   transactions: ['core', 'memory'],
   conformance: ['core'],
-  testing: ['core', 'memory', 'nest', ...nest],
+  testing: ['core', 'jobs', 'memory', 'nest', ...nest],
 };
 
 const IMPORT = /^(?:import|export) (?:[^;']* from )?'([^']+)'|\bimport\((?:\/\*.*\*\/ )?'([^']+)'\)/gm;

@@ -26,12 +26,9 @@ describe('sample 02-cron-once with two replicas whose clocks are 2 s apart', () 
     );
     replicas.push(...(await Promise.all(started)));
     // Otherwise the moved clocks would let the check of each replica time out.
-    await until('Redis has answered the start-up checks', async () => {
-      const scripts = (await redis.admin.info('commandstats')).matchAll(
-        /^cmdstat_eval(?:sha)?:calls=(\d+).*failed_calls=(\d+)/gm,
-      );
-      const answered = [...scripts].reduce((sum, [, calls, failed]) => sum + Number(calls) - Number(failed), 0);
-      return answered >= replicas.length;
+    await until('Redis has answered each replica', async () => {
+      const clients = String(await redis.admin.client('LIST'));
+      return (clients.match(/ cmd=eval/g) ?? []).length >= replicas.length;
     });
   });
   afterAll(async () => {

@@ -100,6 +100,8 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const waiting = manager.acquire('awaited');
     await sleep(200);
     for (let n = 0; n < 3; n += 1) {
+      // No lease outlasts a reset that comes just before its renewal.
+      while (lock.held && lock.remainingMs < 4_700) await sleep(20);
       await backend.inspect('reset');
       through.cut();
       await manager.acquire(`reset ${n}`);

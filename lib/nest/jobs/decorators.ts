@@ -12,7 +12,14 @@ import { problemOf } from '../locked/keys-and-options.js';
 import { runLocked } from '../locked/on-busy.js';
 import { declareLocked, imitate } from '../locked/metadata.js';
 import { DEFAULT_NAME, onStart } from '../service.js';
-import { activeTimetable, hasSchedule, hasTimetable, schedulerRegistriesIn, ScheduleTicks } from './which-tick.js';
+import {
+  activeTimetable,
+  hasSchedule,
+  hasTimetable,
+  schedulerRegistriesIn,
+  ScheduleTicks,
+  waitsForCompletion,
+} from './which-tick.js';
 
 const MODULES = Symbol.for('nestjs-locked:modules');
 
@@ -204,8 +211,7 @@ export class ScheduledJob {
     const { missed, runner, ticks } = this.keepersOf(instance, rule);
     const { runtime } = runner;
     ticks.startedAt = Date.now();
-    // A test may have put a mock in the place of the lock service.
-    if (modules === undefined || !hasTimetable(method) || runtime?.closing === undefined) return;
+    if (modules === undefined || !hasTimetable(method) || isMock(rule.locksOf(instance))) return;
     const whenActive = async (): Promise<void> => {
       for (let waitMs = 100; await pause(runtime, waitMs, runtime.closing); waitMs = Math.min(2 * waitMs, LATE_MS)) {
         const timetable = activeTimetable(method, modules);
@@ -229,7 +235,7 @@ export class ScheduledJob {
     const { oneInstance, withoutOverlapping } = this;
     const body = (): unknown => this.method.apply(instance, args);
     const apart = withoutOverlapping ? () => this.runApart(instance, withoutOverlapping, body) : body;
-    if (oneInstance === undefined) return apart();
+    if (oneInstance === undefined || isMock(oneInstance.locksOf(instance))) return apart();
     const { runner, ticks } = this.keepersOf(instance, oneInstance);
     const run = currentRun();
     if (run?.runner === runner && run.state === 'calling') {
@@ -250,7 +256,11 @@ export class ScheduledJob {
     // With the decorators above this one, as the schedule would call it.
     const call = (): unknown => (instance[this.name] as Method).call(instance);
     const log = (error: unknown): void => logger.error(error);
-    const runner = new TickRunner(locksOf(instance), { name: key ?? site, site, crashRetries, call, log });
+    const [method, modules] = [instance[this.name] as object, instance[MODULES]];
+    const isActive = (): boolean =>
+      !hasTimetable(method) || (modules && activeTimetable(method, modules)) !== undefined;
+    const job = { name: key ?? site, site, crashRetries, waitsForCompletion: waitsForCompletion(method) };
+    const runner = new TickRunner(locksOf(instance), { ...job, isActive, call, log });
     const missed = new MissedTicks(runner, catchUpMs, (text) => logger.warn(text));
     const keepers = { runner, missed, ticks: new ScheduleTicks(missed) };
     sitesOfJobs.add(site);
@@ -298,4 +308,9 @@ async function mayAsk(locks: LockManager): Promise<boolean> {
   if (!locks.isClosing || LockManager.current() !== undefined) return true;
   await sleep(HAND_OVER_MS);
   return !locks.isClosed;
+}
+
+/** A test may have put a mock in the place of the lock service. */
+function isMock(locks: LockManager): boolean {
+  return typeof runtimeOf(locks)?.stage !== 'string';
 }

@@ -27,6 +27,7 @@ interface Schedule {
     readonly timeZone?: string;
     readonly utcOffset?: number;
     readonly disabled?: boolean;
+    readonly waitForCompletion?: boolean;
   };
   readonly interval?: { readonly timeout: number };
   readonly timeout?: { readonly timeout: number };
@@ -101,6 +102,10 @@ function singleTick(name: string, dueAt: number, spreadMs = 0): Tick {
 /** Returns whether a method has `@Cron` with an expression, and not with a date. */
 export function hasTimetable(method: object): boolean {
   return typeof scheduleOf(method).cron?.cronTime === 'string';
+}
+
+export function waitsForCompletion(method: object): boolean {
+  return scheduleOf(method).cron?.waitForCompletion === true;
 }
 
 /** Returns the timetable of such a method. undefined: its job is not registered yet, or does not run. */

@@ -77,7 +77,15 @@ export class Cluster {
     const log = (error: unknown): void => {
       if (typeof error !== 'string') throw error;
     };
-    const runner = new TickRunner(locks, { name: 'job', site: 'job', crashRetries: job.crashRetries ?? 0, call, log });
+    const runner = new TickRunner(locks, {
+      name: 'job',
+      site: 'job',
+      crashRetries: job.crashRetries ?? 0,
+      waitsForCompletion: false,
+      isActive: () => true,
+      call,
+      log,
+    });
     const missed = new MissedTicks(runner, job.catchUpMs, log);
     const timetable = timetableOf(job.cronTime);
     const schedule = (): void => {
