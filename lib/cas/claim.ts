@@ -43,7 +43,7 @@ export class CasClaim implements BackendClaim {
   /** When the store last failed to answer one. */
   failedAt = Infinity;
   /** The write that last restarted its lease, as far as known. */
-  private heartbeat: Exchange | undefined;
+  private heartbeat: (Exchange & { readonly leaseMs: number }) | undefined;
   /** When the claim restarts its lease again, if it waits. */
   private heartbeatDueAt = -Infinity;
   /** How many attempts were made, and the latest one that was answered. */
@@ -117,10 +117,10 @@ export class CasClaim implements BackendClaim {
   }
 
   /** Records a heartbeat. Answers may overtake each other. */
-  renewedBy(heartbeat: Exchange): void {
+  renewedBy(heartbeat: Exchange, leaseMs: number): void {
     if (this.heartbeat !== undefined && heartbeat.sentAt <= this.heartbeat.sentAt) return;
     const { earliest, latest } = HEARTBEAT_AFTER;
-    this.heartbeat = heartbeat;
+    this.heartbeat = { leaseMs, ...heartbeat };
     const after = earliest + (latest - earliest) * this.parts.random.fraction();
     this.heartbeatDueAt = heartbeat.sentAt + this.request.leaseMs * after;
   }
@@ -233,14 +233,14 @@ export class CasClaim implements BackendClaim {
 
   /** By the clock of its own process, a claim lasts no longer than by any other. */
   private hasExpired(): boolean {
-    return this.heartbeat !== undefined && this.parts.clock.now() - this.heartbeat.sentAt >= this.request.leaseMs;
+    return this.heartbeat !== undefined && this.parts.clock.now() - this.heartbeat.sentAt >= this.heartbeat.leaseMs;
   }
 
   private newEntry(ordinal: number): Entry {
-    const { id, maxHolders, leaseMs, owner } = this.request;
+    const { id, maxHolders, leaseMs, hasExactLease = false, owner } = this.request;
     const since = this.parts.clock.wall();
     const written = { sequence: THIS_WRITE, heartbeat: THIS_WRITE, silentMs: 0 };
-    return { id, maxHolders, leaseMs, since, owner, evicted: false, ordinal, ...written };
+    return { id, maxHolders, leaseMs, hasExactLease, since, owner, evicted: false, ordinal, ...written };
   }
 
   /**

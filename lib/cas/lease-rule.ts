@@ -34,9 +34,10 @@ export class Leases {
   ) {}
 
   /** Returns for how many milliseconds a claim may still be alive, if its heartbeat does not change. */
-  leftMs({ sightings }: KnownQueue, { id, leaseMs, heartbeat }: Entry): number {
+  leftMs({ sightings }: KnownQueue, { id, leaseMs, hasExactLease, heartbeat }: Entry): number {
     if (heartbeat === THIS_WRITE) return leaseMs;
     const { seen, silentMs } = sightings.get(id)!;
+    if (hasExactLease) return seen.receivedAt + leaseMs * (1 + this.driftRatio) - silentMs - this.clock.now();
     return leaseRule.endForOthers(seen, silentMs, leaseMs, this.driftRatio) - this.clock.now();
   }
 

@@ -6,6 +6,7 @@ export interface Entry {
   readonly id: string;
   readonly maxHolders: number;
   readonly leaseMs: number;
+  readonly hasExactLease: boolean;
   /** When it joined, in milliseconds since 1970 by the clock of its process. For people. */
   readonly since: number;
   /** The version of the queue with which it joined. */
@@ -35,7 +36,7 @@ export interface Entry {
 export const THIS_WRITE: Version = BigInt(Number.MAX_SAFE_INTEGER);
 
 /**
- * `silentMs` has a fixed length, so that a heartbeat does not make the queue longer. `extra` is the owner, or 0 if there is
+ * An exact lease is negative. `silentMs` has a fixed length, so that a heartbeat does not make the queue longer. `extra` is the owner, or 0 if there is
  * none, or 1 for an evicted claim, whose owner is of no use.
  */
 type Row = [
@@ -58,7 +59,8 @@ export function encodeQueue(entries: readonly Entry[], silentMs: (entry: Entry) 
     const { owner = 0, evicted } = entry;
     const limit = maxHolders === Infinity ? 0 : maxHolders;
     const silence = String(Math.min(Math.floor(silentMs(entry)), LONGEST_SILENCE_MS)).padStart(SILENCE_DIGITS);
-    return [id, limit, leaseMs, since, Number(sequence), ordinal, Number(heartbeat), silence, evicted ? 1 : owner];
+    const lease = entry.hasExactLease ? -leaseMs : leaseMs;
+    return [id, limit, lease, since, Number(sequence), ordinal, Number(heartbeat), silence, evicted ? 1 : owner];
   });
   return Buffer.from(JSON.stringify(rows));
 }
@@ -86,7 +88,8 @@ export function decodeQueue(key: string, { version, value, ageMs = 0 }: Versione
       const entry = {
         id,
         maxHolders: maxHolders || Infinity,
-        leaseMs,
+        leaseMs: Math.abs(leaseMs),
+        hasExactLease: leaseMs < 0,
         since,
         sequence: BigInt(sequence),
         ordinal,

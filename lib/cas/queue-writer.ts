@@ -192,7 +192,10 @@ export class QueueWriter {
     const { version } = written;
     const entries = draft.entries.map((entry) => asWritten(entry, version));
     const present = queues.keep(key, version, entries, exchange);
-    for (const claim of claims) if (draft.get(claim.request.id)?.heartbeat === THIS_WRITE) claim.renewedBy(exchange);
+    for (const claim of claims) {
+      const entry = draft.get(claim.request.id);
+      if (entry?.heartbeat === THIS_WRITE) claim.renewedBy(exchange, entry.leaseMs);
+    }
     for (const [call, decision] of decisions) call.settle(() => decision(version));
     this.listeners.get(key)?.forEach((listener) => listener(draft));
     return present;

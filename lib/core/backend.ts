@@ -112,6 +112,11 @@ export interface ClaimRequest {
    */
   readonly leaseMs: number;
   /**
+   * Whether the lease ends when the clock of the store says so, and each renewal may make it longer, as `@nestjs/locks` demands.
+   * Such a claim never waits. Default: false, and the backend allows for a clock that is set.
+   */
+  readonly hasExactLease?: boolean;
+  /**
    * Description of the process, for people: 1 to 200 bytes of well-formed UTF-8. Stored with the claim, and never
    * interpreted.
    */
@@ -132,8 +137,8 @@ export interface BackendClaim {
   attempt(options: { readonly enqueue: boolean }): Answer<ClaimStatus>;
 
   /**
-   * Renews a held claim. `leaseMs` is the duration of the lease from now on. It differs from that of the request only
-   * in the last call of a process that closes and keeps the key locked for a while.
+   * Renews a held claim. `leaseMs` is the duration of the lease from now on. Without `hasExactLease`, it differs from
+   * that of the request only in the last call of a process that closes and keeps the key locked for a while.
    *
    * `'kept'`: the lease restarted when this call was sent. `'gone'`: the claim is lost for good. `'evicted'`: the same,
    * because of `evict`. Rejects: not known. Never brings back a claim that is not in the queue.

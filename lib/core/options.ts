@@ -304,7 +304,7 @@ export function checkNames(options: object, known: Readonly<Record<string, unkno
 /** One key or several. Several keys are acquired as one lock. */
 export type Keys = string | readonly string[];
 
-const MAX_KEY_BYTES = 1024;
+export const MAX_KEY_BYTES = 1024;
 
 /** Checks the keys of one call and returns each once. They are sorted, so that two calls never wait for each other. */
 export function readKeys(keys: Keys): readonly string[] {

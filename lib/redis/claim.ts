@@ -39,10 +39,15 @@ export class RedisClaim implements BackendClaim {
     private readonly request: ClaimRequest,
     process: string,
   ) {
-    const { key, id, maxHolders, leaseMs } = request;
+    const { key, id, maxHolders, leaseMs, hasExactLease } = request;
     this.queue = bucket.queueOf(key);
     // `join` and no template string, which would keep the string of each of its steps in memory.
-    this.name = [maxHolders === Infinity ? 0 : maxHolders, Math.ceil(leaseMs), process, `${id} `].join(':');
+    this.name = [
+      maxHolders === Infinity ? 0 : maxHolders,
+      Math.ceil(leaseMs),
+      hasExactLease ? '' : process,
+      `${id} `,
+    ].join(':');
   }
 
   attempt({ enqueue }: { readonly enqueue: boolean }): Promise<ClaimStatus> {

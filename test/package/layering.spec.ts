@@ -15,6 +15,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   reports: ['core'],
   memory: ['core'],
   jobs: ['core'],
+  'nestjs-locks': ['core'],
   overlaps: ['core', 'reports'],
   redis: ['core', 'ioredis'],
   zookeeper: ['core', 'reports', 'zookeeper'],

@@ -9,14 +9,12 @@ export type Address =
   | { readonly kind: 'sqlite'; readonly file: string }
   | { readonly kind: 'etcd'; readonly ports: readonly number[] };
 
-const COMMAND_TIMEOUT_MS = 500;
-
 /** Creates the backend for an address. Loads only the client that it needs. */
-export async function openBackend(address: Address): Promise<LockBackend> {
+export async function openBackend(address: Address, commandTimeoutMs = 500): Promise<LockBackend> {
   if (address.kind === 'redis') {
     const { RedisBackend } = await import('../../lib/redis/index.js');
     const url = `redis://127.0.0.1:${address.port}`;
-    return new RedisBackend({ url, commandTimeoutMs: COMMAND_TIMEOUT_MS, onWarning: () => undefined });
+    return new RedisBackend({ url, commandTimeoutMs, onWarning: () => undefined });
   }
   if (address.kind === 'zookeeper') {
     const { ZooKeeperBackend } = await import('../../lib/zookeeper/index.js');
@@ -28,13 +26,13 @@ export async function openBackend(address: Address): Promise<LockBackend> {
     const { PostgresStore } = await import('../../lib/cas/postgres/index.js');
     const url = `postgres://postgres@127.0.0.1:${address.port}/postgres`;
     return new CasBackend({
-      store: new PostgresStore({ url, createTable: true, commandTimeoutMs: COMMAND_TIMEOUT_MS }),
+      store: new PostgresStore({ url, createTable: true, commandTimeoutMs }),
     });
   }
   if (address.kind === 'mysql') {
     const { MysqlStore } = await import('../../lib/cas/mysql/index.js');
     const url = `mysql://root@127.0.0.1:${address.port}/test`;
-    return new CasBackend({ store: new MysqlStore({ url, createTable: true, commandTimeoutMs: COMMAND_TIMEOUT_MS }) });
+    return new CasBackend({ store: new MysqlStore({ url, createTable: true, commandTimeoutMs }) });
   }
   if (address.kind === 'sqlite') {
     const { SqliteStore } = await import('../../lib/cas/sqlite/index.js');
@@ -42,5 +40,5 @@ export async function openBackend(address: Address): Promise<LockBackend> {
   }
   const { EtcdStore } = await import('../../lib/cas/etcd/index.js');
   const url = address.ports.map((port) => `http://127.0.0.1:${port}`);
-  return new CasBackend({ store: new EtcdStore({ url, commandTimeoutMs: COMMAND_TIMEOUT_MS }) });
+  return new CasBackend({ store: new EtcdStore({ url, commandTimeoutMs }) });
 }

@@ -88,14 +88,14 @@ local function amongOthers()
   -- How much is left of the lease that ends first among the holders, and that lease: its holder may be dead. Looks at
   -- the first 16 at most, because the more there are, the sooner another one makes room. If the clock was set back, the
   -- end of a lease may be much too far away, and a dead holder would block the queue until then. So it is shortened to
-  -- a whole lease from now.
+  -- a whole lease from now, unless it is an exact one, which a renewal may have made longer.
   local function nextEnd(queue, holders)
     local size = sizeOf(queue)
     local soonest, itsLease = math.huge, 0
     for _, claim in ipairs(redis.call('ZRANGE', queue, size, size + math.min(holders.count, 16) - 1)) do
       local lease = leaseOf(claim)
       local left = -redis.call('ZSCORE', queue, '~' .. claim) - ms
-      if left > 2 * lease then
+      if left > 2 * lease and not string.match(claim, '^%d+:%d+::') then
         expireAfter(queue, lease)
         redis.call('ZADD', queue, -(ms + lease), '~' .. claim)
         left = lease

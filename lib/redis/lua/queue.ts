@@ -14,7 +14,7 @@
  *
  * A claim is named `<maxHolders>:<lease in ms>:<process>:<id> <owner>`:
  * - `maxHolders` is 0 for Infinity;
- * - `process` names the channel for its notifications;
+ * - `process` names the channel for its notifications. It is empty if the claim has an exact lease, and so never waits;
  * - `owner` describes the process and may be empty.
  *
  * The holders are derived from the queue and never stored. So a withdrawal needs no further write to grant the next

@@ -14,6 +14,7 @@ import { describeBackendConformance } from 'nestjs-locked/conformance';
 import { SqliteStore } from 'nestjs-locked/cas/sqlite';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
+import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { LockHealthIndicator } from 'nestjs-locked/terminus';
@@ -42,6 +43,7 @@ async function main() {
     await locks.close();
   }
   await new SqliteStore({ file: '/nowhere/locks.sqlite' }).read('key').catch(({ code }) => locked.push(code));
+  await new NestLocksStore(new MemoryBackend()).acquire('key', 'owner', 1_000);
   const cases = [];
   const runner = { describe: (_, body) => body(), it: (name) => cases.push(name) };
   describeBackendConformance({ name: 'memory', connect: () => new MemoryBackend() }, runner);

@@ -1,0 +1,1 @@
+export { NestLocksStore } from './store.js';

@@ -1,0 +1,116 @@
+import { createHash } from 'node:crypto';
+import type { Answer, BackendClaim, LockBackend } from '../core/backend.js';
+import type { Timer } from '../core/clock.js';
+import { asLockError, LockConfigError } from '../core/errors.js';
+import { ownerOf } from '../core/inspection.js';
+import { LockManager, runtimeOf } from '../core/lock-manager.js';
+import { MAX_KEY_BYTES } from '../core/options.js';
+import { answerTo } from '../core/runtime.js';
+
+/**
+ * The store of the official package `@nestjs/locks`, on Redis, PostgreSQL, MySQL, SQLite or etcd. Its locks and those of
+ * nestjs-locked on the same backend exclude each other. With `storage`, the `LocksStorage` of that package, it registers itself.
+ *
+ * All durations are in milliseconds. The methods reject with LockBackendError if the backend does not answer.
+ *
+ * What it cannot promise: on etcd, the lock of a crashed process is free after `ttl` only for a process that has asked for it
+ * before. For others, it takes up to twice as long, and about three seconds at least.
+ *
+ * @throws LockConfigError on ZooKeeper, where a lock ends with its session, and not after its `ttl`.
+ */
+export class NestLocksStore {
+  /** The locks of this process, by key and owner. The official package renews and releases a lock where it was acquired. */
+  private readonly held = new Map<string, { readonly claim: BackendClaim; readonly end: Timer }>();
+  /** Counts as a user of the backend, so that a LockModule with the same backend does not close it first. */
+  private readonly locks: LockManager;
+  private readonly process = ownerOf()('@nestjs/locks');
+
+  constructor(backend: LockBackend, storage?: { registerSource(store: NestLocksStore): unknown }) {
+    if (backend.name === 'zookeeper')
+      throw new LockConfigError(
+        'NestLocksStore needs leases, but a lock on ZooKeeper ends with its session. Use another backend.',
+      );
+    this.locks = new LockManager({ backend });
+    storage?.registerSource(this);
+  }
+
+  /** Tries once. The token is a safe integer above all that the key has had. */
+  async acquire(
+    key: string,
+    owner: string,
+    ttl: number,
+  ): Promise<{ acquired: true; fencingToken: number } | { acquired: false }> {
+    const { backend, random } = runtimeOf(this.locks);
+    const terms = { key: storedKey(key), id: random.id(), maxHolders: 1, leaseMs: ttl, owner: this.process };
+    const claim = backend.claim({ ...terms, hasExactLease: true });
+    const status = await this.ask(key, () => claim.attempt({ enqueue: false })).catch((error: unknown) => {
+      // The answer may have got lost after the lock was granted.
+      this.abandon(claim);
+      throw error;
+    });
+    if (!status.held) return { acquired: false };
+    this.keep(key, owner, claim, ttl);
+    return { acquired: true, fencingToken: Number(status.sequence) };
+  }
+
+  /** Lets the lock end `ttl` from now. Returns false if the owner no longer holds it. */
+  async renew(key: string, owner: string, ttl: number): Promise<boolean> {
+    const claim = this.held.get(nameOf(key, owner))?.claim;
+    if (claim === undefined) return false;
+    const renewal = await this.ask(key, () => claim.renew(ttl));
+    // It may have been released meanwhile, or have ended.
+    if (this.held.get(nameOf(key, owner))?.claim !== claim) return false;
+    this.forget(key, owner);
+    if (renewal === 'kept') this.keep(key, owner, claim, ttl);
+    else this.abandon(claim);
+    return renewal === 'kept';
+  }
+
+  /** Frees the lock. Returns false if the owner no longer held it. */
+  async release(key: string, owner: string): Promise<boolean> {
+    const claim = this.forget(key, owner);
+    return claim !== undefined && this.ask(key, () => claim.withdraw());
+  }
+
+  /** Closes the backend, unless a LockModule still uses it. Nest calls it. */
+  onApplicationShutdown(): Promise<void> {
+    return this.locks.close();
+  }
+
+  /** A living process withdraws a lock that has ended. Otherwise it would stay in memory, and for a while on etcd. */
+  private keep(key: string, owner: string, claim: BackendClaim, ttl: number): void {
+    const { clock, timers } = runtimeOf(this.locks);
+    this.forget(key, owner);
+    const end = timers.set(clock.now() + ttl, false, () => void this.release(key, owner).catch(() => undefined));
+    this.held.set(nameOf(key, owner), { claim, end });
+  }
+
+  private forget(key: string, owner: string): BackendClaim | undefined {
+    const { claim, end } = this.held.get(nameOf(key, owner)) ?? {};
+    runtimeOf(this.locks).timers.cancel(end);
+    this.held.delete(nameOf(key, owner));
+    return claim;
+  }
+
+  /** If this fails, the claim ends with its lease. */
+  private abandon(claim: BackendClaim): void {
+    this.ask(undefined, () => claim.withdraw()).catch(() => undefined);
+  }
+
+  private ask<T>(key: string | undefined, call: () => Answer<T>): Promise<T> {
+    return answerTo(runtimeOf(this.locks), call).catch((error: unknown) => {
+      throw asLockError(error, { key, backend: this.locks.backend.name });
+    });
+  }
+}
+
+function nameOf(key: string, owner: string): string {
+  return JSON.stringify([key, owner]);
+}
+
+/** The official package allows keys that no backend can store. A hash stands for each of them. */
+function storedKey(key: string): string {
+  const isStorable =
+    key !== '' && !key.startsWith('\0') && key.isWellFormed() && Buffer.byteLength(key) <= MAX_KEY_BYTES;
+  return isStorable ? key : `\0sha256:${createHash('sha256').update(key, 'utf16le').digest('base64url')}`;
+}

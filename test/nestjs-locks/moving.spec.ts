@@ -1,0 +1,43 @@
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { type LockBackend, LockModule } from 'nestjs-locked';
+import { LockDashboardModule } from 'nestjs-locked/dashboard';
+import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { converted, LocksStorage, lockStoreAt, Stock } from '../../sample/00-readme/nestjs-locks.js';
+import { serve } from '../nest/apps.js';
+import { type RedisServer, startRedisServer } from '../support/redis-server.js';
+import { until } from '../support/until.js';
+
+let redis: RedisServer;
+beforeAll(async () => void (redis = await startRedisServer()));
+afterAll(() => redis.stop());
+
+it('the store of docs/moving/nestjs-locks.md registers itself, shows on the dashboard, and keeps a moved method waiting', async () => {
+  const imports = [
+    LockModule.forRoot({ backend: new RedisBackend({ url: redis.url }) }),
+    LockDashboardModule.forRoot(),
+  ];
+  const request = await serve({ imports, providers: [LocksStorage, lockStoreAt(redis.url), Stock] });
+  const store = request.app.get(LocksStorage).source!;
+  const { fencingToken } = (await store.acquire('stock:7', 'a', 60_000)) as { fencingToken: number };
+  await expect(request.app.get(Stock).count('7')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  const headers = { 'content-type': 'application/json', 'sec-fetch-site': 'same-origin' };
+  const page = await request('/locks/state', { method: 'POST', headers, body: '{"prefix":"","key":"stock:7"}' });
+  expect(await page.json()).toMatchObject({ state: { queue: { holder: { site: '@nestjs/locks' } } } });
+  await store.release('stock:7', 'a');
+  const token = (await request.app.get(Stock).count('7')).split(' ').at(-1)!;
+  expect(BigInt(token)).toBeGreaterThan(converted(fencingToken));
+});
+
+it('tokens rise after Redis has lost its data', async () => {
+  const store = new NestLocksStore(new RedisBackend({ url: redis.url }));
+  const before = (await store.acquire('k', 'a', 60_000)) as { fencingToken: number };
+  await redis.restart();
+  const after = (await until('Redis answers', () => store.acquire('k', 'b', 60_000))) as typeof before;
+  expect([after.fencingToken > before.fencingToken, await store.renew('k', 'a', 60_000)]).toEqual([true, false]);
+  await store.onApplicationShutdown();
+});
+
+it('the store refuses ZooKeeper', () => {
+  expect(() => new NestLocksStore({ name: 'zookeeper' } as LockBackend)).toThrow('ends with its session');
+});
