@@ -17,8 +17,8 @@ const CHANGED = 'changed';
  * those that it leaves out while the event loop is blocked.
  */
 export class MissedTicks {
-  /** The tick that the schedule calls next. undefined: the job is stopped, so the ticks until its next call are not wanted. */
-  private expected: { readonly timetable: string; readonly dueAt: number } | undefined;
+  /** The ticks that the schedule calls next. undefined: the job is stopped, so the ticks until its next call are not wanted. */
+  private expected: { readonly timetable: string; readonly ticks: readonly number[] } | undefined;
   /** The timetable with which the job has started, and whether the application has changed it. */
   private started: string | undefined;
   private isChanged = false;
@@ -31,20 +31,28 @@ export class MissedTicks {
     private readonly warn: (text: string) => void,
   ) {}
 
+  /** Returns when the job was due last. `cron` needs a millisecond for each date, so the expected ones spare a search. */
+  latest(timetable: Timetable, now: number): number {
+    const [next = Infinity, later = 0] = this.expectedOf(timetable);
+    return next <= now && now < later ? next : latestTick(timetable, now);
+  }
+
   /** Returns the tick for which the schedule calls the method now, and makes up for those that it has left out. */
   called(timetable: Timetable, dueAt: number): Tick {
-    const { expected, runner, started } = this;
+    const { runner, started } = this;
+    const [expected = dueAt, ...later] = this.expectedOf(timetable);
     const { clock, detached } = runner.runtime;
-    if (expected?.timetable === timetable.name && expected.dueAt < dueAt) {
-      detached(() => this.makeUpBetween(timetable, expected.dueAt, dueAt - 1)).catch(runner.job.log);
+    if (expected < dueAt) {
+      detached(() => this.makeUpBetween(timetable, expected, dueAt - 1)).catch(runner.job.log);
     }
     // The application has called `setTime`. After a restart, it will begin with the other times again, whose ticks are not wanted.
     if (started !== undefined && started !== timetable.name && !this.isChanged) {
       this.isChanged = true;
       void detached(() => this.announce(CHANGED));
     }
-    this.expect(timetable, dueAt);
-    const tick = this.tickAt(timetable, dueAt, ticksAfter(timetable, dueAt));
+    const ticks = ticksAfter(timetable, dueAt, expected === dueAt ? later : []);
+    this.expect(timetable, ticks);
+    const tick = this.tickAt(timetable, dueAt, ticks);
     // However busy this replica was.
     return { ...tick, worthUntil: Math.max(tick.worthUntil, clock.wall() + LATE_MS) };
   }
@@ -54,7 +62,7 @@ export class MissedTicks {
     const { runtime } = this.runner;
     const startedAt = runtime.clock.wall();
     this.started = timetable.name;
-    if (this.expected === undefined) this.expect(timetable, startedAt);
+    if (this.expected === undefined) this.expect(timetable, ticksAfter(timetable, startedAt));
     await this.announce(timetable.name);
     const lookedBack = (): Promise<boolean> =>
       this.lookBack(timetable, startedAt).then(
@@ -68,13 +76,17 @@ export class MissedTicks {
   }
 
   /** The timer of the schedule is due before this one. So if this one rings first, the job was stopped. */
-  private expect(timetable: Timetable, after: number): void {
+  private expect(timetable: Timetable, ticks: readonly number[]): void {
     const { runtime } = this.runner;
-    const expected = { timetable: timetable.name, dueAt: timetable.after(after) };
+    const expected = { timetable: timetable.name, ticks };
     this.expected = expected;
-    void pause(runtime, expected.dueAt + SECOND - runtime.clock.wall(), runtime.closing).then(() => {
+    void pause(runtime, Math.min(...ticks) + SECOND - runtime.clock.wall(), runtime.closing).then(() => {
       if (this.expected === expected) this.expected = undefined;
     });
+  }
+
+  private expectedOf({ name }: Timetable): readonly number[] {
+    return this.expected?.timetable === name ? this.expected.ticks : [];
   }
 
   private async announce(schedule: string): Promise<void> {
@@ -156,10 +168,11 @@ export class MissedTicks {
   }
 }
 
-/** Returns the ticks after a time, for as long as the keys of a tick at that time are kept. */
-function ticksAfter(timetable: Timetable, time: number): readonly number[] {
-  const ticks: number[] = [];
-  for (let last = time; ticks.length < HISTORY.ticks && last - time < HISTORY.mostMs;)
+/** Returns the ticks after a time, for as long as the keys of a tick at that time are kept. `first`: those that are known. */
+function ticksAfter(timetable: Timetable, time: number, first: readonly number[] = []): readonly number[] {
+  const ticks = [...first];
+  for (let last = ticks.at(-1) ?? time; ticks.length < HISTORY.ticks && last - time < HISTORY.mostMs;) {
     ticks.push((last = timetable.after(last)));
+  }
   return ticks;
 }

@@ -48,12 +48,13 @@ export function timetableOf(cronTime: CronTime): Timetable {
 /** Returns the latest tick until this time. Doubles the time to look back until it finds a tick, then halves it. */
 export function latestTick({ after }: Timetable, time: number): number {
   let backMs = SECOND;
-  while (after(time - backMs) > time) backMs *= 2;
-  let from = time - backMs;
-  for (let stepMs = backMs / 2; stepMs >= SECOND; stepMs /= 2) {
-    if (after(from + stepMs) <= time) from += stepMs;
+  let latest = after(time - backMs);
+  while (latest > time) latest = after(time - (backMs *= 2));
+  for (let from = time - backMs, stepMs = backMs / 2; stepMs >= SECOND; stepMs /= 2) {
+    const tick = after(from + stepMs);
+    if (tick <= time) [from, latest] = [from + stepMs, tick];
   }
-  return after(from);
+  return latest;
 }
 
 export function nameOfTick(time: number): string {

@@ -9,8 +9,8 @@ import { startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
 import type { Message, Settings } from './jobs.process.js';
 
-/** Together 1,000 ticks. `SECONDS_OF_TICKS=1000` makes a long run of it, with one job and twenty times the faults. */
-const SECONDS = Number(process.env['SECONDS_OF_TICKS'] ?? 50);
+/** Together 1,000 ticks. `SECONDS_OF_TICKS=1000` makes a long run of it, with one job and ten times the faults. */
+const SECONDS = Number(process.env['SECONDS_OF_TICKS'] ?? 100);
 const JOBS = Math.ceil(1_000 / SECONDS);
 const SECOND = 1_000;
 /** The clock of each replica, in seconds. */
@@ -95,6 +95,10 @@ it.concurrent.each(['redis', 'postgres'] as const)(
               .kill()
               .then(() => sleep(ms))
               .then(() => server.restart()));
+        const back = Date.now();
+        await until('ticks run again', () =>
+          [0, 1, 2].some((n) => replicas.told.has(keyOf(0, back - (back % SECOND) + n * SECOND))),
+        );
         gaps.push({ from, until: Date.now() });
       }
     };
@@ -121,14 +125,9 @@ it.concurrent.each(['redis', 'postgres'] as const)(
         () => undefined,
       );
 
-      // A tick is worth running for 30 s. On a busy machine, the replicas may need longer to start.
-      const hadReplica = ticks.filter(
-        (tick) =>
-          !gaps.some(
-            (gap) =>
-              tick > gap.from - 10 * SECOND && tick < gap.until - 15 * SECOND && gap.until - gap.from > 10 * SECOND,
-          ),
-      );
+      // A tick is worth running for 30 s. On a busy machine, the replicas may need longer to start and to look back.
+      const long = gaps.filter((gap) => gap.until - gap.from > 10 * SECOND);
+      const hadReplica = ticks.filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until));
       const all = [...replicas.told.keys()].filter((key) => key.startsWith('job'));
       const died = all.filter((key) => has(key, 'died'));
       console.log(

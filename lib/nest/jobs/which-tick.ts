@@ -1,7 +1,7 @@
 import type { ModulesContainer } from '@nestjs/core';
 import type { MissedTicks } from '../../jobs/missed-ticks.js';
 import { LATE_MS, type Tick } from '../../jobs/tick-runner.js';
-import { type CronTime, latestTick, nameOfTick, type Timetable, timetableOf } from '../../jobs/timetable.js';
+import { type CronTime, nameOfTick, type Timetable, timetableOf } from '../../jobs/timetable.js';
 import { findProvided } from '../startup/find-providers.js';
 
 /** What is used here of `SchedulerRegistry` of `@nestjs/schedule`, and of the package `cron`. */
@@ -40,6 +40,9 @@ const SECOND = 1_000;
 /** Longer intervals are rare, and longer leases are not possible. */
 const MAX_KEPT_MS = 2 ** 30;
 
+/** The time zone of a job without one. Reading it takes long. */
+let systemZone: string | undefined;
+
 /** Names the ticks of a scheduled method of one instance. */
 export class ScheduleTicks {
   /** When the schedule began, until the first tick of `@Timeout`. */
@@ -52,7 +55,7 @@ export class ScheduleTicks {
   private last = Number.NaN;
   private lastAt = 0;
 
-  constructor(private readonly missed: Pick<MissedTicks, 'called'>) {}
+  constructor(private readonly missed: MissedTicks) {}
 
   /**
    * Returns the present tick, even if the call itself is late. undefined: the method has no schedule, or `@Cron` does not
@@ -73,7 +76,7 @@ export class ScheduleTicks {
     const job = cron && modules && callingJob(cron, modules, now);
     if (job === undefined) return undefined;
     const timetable = job.cronTime.realDate ? undefined : timetableOf(job.cronTime);
-    const due = timetable === undefined ? Number(job.cronTime.source) : latestTick(timetable, now);
+    const due = timetable === undefined ? Number(job.cronTime.source) : this.missed.latest(timetable, now);
     // The job calls the method once. If the system clock is set back, it repeats the tick.
     if (!job.isCallbackRunning && this.lastCronTick === due) return undefined;
     this.lastCronTick = due;
@@ -155,7 +158,7 @@ function isCalling({ isCallbackRunning = false, waitForCompletion = false }: Cro
 /** Returns the registered jobs that may be that of a method: those with its name, or else those with its times. */
 function jobsOf(cron: NonNullable<Schedule['cron']>, modules: ModulesContainer): readonly CronJob[] {
   const { cronTime, name, timeZone, utcOffset } = cron;
-  const ownZone = timeZone ?? utcOffset ?? Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const ownZone = timeZone ?? utcOffset ?? (systemZone ??= Intl.DateTimeFormat().resolvedOptions().timeZone);
   const hasSameTimes = ({ source, ...zone }: CronTime): boolean =>
     (source === cronTime || Number(source) === Number(cronTime)) &&
     (zone.timeZone ?? zone.utcOffset ?? ownZone) === ownZone;

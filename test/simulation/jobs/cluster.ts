@@ -2,7 +2,7 @@ import type { CronTime } from 'cron';
 import { type Answer, type LockBackend, type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { MissedTicks } from '../../../lib/jobs/missed-ticks.js';
 import { currentRun, TickRunner } from '../../../lib/jobs/tick-runner.js';
-import { latestTick, timetableOf } from '../../../lib/jobs/timetable.js';
+import { timetableOf } from '../../../lib/jobs/timetable.js';
 import { MemoryBackend } from '../../../lib/memory/index.js';
 import type { Dice } from '../kernel/dice.js';
 import { Machine } from '../kernel/machine.js';
@@ -93,7 +93,7 @@ export class Cluster {
       machine.alarm(Math.max(1_000, dueAt - machine.wall()) + 1, () => {
         if (locks.isClosing) return;
         schedule();
-        void runner.run(missed.called(timetable, latestTick(timetable, Math.floor(machine.wall()))), call);
+        void runner.run(missed.called(timetable, missed.latest(timetable, Math.floor(machine.wall()))), call);
       });
     };
     schedule();

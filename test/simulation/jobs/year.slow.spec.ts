@@ -43,14 +43,22 @@ const SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-/** `cron` needs a millisecond for a date, and ignores the milliseconds of the start. */
+/** `cron` needs a millisecond for a date. Its answer holds for all times from the question until that date, unless clocks change. */
 function remembering(cronTime: CronTime): CronTime {
-  const dates = new Map<number, ReturnType<CronTime['getNextDateFrom']>>();
+  const answers: {
+    readonly from: number;
+    readonly until: number;
+    readonly date: ReturnType<CronTime['getNextDateFrom']>;
+  }[] = [];
   const next = cronTime.getNextDateFrom.bind(cronTime);
   cronTime.getNextDateFrom = (start, zone) => {
-    const second = Math.floor(Number(start) / SECOND);
-    if (!dates.has(second)) dates.set(second, next(start, zone));
-    return dates.get(second)!;
+    const from = Number(start);
+    const known = answers.findLast((answer) => answer.from <= from && from < answer.until);
+    if (known !== undefined) return known.date;
+    const date = next(start, zone);
+    const isSteady = date.zone.offset(from - 3 * HOUR) === date.zone.offset(date.toMillis() + 3 * HOUR);
+    answers.push({ from, until: isSteady ? date.toMillis() : from - (from % MINUTE) + MINUTE, date });
+    return date;
   };
   return cronTime;
 }
