@@ -56,12 +56,12 @@ export class KnownQueues {
     const { sightings: before } = this.recall(key);
     const wall = this.clock.wall();
     const sightings = new Map(
-      entries.map(({ id, heartbeat, silentMs, since }) => {
+      entries.map(({ id, hasExactLease, heartbeat, silentMs, since }) => {
         const sighting = before.get(id);
         if (sighting?.heartbeat === heartbeat) return [id, sighting];
         // No claim is silent for longer than it exists. So if the clock of the store was set forward, the claims that
         // joined shortly before do not expire.
-        return [id, { heartbeat, seen, silentMs: Math.min(silentMs, wall - since) }];
+        return [id, { heartbeat, seen, silentMs: hasExactLease ? silentMs : Math.min(silentMs, wall - since) }];
       }),
     );
     const queue = entries.length === 0 ? EMPTY : { version, entries, sightings };

@@ -24,6 +24,10 @@ export const leaseRule = {
     const waitMs = leaseMs * (1 + driftRatio);
     return receivedAt + Math.min(waitMs, 2 * waitMs - silentMs);
   },
+
+  /** The same for an exact lease, for which the clock of the store counts at once. */
+  exactEndForOthers: ({ receivedAt }: Exchange, silentMs: number, leaseMs: number, driftRatio: number): number =>
+    receivedAt + leaseMs * (1 + driftRatio) - silentMs,
 };
 
 /** Applies the rule to the queues that this process has seen. */
@@ -37,8 +41,8 @@ export class Leases {
   leftMs({ sightings }: KnownQueue, { id, leaseMs, hasExactLease, heartbeat }: Entry): number {
     if (heartbeat === THIS_WRITE) return leaseMs;
     const { seen, silentMs } = sightings.get(id)!;
-    if (hasExactLease) return seen.receivedAt + leaseMs * (1 + this.driftRatio) - silentMs - this.clock.now();
-    return leaseRule.endForOthers(seen, silentMs, leaseMs, this.driftRatio) - this.clock.now();
+    const end = hasExactLease ? leaseRule.exactEndForOthers : leaseRule.endForOthers;
+    return end(seen, silentMs, leaseMs, this.driftRatio) - this.clock.now();
   }
 
   /** Returns for how many milliseconds the process of a claim has been silent, at least. */

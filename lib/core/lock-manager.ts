@@ -31,7 +31,7 @@ type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
 /** Runs the calls with `enforce: false`. */
 export interface Unenforced {
-  run<T>(keys: readonly string[], request: LockRequest, body: Body<T>): Promise<T>;
+  run<T>(keys: Keys, request: LockRequest, body: Body<T>): Promise<T>;
   /** Logs, once for each site, what will make its calls fail when the lock is enforced. */
   warn(site: string | undefined, problem: string): void;
 }
@@ -84,10 +84,17 @@ export class LockManager {
     this.lifecycle = new Lifecycle(this.runtime, this.defaults.drainMs, this.queues, drainStart);
   }
 
-  /** The innermost lock that the running code holds: that of a `run` body or of a `@Locked` method. undefined: none. */
+  /**
+   * The innermost lock that the running code holds: that of a `run` body or of a `@Locked` method. If it holds none, the stand-in
+   * of a call with `enforce: false`, or undefined.
+   */
   static current(): Lock | undefined {
-    for (const { lock } of callChains.getStore()?.links() ?? []) if (lock !== undefined) return lock;
-    return undefined;
+    let standIn: Lock | undefined;
+    for (const { lock } of callChains.getStore()?.links() ?? []) {
+      if (lock?.isEnforced) return lock;
+      standIn ??= lock;
+    }
+    return standIn;
   }
 
   /** Name of this manager in events. For a lock service its name, `'default'` unless it was given another. */
@@ -154,8 +161,8 @@ export class LockManager {
     const options = typeof first === 'function' || first === undefined ? NO_OPTIONS : first;
     if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
     const request = this.runRequests.get(options) ?? this.readRunOptions(options);
+    if (!request.enforce) return this.runUnenforced(keys, request, body);
     const checkedKeys = readKeys(keys);
-    if (!request.enforce) return this.runUnenforced(checkedKeys, request, body);
     const { lifecycle } = this;
     // A shutdown does not wait for a call that may wait for ever, until it has its lock.
     let calls = request.waitMs === Infinity ? undefined : lifecycle.calls.begin();
@@ -293,7 +300,7 @@ export class LockManager {
     return request;
   }
 
-  private runUnenforced<T>(keys: readonly string[], request: LockRequest, body: Body<T>): Promise<T> {
+  private runUnenforced<T>(keys: Keys, request: LockRequest, body: Body<T>): Promise<T> {
     const { transactions } = this.defaults;
     if (this.unenforced === undefined)
       throw new LockConfigError('enforce: false needs the LockService of a LockModule');

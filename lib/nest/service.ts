@@ -28,7 +28,9 @@ const LOCK_SERVICE = 'nestjs-locked:LockService';
 @SetMetadata(LOCK_SERVICE, true)
 @Injectable()
 export class LockService extends LockManager {
-  protected override readonly unenforced = new UnenforcedCalls(this.runtime, (text) => logger.warn(text));
+  protected override readonly unenforced = new UnenforcedCalls(this.runtime, this.defaults.transactions, (text) =>
+    logger.warn(text),
+  );
   private readonly reporter = new Reporter({
     runtime: this.runtime,
     queues: this.queues,

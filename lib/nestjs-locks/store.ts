@@ -5,7 +5,9 @@ import { asLockError, LockConfigError } from '../core/errors.js';
 import { ownerOf } from '../core/inspection.js';
 import { LockManager, runtimeOf } from '../core/lock-manager.js';
 import { MAX_KEY_BYTES } from '../core/options.js';
-import { answerTo } from '../core/runtime.js';
+import { answerTo, pause, retryDelayMs } from '../core/runtime.js';
+
+const MAX_WITHDRAWALS = 20;
 
 /**
  * The store of the official package `@nestjs/locks`, on Redis, PostgreSQL, MySQL, SQLite or etcd. Its locks and those of
@@ -43,11 +45,10 @@ export class NestLocksStore {
     const { backend, random } = runtimeOf(this.locks);
     const terms = { key: storedKey(key), id: random.id(), maxHolders: 1, leaseMs: ttl, owner: this.process };
     const claim = backend.claim({ ...terms, hasExactLease: true });
-    const status = await this.ask(key, () => claim.attempt({ enqueue: false })).catch((error: unknown) => {
-      // The answer may have got lost after the lock was granted.
-      this.abandon(claim);
-      throw error;
-    });
+    // After a failure, the lock may have been granted all the same.
+    const status = await this.ask(key, () => claim.attempt({ enqueue: false })).catch((error: unknown) =>
+      this.abandon(claim, error),
+    );
     if (!status.held) return { acquired: false };
     this.keep(key, owner, claim, ttl);
     return { acquired: true, fencingToken: Number(status.sequence) };
@@ -55,21 +56,29 @@ export class NestLocksStore {
 
   /** Lets the lock end `ttl` from now. Returns false if the owner no longer holds it. */
   async renew(key: string, owner: string, ttl: number): Promise<boolean> {
-    const claim = this.held.get(nameOf(key, owner))?.claim;
-    if (claim === undefined) return false;
-    const renewal = await this.ask(key, () => claim.renew(ttl));
-    // It may have been released meanwhile, or have ended.
+    const held = this.held.get(nameOf(key, owner));
+    if (held === undefined) return false;
+    const { claim, end } = held;
+    const { clock, timers } = runtimeOf(this.locks);
+    // Until the answer, it is not known when the lock ends. After a failure, its owner relies on the old end.
+    timers.cancel(end);
+    const renewal = await this.ask(key, () => claim.renew(ttl)).catch((error: unknown) => {
+      if (this.held.get(nameOf(key, owner)) === held) this.keep(key, owner, claim, end.due - clock.now());
+      throw error;
+    });
+    // It may have been released meanwhile.
     if (this.held.get(nameOf(key, owner))?.claim !== claim) return false;
-    this.forget(key, owner);
     if (renewal === 'kept') this.keep(key, owner, claim, ttl);
-    else this.abandon(claim);
+    else this.release(key, owner).catch(() => undefined);
     return renewal === 'kept';
   }
 
-  /** Frees the lock. Returns false if the owner no longer held it. */
+  /** Frees the lock. Returns false if the owner no longer held it. After a failure, it goes on trying for some seconds. */
   async release(key: string, owner: string): Promise<boolean> {
     const claim = this.forget(key, owner);
-    return claim !== undefined && this.ask(key, () => claim.withdraw());
+    return (
+      claim !== undefined && this.ask(key, () => claim.withdraw()).catch((error: unknown) => this.abandon(claim, error))
+    );
   }
 
   /** Closes the backend, unless a LockModule still uses it. Nest calls it. */
@@ -92,9 +101,16 @@ export class NestLocksStore {
     return claim;
   }
 
-  /** If this fails, the claim ends with its lease. */
-  private abandon(claim: BackendClaim): void {
-    this.ask(undefined, () => claim.withdraw()).catch(() => undefined);
+  /** Withdraws a claim in the background, and throws the error. If that fails again and again, the claim ends with its lease. */
+  private abandon(claim: BackendClaim, error: unknown): never {
+    const runtime = runtimeOf(this.locks);
+    const withdraw = async (failures: number): Promise<unknown> => {
+      if (failures > MAX_WITHDRAWALS || !(await pause(runtime, retryDelayMs(runtime, failures), runtime.closing)))
+        return undefined;
+      return answerTo(runtime, () => claim.withdraw()).catch(() => withdraw(failures + 1));
+    };
+    void withdraw(1);
+    throw error;
   }
 
   private ask<T>(key: string | undefined, call: () => Answer<T>): Promise<T> {

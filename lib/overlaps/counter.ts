@@ -34,6 +34,7 @@ export class OverlapCounter {
   readonly totals = new Map<string | undefined, Totals>();
   private readonly id: string;
   private count = 0;
+  private countBeforeRound = 0;
   private round = 0;
   /** The calls of this process whose end is not published yet. */
   private unpublished: LoggedCall[] = [];
@@ -45,6 +46,8 @@ export class OverlapCounter {
   private readonly replays = new Map<string, KeyReplay>();
   private unjudged = 0;
   private isWorking = false;
+  /** The requests of a round, until all have settled. A slow backend gets no further ones meanwhile. */
+  private requests: Promise<unknown> | undefined;
 
   constructor(private readonly runtime: Runtime) {
     this.id = runtime.random.id();
@@ -54,7 +57,7 @@ export class OverlapCounter {
   begin(key: string, { site, maxHolders, waitMs }: LockRequest): () => void {
     const { clock, detached } = this.runtime;
     const totals = this.totalsOf(site, waitMs);
-    if (this.unpublished.length >= MAX_CALLS_PER_ROUND) return () => void (totals.unobserved += 1);
+    if (this.count - this.countBeforeRound >= MAX_CALLS_PER_ROUND) return () => void (totals.unobserved += 1);
     const begunAt = Math.round(clock.wall());
     const hash = createHash('sha1').update(key).digest('base64').slice(0, 8);
     const terms = { site, maxHolders, waitMs: Math.min(waitMs, LONGEST_WAIT_MS) };
@@ -95,15 +98,17 @@ export class OverlapCounter {
 
   /** Never rejects, and ends within a round. If it fails, only the overlaps with other processes are missed. */
   private async exchange(): Promise<void> {
-    await answerTo(this.runtime, () => Promise.allSettled([this.publish(), this.read()]), ROUND_MS).catch(
-      () => undefined,
-    );
+    const requests = (this.requests ??= Promise.allSettled([this.publish(), this.read()]).finally(
+      () => (this.requests = undefined),
+    ));
+    await answerTo(this.runtime, () => requests, ROUND_MS).catch(() => undefined);
   }
 
   private async publish(): Promise<void> {
     const { backend, clock } = this.runtime;
     const now = Math.round(clock.wall());
     const calls = this.unpublished;
+    this.countBeforeRound = this.count;
     this.unpublished = calls.filter(({ isRunning }) => isRunning);
     for (const call of this.unpublished) call.endedAt = now;
     const pages = writePages({ process: this.id, round: (this.round += 1), calls }, now);

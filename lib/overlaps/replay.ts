@@ -1,5 +1,4 @@
 import type { Verdict } from '../core/events.js';
-import { countHolders } from '../core/sharing-rule.js';
 
 /** A call of any process that ran without its lock. Times are by the system clock of its process, in milliseconds. */
 export interface Call {
@@ -14,6 +13,8 @@ export interface Call {
 
 /** A call that hangs may meet any number of others. */
 const MAX_OVERLAPS = 100;
+/** How many calls of a key are compared with the next one. With more, a crowd would keep the event loop busy. */
+const MAX_AT_ONCE = 100;
 
 interface Replayed {
   readonly call: Call;
@@ -70,21 +71,20 @@ export class KeyReplay {
         if (next.met.length < MAX_OVERLAPS) next.met.push(other.call);
       }
     }
-    this.running.push(next);
+    if (this.running.push(next) > MAX_AT_ONCE) this.running.shift();
   }
 
   /** Finds the turn of the first call in the queue. Returns false if that is not known yet. */
   private serve(next: Replayed): boolean {
     const { begunAt, waitMs } = next.call;
     let at = Math.max(begunAt, this.latestGrantAt);
-    let holders = this.holders.filter((holder) => holder.call.isRunning || releaseOf(holder) > at);
+    this.holders = this.holders.filter((holder) => holder.call.isRunning || releaseOf(holder) > at);
+    const holders = this.holders.toSorted((a, b) => releaseOf(b) - releaseOf(a)).slice(0, MAX_AT_ONCE);
     let isCertain = true;
-    this.holders = holders;
     while (!admits(holders, next)) {
-      const first = holders.reduce((a, b) => (releaseOf(b) < releaseOf(a) ? b : a));
+      const first = holders.pop()!;
       isCertain &&= !first.call.isRunning;
       at = Math.max(at, releaseOf(first));
-      holders = holders.filter((holder) => holder !== first);
     }
     if (at - begunAt > waitMs) next.turn = { at: begunAt + waitMs, isRefused: true };
     else if (isCertain) {
@@ -96,8 +96,11 @@ export class KeyReplay {
   }
 }
 
-function admits(holders: readonly Replayed[], next: Replayed): boolean {
-  return countHolders([...holders, next]) > holders.length;
+/** The rule of `sharing-rule.ts`, for calls that may not fit together themselves. */
+function admits(others: readonly Replayed[], { maxHolders }: Replayed): boolean {
+  const fits = (other: Replayed): boolean =>
+    others.length < other.maxHolders && (other.maxHolders === Infinity) === (maxHolders === Infinity);
+  return others.length < maxHolders && others.every(fits);
 }
 
 /** Returns when a holder would have released the lock; at the earliest, if it still runs. */

@@ -1,9 +1,8 @@
 import type { LockBackend } from '../core/backend.js';
-import { CallChain, callChains } from '../core/call-chain.js';
-import { quote } from '../core/errors.js';
+import { CallChain, callChains, checkReentrancy } from '../core/call-chain.js';
 import type { Unenforced } from '../core/lock-manager.js';
 import { type Lock, OwnedLock } from '../core/lock.js';
-import type { LockRequest } from '../core/options.js';
+import { type Keys, type LockRequest, type LockTransactions, readKeys } from '../core/options.js';
 import type { Runtime } from '../core/runtime.js';
 import { OverlapCounter } from './counter.js';
 
@@ -23,6 +22,10 @@ class StandIn extends OwnedLock {
 
   override get isEnforced(): boolean {
     return false;
+  }
+
+  override get fencingToken(): bigint {
+    return 0n;
   }
 
   get fencingTokens(): ReadonlyMap<string, bigint> {
@@ -58,18 +61,20 @@ export class UnenforcedCalls implements Unenforced {
 
   constructor(
     private readonly runtime: Runtime,
+    private readonly transactions: LockTransactions | undefined,
     private readonly log: (text: string) => void,
   ) {
     this.counter = new OverlapCounter(runtime);
     this.noBackend = Object.create(runtime.backend) as LockBackend;
   }
 
-  async run<T>(keys: readonly string[], request: LockRequest, body: (lock: Lock) => T | PromiseLike<T>): Promise<T> {
+  async run<T>(keys: Keys, request: LockRequest, body: (lock: Lock) => T | PromiseLike<T>): Promise<T> {
     const caller = callChains.getStore();
-    const ends = keys
+    const checkedKeys = this.checked(request, () => readKeys(keys)) ?? [];
+    const ends = checkedKeys
       .filter((key) => !this.isNested(caller, key, request))
       .map((key) => this.counter.begin(key, request));
-    const lock = new StandIn(this.runtime, keys, request.maxHolders, ends);
+    const lock = new StandIn(this.runtime, checkedKeys, request.maxHolders, ends);
     const callChain = new CallChain(this.noBackend, lock, caller);
     try {
       return await callChains.run(callChain, async () => body(lock));
@@ -86,10 +91,22 @@ export class UnenforcedCalls implements Unenforced {
   }
 
   /** A call does not overlap with the call that it is a part of. */
-  private isNested(caller: CallChain | undefined, key: string, { reentrant, site }: LockRequest): boolean {
+  private isNested(caller: CallChain | undefined, key: string, request: LockRequest): boolean {
+    const { reentrant } = request;
     const outer = caller?.holding(this.noBackend, key) ?? caller?.holding(this.runtime.backend, key);
+    if (outer === undefined) this.checked(request, () => this.transactions?.checkLocking(key));
     if (outer === undefined || reentrant === 'wait') return false;
-    if (!reentrant) this.warn(site, `its caller already has the key ${quote(key)}. Set reentrant: true.`);
+    this.checked(request, () => checkReentrancy(outer, key, request, reentrant));
     return true;
+  }
+
+  /** Makes a check of an enforced call, and logs its error in place of throwing it. */
+  private checked<T>({ site }: LockRequest, check: () => T): T | undefined {
+    try {
+      return check();
+    } catch (error) {
+      this.warn(site, String(error));
+      return undefined;
+    }
   }
 }

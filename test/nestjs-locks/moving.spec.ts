@@ -1,9 +1,11 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { type LockBackend, LockModule } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
+import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { converted, LocksStorage, lockStoreAt, Stock } from '../../sample/00-readme/nestjs-locks.js';
+import { Network } from '../core/world.js';
 import { serve } from '../nest/apps.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { until } from '../support/until.js';
@@ -36,6 +38,15 @@ it('tokens rise after Redis has lost its data', async () => {
   const after = (await until('Redis answers', () => store.acquire('k', 'b', 60_000))) as typeof before;
   expect([after.fencingToken > before.fencingToken, await store.renew('k', 'a', 60_000)]).toEqual([true, false]);
   await store.onApplicationShutdown();
+});
+
+it('a lock whose release has failed is withdrawn soon', async () => {
+  const network = new Network(new MemoryBackend());
+  const store = new NestLocksStore(network);
+  await store.acquire('k', 'a', 600_000);
+  network.fate = () => (network.count('withdraw') < 3 ? 'not sent' : 'answered');
+  await expect(store.release('k', 'a')).rejects.toMatchObject({ code: 'LOCK_BACKEND' });
+  await until('the key is free', async () => (await network.inspect('k')).length === 0, 30_000);
 });
 
 it('the store refuses ZooKeeper', () => {

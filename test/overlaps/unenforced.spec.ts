@@ -7,6 +7,7 @@ import { MemoryBackend } from 'nestjs-locked/memory';
 import { giveLocks, UnlockedLockService } from 'nestjs-locked/testing';
 import { FencedTransactions } from 'nestjs-locked/transactions';
 import { readPage, writePages } from '../../lib/overlaps/call-log.js';
+import { KeyReplay } from '../../lib/overlaps/replay.js';
 import { Checkout } from '../../sample/00-readme/look-first.js';
 import { Network, outcome, World } from '../core/world.js';
 import { Log, start } from '../nest/apps.js';
@@ -177,6 +178,33 @@ describe('calls with enforce: false', () => {
     await expect(new LockManager({ backend: world.memory }).run('a', { enforce: false }, () => 1)).rejects.toThrow(
       'needs the LockService',
     );
+  });
+
+  it('do not hide the lock of their caller, and run with a wrong key', async () => {
+    const locks = new LockService({ backend: new MemoryBackend() });
+    await locks.run('a', async (outer) => {
+      expect(await locks.run('', { enforce: false }, () => LockService.current())).toBe(outer);
+    });
+    expect(await locks.run('a', { enforce: false }, () => LockService.current()?.fencingToken)).toBe(0n);
+  });
+
+  it('of a crowd are each compared with a hundred others at most', () => {
+    const replay = new KeyReplay();
+    let looks = 0;
+    for (let begunAt = 0; begunAt < 3_000; begunAt += 1) {
+      const times = { begunAt, endedAt: 10_000 };
+      replay.add({
+        site: 'a',
+        maxHolders: Infinity,
+        waitMs: 0,
+        ...times,
+        get isRunning() {
+          return (looks += 1) < 0;
+        },
+      });
+    }
+    replay.advance(20_000);
+    expect(looks).toBeLessThan(3_000 * 300);
   });
 
   it('open their transaction without a fence, or join the open one', async () => {

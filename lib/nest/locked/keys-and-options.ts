@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto';
 import { LockConfigError, quote } from '../../core/errors.js';
 import { type LockManager, unenforcedOf } from '../../core/lock-manager.js';
 import { readKeys, readRequest, type RunOptions } from '../../core/options.js';
@@ -113,8 +112,8 @@ export function callOf({ terms, site, instance, locksOf, args, input = args }: C
     const unenforced = unenforcedOf(call.locks, options);
     if (unenforced === undefined) throw error;
     unenforced.warn(options.site, String(error));
-    // The call must not fail, and overlaps with no other.
-    return { ...call, options, keys: [randomUUID()] };
+    // The call must not fail. Without a key, it is not counted.
+    return { ...call, options, keys: [] };
   }
 }
 

@@ -95,12 +95,13 @@ local function amongOthers()
     for _, claim in ipairs(redis.call('ZRANGE', queue, size, size + math.min(holders.count, 16) - 1)) do
       local lease = leaseOf(claim)
       local left = -redis.call('ZSCORE', queue, '~' .. claim) - ms
-      if left > 2 * lease and not string.match(claim, '^%d+:%d+::') then
+      local isExact = string.match(claim, '^%d+:%d+::')
+      if left > 2 * lease and not isExact then
         expireAfter(queue, lease)
         redis.call('ZADD', queue, -(ms + lease), '~' .. claim)
         left = lease
       end
-      if left < soonest then soonest, itsLease = left, lease end
+      if left < soonest then soonest, itsLease = left, isExact and math.max(lease, left) or lease end
     end
     return soonest, itsLease
   end
