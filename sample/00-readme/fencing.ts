@@ -1,4 +1,5 @@
-import { type LockService } from 'nestjs-locked';
+import { Injectable } from '@nestjs/common';
+import { Locked, LockService } from 'nestjs-locked';
 
 export interface Database {
   query(sql: string, values: readonly unknown[]): Promise<{ readonly rowCount: number }>;
@@ -14,11 +15,14 @@ export async function publish(locks: LockService, db: Database, id: string, body
 }
 // #endregion
 
-// #region signal
-export async function announce(locks: LockService, url: string): Promise<number> {
-  return locks.run('announcement', async (lock) => {
+@Injectable()
+export class Announcements {
+  // #region signal
+  @Locked('announcement')
+  async announce(url: string): Promise<number> {
+    const lock = LockService.current()!; // the lock of this call
     const { status } = await fetch(url, { method: 'POST', signal: lock.signal }); // stops when the lock is lost
     return status;
-  });
+  }
+  // #endregion
 }
-// #endregion

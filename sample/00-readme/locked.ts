@@ -1,5 +1,5 @@
 import { Injectable } from '@nestjs/common';
-import { Locked, LockService } from 'nestjs-locked';
+import { Locked } from 'nestjs-locked';
 
 export interface Order {
   readonly id: string;
@@ -10,29 +10,38 @@ export class Shop {
   readonly id = 'main-street';
   readonly done: string[] = [];
 
-  // #region locked
-  @Locked('catalogue')
+  // #region constant
+  @Locked('catalogue') // the same key for all calls
   async rebuildCatalogue(): Promise<void> {
     this.done.push('catalogue');
   }
+  // #endregion
 
-  // The key comes from the arguments of the method. Write their types.
-  @Locked((order: Order) => `order:${order.id}`, { waitMs: 2_000 })
+  // #region arguments
+  @Locked((order: Order) => `order:${order.id}`)
   async ship(order: Order): Promise<void> {
-    const lock = LockService.current(); // the lock that this call runs under
-    this.done.push(`${order.id} under ${lock?.key}`);
+    this.done.push(`shipped ${order.id}`);
   }
+  // #endregion
 
-  // Several keys are locked together, in sorted order, so that two callers never wait for each other.
+  // #region wait
+  @Locked((order: Order) => `order:${order.id}`, { waitMs: 2_000 })
+  async cancel(order: Order): Promise<void> {
+    this.done.push(`cancelled ${order.id}`);
+  }
+  // #endregion
+
+  // #region several
   @Locked(function (this: Shop, from: string, to: string) {
     return [`${this.id}:shelf:${from}`, `${this.id}:shelf:${to}`];
   })
   async move(from: string, to: string): Promise<void> {
     this.done.push(`${from} → ${to}`);
   }
+  // #endregion
 
-  // If another call runs the report, this one returns undefined at once.
-  @Locked('report', { onBusy: 'skip' })
+  // #region skip
+  @Locked('report', { onBusy: 'skip' }) // returns undefined while another call runs
   async report(): Promise<string | undefined> {
     return 'reported';
   }

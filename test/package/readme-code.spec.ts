@@ -22,7 +22,7 @@ import { Balances } from '../../sample/00-readme/balances.js';
 import { Reports as DailyReports } from '../../sample/00-readme/cron.js';
 import { answeringModule, explain } from '../../sample/00-readme/errors.js';
 import { Alerts } from '../../sample/00-readme/events.js';
-import { announce, type Database, publish } from '../../sample/00-readme/fencing.js';
+import { Announcements, type Database, publish } from '../../sample/00-readme/fencing.js';
 import { CartController } from '../../sample/00-readme/interceptor.js';
 import { Mailbox } from '../../sample/00-readme/lead.js';
 import { Shop } from '../../sample/00-readme/locked.js';
@@ -33,6 +33,7 @@ import { StoredWalletModule } from '../../sample/00-readme/postgres.js';
 import { WalletModule, Wallets } from '../../sample/00-readme/quick-start.js';
 import { AppModule as OrderModule } from '../../sample/00-readme/redis.js';
 import { Transfers } from '../../sample/00-readme/service.js';
+import { freeOrder } from '../../sample/00-readme/stuck-lock.js';
 import { AccountTable, Transactional } from '../../sample/00-readme/transaction.js';
 import { Accounts } from '../../sample/00-readme/transactional.js';
 import { AppModule as StoreModule } from '../../sample/00-store/module.js';
@@ -135,8 +136,8 @@ describe('the code of the documentation', () => {
     await within(withLocks({ providers: [Shop] }), async (app) => {
       const shop = app.get(Shop);
       await shop.rebuildCatalogue();
-      await Promise.all([shop.ship({ id: '7' }), shop.move('a', 'b'), shop.move('b', 'a')]);
-      expect(shop.done.toSorted()).toEqual(['7 under order:7', 'a → b', 'b → a', 'catalogue']);
+      await Promise.all([shop.ship({ id: '7' }), shop.cancel({ id: '8' }), shop.move('a', 'b'), shop.move('b', 'a')]);
+      expect(shop.done.toSorted()).toEqual(['a → b', 'b → a', 'cancelled 8', 'catalogue', 'shipped 7']);
       expect(await Promise.all([shop.report(), shop.report()])).toEqual(['reported', undefined]);
     });
   });
@@ -235,10 +236,19 @@ describe('the code of the documentation', () => {
 
   it('signal: a request with the signal of the lock is aborted when the lock is lost', async () => {
     await using silent = await serverThatNeverAnswers();
-    await within(withLocks(), async (app) => {
-      const announced = announce(app.get(LockService), silent.url);
+    await within(withLocks({ providers: [Announcements] }), async (app) => {
+      const announced = app.get(Announcements).announce(silent.url);
       await silent.asked;
       await Promise.all([expect(announced).rejects.toBeInstanceOf(LockLostError), app.close()]);
+    });
+  });
+
+  it('stuck lock: the next caller gets it after forceRelease', async () => {
+    await within(withLocks(), async (app) => {
+      const locks = app.get(LockService);
+      const stuck = await locks.acquire('order:7');
+      await freeOrder(locks);
+      expect(await locks.run('order:7', () => stuck.held)).toBe(false);
     });
   });
 

@@ -4,15 +4,17 @@ import 'reflect-metadata';
 import { Global, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { DataSource } from 'typeorm';
-import { addTransactionalDataSource, initializeTransactionalContext } from 'typeorm-transactional';
+import { dataSourceFactory } from '../../sample/00-readme/typeorm-transactional.js';
 
-initializeTransactionalContext();
 const { lockModule } = await import('../../sample/00-readme/typeorm.js');
 const { Booking, Rooms } = await import('../../sample/00-readme/rooms.js');
 
-const database = addTransactionalDataSource(
-  new DataSource({ type: 'mysql', url: process.argv[2]!, entities: [Booking], synchronize: true }),
-);
+const database = await dataSourceFactory({
+  type: 'mysql',
+  url: process.argv[2]!,
+  entities: [Booking],
+  synchronize: true,
+});
 await database.initialize();
 
 @Global()
