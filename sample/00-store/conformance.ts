@@ -1,7 +1,7 @@
-import { CasBackend } from 'nestjs-locked/cas';
-import { FolderStore } from './folder.store.js';
 // #region conformance
+import { CasBackend } from 'nestjs-locked/cas';
 import { describeBackendConformance } from 'nestjs-locked/conformance';
+import { FolderStore } from './folder.store.js';
 
 export function describeFolderStore(folder: string, only = /./): void {
   const fixture = {

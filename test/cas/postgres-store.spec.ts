@@ -274,7 +274,7 @@ describe('the versions of a key', () => {
 
 describe('a sequence that starts again at 1, as on a logical replica,', () => {
   it('goes on behind all tokens when it is set as the page says, however often', async () => {
-    const page = readFileSync(join(import.meta.dirname, '../../docs/backends/cas.md'), 'utf8');
+    const page = readFileSync(join(import.meta.dirname, '../../docs/backends/postgres.md'), 'utf8');
     const [setOn] = /SELECT setval.*;/.exec(page)!;
     const store = open();
     const version = (): Promise<bigint> => versionOf(store.write(`version ${(keys += 1)}`, A, null));
@@ -340,7 +340,7 @@ describe('the table', () => {
     await open({ table }).read('key');
     await server.admin.query(`CREATE ROLE "${role}" LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
     const store = open({ table, pool: pool({ user: role }) });
-    await expectAdvice(store.write('key', A, null), 'grant the rights in docs/backends/cas.md');
+    await expectAdvice(store.write('key', A, null), 'grant the rights in docs/backends/postgres.md');
     await server.admin.query(`
       GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO "${role}";
       GRANT USAGE ON SEQUENCE ${table}_version TO "${role}"`);

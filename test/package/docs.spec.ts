@@ -48,9 +48,9 @@ describe('docs/README.md', () => {
   });
 });
 
-describe('docs/backends/cas.md', () => {
+describe('docs/backends/postgres.md', () => {
   it('shows the SQL that postgresTableSql returns', () => {
-    expect(readFileSync(join(ROOT, 'docs/backends/cas.md'), 'utf8')).toContain(`\n${postgresTableSql()}\n`);
+    expect(readFileSync(join(ROOT, 'docs/backends/postgres.md'), 'utf8')).toContain(`\n${postgresTableSql()}\n`);
   });
 });
 

@@ -39,7 +39,7 @@ const FINAL_ERRORS: FinalErrors = {
     [/^ER_(DBACCESS_DENIED|BAD_DB|NO_DB)/, 'the database does not exist, or the user may not use it'],
     [
       /^ER_TABLEACCESS/,
-      'permission denied. Create the table in a migration, and grant the rights in docs/backends/cas.md',
+      'permission denied. Create the table in a migration, and grant the rights in docs/backends/mysql.md',
     ],
     [
       /^(PUBLIC_KEY|MYSQL_CLEAR|AUTH_SWITCH)/,

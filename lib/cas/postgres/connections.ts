@@ -22,7 +22,7 @@ const FINAL_ERRORS: FinalErrors = {
     [/^28|SASL|password must be/, 'login refused. Check user name, password and pg_hba.conf'],
     [/^3D000/, 'the database does not exist'],
     [/^(42P01|3F000)/, 'the table does not exist. Set createTable: true, or run postgresTableSql() in a migration'],
-    [/^42501/, 'permission denied. Create the table in a migration, and grant the rights in docs/backends/cas.md'],
+    [/^42501/, 'permission denied. Create the table in a migration, and grant the rights in docs/backends/postgres.md'],
     [/^(42|0A000)/, 'the table was not made for locks. Set another name with the option table'],
     [NO_TLS, 'no TLS connection. Check the certificates, and ssl of the pool'],
     [/after calling end on the pool/, 'the pool was ended. End it after the application has closed its locks'],
