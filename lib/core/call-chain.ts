@@ -74,7 +74,7 @@ export function checkReentrancy(lock: OwnedLock, key: string, request: LockReque
   if (!reentrant) {
     throw new LockReentrancyError(
       key,
-      'If that call awaits this one, waiting would never end. Set reentrant: true to run under the lock that is already held, ' +
+      'The two calls could wait for each other for ever. Set reentrant: true to run under the lock that is already held, ' +
         "or reentrant: 'wait' for work that is not awaited, such as the listener of an event. If this call belongs to another " +
         'request, a queue or pool has started it in the context of this one: pass it AsyncResource.bind(task).',
     );

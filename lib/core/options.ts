@@ -52,7 +52,7 @@ export interface RunOptions extends AcquireOptions {
   readonly onLost?: 'throw' | 'ignore' | undefined;
   /**
    * What happens if the code that calls already holds the lock. Default: `false`.
-   * - `false`: the call fails with LockReentrancyError at once. If its caller awaits it, waiting would never end.
+   * - `false`: the call fails with LockReentrancyError at once, because the two calls could wait for each other for ever.
    * - `true`: it runs under the lock that is already held, with the `leaseMs`, `minHoldMs` and `maxHoldMs` of that
    *   lock. Parallel nested calls take turns. The key stays locked until all of them have ended. Risk: a queue or pool may
    *   start the task of another request in the context of this one. That task then runs beside the holder, unless it was

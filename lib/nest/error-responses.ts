@@ -51,7 +51,7 @@ class AnyLockError {
  * | LockReentrancyError, LockConfigError: a mistake in the code | 500 | |
  *
  * The option `answerError` of LockModule changes these responses. They are sent over HTTP, RPC, WebSockets and GraphQL.
- * Callers over other transports get the error itself. `docs/errors.md` has the format of each, and says where Nest needs
+ * Callers over other transports get the error itself. `docs/responses.md` has the format of each, and says where Nest needs
  * `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
  *
  * LockBackendError is logged as a warning. So is LockUnavailableError for RPC, because the sender of an event gets no
