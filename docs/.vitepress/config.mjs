@@ -1,9 +1,11 @@
 // The site of the documentation. `npm run docs` builds it from the same files that are read in the repository.
 import { defineConfig } from 'vitepress';
 import { anchorOf, linkToPages } from './links.mjs';
+import { search } from './search.mjs';
 import { readSidebar } from './sidebar.mjs';
 import { nameCells } from './tables.mjs';
 
+const RENAMED = { 'README.md': 'pages.md', 'source/start.md': 'start.md' };
 const ICON =
   '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><path fill="none" stroke="#3451b2" stroke-width="2" d="M5 7V5a3 3 0 0 1 6 0v2"/><path fill="#3451b2" d="M3 7h10v8H3z"/></svg>';
 
@@ -15,7 +17,7 @@ export default defineConfig({
   // Git ignores these two folders.
   outDir: '.vitepress/dist',
   cacheDir: 'node_modules/.vitepress',
-  rewrites: (page) => (page === 'README.md' ? 'pages.md' : page.replace(/\/README\.md$/, '/index.md')),
+  rewrites: (page) => RENAMED[page] ?? page.replace(/\/README\.md$/, '/index.md'),
   // A page loads only itself.
   router: { prefetchLinks: false },
   vite: { server: { fs: { allow: ['..'] } } },
@@ -28,13 +30,12 @@ export default defineConfig({
     },
   },
   themeConfig: {
-    search: {
-      provider: 'local',
-      // The decisions are for contributors, and would hide the pages of the guide.
-      options: {
-        _render: (text, env, markdown) => (env.relativePath.startsWith('adr') ? '' : markdown.render(text, env)),
-      },
-    },
+    nav: [
+      { text: 'Start', link: '/start' },
+      { text: 'Try it', link: '/try' },
+      { text: 'All pages', link: '/pages' },
+    ],
+    search,
     sidebar: readSidebar(),
     outline: [2, 3],
     externalLinkIcon: true,

@@ -6,7 +6,7 @@ import { dirname, join, posix, relative } from 'node:path';
 const ROOT = dirname(dirname(import.meta.dirname));
 const SOURCE = 'source/';
 /** The pages of the site that have another name there. */
-const RENAMED = { 'index.md': 'README.md', 'pages.md': 'docs/README.md' };
+const RENAMED = { 'start.md': 'README.md', 'pages.md': 'docs/README.md' };
 
 /** Returns the anchor of a heading as GitHub creates it. */
 export function anchorOf(heading) {
@@ -24,7 +24,7 @@ export function linkToPages(markdown) {
       const attribute = { link_open: 'href', image: 'src' }[token.type];
       const link = token.attrGet(attribute);
       if (!link || /^(\w+:|#|\/)/.test(link)) continue;
-      token.attrSet(attribute, attribute === 'href' ? siteLink(env.relativePath, link) : imageLink(env.path, link));
+      token.attrSet(attribute, attribute === 'href' ? siteLink(env.relativePath, link) : imageLink(env, link));
     }
   });
 }
@@ -35,7 +35,7 @@ export function linkedSources() {
   const paths = new Set(docs.filter((path) => /^docs\/(?!source\/)(?!.*node_modules).*\.md$/.test(path)));
   // The loop also visits what it adds.
   for (const path of paths) if (path.endsWith('.md')) for (const link of linksOf(path)) paths.add(link);
-  const sources = [...paths].filter((path) => !path.startsWith('docs/') && path !== RENAMED['index.md']);
+  const sources = [...paths].filter((path) => !path.startsWith('docs/') && path !== RENAMED['start.md']);
   return sources.map((path) => ({ params: { path: path.replace(/\.md$/, '') }, content: pageOf(path) }));
 }
 
@@ -54,9 +54,9 @@ export function siteLink(page, link) {
 }
 
 /** The image stays where it is, but the page of a file under /source is in another folder than the file. */
-function imageLink(page, link) {
-  const file = fileOf(relative(join(ROOT, 'docs'), page));
-  return relative(dirname(page), join(ROOT, dirname(file), link)).replace(/^(?!\.)/, './');
+function imageLink({ path, realPath = path, relativePath }, link) {
+  const page = relativePath.startsWith(SOURCE) ? path : realPath;
+  return relative(dirname(page), join(ROOT, dirname(fileOf(relativePath)), link)).replace(/^(?!\.)/, './');
 }
 
 /** Returns the path of the file that a page of the site shows. */
@@ -72,6 +72,9 @@ function pageOf(path) {
   if (!statSync(file).isDirectory()) return `# ${posix.basename(path)}\n\n${blockOf(file)}`;
   const files = readdirSync(file, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
   const parts = files.map((entry) => join(entry.parentPath, entry.name)).toSorted();
+  // A sample is read as a whole. Other folders are too large for one page, and would slow down the build.
+  const names = parts.map((part) => `- \`${relative(file, part)}\``);
+  if (!path.startsWith('sample/')) return `# ${path}\n\n${names.join('\n')}`;
   return [`# ${path}`, ...parts.map((part) => `## ${relative(file, part)}\n\n${blockOf(part)}`)].join('\n\n');
 }
 

@@ -19,6 +19,8 @@ const { outputFiles } = await build({
   inject: [join(folder, 'browser/globals.ts')],
   // Connections to real servers are loaded on demand, and there is no demand.
   external: ['ioredis'],
+  // The simulated Redis imports luaparse, and a fresh clone has only the packages of docs.
+  nodePaths: [join(folder, '../node_modules')],
   plugins: [
     {
       name: 'node modules',

@@ -1,6 +1,7 @@
 import type { Chronicle } from '../world/chronicle.js';
 import { STORIES, type Story } from '../world/stories.js';
 import { showFaults } from './faults.js';
+import { fitIntoFrame } from './frame.js';
 import { Player } from './player.js';
 import { setText } from './set-text.js';
 import { Timeline } from './timeline.js';
@@ -22,6 +23,13 @@ const storyOfAddress = (): Story | undefined => {
 const player = new Player(storyOfAddress());
 const timeline = new Timeline(find<SVGSVGElement>('timeline'));
 const updateFaults = showFaults(find('faults'), () => player.world);
+
+// The first page of the site shows only the first story, which plays by itself.
+if (location.search === '?short') {
+  document.body.classList.add('short');
+  player.isPlaying = !matchMedia('(prefers-reduced-motion: reduce)').matches;
+}
+fitIntoFrame();
 
 for (const { id, title } of [...STORIES, FREE_PLAY]) {
   const link = document.createElement('a');

@@ -1,0 +1,42 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+
+/**
+ * The words that readers type, for the page that answers. They count more than a heading or the text, so a page stays
+ * the first result when its sentences change. Leave out words that fit many pages, such as "lock" or "run".
+ */
+const TOPICS = {
+  'recipes/book-a-room': 'double booking reservation',
+  'recipes/charge-once': 'idempotency idempotent payment duplicate',
+  'recipes/last-seat': 'oversell inventory',
+  'recipes/call-a-partner': 'semaphore throttle',
+  jobs: 'cron scheduler',
+  keys: 'deadlock mutex',
+  failures: 'crash fencing',
+};
+
+for (const page of Object.keys(TOPICS)) {
+  if (!existsSync(join(import.meta.dirname, `../${page}.md`))) throw new Error(`TOPICS names a missing page: ${page}`);
+}
+
+/** The decisions and the lists of pages would hide the pages that answer. */
+const UNLISTED = /^(adr\/|README\.md|index\.md)/;
+
+/** The options of the search, which runs in the browser. */
+export const search = {
+  provider: 'local',
+  options: {
+    _render: (text, env, markdown) => (UNLISTED.test(env.relativePath) ? '' : markdown.render(text, env)),
+    miniSearch: {
+      options: {
+        fields: ['title', 'titles', 'text', 'topics'],
+        // Only the build calls this function. The first section of a page has no titles above it.
+        extractField: (section, field) => {
+          if (field !== 'topics') return section[field];
+          return section.titles.length === 0 ? (TOPICS[section.id.slice(1).split('.html')[0]] ?? '') : '';
+        },
+      },
+      searchOptions: { boost: { topics: 50, title: 4, text: 2, titles: 1 } },
+    },
+  },
+};
