@@ -8,8 +8,8 @@ import {
   readNote,
   type RunName,
   runOfKey,
+  SILENT_MS,
 } from '../jobs/kept-keys.js';
-import { SILENT_MS } from '../jobs/tick-runner.js';
 
 export interface SeenRun extends RunName {
   readonly outcome: TickOutcome | 'running';

@@ -122,7 +122,8 @@ async function keep(runtime: Runtime, claim: BackendClaim, keptMs: number, grant
 }
 
 const HEARTBEAT_MS = 2_500;
-const HEARTBEAT_LEASE_MS = 10_000;
+/** The lease of a heartbeat. It is long, because a job may block its event loop for a while. */
+export const SILENT_MS = 30_000;
 
 /**
  * Shows that a run goes on, until the signal aborts. It is no lock, so it cannot be lost: after a pause or an outage, the
@@ -130,7 +131,7 @@ const HEARTBEAT_LEASE_MS = 10_000;
  */
 export async function beat(runtime: Runtime, run: string, ended: AbortSignal): Promise<void> {
   if (!(await pause(runtime, HEARTBEAT_MS, ended))) return;
-  const terms = { key: `${run}/running`, id: runtime.random.id(), maxHolders: 1, leaseMs: HEARTBEAT_LEASE_MS };
+  const terms = { key: `${run}/running`, id: runtime.random.id(), maxHolders: 1, leaseMs: SILENT_MS };
   const claim = runtime.backend.claim(terms);
   const quietly = (call: () => unknown): Promise<unknown> => answerTo(runtime, call).catch(() => undefined);
   do await quietly(() => claim.attempt({ enqueue: false }));
@@ -141,5 +142,5 @@ export async function beat(runtime: Runtime, run: string, ended: AbortSignal): P
 /** Returns how many milliseconds ago the latest heartbeat of a run was. undefined: it has none. */
 export async function heartbeatAgeMs(runtime: Runtime, run: string): Promise<number | undefined> {
   const note = await readNote(runtime, `${run}/running`);
-  return note && Math.max(0, HEARTBEAT_LEASE_MS - note.leaseLeftMs);
+  return note && Math.max(0, SILENT_MS - note.leaseLeftMs);
 }

@@ -125,16 +125,19 @@ export class MissedTicks {
     }
     let isGap = false;
     for (const tick of this.ticksBetween(timetable, since + 1, startedAt)) {
-      const ending = await readEnding(runtime, runner.keyOf(tick));
+      let number = 1;
+      let ending = await readEnding(runtime, runner.keyOf(tick));
+      while (ending?.outcome === 'died' && (await readNote(runtime, runner.keyOf(tick, number + 1))) !== undefined) {
+        ending = await readEnding(runtime, runner.keyOf(tick, (number += 1)));
+      }
       const now = runtime.clock.wall();
       let isOpen = ending === undefined;
       // A tick that is too old to have keys counts only if the one after it was missed.
       if (now > tick.dueAt + tick.knownMs) isOpen &&= isGap;
       // A person may have done the work of a run that was reported as dead long ago.
-      else if (ending?.outcome === 'died')
-        isOpen = now < tick.worthUntil || (await readNote(runtime, runner.keyOf(tick, 2))) !== undefined;
+      else if (ending?.outcome === 'died') isOpen = now < tick.worthUntil;
       isGap = ending === undefined && (await readNote(runtime, runner.keyOf(tick))) === undefined;
-      if (isOpen) runner.makeUp(tick);
+      if (isOpen) runner.makeUp(tick, number);
     }
   }
 

@@ -12,6 +12,7 @@ import {
   type Note,
   readEnding,
   readNote,
+  SILENT_MS,
   writeEnding,
 } from './kept-keys.js';
 import { sentenceOf } from './sentences.js';
@@ -36,9 +37,11 @@ export interface Tick {
 export const LATE_MS = 30_000;
 /** How often a replica looks at the run of another one. */
 const LOOK_MS = 5_000;
-/** A run has died if so many looks in a row, in 30 s, find no heartbeat. A job may block its event loop for a while. */
-const SILENT_LOOKS = 7;
-export const SILENT_MS = SILENT_LOOKS * LOOK_MS;
+/**
+ * A run has died if so many looks in a row find no heartbeat. Few, because this replica may not live long either. More after a
+ * failed look, because the other replica may have had no connection, and if the run is too young to have had a heartbeat.
+ */
+const SILENT_LOOKS = { usually: 2, inDoubt: 7 };
 
 export interface Job {
   /** The same in all replicas. */
@@ -190,13 +193,14 @@ export class TickRunner {
     // The run had not ended by then.
     let openAt: number | undefined;
     let aliveAt: number | undefined;
+    let hasFailed = false;
     let begun: Note | undefined;
     let ending: Ending | undefined;
     for (let silentLooks = 0; ending === undefined;) {
       if (!(await pause(runtime, LOOK_MS, runtime.closing))) return;
       const now = runtime.clock.wall();
       const seen = await this.look(attempt, begun).catch(() => undefined);
-      // After a failure, the other replica may have had no connection either.
+      hasFailed = seen === undefined || (hasFailed && seen.heartbeatAgeMs === undefined);
       silentLooks = seen !== undefined && seen.heartbeatAgeMs === undefined ? silentLooks + 1 : 0;
       if (seen === undefined) continue;
       ({ begun, ending } = seen);
@@ -208,8 +212,10 @@ export class TickRunner {
         return this.report(attempt, { outcome: 'unknown', ranMs: undefined });
       }
       openAt = now;
-      if (silentLooks < SILENT_LOOKS) continue;
-      ending = { outcome: 'died', ranMs: aliveAt && begun?.since && Math.max(0, aliveAt - begun.since) };
+      const isInDoubt = hasFailed || now - (begun?.since ?? now) < SILENT_MS;
+      if (silentLooks < (isInDoubt ? SILENT_LOOKS.inDoubt : SILENT_LOOKS.usually)) continue;
+      const ranMs = (aliveAt ?? 0) - (begun?.since ?? Infinity);
+      ending = { outcome: 'died', ranMs: ranMs > 0 ? ranMs : undefined };
       if (await this.write(attempt, ending)) this.report(attempt, ending, begun?.owner);
     }
     if (ending.outcome !== 'died' || attempt.number > this.job.crashRetries) return;

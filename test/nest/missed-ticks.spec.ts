@@ -192,6 +192,18 @@ describe('a job with @OnOneInstance', () => {
     ]);
   });
 
+  it('reports a run that died, although no replica lives for half a minute', async () => {
+    await shop.start(shop.job());
+    shop.work = () => new Promise(() => undefined);
+    await passUntil('24 06:00:10');
+    for (let starts = 0; starts < 5; starts += 1) {
+      await shop.stop('crash');
+      await shop.start(shop.job());
+      await pass(11 * SECOND);
+    }
+    expect(shop.outcomes).toEqual(['24 06:00:00 died']);
+  });
+
   it('does not take a run for dead that is long, has failed, or has ended before a deploy', async () => {
     await shop.start(shop.job({ crashRetries: 1 }));
     await shop.start(shop.job({ crashRetries: 1 }));

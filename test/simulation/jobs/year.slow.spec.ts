@@ -139,6 +139,7 @@ it.each(SCENARIOS)(
         'ran twice':
           own.length > 1 + Math.min(deaths, crashRetries) || new Set(own.map(({ key }) => key)).size < own.length,
         'ran, and is reported as missed': own.length > 0 && outcomes.includes('missed'),
+        'is unknown although its keys are kept': days > 1 && outcomes.includes('unknown'),
         'is reported as missed twice': outcomes.filter((outcome) => outcome === 'missed').length > 1,
         'was missed although a replica could run it': own.length + deaths === 0 && !hadNoReplica,
         'is missing without a report':
