@@ -3,3 +3,4 @@ export function programOf(
   name: 'postgres' | 'mariadbd' | 'etcd' | 'pgbouncer' | 'nginx' | 'chromium' | 'prometheus',
 ): string;
 export function nodeWithSqlite(): string;
+export function fromCondaForge(name: string, version: string): string;

@@ -4,7 +4,7 @@
 //
 // `everyday` and `slow` are the programs of those tests. The other two steps need node_modules. Default: everything.
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
 /**
@@ -16,6 +16,9 @@ export const zooKeeperClassPath =
 
 /** The Node that has node:sqlite, for tests with an older one. `npm ci` removes it. */
 const sqliteNode = join(dirname(import.meta.dirname), 'node_modules/.prepared/node-with-sqlite');
+
+/** Other versions of the servers, and the downloads of micromamba. `npm ci` removes them. */
+const condaRoot = join(dirname(import.meta.dirname), 'node_modules/.prepared/conda');
 
 /** The programs that the tests start, with their Debian packages, and the folders outside of PATH in which those are. */
 const PROGRAMS = {
@@ -140,6 +143,25 @@ function ensureNodeWithSqlite() {
   if (works()) return true;
   console.error(`servers: Node 24 cannot be installed from npm as ${name}. Run the tests with Node 22.13 or newer.`);
   return false;
+}
+
+/**
+ * Returns the folder in which this version of a package of conda-forge is installed, with its programs in `bin`.
+ * Installs it first if necessary. @throws if micromamba is missing or fails.
+ */
+export function fromCondaForge(name, version) {
+  const folder = join(condaRoot, `${name}-${version}`);
+  const stamp = join(folder, 'complete');
+  if (existsSync(stamp)) return folder;
+  if (!runs('micromamba', '--version'))
+    throw new Error(`Install micromamba, with which the tests get ${name} ${version} from conda-forge.`);
+  const place = [`--root-prefix=${condaRoot}`, `--prefix=${folder}`];
+  const args = ['create', '--yes', '--quiet', ...place, '--override-channels', '--channel=conda-forge'];
+  const options = { encoding: 'utf8', timeout: 540_000 };
+  const { status, stdout, stderr } = spawnSync('micromamba', [...args, `${name}=${version}`], options);
+  if (status !== 0) throw new Error(`micromamba cannot install ${name} ${version}:\n${stdout}${stderr}`);
+  writeFileSync(stamp, '');
+  return folder;
 }
 
 function runs(command, ...args) {

@@ -6,11 +6,14 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import config from '../../jest.config.js';
 import { Installation, pack } from './installation.js';
 import { ROOT } from './source.js';
+import { versionsOf } from './versions-page.js';
 
-const SUPPORTED = [20, 22, 24, 26];
+const SUPPORTED = versionsOf('Node.js', 'short check');
 /** The oldest and the newest one, except for the one that runs this test. Those between them run one lock. */
-const TESTED = [20, 26].filter((major) => !process.version.startsWith(`v${major}.`));
-const TOO_OLD = 18;
+const TESTED = [SUPPORTED[0]!, SUPPORTED.at(-1)!].filter(
+  (version) => parseInt(version) !== parseInt(process.versions.node),
+);
+const TOO_OLD = '18';
 
 const { projects, ...settings } = config;
 const UNIT_TESTS_AND_REDIS = {
@@ -49,12 +52,12 @@ run(require('nestjs-locked'), require('nestjs-locked/memory'))
 
 describe('Node', () => {
   const installed = new Installation();
-  const binaryOf = (major: number): string => join(installed.folder, `node_modules/node-${major}/bin/node`);
+  const binaryOf = (version: string): string => join(installed.folder, `node_modules/node-${version}/bin/node`);
 
   beforeAll(() => {
     // The npm packages of this name have the binaries of Node.
     const name = `node-${process.platform}-${process.arch}`;
-    const binaries = [TOO_OLD, ...SUPPORTED].map((major) => [`node-${major}`, `npm:${name}@${major}`]);
+    const binaries = [TOO_OLD, ...SUPPORTED].map((version) => [`node-${version}`, `npm:${name}@${version}`]);
     // Node 18 loads Nest 11, but not Nest 12.
     const nest = ['common', 'core'].map((part) => [`@nestjs/${part}`, '^11.0.0']);
     const tarball = `file:${pack(installed.folder)}`;
@@ -62,15 +65,15 @@ describe('Node', () => {
   }, 300_000);
   afterAll(() => installed.remove());
 
-  it.each(SUPPORTED)('%i runs a body under a lock', async (major) => {
-    const { output } = await run(binaryOf(major), ['-e', LOCK], installed.folder);
+  it.each(SUPPORTED)('%s runs a body under a lock', async (version) => {
+    const { output } = await run(binaryOf(version), ['-e', LOCK], installed.folder);
     expect(output).toBe('ran\nran\n');
   });
 
   it.each(TESTED)(
-    '%i passes the unit tests and the conformance suite on Redis',
-    async (major) => {
-      const { status, output } = await run(binaryOf(major), JEST, ROOT);
+    '%s passes the unit tests and the conformance suite on Redis',
+    async (version) => {
+      const { status, output } = await run(binaryOf(version), JEST, ROOT);
       expect(output).toMatch(/^Tests: +([1-9]\d{2,}) passed, \1 total$/m);
       expect(status).toBe(0);
     },

@@ -8,12 +8,14 @@ import { createData } from './initial-data.js';
 import { type OwnCommand, OwnServer, started } from './own-server.js';
 
 /** Starts a PostgreSQL server on a free loopback port, with a superuser and a database named `postgres`. */
-export function startPostgres(settings: Readonly<Record<string, string | number>> = {}): Promise<PostgresServer> {
-  return started(async () => new PostgresServer(await freePort(), settings));
+export function startPostgres(
+  settings: Readonly<Record<string, string | number>> = {},
+  program = programOf('postgres'),
+): Promise<PostgresServer> {
+  return started(async () => new PostgresServer(await freePort(), settings, program));
 }
 
 export class PostgresServer extends OwnServer {
-  private readonly program = programOf('postgres');
   readonly url: string;
   /** Connections for the queries of tests. */
   readonly admin: pg.Pool;
@@ -21,13 +23,14 @@ export class PostgresServer extends OwnServer {
   constructor(
     readonly port: number,
     settings: Readonly<Record<string, string | number>>,
+    private readonly program: string,
   ) {
     // PostgreSQL refuses to run as root.
     super('postgres', process.getuid?.() === 0 ? accountOf('postgres') : undefined);
     this.url = `postgres://postgres@127.0.0.1:${port}/postgres`;
     this.admin = this.pool({ application_name: 'admin', max: 3 });
     const data = join(this.folder, 'data');
-    const options = ['-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C', '--no-sync', '--no-instructions'];
+    const options = ['-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C', '--no-sync'];
     createData(data, this.program, () => {
       const initdb = join(dirname(this.program), 'initdb');
       execFileSync(initdb, ['-D', data, ...options], { cwd: this.folder, stdio: 'pipe', ...this.user });

@@ -14,6 +14,8 @@ export interface RedisServerOptions {
   readonly sentinel?: boolean;
   /** Variables in addition to the environment of this process. */
   readonly env?: NodeJS.ProcessEnv;
+  /** Path of another version of the server. Default: `redis-server`. */
+  readonly program?: string;
 }
 
 /** Starts a Redis server on a free loopback port. It stores nothing on disk unless `config` says so. */
@@ -31,14 +33,16 @@ export class RedisServer extends OwnServer {
   private readonly configuration = join(this.folder, 'redis.conf');
   private readonly args: readonly string[];
   private readonly env: NodeJS.ProcessEnv;
+  private readonly program: string;
 
   constructor(
     readonly port: number,
     config: RedisConfig = {},
-    { sentinel = false, env = {} }: Pick<RedisServerOptions, 'sentinel' | 'env'> = {},
+    { sentinel = false, env = {}, program = 'redis-server' }: Omit<RedisServerOptions, 'config'> = {},
   ) {
     super('redis');
     this.env = env;
+    this.program = program;
     this.url = `redis://127.0.0.1:${port}`;
     const withoutStorage = sentinel ? {} : { save: '', appendonly: 'no' };
     writeFileSync(
@@ -77,7 +81,7 @@ export class RedisServer extends OwnServer {
 
   protected command(): OwnCommand {
     const { args, env } = this;
-    return { command: 'redis-server', args, debianPackage: 'redis-server', env, answers: () => this.answers() };
+    return { command: this.program, args, debianPackage: 'redis-server', env, answers: () => this.answers() };
   }
 
   private async answers(): Promise<boolean> {

@@ -1,0 +1,52 @@
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { createConnection, type RowDataPacket } from 'mysql2/promise';
+import { freePort } from './free-port.js';
+import { createData } from './initial-data.js';
+import { type OwnCommand, OwnServer, started } from './own-server.js';
+
+/** Starts this `mysqld` on a free loopback port, with a user `root` without a password and a database `test`. */
+export function startMySql(program: string): Promise<MySqlServer> {
+  return started(async () => new MySqlServer(await freePort(), program));
+}
+
+export class MySqlServer extends OwnServer {
+  readonly url: string;
+  private readonly data = join(this.folder, 'data');
+  private readonly options = [
+    ...['--no-defaults', `--datadir=${this.data}`, '--skip-log-bin', '--performance-schema=OFF'],
+    // The data need not survive a crash of the machine.
+    ...['--innodb-flush-log-at-trx-commit=2', '--innodb-doublewrite=OFF', '--innodb-redo-log-capacity=16M'],
+    // MySQL runs as root only if it is told to.
+    ...(process.getuid?.() === 0 ? ['--user=root'] : []),
+  ];
+
+  constructor(
+    readonly port: number,
+    private readonly program: string,
+  ) {
+    super('mysql');
+    this.url = `mysql://root@127.0.0.1:${port}/test`;
+    createData(this.data, program, () => {
+      execFileSync(program, [...this.options, '--initialize-insecure'], { cwd: this.folder, stdio: 'pipe' });
+    });
+  }
+
+  protected command(): OwnCommand {
+    const args = [
+      ...this.options,
+      ...[`--port=${this.port}`, '--bind-address=127.0.0.1', '--mysqlx=OFF', `--socket=${join(this.folder, 'socket')}`],
+    ];
+    const answers = async (): Promise<boolean> => {
+      const connection = await createConnection(this.url.replace(/test$/, ''));
+      try {
+        await connection.query('CREATE DATABASE IF NOT EXISTS test');
+        const [rows] = await connection.query<RowDataPacket[]>('SELECT @@datadir AS folder');
+        return rows[0]!['folder'] === `${this.data}/`;
+      } finally {
+        await connection.end();
+      }
+    };
+    return { command: this.program, args, answers };
+  }
+}
