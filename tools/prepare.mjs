@@ -13,29 +13,38 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { createRequire } from 'node:module';
-import { dirname, join, relative } from 'node:path';
+import { dirname, join, posix, relative, resolve, sep } from 'node:path';
+
+/** The folders of lib that the main entry loads. Each becomes one file, because Node takes its time for each file. */
+const MAIN_FOLDERS = ['core', 'jobs', 'memory', 'nest', 'overlaps', 'reports'];
 
 process.chdir(dirname(import.meta.dirname));
 
-unlessDone('install', ['package-lock.json'], () => {
+await unlessDone('install', ['package-lock.json'], () => {
   // No dependency needs its install script here, and one of them would send usage data.
   run('npm ci --include=dev --ignore-scripts --no-audit --no-fund --loglevel=error');
 });
 
 if (process.argv[2] !== 'install') {
   if (!existsSync('dist')) forget('build');
-  const settings = ['package-lock.json', 'tools/prepare.mjs', 'tsconfig.json', 'tsconfig.build.json'];
-  unlessDone('build', [...settings, ...filesIn('lib')], () => {
+  const settings = ['package.json', 'package-lock.json', 'tools/prepare.mjs', 'tsconfig.json', 'tsconfig.build.json'];
+  await unlessDone('build', [...settings, ...filesIn('lib')], async () => {
     // Complete before it replaces dist, because another process may be using dist, or building it, too.
-    const folder = `dist-${process.pid}`;
-    process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
-    run(`node node_modules/typescript/bin/tsc -p tsconfig.build.json --checkers 1 --outDir ${folder}`);
-    embedPage(folder);
-    addCommonJs(folder);
+    const [compiled, folder] = [`dist-${process.pid}-compiled`, `dist-${process.pid}`];
+    process.on('exit', () => [compiled, folder].forEach((each) => rmSync(each, { recursive: true, force: true })));
+    run(`node node_modules/typescript/bin/tsc -p tsconfig.build.json --checkers 1 --outDir ${compiled}`);
+    embedPage(compiled);
+    await writeCode(await joinModules(compiled), folder);
+    copyDeclarations(compiled, folder);
     rmSync('dist', { recursive: true, force: true });
     renameSync(folder, 'dist');
   });
+}
+
+/** Returns the modules that `exports` of package.json names, such as `redis/index`. */
+function entries() {
+  const targets = Object.values(JSON.parse(readFileSync('package.json', 'utf8')).exports);
+  return targets.flatMap((target) => /^\.\/dist\/(.+)\.js$/.exec(target.default)?.[1] ?? []);
 }
 
 /** Puts the files of the dashboard page into the code, because a bundle of an application has no other files. */
@@ -46,31 +55,73 @@ function embedPage(folder) {
   ]);
   const source = JSON.stringify(Object.fromEntries(page), null, 2);
   writeFileSync(`${folder}/dashboard/page-source.js`, `export const PAGE_SOURCE = ${source};\n`);
-  rmSync(`${folder}/dashboard/page-source.js.map`);
+}
+
+/** Joins the modules into a file for each entry, and files that entries share. No entry loads the client of another one. */
+async function joinModules(compiled) {
+  const { rollup } = await import('rollup');
+  const partsOf = (path) => relative(compiled, path).split(sep);
+  const bundle = await rollup({
+    input: Object.fromEntries(entries().map((entry) => [entry, resolve(compiled, `${entry}.js`)])),
+    external: (name, importer, isResolved) => importer !== undefined && !isResolved && !name.startsWith('.'),
+    treeshake: false,
+    // The value of `this`, which the helpers of TypeScript read.
+    context: '(void 0)',
+    onwarn({ code, message }) {
+      if (code !== 'CIRCULAR_DEPENDENCY') throw new Error(message);
+    },
+  });
+  const { output } = await bundle.generate({
+    manualChunks: (path) => MAIN_FOLDERS.find((name) => name === partsOf(path)[0]),
+    chunkFileNames: ({ name, moduleIds }) =>
+      `chunks/${MAIN_FOLDERS.includes(name) ? `${name}.js` : partsOf(moduleIds.at(-1)).join('-')}`,
+    hoistTransitiveImports: false,
+    minifyInternalExports: false,
+  });
+  return output;
 }
 
 /**
- * Adds the same code as CommonJS modules. Node and bundlers use the ES modules, also for `require`. Jest cannot, so it
- * would need settings to compile them (docs/adr/0022).
+ * Writes each file as an ES module and as a CommonJS module, which only Jest needs (docs/adr/0022). Names and lines stay, so a
+ * stack trace needs no source map. Only the comments for webpack are kept, because editors show those of the declarations.
  */
-function addCommonJs(folder) {
-  const { transformFileSync } = createRequire(import.meta.url)('@swc/core');
-  const options = { swcrc: false, jsc: { target: 'es2022' }, module: { type: 'commonjs' } };
-  for (const path of filesIn(folder).filter((name) => name.endsWith('.js'))) {
-    const { code } = transformFileSync(path, options);
-    const target = join(folder, 'commonjs', relative(folder, path));
-    mkdirSync(dirname(target), { recursive: true });
-    writeFileSync(target, code.replace(/^\/\/# sourceMappingURL=.*\n/m, ''));
-    copyFileSync(path.replace(/js$/, 'd.ts'), target.replace(/js$/, 'd.ts'));
+async function writeCode(files, folder) {
+  const { transformSync } = await import('@swc/core');
+  const minify = { compress: false, mangle: false, format: { comments: { regex: '^ webpack[A-Z]' } } };
+  const options = { swcrc: false, jsc: { target: 'es2022', keepClassNames: true, minify } };
+  for (const { fileName, code } of files) {
+    const write = (path, type) =>
+      writeFileSync(withFolder(path), transformSync(code, { ...options, module: { type } }).code);
+    write(join(folder, fileName), 'es6');
+    write(join(folder, 'commonjs', fileName), 'commonjs');
   }
   writeFileSync(`${folder}/commonjs/package.json`, '{ "type": "commonjs" }\n');
+}
+
+/** Copies the declarations that the entries need. CommonJS has its own, because TypeScript takes the kind from the folder. */
+function copyDeclarations(compiled, folder) {
+  const modules = new Set(entries());
+  // The loop also visits what it adds.
+  for (const module of modules) {
+    const source = join(compiled, `${module}.d.ts`);
+    for (const kind of ['', 'commonjs']) copyFileSync(source, withFolder(join(folder, kind, `${module}.d.ts`)));
+    for (const [, path] of readFileSync(source, 'utf8').matchAll(/(?:from |import[ (])['"](\.[^'"]+)\.js['"]/g)) {
+      modules.add(posix.join(posix.dirname(module), path));
+    }
+  }
+}
+
+/** Creates the folder of a file, and returns the path of the file. */
+function withFolder(path) {
+  mkdirSync(dirname(path), { recursive: true });
+  return path;
 }
 
 /**
  * Does the work unless it was done for the same inputs. A stamp file has the digest of the inputs. It is in
  * node_modules, so a new installation causes a new build.
  */
-function unlessDone(what, inputs, work) {
+async function unlessDone(what, inputs, work) {
   const hash = createHash('sha256').update(`${process.platform} ${process.arch}`);
   for (const file of inputs) hash.update(`\0${file}\0`).update(readFileSync(file));
   const digest = hash.digest('hex');
@@ -78,9 +129,8 @@ function unlessDone(what, inputs, work) {
 
   forget(what);
   console.error(`prepare: ${what}`);
-  work();
-  mkdirSync(dirname(stampOf(what)), { recursive: true });
-  writeFileSync(stampOf(what), digest);
+  await work();
+  writeFileSync(withFolder(stampOf(what)), digest);
 }
 
 function forget(what) {

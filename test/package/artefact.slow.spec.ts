@@ -1,10 +1,10 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join, relative, sep } from 'node:path';
+import { basename, join, posix, relative, sep } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type Dependencies, Installation, pack } from './installation.js';
-import { filesUnder, packageJson, ROOT } from './source.js';
+import { copyOfClone, type Dependencies, Installation, packClone } from './installation.js';
+import { anchorsIn, packageJson, ROOT } from './source.js';
 
 /** Prints the names that each entry point exports at run time. */
 const NAMES = `
@@ -19,6 +19,16 @@ const { LockManager } = require('nestjs-locked');
 const { MemoryBackend } = require('nestjs-locked/memory');
 const locks = new LockManager({ backend: new MemoryBackend() });
 locks.run('key', () => 'ran').then(console.log).then(() => locks.close());
+`;
+
+const STACK = `
+const { LockManager } = require('nestjs-locked');
+const { MemoryBackend } = require('nestjs-locked/memory');
+try {
+  new LockManager({ backend: new MemoryBackend(), leaseMs: -1 });
+} catch (error) {
+  console.log(error.stack);
+}
 `;
 
 const WITHOUT_ZOOKEEPER = `
@@ -139,34 +149,98 @@ function dependenciesOf({ nest, typescript }: Application): Dependencies {
   return { ...Object.fromEntries([...kept, ...ofNest]), typescript };
 }
 
+/** Returns the links and pictures of a page, in Markdown and in HTML, except for those on the web. */
+function linksIn(page: string, text: string): { page: string; target: string; anchor: string | undefined }[] {
+  const links = text
+    .replace(/^ *```.*?^ *```/gms, '')
+    .matchAll(/(?:\]\(|^\[.+\]: |\b(?:src|href)=")(?!https?:)([^\s)"]+)/gm);
+  return Array.from(links, ([, link]) => {
+    const [path, anchor] = link!.split('#');
+    return { page, target: path ? posix.join(posix.dirname(page), path) : page, anchor };
+  });
+}
+
 describe('the published package', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-artefact-'));
+  let clone: string;
   let tarball: string;
+  /** The paths of the packed files. */
+  let packed: string[];
+  const read = (path: string): string => readFileSync(join(folder, 'package', path), 'utf8');
 
   beforeAll(() => {
-    tarball = pack(folder);
+    clone = copyOfClone();
+    // What `npm run docs` leaves behind.
+    for (const path of ['node_modules/vitepress/README.md', '.vitepress/dist/assets/crash.svg']) {
+      cpSync(join(ROOT, 'LICENSE'), join(clone, 'docs', path));
+    }
+    tarball = packClone(clone, folder);
     // A relative name, because some versions of tar take the text before a colon as a host.
     execFileSync('tar', ['-xzf', basename(tarball)], { cwd: folder });
+    packed = readdirSync(join(folder, 'package'), { recursive: true, withFileTypes: true })
+      .filter((entry) => entry.isFile())
+      .map(({ parentPath, name }) => relative(join(folder, 'package'), join(parentPath, name)).replaceAll(sep, '/'));
   }, 300_000);
-  afterAll(() => rmSync(folder, { recursive: true, force: true }));
+  afterAll(() => [folder, clone].forEach((each) => rmSync(each, { recursive: true, force: true })));
 
-  it('contains the built files of lib, the documents and nothing else', () => {
-    const modules = [...filesUnder('lib').keys()].map((path) => path.replace(/\.ts$/, ''));
-    const built = modules.flatMap((path) => [
-      ...[`${path}.js`, `${path}.js.map`, `${path}.d.ts`],
-      ...[`commonjs/${path}.js`, `commonjs/${path}.d.ts`],
-    ]);
-    const embedded = 'dashboard/page-source.js.map';
-    const paths = [...built, 'commonjs/package.json'].filter((path) => path !== embedded).map((path) => `dist/${path}`);
-    // The pages that error messages name.
-    const pages = ['errors.md', ...readdirSync(join(ROOT, 'docs/backends')).map((name) => `backends/${name}`)];
-    const documents = [...pages.map((page) => `docs/${page}`), 'CHANGELOG.md', 'LICENSE', 'README.md'];
-    const expected = [...paths, ...documents, 'package.json'];
-    const held = readdirSync(join(folder, 'package'), { recursive: true, withFileTypes: true }).filter((entry) =>
-      entry.isFile(),
+  it('contains built files, pages, pictures and nothing else', () => {
+    const allowed = /^dist\/.+\.(js|d\.ts)$|\.md$|^docs\/.+\.(png|svg|gif|jpg|webp)$|(^|\/)package\.json$|^LICENSE$/;
+    expect(packed.filter((path) => !allowed.test(path) || /node_modules|\.vitepress|^dist-/.test(path))).toEqual([]);
+    expect(packed).toEqual(expect.arrayContaining(['AGENTS.md', 'CHANGELOG.md', 'LICENSE', 'SECURITY.md']));
+  });
+
+  it('adds no dependency to an application', () => {
+    const fields = Object.keys(JSON.parse(read('package.json')) as object).filter((name) =>
+      /dependencies$/i.test(name),
     );
-    const found = held.map(({ parentPath, name }) => relative(join(folder, 'package'), join(parentPath, name)));
-    expect(found.map((path) => path.replaceAll(sep, '/')).toSorted()).toEqual(expected.toSorted());
+    expect(fields.toSorted()).toEqual(['devDependencies', 'peerDependencies']);
+    const { peerDependencies, peerDependenciesMeta } = packageJson();
+    const required = Object.keys(peerDependencies).filter((name) => !peerDependenciesMeta?.[name]?.optional);
+    // Each application of Nest has them.
+    expect(required).toEqual(['@nestjs/common', '@nestjs/core', 'reflect-metadata', 'rxjs']);
+  });
+
+  it('has docstrings in its declarations', () => {
+    expect(read('dist/nest/locked/decorator.d.ts')).toMatch(/\*\/\nexport declare function Locked/);
+  });
+
+  describe('has pages', () => {
+    const pages = (): string[] => packed.filter((path) => path.endsWith('.md'));
+
+    it('whose links and pictures all work in it', () => {
+      const links = pages().flatMap((page) => linksIn(page, read(page)));
+      expect(links.length).toBeGreaterThan(100);
+      const broken = links.filter(
+        ({ target, anchor }) => !packed.includes(target) || (anchor && !anchorsIn(read(target)).includes(anchor)),
+      );
+      expect(broken).toEqual([]);
+    });
+
+    it('that lack no page or picture to which they link in a clone', () => {
+      const links = pages().flatMap((page) => linksIn(page, readFileSync(join(ROOT, page), 'utf8')));
+      const wanted = links.filter(({ target }) =>
+        /^(?!sample\/|test\/|model\/).+\.(md|png|svg|gif|jpg|webp)$/.test(target),
+      );
+      expect(wanted.filter(({ target }) => !packed.includes(target))).toEqual([]);
+    });
+
+    it('for all that its messages and docstrings name', () => {
+      const code = packed.filter((path) => path.startsWith('dist/')).map(read);
+      const named = new Set(code.flatMap((text) => text.match(/\bdocs\/[\w/-]+\.md/g) ?? []));
+      expect(named).toContain('docs/errors.md');
+      expect([...named].filter((page) => !packed.includes(page))).toEqual([]);
+    });
+
+    it('that say where a sample is, and are as before in the clone', () => {
+      expect(pages().map(read).join()).toContain('(`sample/01-ticket-sale` in the repository)');
+      const differs = (page: string): boolean =>
+        !readFileSync(join(clone, page)).equals(readFileSync(join(ROOT, page)));
+      expect(pages().filter(differs)).toEqual([]);
+    });
+
+    it('of which AGENTS.md has at most 60 lines', () => {
+      expect(read('AGENTS.md').trimEnd().split('\n').length).toBeLessThanOrEqual(60);
+    });
   });
 
   it.each([
@@ -202,6 +276,14 @@ describe('the published package', () => {
     it('can be required by CommonJS', () => {
       installed.write('app.cjs', COMMONJS);
       expect(installed.run('app.cjs')).toBe('ran\n');
+    });
+
+    it('has stack traces that name the function and a readable line', () => {
+      installed.write('stack.cjs', STACK);
+      const [, file, line] = /at new LockManager \((.+):(\d+):\d+\)/.exec(installed.run('stack.cjs'))!;
+      expect(readFileSync(new URL(file!), 'utf8').split('\n')[Number(line) - 1]).toMatch(
+        /^ +.*readDefaults\(options\)/,
+      );
     });
 
     it('reports the missing driver of ZooKeeper when a lock is requested, and has the types of its backend', () => {

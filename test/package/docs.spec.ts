@@ -6,36 +6,30 @@ import { postgresTableSql } from '../../lib/cas/postgres/index.js';
 import * as errors from '../../lib/core/errors.js';
 import { readDefaults } from '../../lib/core/options.js';
 import { MemoryBackend } from '../../lib/memory/index.js';
-import { filesUnder, packageJson, ROOT } from './source.js';
+import { anchorsIn, filesUnder, packageJson, ROOT } from './source.js';
 
 const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' });
 const pages = names
   .filter((name) => name.endsWith('.md') && !name.includes('node_modules'))
   .map((name) => `docs/${name.replaceAll('\\', '/')}`);
 
-/** Returns the anchors of the headings as GitHub creates them: `## Fencing tokens` has `#fencing-tokens`. */
-function headingsOf(file: string): string[] {
-  const headings = readFileSync(file, 'utf8').matchAll(/^#+ (.+)$/gm);
-  return Array.from(headings, ([, heading]) =>
-    heading!
-      .toLowerCase()
-      .replace(/[^\w\- ]/g, '')
-      .replaceAll(' ', '-'),
-  );
-}
+const headingsOf = (file: string): string[] => anchorsIn(readFileSync(file, 'utf8'));
 
 describe('the links of', () => {
   const links = (page: string): string[] =>
     Array.from(readFileSync(join(ROOT, page), 'utf8').matchAll(/\]\((?!https?:)([^\s)]+)/g), ([, link]) => link!);
 
-  it.each(['README.md', 'CONTRIBUTING.md', ...pages])('%s lead to files and headings that exist', (page) => {
-    for (const link of links(page)) {
-      const [path, heading] = link.split('#');
-      const target = path === '' ? join(ROOT, page) : join(ROOT, dirname(page), path!);
-      expect([link, existsSync(target)]).toEqual([link, true]);
-      if (heading !== undefined) expect(headingsOf(target)).toContain(heading);
-    }
-  });
+  it.each(['README.md', 'AGENTS.md', 'CONTRIBUTING.md', 'SECURITY.md', ...pages])(
+    '%s lead to files and headings that exist',
+    (page) => {
+      for (const link of links(page)) {
+        const [path, heading] = link.split('#');
+        const target = path === '' ? join(ROOT, page) : join(ROOT, dirname(page), path!);
+        expect([link, existsSync(target)]).toEqual([link, true]);
+        if (heading !== undefined) expect(headingsOf(target)).toContain(heading);
+      }
+    },
+  );
 });
 
 describe('docs/README.md', () => {

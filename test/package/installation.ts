@@ -1,7 +1,7 @@
-import { spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { ROOT } from './source.js';
 
 /** Versions of dependencies, by name. */
@@ -59,9 +59,38 @@ export class Installation {
 
 /** Packs the package as for publication. Returns the path of the file in `folder`. */
 export function pack(folder: string): string {
-  npm(ROOT, 'pack', '--pack-destination', folder);
+  // In a copy, because `npm pack` changes pages for a moment, and other tests read them.
+  const clone = copyOfClone();
+  try {
+    return packClone(clone, folder);
+  } finally {
+    rmSync(clone, { recursive: true });
+  }
+}
+
+/** Runs `npm pack` in a clone. Returns the path of the file in `folder`. */
+export function packClone(clone: string, folder: string): string {
+  npm(clone, 'pack', '--pack-destination', folder);
   const name = readdirSync(folder).find((file) => file.endsWith('.tgz'))!;
   return join(folder, name);
+}
+
+/** Builds the package, and copies this clone to a temporary folder, which it returns. */
+export function copyOfClone(): string {
+  execFileSync(process.execPath, [join(ROOT, 'tools/prepare.mjs')], { stdio: 'pipe' });
+  const clone = mkdtempSync(join(tmpdir(), 'nestjs-locked-clone-'));
+  const isLeftOut = /^(\.git|dist-.*|sample|test)$|node_modules|\.vitepress/;
+  cpSync(ROOT, clone, { recursive: true, filter: (path) => !isLeftOut.test(relative(ROOT, path)) });
+  borrowPackages(clone);
+  return clone;
+}
+
+/** Gives a folder links to the packages of this clone, and the stamps with which tools/prepare.mjs accepts them. */
+export function borrowPackages(folder: string): void {
+  const [from, to] = [join(ROOT, 'node_modules'), join(folder, 'node_modules')];
+  for (const stamp of ['.prepared/install', '.prepared/build']) cpSync(join(from, stamp), join(to, stamp));
+  for (const name of readdirSync(from))
+    if (!name.startsWith('.')) symlinkSync(join(from, name), join(to, name), 'junction');
 }
 
 export function npm(cwd: string, ...args: readonly string[]): void {

@@ -21,3 +21,13 @@ export function filesUnder(folder: string): Map<string, string> {
   const paths = names.map((name) => name.replaceAll('\\', '/')).filter((name) => name.endsWith('.ts'));
   return new Map(paths.toSorted().map((path) => [path, readFileSync(join(ROOT, folder, path), 'utf8')]));
 }
+
+/** Returns the anchors of the headings as GitHub creates them: `## Fencing tokens` has `#fencing-tokens`. */
+export function anchorsIn(page: string): string[] {
+  return Array.from(page.matchAll(/^#+ (.+)$/gm), ([, heading]) =>
+    heading!
+      .toLowerCase()
+      .replace(/[^\w\- ]/g, '')
+      .replaceAll(' ', '-'),
+  );
+}
