@@ -10,8 +10,9 @@ import { busyKey } from './scenarios/busy-key.js';
 import { freeKey } from './scenarios/free-key.js';
 import { heldLocks } from './scenarios/held-locks.js';
 import { inMemory } from './scenarios/in-memory.js';
+import { size } from './scenarios/size.js';
 
-const scenarios: readonly Scenario[] = [freeKey, busyKey, heldLocks, inMemory, otherBackends];
+const scenarios: readonly Scenario[] = [freeKey, busyKey, heldLocks, inMemory, otherBackends, size];
 
 const FULL: Effort = { rounds: 9, warmUps: 3, turnMs: 300 };
 const QUICK: Effort = { rounds: 3, warmUps: 3, turnMs: 200 };
