@@ -189,7 +189,6 @@ export class TickRunner {
   /** Looks at the run of another replica until it has ended or died. */
   private async watch(attempt: Try): Promise<void> {
     const { runtime } = this;
-    const key = this.keyOf(attempt, attempt.number);
     // The run had not ended by then.
     let openAt: number | undefined;
     let aliveAt: number | undefined;
