@@ -13,7 +13,7 @@ const JEST = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarnin
 const EVERYDAY = ['unit', 'everyday', 'zookeeper'];
 const SPEEDS = { everyday: EVERYDAY, slow: ['slow'], all: [...EVERYDAY, 'slow'] };
 /** For files that do not load the driver of ZooKeeper. A process for each file would take a second more for each. */
-const REUSE_PROCESSES = '--workerIdleMemoryLimit=1GB';
+const REUSE_PROCESSES = '--workerIdleMemoryLimit=400MB';
 const BACKENDS = ['redis', 'zookeeper', 'postgres', 'etcd', 'shared-memory'];
 
 /** The failure of a part that has already reported its reason. */

@@ -124,6 +124,7 @@ export class MissedTicks {
       return;
     }
     let isGap = false;
+    let isLatest = true;
     for (const tick of this.ticksBetween(timetable, since + 1, startedAt)) {
       let number = 1;
       let ending = await readEnding(runtime, runner.keyOf(tick));
@@ -137,7 +138,10 @@ export class MissedTicks {
       // A person may have done the work of a run that was reported as dead long ago.
       else if (ending?.outcome === 'died') isOpen = now < tick.worthUntil;
       isGap = ending === undefined && (await readNote(runtime, runner.keyOf(tick))) === undefined;
-      if (isOpen) runner.makeUp(tick, number);
+      // Only the latest tick is caught up. Until an earlier one is too old, a replica that was only busy may still run it.
+      const waitMs = isLatest || !isGap ? 0 : tick.worthUntil + SECOND - now;
+      isLatest = false;
+      if (isOpen) void pause(runtime, waitMs, runtime.closing).then(() => runner.makeUp(tick, number));
     }
   }
 

@@ -25,8 +25,8 @@ export function sentenceOf({ job, tick, outcome, ranMs, replica }: Facts): reado
     case 'missed':
       return [
         `${run} ran on no replica.`,
-        'No replica was running, or the backend did not answer in time. Do its work by hand. To run the latest missed ' +
-          'tick late, set catchUpMs.',
+        'No replica was running, or the backend did not answer in time. Do its work by hand. Only the latest missed ' +
+          'tick is run late, and only within catchUpMs.',
       ];
     case 'failed':
       return [`${run} failed${replica ? ` on ${replica}` : ''}${after}.`, 'The log of that replica has the error.'];

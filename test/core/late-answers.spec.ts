@@ -2,6 +2,7 @@ import { describe, expect, it } from '@jest/globals';
 import type { ClaimStatus } from '../../lib/core/backend.js';
 import { type Lock, LockBackendError, LockManager, LockUnavailableError } from '../../lib/core/index.js';
 import { MemoryBackend } from '../../lib/memory/index.js';
+import { withoutStacks } from '../simulation/quietly.js';
 import { settled } from './virtual-clock.js';
 import { type Network, NOTHING, outcome, remains, World } from './world.js';
 
@@ -356,7 +357,10 @@ describe('a backend that fails to make a claim', () => {
 });
 
 it('a process closes while more callers share a key than a function can have arguments', async () => {
-  const locks = new LockManager({ backend: new MemoryBackend() });
-  await Promise.all(Array.from({ length: 150_000 }, () => locks.acquire('k', { mode: 'shared' })));
-  await expect(locks.close()).resolves.toBeUndefined();
+  // Its time stands still, so all of them share one claim.
+  const locks = new LockManager({ backend: new MemoryBackend() }, { clock: new World().clock });
+  for (let callers = 0; callers < 150_000; callers += 1) await locks.acquire('k', { mode: 'shared' });
+  // Each caller gets an error.
+  const restoreStacks = withoutStacks();
+  await expect(locks.close().finally(restoreStacks)).resolves.toBeUndefined();
 });

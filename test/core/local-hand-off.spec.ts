@@ -19,12 +19,13 @@ async function servedInOrder(world: World, callers: [string, Process][]): Promis
 describe('local hand-off', () => {
   it('passes a claim on without a request to the backend, up to localHandOffs times in a row', async () => {
     const world = new World();
-    const process = world.process({ localHandOffs: 4 });
-    const callers = Array.from({ length: 10 }, (_, index): [string, Process] => [`${index}`, process]);
+    const process = world.process({ localHandOffs: 2 });
+    // Three of them take 30 ms, so the count ends the hand-offs, and not the time.
+    const callers = Array.from({ length: 6 }, (_, index): [string, Process] => [`${index}`, process]);
     expect(await servedInOrder(world, callers)).toEqual(callers.map(([name]) => name));
     expect(process.network.count('attempt')).toBe(2);
     expect(process.network.count('withdraw')).toBe(2);
-    expect(process.events.filter(({ type }) => type === 'handed-over')).toHaveLength(8);
+    expect(process.events.filter(({ type }) => type === 'handed-over')).toHaveLength(4);
   });
 
   it.each([false, true])(

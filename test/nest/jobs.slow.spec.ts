@@ -77,7 +77,7 @@ it.concurrent.each(['redis', 'postgres'] as const)(
     const server = await servers[kind]();
     const replicas = new Replicas({ address: { kind, port: server.port }, jobs: JOBS, busyMs: 0 }, clocks);
     /** Times in which no tick can run. */
-    const gaps: { readonly from: number; readonly until: number }[] = [];
+    const gaps: { readonly fault: string; readonly from: number; readonly until: number }[] = [];
     const disturb = async (fault: (typeof FAULTS)[number]): Promise<void> => {
       const [at, ms, from] = [dice.below(CLOCKS.length), 2_000 + dice.below(3_000), Date.now()];
       if (fault === 'crash') await replicas.start('SIGKILL', at);
@@ -99,7 +99,7 @@ it.concurrent.each(['redis', 'postgres'] as const)(
         await until('ticks run again', () =>
           [0, 1, 2].some((n) => replicas.told.has(keyOf(0, back - (back % SECOND) + n * SECOND))),
         );
-        gaps.push({ from, until: Date.now() });
+        gaps.push({ fault, from, until: Date.now() });
       }
     };
     try {
@@ -125,8 +125,8 @@ it.concurrent.each(['redis', 'postgres'] as const)(
         () => undefined,
       );
 
-      // A tick is worth running for 30 s. On a busy machine, the replicas may need longer to start and to look back.
-      const long = gaps.filter((gap) => gap.until - gap.from > 10 * SECOND);
+      // Replicas that start catch up on one tick only. On a busy machine, a server may need more than 30 s to come back.
+      const long = gaps.filter((gap) => gap.fault === 'crash of all' || gap.until - gap.from > 20 * SECOND);
       const hadReplica = ticks.filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until));
       const all = [...replicas.told.keys()].filter((key) => key.startsWith('job'));
       const died = all.filter((key) => has(key, 'died'));

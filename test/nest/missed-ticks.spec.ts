@@ -247,6 +247,16 @@ describe('a job with @OnOneInstance', () => {
     expect([shop.outcomes, shop.log.warnings]).toEqual([['24 06:05:00 done'], [expect.stringContaining('setTime')]]);
   });
 
+  it('catches up on one tick after a restart, also if several are younger than 30 s', async () => {
+    await shop.start(shop.job({}, '*/10 * * * * *'));
+    await shop.stop();
+    await passUntil('24 05:59:32');
+    await shop.start(shop.job({}, '*/10 * * * * *'));
+    await passUntil('24 05:59:55');
+    expect(shop.runs).toEqual(['24 05:59:30', '24 05:59:40', '24 05:59:50']);
+    expect(shop.outcomes).toContain('24 05:59:20 missed');
+  });
+
   it('makes up only for the latest tick with waitForCompletion', async () => {
     @Injectable()
     class Slow {
@@ -258,9 +268,8 @@ describe('a job with @OnOneInstance', () => {
       }
     }
     await shop.start(Slow);
-    await shop.stop();
-    await passUntil('24 05:59:32');
-    await shop.start(Slow);
+    block(22 * SECOND);
+    await pass(10 * SECOND);
     expect(shop.runs).toEqual(['24 05:59:30']);
   });
 
