@@ -122,9 +122,10 @@ describe('the page of one of three replicas', () => {
   incident('shows a job that runs, and names the replica with which it has died', async ({ page, replicas, says }) => {
     replicas[1]!.does({ type: 'job' });
     await page.locator('#jobs').getByRole('cell', { name: 'running' }).waitFor();
+    replicas[2]!.does({ type: 'job' });
     await replicas[1]!.stop();
     await page.locator('#jobs').getByText('died with its replica').waitFor();
-    await says('`Reports.sendDaily` of the start died with', replicas[1]!.name);
+    await says('`Reports.sendDaily` of 00:00 UTC died with', replicas[1]!.name);
   });
 
   const slowRedis = async ({ proxy, says }: Shop): Promise<void> => {

@@ -3,7 +3,7 @@ import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Timeout } from '@nestjs/schedule';
+import { Interval } from '@nestjs/schedule';
 import { LockModule, LockService, OnOneInstance } from '../../lib/index.js';
 import { LockDashboardModule } from '../../lib/dashboard/index.js';
 import { RedisBackend } from '../../lib/redis/index.js';
@@ -29,7 +29,7 @@ const [url = '', prefix = ''] = process.argv.slice(2);
 @Injectable()
 class Reports {
   /** An order calls it, in place of the schedule. */
-  @Timeout(600_000)
+  @Interval(86_400_000)
   @OnOneInstance()
   async sendDaily(): Promise<void> {
     await sleep(3_600_000);
