@@ -37,6 +37,8 @@ const unit = ['core', 'memory', 'nest', 'overlaps', 'reports', 'testing', 'types
 );
 // The driver of ZooKeeper can be loaded only once in a process.
 const zookeeper = '(zookeeper/[^/.]+|conformance/zookeeper|readme-code)\\.spec\\.ts$';
+// Their replicas would wait for the processor beside other files, and would rightly be reported as silent.
+const alone = '(dashboard/incidents|nest/jobs)\\.slow\\.spec\\.ts$';
 const slow = '\\.slow\\.spec\\.ts$';
 
 /** @type {import('jest').Config} */
@@ -50,7 +52,8 @@ export default {
       testPathIgnorePatterns: [slow],
     },
     // What takes long or computes much, and tests that an everyday test covers in part.
-    { ...shared, displayName: 'slow', testRegex: slow },
+    { ...shared, displayName: 'slow', testRegex: slow, testPathIgnorePatterns: [alone] },
+    { ...shared, displayName: 'alone', testRegex: alone },
     { ...shared, displayName: 'zookeeper', testRegex: zookeeper },
     {
       ...shared,

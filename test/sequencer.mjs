@@ -3,8 +3,6 @@ import TestSequencer from '@jest/test-sequencer';
 /** Files that take a minute or more, the longest first. */
 const LONGEST = [
   'fault/fault',
-  'dashboard/incidents',
-  'nest/jobs',
   'package/artefact',
   'transactions/break-the-lock',
   'package/site',

@@ -11,7 +11,7 @@ import { dirname, join, relative } from 'node:path';
 const root = dirname(import.meta.dirname);
 const JEST = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
 const EVERYDAY = ['unit', 'everyday', 'zookeeper'];
-const SPEEDS = { everyday: EVERYDAY, slow: ['slow'], all: [...EVERYDAY, 'slow'] };
+const SPEEDS = { everyday: EVERYDAY, slow: ['slow', 'alone'], all: [...EVERYDAY, 'slow', 'alone'] };
 /** For files that do not load the driver of ZooKeeper. A process for each file would take a second more for each. */
 const REUSE_PROCESSES = '--workerIdleMemoryLimit=400MB';
 const BACKENDS = ['redis', 'zookeeper', 'postgres', 'etcd', 'shared-memory'];
@@ -79,6 +79,7 @@ async function everyday() {
 }
 
 async function slow() {
+  await part('slow tests that run alone', () => jest(['alone'], [], '--maxWorkers=1'));
   await part('slow tests', () => jest(['slow']));
   for (const backend of BACKENDS) {
     await part(`ticket sale on ${backend}`, () => node('tools/start.mjs', '--backend', backend, '--processes', '4'));

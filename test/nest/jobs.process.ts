@@ -60,7 +60,7 @@ class Start {
 }
 
 @Module({
-  imports: [ScheduleModule.forRoot(), LockModule.forRoot({ backend: await openBackend(address) })],
+  imports: [ScheduleModule.forRoot(), LockModule.forRoot({ backend: await openBackend(address, 2_000) })],
   providers: [Start, ...eachSecond],
 })
 class AppModule {}
