@@ -39,11 +39,13 @@ describe('a lock manager with a client of node-redis', () => {
     proxy.toServer.pass();
   });
 
-  it('sends no request after its caller gave up, because there was no connection', async (redis) => {
+  it('does not keep requests for later that have found no connection', async (redis) => {
     const { proxy, far } = await connect(redis);
     const watch = await redis.watch();
     proxy.refuse();
     await expect(far.tryAcquire('a')).rejects.toBeInstanceOf(LockBackendError);
+    // The last attempt may still be connecting. It would then be sent, and withdrawn.
+    await sleep(600);
     await proxy.accept();
     await (await far.acquire('b')).release();
     const queues = (await watch.take()).sent.flatMap(({ args }) => args.filter((arg) => arg.includes(':queue:')));
