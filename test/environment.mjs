@@ -5,12 +5,13 @@ import { TestEnvironment } from 'jest-environment-node';
 /** The storages that the current test file has made. */
 const storages = [];
 
-asyncHooks.AsyncLocalStorage = class AsyncLocalStorage extends asyncHooks.AsyncLocalStorage {
+class AsyncLocalStorage extends asyncHooks.AsyncLocalStorage {
   constructor(...args) {
     super(...args);
     storages.push(this);
   }
-};
+}
+Object.defineProperty(asyncHooks, 'AsyncLocalStorage', { value: AsyncLocalStorage });
 
 /** The environment of jest for Node, without two things that make tests several times slower. */
 export default class FastEnvironment extends TestEnvironment {

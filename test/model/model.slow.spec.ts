@@ -1,16 +1,13 @@
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { programOf } from '../../tools/servers.mjs';
 
 jest.setTimeout(180_000);
 
 const MODELS = join(import.meta.dirname, '../../model');
-const spinInstalled = spawnSync('spin', ['-V']).status === 0;
-const describeWithSpin = spinInstalled
-  ? describe
-  : (name: string, tests: () => void): void => describe.skip(`${name} (not run: install spin)`, tests);
 
 /** How many states SPIN explored, and how many assertions failed. */
 interface Verdict {
@@ -18,7 +15,7 @@ interface Verdict {
   readonly errors: number;
 }
 
-describeWithSpin('model', () => {
+describe('model', () => {
   let folder: string;
   beforeEach(() => {
     folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-model-'));
@@ -34,7 +31,7 @@ describeWithSpin('model', () => {
         timeout: 540_000,
         stdio: ['ignore', 'pipe', 'pipe'],
       });
-    run('spin', '-a', ...defined.map((name) => `-D${name}`), join(MODELS, model));
+    run(programOf('spin'), '-a', ...defined.map((name) => `-D${name}`), join(MODELS, model));
     run('cc', '-w', level, '-DSAFETY', '-o', 'pan', 'pan.c');
     // -E: a model that comes to its end is not an error.
     const output = run(join(folder, 'pan'), '-E', '-m200000');
