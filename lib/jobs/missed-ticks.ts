@@ -14,7 +14,7 @@ const CHANGED = 'changed';
 
 /**
  * Finds the ticks of a cron job for which the schedule does not call the method: those before the start of this replica, and
- * those that it leaves out while the event loop is blocked.
+ * those that it leaves out while the event loop is blocked, or while it waits for the completion of an earlier call.
  */
 export class MissedTicks {
   /** The ticks that the schedule calls next. undefined: the job is stopped, so the ticks until its next call are not wanted. */
@@ -75,14 +75,25 @@ export class MissedTicks {
     while (await pause(runtime, DAY, runtime.closing)) await this.announce(this.isChanged ? CHANGED : timetable.name);
   }
 
-  /** The timer of the schedule is due before this one. So if this one rings first, the job was stopped. */
+  /**
+   * The timer of the schedule is due before this one. So if this one rings first, the schedule has left the tick out: the job
+   * was stopped, or an earlier call has not ended, be it because the backend does not answer.
+   */
   private expect(timetable: Timetable, ticks: readonly number[]): void {
-    const { runtime } = this.runner;
+    const { job, runtime } = this.runner;
     const expected = { timetable: timetable.name, ticks };
+    const next = Math.min(...ticks);
+    const check = async (): Promise<void> => {
+      const hasRung = await pause(runtime, next + SECOND - runtime.clock.wall(), runtime.closing);
+      if (this.expected !== expected) return;
+      this.expected = undefined;
+      if (!hasRung || !job.waitsForCompletion || !job.isActive(timetable.name)) return;
+      const now = runtime.clock.wall();
+      this.expect(timetable, ticksAfter(timetable, now));
+      await this.makeUpBetween(timetable, next, now);
+    };
     this.expected = expected;
-    void pause(runtime, Math.min(...ticks) + SECOND - runtime.clock.wall(), runtime.closing).then(() => {
-      if (this.expected === expected) this.expected = undefined;
-    });
+    runtime.detached(check).catch(job.log);
   }
 
   private expectedOf({ name }: Timetable): readonly number[] {

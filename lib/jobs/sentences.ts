@@ -13,7 +13,7 @@ interface Facts {
 
 /** Returns what went wrong with a tick, and what to do, for the log and the lock dashboard. */
 export function sentenceOf({ job, tick, outcome, ranMs, replica }: Facts): readonly [sentence: string, remedy: string] {
-  const run = `\`${job}\` of ${tick === 'start' ? 'the start' : tick}`;
+  const run = nameOf(job, tick);
   const after = ranMs === undefined ? '' : ` after ${duration(ranMs)}`;
   switch (outcome) {
     case 'died':
@@ -33,7 +33,19 @@ export function sentenceOf({ job, tick, outcome, ranMs, replica }: Facts): reado
     default:
       return [
         `It is not known whether ${run} ran, and the same may hold for earlier ticks.`,
-        'The replicas or the backend were away for longer than the keys of a tick are kept. Check whether the work is done.',
+        'The replica could not ask the backend while the keys of the tick were kept. Check whether the work is done.',
       ];
   }
+}
+
+/** Returns what to log during an outage, in which the outcome of a tick cannot be known yet. */
+export function overdue(job: string, tick: string): string {
+  return (
+    `${nameOf(job, tick)} is overdue, because the backend does not answer. This replica keeps asking, and reports the ` +
+    'tick as missed unless another one has run it.'
+  );
+}
+
+function nameOf(job: string, tick: string): string {
+  return `\`${job}\` of ${tick === 'start' ? 'the start' : tick}`;
 }

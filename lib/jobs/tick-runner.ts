@@ -15,7 +15,7 @@ import {
   SILENT_MS,
   writeEnding,
 } from './kept-keys.js';
-import { sentenceOf } from './sentences.js';
+import { overdue, sentenceOf } from './sentences.js';
 
 /** One time at which a job is due. Times are by the system clock, and all figures in milliseconds. */
 export interface Tick {
@@ -51,8 +51,8 @@ export interface Job {
   readonly crashRetries: number;
   /** Whether its schedule starts no run while an earlier one of this process goes on. */
   readonly waitsForCompletion: boolean;
-  /** Returns false while the application has stopped it. */
-  isActive(): boolean;
+  /** Returns false while the application has stopped it, or has replaced the timetable of this name. */
+  isActive(timetable?: string): boolean;
   /** Calls the method for a run that the schedule has not called it for. */
   call(): unknown;
   log(error: unknown): void;
@@ -62,6 +62,8 @@ export interface Job {
 export interface Run {
   readonly runner: TickRunner;
   readonly plannedAt: Date;
+  /** Whether it repeats a run that has died. */
+  readonly isRepetition: boolean;
   /** `calling`: `Job.call` has not reached the method yet. `skipped`: an earlier run goes on. */
   state: 'calling' | 'running' | 'skipped';
 }
@@ -147,8 +149,10 @@ export class TickRunner {
       } catch (error) {
         if (isGranted || !isLockError(error)) throw error;
         if (error.code === 'LOCK_UNAVAILABLE') return runtime.detached(() => void this.watch(attempt));
+        if (error.code === 'LOCK_CONFIG') this.report(attempt, { outcome: 'unknown', ranMs: undefined });
         if (error.code !== 'LOCK_BACKEND') throw error;
         if (!(await pause(runtime, retryDelayMs(runtime, failures), runtime.closing))) return undefined;
+        if (isInTime && runtime.clock.wall() >= worthUntil) this.job.log(overdue(this.job.name, attempt.name));
       }
     }
     return this.report(attempt, { outcome: 'unknown', ranMs: undefined });
@@ -156,7 +160,8 @@ export class TickRunner {
 
   private async perform(attempt: Try, lock: Lock, body: (() => unknown) | undefined): Promise<unknown> {
     const { clock, detached } = this.runtime;
-    const run: Run = { runner: this, plannedAt: plannedAt(attempt), state: body ? 'running' : 'calling' };
+    const isRepetition = attempt.number > 1;
+    const run: Run = { runner: this, plannedAt: plannedAt(attempt), isRepetition, state: body ? 'running' : 'calling' };
     const ended = new AbortController();
     const begunAt = clock.now();
     let outcome: TickOutcome = 'failed';

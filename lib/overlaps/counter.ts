@@ -84,7 +84,7 @@ export class OverlapCounter {
   private async work(): Promise<void> {
     const { runtime } = this;
     this.isWorking = true;
-    while (this.unjudged > 0 || this.pageCounts.some((count) => count > 0)) {
+    while (this.unjudged + this.unpublished.length > 0 || this.pageCounts.some((count) => count > 0)) {
       await pause(runtime, ROUND_MS);
       if (runtime.stage === 'drained' || runtime.stage === 'closed') break;
       const toldUntil = runtime.clock.wall() - TOLD_AFTER_MS;

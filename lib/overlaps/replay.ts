@@ -40,6 +40,7 @@ export class KeyReplay {
   private holders: Replayed[] = [];
   private latestGrantAt = -Infinity;
   private unjudged: Replayed[] = [];
+  private replayedUntil = -Infinity;
 
   add(call: Call, judged?: (verdict: Verdict) => void): void {
     this.arriving.push({ call, maxHolders: call.maxHolders, met: [], judged });
@@ -51,9 +52,12 @@ export class KeyReplay {
     this.arriving = this.arriving.filter(({ call }) => call.begunAt >= until);
     for (const next of arrived.toSorted((a, b) => a.call.begunAt - b.call.begunAt)) {
       this.meet(next);
-      this.queue.push(next);
+      // A call that was reported so late would get its turn after later ones, and would delay calls that it never met.
+      const isPast = next.judged === undefined && !next.call.isRunning && next.call.endedAt < this.replayedUntil;
+      if (!isPast) this.queue.push(next);
       if (next.judged !== undefined) this.unjudged.push(next);
     }
+    this.replayedUntil = until;
     const undecided = this.queue.findIndex((next) => !this.serve(next));
     this.queue.splice(0, undecided === -1 ? Infinity : undecided);
     this.unjudged = this.unjudged.filter((each) => !judge(each, until));

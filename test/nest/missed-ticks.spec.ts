@@ -4,6 +4,7 @@ import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/sched
 import { CronTime } from 'cron';
 import {
   currentTick,
+  LockConfigError,
   type LockEvent,
   LockModule,
   LockService,
@@ -30,6 +31,7 @@ class Shop {
   readonly log = new Log();
   readonly replicas: { readonly app: INestApplication; readonly network: Network }[] = [];
   work = async (): Promise<unknown> => undefined;
+  leaseMs: number | undefined;
 
   constructor(private readonly memory = new MemoryBackend({ expires: true })) {}
 
@@ -50,9 +52,24 @@ class Shop {
     return Reports;
   }
 
+  /** Returns a job whose schedule does not call the method while an earlier call goes on. */
+  waitingJob(expression: string): Type {
+    const { runs, work } = this;
+    @Injectable()
+    class Orders {
+      @Cron(expression, { name: 'poll', waitForCompletion: true })
+      @OnOneInstance()
+      async poll(): Promise<void> {
+        runs.push(timeOf(currentTick()));
+        await work();
+      }
+    }
+    return Orders;
+  }
+
   async start(...providers: readonly Provider[]): Promise<INestApplication> {
     const network = new Network(this.memory);
-    const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: network })];
+    const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: network, leaseMs: this.leaseMs })];
     const app = await create({ imports, providers: [...providers] }, this.log);
     this.replicas.push({ app, network });
     app.get(LockService).subscribe((event) => event.type === 'tick' && this.events.push(event));
@@ -134,9 +151,46 @@ describe('a job with @OnOneInstance', () => {
     for (const { network } of shop.replicas) network.fate = () => 'answered';
     await pass(MINUTE);
     expect([shop.runs.length, shop.outcomes]).toEqual([Number(outcome === 'done'), [`24 06:00:00 ${outcome}`]]);
+    const run = '`Reports.send` of 2026-12-24T06:00:00Z';
+    const overdue = expect.stringContaining(`${run} is overdue, because the backend does not answer.`);
     expect(shop.log.errors).toEqual(
-      outcome === 'done' ? [] : [expect.stringContaining('`Reports.send` of 2026-12-24T06:00:00Z ran on no replica.')],
+      outcome === 'done' ? [] : [overdue, overdue, expect.stringContaining(`${run} ran on no replica.`)],
     );
+  });
+
+  it('reports a tick for which the backend refuses the login', async () => {
+    await shop.start(shop.job());
+    const error = new LockConfigError('wrong password');
+    shop.replicas[0]!.network.fate = () => {
+      throw error;
+    };
+    await passUntil('24 06:00:01');
+    expect([shop.outcomes, shop.log.errors.at(-1)]).toEqual([['24 06:00:00 unknown'], error]);
+  });
+
+  it('runs its tick once below a decorator that takes seconds, and runs the next call of the application', async () => {
+    const run = (): number => shop.runs.push(timeOf(currentTick()));
+    const slow: MethodDecorator = (_target, _name, descriptor: PropertyDescriptor) => {
+      const method = descriptor.value as () => unknown;
+      descriptor.value = function (this: object) {
+        return new Promise((resolve) => setTimeout(resolve, 5 * SECOND)).then(() => method.call(this));
+      };
+    };
+    @Injectable()
+    class Reports {
+      @Cron('0 6 * * *', { timeZone: 'UTC', name: 'send' })
+      @slow
+      @OnOneInstance()
+      async send(): Promise<void> {
+        run();
+      }
+    }
+    await shop.start(Reports);
+    const app = await shop.start(Reports);
+    await passUntil('24 06:00:06');
+    app.get(SchedulerRegistry).getCronJob('send').setTime(new CronTime('0 5 * * *', 'UTC'));
+    await Promise.all([app.get(Reports).send(), pass(5 * SECOND)]);
+    expect(shop.runs).toEqual(['24 06:00:00', 'no tick']);
   });
 
   it('catches up on the latest tick once, and reports those before (recipe "import each night")', async () => {
@@ -190,6 +244,19 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.log.errors).toEqual([
       expect.stringMatching(/^`Reports.send` of \S+ died with \S+ \(pid \d+\) after 40 s\./),
     ]);
+  });
+
+  it('repeats a run that died, although its lock of @WithoutOverlapping outlives it', async () => {
+    shop.leaseMs = 2 * MINUTE;
+    const job = () => shop.job({ crashRetries: 1 }, '0 6 * * *', WithoutOverlapping() as MethodDecorator);
+    await shop.start(job());
+    await shop.start(job());
+    shop.work = () => new Promise(() => undefined);
+    await passUntil('24 06:00:01');
+    shop.work = async () => undefined;
+    await shop.stop('crash');
+    await pass(3 * MINUTE);
+    expect(shop.outcomes).toEqual(['24 06:00:00 died', '24 06:00:00 done']);
   });
 
   it('reports a run that died, although no replica lives for half a minute', async () => {
@@ -257,20 +324,38 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.outcomes).toContain('24 05:59:20 missed');
   });
 
-  it('makes up only for the latest tick with waitForCompletion', async () => {
-    @Injectable()
-    class Slow {
-      @Cron('*/10 * * * * *', { waitForCompletion: true })
-      @OnOneInstance()
-      async poll(): Promise<void> {
-        shop.runs.push(timeOf(currentTick()));
-        await new Promise((resolve) => setTimeout(resolve, 3 * SECOND));
-      }
-    }
-    await shop.start(Slow);
-    block(22 * SECOND);
-    await pass(10 * SECOND);
-    expect(shop.runs).toEqual(['24 05:59:30']);
+  describe('and waitForCompletion', () => {
+    it('makes up only for the latest tick', async () => {
+      shop.work = () => new Promise((resolve) => setTimeout(resolve, 3 * SECOND));
+      await shop.start(shop.waitingJob('*/10 * * * * *'));
+      block(22 * SECOND);
+      await pass(10 * SECOND);
+      expect(shop.runs).toEqual(['24 05:59:30']);
+    });
+
+    it('reports the ticks of an outage, and runs the latest one', async () => {
+      await shop.start(shop.waitingJob('* * * * *'));
+      const { network } = shop.replicas[0]!;
+      network.fate = () => 'not sent';
+      await passUntil('24 06:02:10');
+      network.fate = () => 'answered';
+      await passUntil('24 06:02:50');
+      expect(shop.outcomes.toSorted()).toEqual(['24 06:00:00 missed', '24 06:01:00 missed', '24 06:02:00 done']);
+    });
+
+    it('reports the ticks during a long run as skipped', async () => {
+      shop.work = () => new Promise((resolve) => setTimeout(resolve, 150 * SECOND));
+      await shop.start(shop.waitingJob('* * * * *'));
+      await passUntil('24 06:02:50');
+      expect(shop.outcomes).toEqual(['24 06:01:00 skipped', '24 06:02:00 skipped', '24 06:00:00 done']);
+    });
+
+    it.each(['stop', 'setTime'] as const)('runs no tick of its expression after %s', async (method) => {
+      const app = await shop.start(shop.waitingJob('* * * * *'));
+      await app.get(SchedulerRegistry).getCronJob('poll')[method](new CronTime('0 7 * * *', 'UTC'));
+      await pass(3 * MINUTE);
+      expect(shop.outcomes).toEqual([]);
+    });
   });
 
   it('runs with a mock in the place of the lock service', async () => {

@@ -110,6 +110,37 @@ describe('calls with enforce: false', () => {
     ).toEqual({ a: 'waits 0; b 50', b: 'waits 50; a 50', c: 'waits 0; ' });
   });
 
+  it('do not wait for calls that another process tells of long after their end', () => {
+    const replay = new KeyReplay();
+    const terms = { site: 'a', maxHolders: 1, waitMs: 20_000, isRunning: false };
+    const waits: number[] = [];
+    const addOwn = (begunAt: number, ms: number): void =>
+      replay.add({ ...terms, begunAt, endedAt: begunAt + ms }, ({ wouldWaitMs }) => waits.push(wouldWaitMs));
+    addOwn(9_900, 200);
+    replay.advance(10_000);
+    replay.add({ ...terms, begunAt: 1_000, endedAt: 4_000 });
+    addOwn(10_500, 10);
+    replay.advance(20_000);
+    expect(waits).toEqual([0, 0]);
+  });
+
+  it('are observed again after a crowd that came while the backend was slow', async () => {
+    const world = new World();
+    const locks = new LockService({ backend: world.memory, enforce: false }, { clock: world.clock });
+    const sites: unknown[] = [];
+    locks.subscribe(({ site }) => sites.push(site));
+    await locks.run('a', () => undefined);
+    await world.clock.pass(9_000);
+    // The last round before the counter would rest.
+    jest.spyOn(world.memory, 'reports').mockImplementationOnce(() => world.after(30_000).then(() => []));
+    await world.clock.pass(1_500);
+    for (let calls = 0; calls < 4_000; calls += 1) await locks.run('a', () => undefined);
+    await world.clock.pass(60_000);
+    await locks.run('a', { site: 'late' }, () => undefined);
+    await world.clock.pass(10_000);
+    expect(sites.at(-1)).toBe('late');
+  });
+
   it('fit into reports, whatever their sites are', () => {
     const terms = {
       hash: 'abcdefgh',
@@ -222,6 +253,25 @@ describe('calls with enforce: false', () => {
     await locks.run('a', { transaction: true }, () => locks.run('b', { transaction: true }, () => steps.push('work')));
     expect(steps).toEqual(['begin', 'work', 'commit']);
     await locks.close();
+  });
+
+  it('return a stream from a transaction, and say that they would fail', async () => {
+    @Injectable()
+    class Files {
+      @Locked('file', { enforce: false, transaction: true })
+      async open(): Promise<Readable> {
+        return Readable.from(['all of it']);
+      }
+    }
+    const transactions = new FencedTransactions({
+      run: (body) => body(),
+      query: async () => [],
+      isActive: () => false,
+    });
+    const log = new Log();
+    const app = await start({ imports: [LockModule.forRoot({ transactions })], providers: [Files] }, log);
+    expect(await text(await app.get(Files).open())).toBe('all of it');
+    expect(log.warnings.at(-1)).toContain('would fail: With transaction: true, a method cannot return a stream');
   });
 
   it('leave a stream to a reader that comes late', async () => {

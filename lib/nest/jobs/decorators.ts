@@ -120,7 +120,8 @@ export function OnOneInstance(options: OnOneInstanceOptions = {}): JobDecorator 
 
 /**
  * Returns the time for which the running tick of a method with `@OnOneInstance` was planned, also in the code that the method
- * calls. A tick may run late, so use it in place of `new Date()` to choose the work. undefined: your code has called the method.
+ * calls. A tick may run late, so use it in place of `new Date()` to choose the work. undefined: no tick runs, as
+ * when your code has called a method with `@Cron`.
  */
 export function currentTick(): Date | undefined {
   return currentRun()?.plannedAt;
@@ -257,8 +258,10 @@ export class ScheduledJob {
     const call = (): unknown => (instance[this.name] as Method).call(instance);
     const log = (error: unknown): void => logger.error(error);
     const [method, modules] = [instance[this.name] as object, instance[MODULES]];
-    const isActive = (): boolean =>
-      !hasTimetable(method) || (modules && activeTimetable(method, modules)) !== undefined;
+    const isActive = (timetable?: string): boolean => {
+      const active = modules && activeTimetable(method, modules);
+      return !hasTimetable(method) || (active !== undefined && active.name === (timetable ?? active.name));
+    };
     const job = { name: key ?? site, site, crashRetries, waitsForCompletion: waitsForCompletion(method) };
     const runner = new TickRunner(locksOf(instance), { ...job, isActive, call, log });
     const missed = new MissedTicks(runner, catchUpMs, (text) => logger.warn(text));
@@ -273,10 +276,10 @@ export class ScheduledJob {
     const locks = locksOf(instance);
     const site = this.siteOf(instance);
     const job = key ?? site;
+    const current = currentRun();
+    const run = current?.runner === this.keepers.get(instance)?.runner ? current : undefined;
     const skip = async (): Promise<void> => {
       const runtime = runtimeOf(locks);
-      const current = currentRun();
-      const run = current?.runner === this.keepers.get(instance)?.runner ? current : undefined;
       if (run !== undefined) run.state = 'skipped';
       const { owner, since } = (await readNote(runtime, job).catch(() => undefined)) ?? {};
       const ranMs = since && Math.max(0, Date.now() - since);
@@ -291,8 +294,10 @@ export class ScheduledJob {
     };
     if (!(await mayAsk(locks))) return undefined;
     sitesOfJobs.add(site);
+    // The run that has died may still hold the key.
+    const waitMs = run?.isRepetition ? Infinity : 0;
     return runLocked(
-      { locks, keys: [job], options: { site, waitMs: 0, answerWithinMs: LATE_MS, enforce: true }, onBusy: skip },
+      { locks, keys: [job], options: { site, waitMs, answerWithinMs: LATE_MS, enforce: true }, onBusy: skip },
       body,
     );
   }

@@ -47,8 +47,8 @@ let systemZone: string | undefined;
 export class ScheduleTicks {
   /** When the schedule began, until the first tick of `@Timeout`. */
   startedAt: number | undefined;
-  /** For when the last tick of `@Cron` was planned. */
-  private lastCronTick: number | undefined;
+  /** For when the last tick of `@Cron` was planned, and when the job called the method for it. */
+  private lastCron: { readonly due: number; readonly calledAt: number } | undefined;
   /** The first run of `@Interval`, as a part of the interval. */
   private phase: number | undefined;
   /** The number of the last tick of `@Interval`, and its time. */
@@ -76,10 +76,13 @@ export class ScheduleTicks {
     const job = cron && modules && callingJob(cron, modules, now);
     if (job === undefined) return undefined;
     const timetable = job.cronTime.realDate ? undefined : timetableOf(job.cronTime);
-    const due = timetable === undefined ? Number(job.cronTime.source) : this.missed.latest(timetable, now);
+    const calledAt = Number(job.lastDate());
+    const at = job.isCallbackRunning ? now : calledAt;
+    const due = timetable === undefined ? Number(job.cronTime.source) : this.missed.latest(timetable, at);
     // The job calls the method once. If the system clock is set back, it repeats the tick.
-    if (!job.isCallbackRunning && this.lastCronTick === due) return undefined;
-    this.lastCronTick = due;
+    if (!job.isCallbackRunning && (this.lastCron?.due === due || this.lastCron?.calledAt === calledAt))
+      return undefined;
+    this.lastCron = { due, calledAt };
     return timetable === undefined ? singleTick(nameOfTick(due), due) : this.missed.called(timetable, due);
   }
 
@@ -141,10 +144,13 @@ function scheduleOf(method: object): Schedule {
   return kind === undefined ? {} : { [kind.toLowerCase()]: Reflect.getMetadata(`SCHEDULE_${kind}_OPTIONS`, method) };
 }
 
-/** Returns the job that makes this call, or has made one within a second. undefined: the application makes it itself. */
+/**
+ * Returns the job that makes this call, or has made one within 30 s. undefined: the application makes it itself. A job that
+ * waits for completion counts for a second only, because its last date may be that of a tick which it has left out.
+ */
 function callingJob(cron: NonNullable<Schedule['cron']>, modules: ModulesContainer, now: number): CronJob | undefined {
   const recent = jobsOf(cron, modules)
-    .filter((job) => isCalling(job) || now - Number(job.lastDate()) < SECOND)
+    .filter((job) => isCalling(job) || now - Number(job.lastDate()) < (job.waitForCompletion ? SECOND : LATE_MS))
     .toSorted((a, b) => Number(b.lastDate()) - Number(a.lastDate()));
   // If another decorator calls the method later, the job no longer counts as running.
   return recent.find((job) => job.isCallbackRunning) ?? recent[0];
