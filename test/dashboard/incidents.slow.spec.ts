@@ -8,8 +8,8 @@ import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { type OpenPage, withBrowser } from './browser.js';
 import { compileReplica, Replica } from './replicas.js';
 
-/** On a quiet machine, the page needs 3 to 9 seconds. */
-const WITHIN_MS = 20_000;
+/** 10 seconds are wanted. On a quiet machine, the page needs 3 to 9. */
+const WITHIN_MS = 1_000 * Number(process.env['WITHIN_SECONDS'] ?? 20);
 /** For how long the page is watched while nothing is wrong. */
 const CALM_MS = 60_000 * Number(process.env['CALM_MINUTES'] ?? 1);
 /** The share of a core that 200 viewers may cost. 5 is wanted, but the same work takes more CPU time on a busy machine. */

@@ -113,16 +113,16 @@ it('a backend that is slow, paused or killed changes no answer', async () => {
 it('a route with a body of 5 ms is about as fast as without the decorator', async () => {
   const server = await startRedisServer();
   ends.push(() => server.stop());
-  const [url] = (await startReplicas(1, { kind: 'redis', port: server.port })).urls;
+  const { urls } = await startReplicas(2, { kind: 'redis', port: server.port });
   const dice = new Dice(1);
-  const answers = { observed: 0, plain: 0 };
-  // In alternation. A turn is as long as a round of the replay, whose work therefore falls into both kinds of turns.
-  for (let round = 0; round < 6; round += 1) {
-    for (const route of ['observed', 'plain'] as const) {
-      const count = await load(8, 2_000, () => `${url}/${route}/${dice.below(1_000)}`);
-      if (round > 0) answers[route] += count;
-    }
-  }
-  console.log(`${answers.observed} answers with the decorator, ${answers.plain} without`);
-  expect(answers.observed / answers.plain).toBeGreaterThan(LEAST_THROUGHPUT);
+  // At the same time, so that the noise of the machine hits both. Each has a process, so that only one pays for the replay.
+  const loadBoth = (forMs: number) =>
+    Promise.all(
+      ['observed', 'plain'].map((route, at) => load(4, forMs, () => `${urls[at]}/${route}/${dice.below(1_000)}`)),
+    );
+  // Until the first calls have been replayed.
+  await loadBoth(6_000);
+  const [observed = 0, plain = 0] = await loadBoth(16_000);
+  console.log(`${observed} answers with the decorator, ${plain} without`);
+  expect(observed / plain).toBeGreaterThan(LEAST_THROUGHPUT);
 });

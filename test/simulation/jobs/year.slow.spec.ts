@@ -97,12 +97,15 @@ it.each(SCENARIOS)(
     const cronTime = remembering(new CronTime(cron, zone));
     const after = (time: number): number => cronTime.getNextDateFrom(new Date(time), zone).toMillis();
     const [start, end] = [Date.parse(from), Date.parse(from) + days * DAY];
+    const ticks: number[] = [];
+    for (let tick = after(start); tick < end; tick = after(tick)) ticks.push(tick);
     const cluster = new Cluster({ ...scenario, cronTime }, dice, start);
     const gaps: { readonly from: number; readonly until: number }[] = [];
     for (const at of [0, 1, 2]) cluster.start(at);
     await cluster.passUntil(start + MINUTE);
     // Near a tick, where a fault does harm, and in the hour after it, which may be a repeated one.
-    for (let tick = after(start); tick < end - HOUR; tick = after(Math.max(tick, cluster.now))) {
+    for (const tick of ticks) {
+      if (tick < cluster.now || tick >= end - HOUR) continue;
       for (const offsetMs of [dice.oneOf(20 * SECOND, 3 * MINUTE) * (dice.fraction() * 2 - 1), 40 * MINUTE]) {
         if (tick + offsetMs < cluster.now || tick + offsetMs > after(tick)) continue;
         await cluster.passUntil(tick + offsetMs);
@@ -114,8 +117,6 @@ it.each(SCENARIOS)(
     await cluster.passUntil(end + 30 * MINUTE);
 
     const local = new Intl.DateTimeFormat('sv', { timeZone: zone, dateStyle: 'short', timeStyle: 'medium' });
-    const ticks: number[] = [];
-    for (let tick = after(start); tick < end; tick = after(tick)) ticks.push(tick);
     expect(new Set(ticks.map((tick) => slotOf(local.format(tick), tick))).size).toBe(scenario.slots);
     expect(ticks).toHaveLength(scenario.slots);
     const { events, runs } = cluster;
