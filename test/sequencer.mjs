@@ -2,14 +2,16 @@ import TestSequencer from '@jest/test-sequencer';
 
 /** Files that take a minute or more, the longest first. */
 const LONGEST = [
-  'fault/fault',
   'package/artefact',
+  'simulation/planted/planted-bugs',
+  'fault/fault',
   'transactions/break-the-lock',
   'package/site',
   'package/node-versions',
   'moving/moving',
-  'conformance/redis-cluster',
+  'nestjs-locks/servers',
   'redis/closing',
+  'simulation/jobs/year',
 ];
 
 /**
