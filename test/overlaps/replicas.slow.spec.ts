@@ -29,7 +29,10 @@ async function startReplicas(count: number, address: Address) {
     { length: count },
     () => new OwnProcess(join(import.meta.dirname, 'shop.process.ts'), [JSON.stringify(address)]),
   );
-  ends.push(() => Promise.all(replicas.map((replica) => replica.stop())));
+  ends.push(async () => {
+    for (const { alive, lines } of replicas) if (!alive) console.log(`A replica has ended:\n${lines.join('\n')}`);
+    await Promise.all(replicas.map((replica) => replica.stop()));
+  });
   await until('the replicas listen', () => replicas.every(({ lines }) => lines.includes('ready')));
   const told = () => Promise.all(replicas.map((replica) => replica.request('tell') as Promise<Told>));
   return { told, urls: (await told()).map(({ url }) => url) };

@@ -1,5 +1,6 @@
 // One replica of a shop whose locks are not enforced. Answers each message with its calls and its events so far.
 import 'reflect-metadata';
+import type { Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Controller, Get, Module, Param } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -59,7 +60,9 @@ const backend = await openBackend(JSON.parse(process.argv[2]!) as Address);
 class AppModule {}
 
 const app = await NestFactory.create(AppModule, { logger: ['error'] });
-await app.listen(0, '127.0.0.1');
+const server = (await app.listen(0, '127.0.0.1')) as Server;
+// Otherwise it closes an idle connection after five seconds, and a request that is sent in that moment fails.
+server.keepAliveTimeout = 0;
 const url = await app.getUrl();
 app
   .get(LockService)

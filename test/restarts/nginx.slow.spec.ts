@@ -78,7 +78,8 @@ describe('two replicas behind nginx, with the settings of the documentation', ()
 
   it('repeats a POST on the other replica if the first one stops before it gets the lock', async () => {
     await replicas[0]!.close();
-    replicas[0] = await start(ports[0]!, 100);
+    // Long enough to close its port and its idle connections first. Otherwise nginx may ask the same replica again.
+    replicas[0] = await start(ports[0]!, 3_000);
     const other = new LockManager({ backend: backend() });
     const lock = await other.acquire('room:busy');
     const before = bookings;
