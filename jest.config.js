@@ -1,73 +1,55 @@
+// The configuration of "npm test". jest.all.config.js adds the projects of "npm run test:all".
 import { availableParallelism } from 'node:os';
+import { swcOptions } from './test/support/swc-options.mjs';
+import { findMissing, isCi, PROJECT_REQUIREMENTS } from './tools/requirements.mjs';
 
-const shared = {
-  testEnvironment: '<rootDir>/test/environment.mjs',
-  // Native ES modules: NestJS 12 is published as nothing else.
-  extensionsToTreatAsEsm: ['.ts'],
-  transform: {
-    '\\.ts$': [
-      '@swc/jest',
-      {
-        swcrc: false,
-        module: { type: 'es6' },
-        sourceMaps: 'inline',
-        jsc: {
-          target: 'es2022',
-          parser: { syntax: 'typescript', decorators: true },
-          transform: {
-            legacyDecorator: true,
-            decoratorMetadata: true,
-            useDefineForClassFields: false,
-            verbatimModuleSyntax: true,
-          },
-        },
-      },
-    ],
-  },
-  moduleNameMapper: {
-    '^nestjs-locked$': '<rootDir>/lib/index.ts',
-    '^nestjs-locked/([\\w/-]+)$': '<rootDir>/lib/$1/index.ts',
-    // The source says `./lock.js`, as Node wants it, and has `./lock.ts`. Packages have what they say.
-    '^(\\.{1,2}/.*)\\.js$': ['$1.js', '$1.ts'],
-  },
-};
+/** Returns a jest project that runs the specs in a folder of `test`, except for those in the `excluded` folders. */
+export function defineProject(displayName, folder, excluded = []) {
+  return {
+    displayName,
+    roots: ['<rootDir>/lib', `<rootDir>/test/${folder}`],
+    testRegex: '\\.spec\\.ts$',
+    testPathIgnorePatterns: excluded.map((path) => `<rootDir>/test/${path}/`),
+    testEnvironment: '<rootDir>/test/support/jest/environment.mjs',
+    // The tests run as native ES modules, because NestJS 12 is published in no other format.
+    extensionsToTreatAsEsm: ['.ts'],
+    transform: { '\\.ts$': ['@swc/jest', swcOptions] },
+    resolver: '<rootDir>/test/support/jest/resolver.cjs',
+  };
+}
 
-const unit = ['core', 'memory', 'nest', 'overlaps', 'reports', 'testing', 'types'].map(
-  (folder) => `<rootDir>/test/${folder}/`,
-);
-// The driver of ZooKeeper can be loaded only once in a process.
-const zookeeper = '(zookeeper/[^/.]+|conformance/zookeeper|readme-code)\\.spec\\.ts$';
-// Their replicas would wait for the processor beside other files, and would rightly be reported as silent.
-const alone = '(dashboard/incidents|nest/jobs)\\.slow\\.spec\\.ts$';
-const slow = '\\.slow\\.spec\\.ts$';
+export const projects = [
+  defineProject('unit', 'unit'),
+  defineProject('e2e', 'e2e'),
+  defineProject('redis', 'integration/redis'),
+  defineProject('zookeeper', 'integration/zookeeper'),
+  defineProject('postgres', 'integration/postgres'),
+];
 
-/** @type {import('jest').Config} */
-export default {
-  projects: [
-    // No server needed.
-    {
-      ...shared,
-      displayName: 'unit',
-      testMatch: unit.map((folder) => `${folder}**/*.spec.ts`),
-      testPathIgnorePatterns: [slow],
-    },
-    // What takes long or computes much, and tests that an everyday test covers in part.
-    { ...shared, displayName: 'slow', testRegex: slow, testPathIgnorePatterns: [alone] },
-    { ...shared, displayName: 'alone', testRegex: alone },
-    { ...shared, displayName: 'zookeeper', testRegex: zookeeper },
-    {
-      ...shared,
-      displayName: 'everyday',
-      testRegex: '\\.spec\\.ts$',
-      testPathIgnorePatterns: [...unit, slow, zookeeper],
-    },
-  ],
-  testSequencer: '<rootDir>/test/sequencer.mjs',
-  // Ends tests that hang, not tests on a busy machine.
+/** The options that apply to all projects. */
+export const globalOptions = {
+  reporters: ['default', '<rootDir>/test/support/jest/skipped-tests-reporter.mjs'],
+  testSequencer: '<rootDir>/test/support/jest/sequencer.mjs',
+  // These two limits end a test or a worker that hangs. They are long, so that a busy machine does not reach them.
   testTimeout: 600_000,
-  // One more than there are cores, because most tests wait for a server or for a lease to end.
-  maxWorkers: availableParallelism() + 1,
+  workerGracefulExitTimeout: 10_000,
+  // There is one worker more than there are cores, because many tests wait for a server or for a lease to expire.
+  maxWorkers: Math.min(availableParallelism() + 1, 8),
   maxConcurrency: 10,
-  // A new process for each file, because it may load the driver of ZooKeeper. `npm test` spares the other files that.
-  workerIdleMemoryLimit: 0,
+  workerIdleMemoryLimit: '600MB',
+  collectCoverageFrom: ['lib/**/*.ts'],
+  coverageProvider: 'v8',
+  coverageReporters: ['text', 'html'],
 };
+
+/** Returns whether the server of a project is installed. In CI, no project is left out. */
+function canRun({ displayName }) {
+  return isCi || findMissing(PROJECT_REQUIREMENTS[displayName] ?? []).length === 0;
+}
+
+/** @returns {import('jest').Config} */
+export default () => ({
+  ...globalOptions,
+  projects: projects.filter(canRun),
+  globalTeardown: '<rootDir>/test/support/jest/report-missing-servers.mjs',
+});

@@ -9,7 +9,6 @@ import { pathToFileURL } from 'node:url';
 
 const root = dirname(import.meta.dirname);
 
-run(process.execPath, [join(root, 'tools/prepare.mjs')]);
 // The packages that are compared have a folder of their own, because nestjs-locked does not depend on them. This takes
 // a second if they are installed.
 const install = 'npm install --ignore-scripts --no-audit --no-fund --no-save --prefer-offline --loglevel=error';

@@ -111,8 +111,8 @@ function nextLine(index) {
 /** Returns the lines of a region without their common indentation. */
 function regionOf(path, name) {
   const where = `${path}#${name}`;
-  if (!/^(sample|test\/moving)\//.test(path) || path.includes('..'))
-    throw new Error(`${where}: only what is under sample/ and test/moving/ is run`);
+  if (!/^(sample|test\/package\/migration)\//.test(path) || path.includes('..'))
+    throw new Error(`${where}: only what is under sample/ and test/package/migration/ is run`);
   if (!existsSync(join(root, path))) throw new Error(`${where}: there is no such file`);
   const lines = readFileSync(join(root, path), 'utf8').split('\n');
   const starts = lines.flatMap((line, index) => (line.trim() === `// #region ${name}` ? [index + 1] : []));

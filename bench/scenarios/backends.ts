@@ -78,8 +78,8 @@ export const otherBackends: Scenario = {
 
 async function startZooKeeper() {
   // npm installs packages without their scripts here, so the driver must be built.
-  const tool = join(import.meta.dirname, '../../tools/servers.mjs');
-  execFileSync(process.execPath, [tool, 'zookeeper-driver'], { stdio: 'inherit' });
+  const tool = join(import.meta.dirname, '../../tools/setup.mjs');
+  execFileSync(process.execPath, [tool, 'zookeeper'], { stdio: 'inherit' });
   // With the ticks of the tests, sessions would end when the machine is busy.
   const server = await startZooKeeperServer({ tickMs: 2_000 });
   return { url: server.connect, stop: () => server.stop() };

@@ -3,7 +3,7 @@ import { cpSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { borrowPackages, pack, packClone } from '../../test/package/installation.js';
-import { ROOT } from '../../test/package/source.js';
+import { ROOT } from '../../test/support/source.js';
 import { commit, estimated, figure, type Scenario, target } from '../page.js';
 import { estimate, inRounds, ratio } from '../rounds.js';
 

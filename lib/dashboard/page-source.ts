@@ -4,7 +4,7 @@ const FOLDER = new URL('./page/', import.meta.url);
 
 /**
  * The source of the page: the text of each file by its name. The build replaces this module with one that contains the
- * texts (tools/prepare.mjs), so that an application can be bundled into one file.
+ * texts (rollup.config.mjs), so that an application can be bundled into one file.
  */
 export const PAGE_SOURCE: Readonly<Record<string, string>> = Object.fromEntries(
   readdirSync(FOLDER).map((name) => [name, readFileSync(new URL(name, FOLDER), 'utf8')]),

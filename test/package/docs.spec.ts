@@ -6,7 +6,7 @@ import { postgresTableSql } from '../../lib/cas/postgres/index.js';
 import * as errors from '../../lib/core/errors.js';
 import { readDefaults } from '../../lib/core/options.js';
 import { MemoryBackend } from '../../lib/memory/index.js';
-import { anchorsIn, filesUnder, packageJson, ROOT } from './source.js';
+import { anchorsIn, filesUnder, packageJson, ROOT } from '../support/source.js';
 
 const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' });
 const pages = names

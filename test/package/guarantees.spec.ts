@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { ROOT } from './source.js';
+import { ROOT } from '../support/source.js';
 
 const docs = join(ROOT, 'docs');
 const textOf = (page: string): string => readFileSync(join(docs, page), 'utf8');

@@ -1,8 +1,9 @@
-import { execFileSync, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, relative } from 'node:path';
-import { ROOT } from './source.js';
+import { basename, join, relative } from 'node:path';
+import { SETUP_FOLDER } from '../../tools/requirements.mjs';
+import { ROOT } from '../support/source.js';
 
 /** Versions of dependencies, by name. */
 export type Dependencies = Readonly<Record<string, string>>;
@@ -57,40 +58,38 @@ export class Installation {
   }
 }
 
-/** Packs the package as for publication. Returns the path of the file in `folder`. */
+/**
+ * Packs the package that `npm run test:all` has built, and returns the path of the tarball in `folder`. It does not
+ * build again, because other tests use `dist` at the same time.
+ */
 export function pack(folder: string): string {
-  // In a copy, because `npm pack` changes pages for a moment, and other tests read them.
-  const clone = copyOfClone();
-  try {
-    return packClone(clone, folder);
-  } finally {
-    rmSync(clone, { recursive: true });
-  }
+  return packClone(ROOT, folder, '--ignore-scripts');
 }
 
-/** Runs `npm pack` in a clone. Returns the path of the file in `folder`. */
-export function packClone(clone: string, folder: string): string {
-  npm(clone, 'pack', '--pack-destination', folder);
+/** Runs `npm pack` in a clone. Returns the path of the tarball in `folder`. */
+export function packClone(clone: string, folder: string, ...options: readonly string[]): string {
+  npm(clone, 'pack', '--pack-destination', folder, ...options);
   const name = readdirSync(folder).find((file) => file.endsWith('.tgz'))!;
   return join(folder, name);
 }
 
-/** Builds the package, and copies this clone to a temporary folder, which it returns. */
+/** Copies the sources and pages of this clone to a temporary folder, and returns that folder. */
 export function copyOfClone(): string {
-  execFileSync(process.execPath, [join(ROOT, 'tools/prepare.mjs')], { stdio: 'pipe' });
   const clone = mkdtempSync(join(tmpdir(), 'nestjs-locked-clone-'));
-  const isLeftOut = /^(\.git|dist-.*|sample|test)$|node_modules|\.vitepress/;
+  const isLeftOut = /^(\.git|dist.*|sample|test)$|node_modules|\.vitepress/;
   cpSync(ROOT, clone, { recursive: true, filter: (path) => !isLeftOut.test(relative(ROOT, path)) });
   borrowPackages(clone);
   return clone;
 }
 
-/** Gives a folder links to the packages of this clone, and the stamps with which tools/prepare.mjs accepts them. */
+/** Gives a folder links to the packages of this clone, and the file that tells tools/setup.mjs that they are installed. */
 export function borrowPackages(folder: string): void {
   const [from, to] = [join(ROOT, 'node_modules'), join(folder, 'node_modules')];
-  for (const stamp of ['.prepared/install', '.prepared/build']) cpSync(join(from, stamp), join(to, stamp));
-  for (const name of readdirSync(from))
-    if (!name.startsWith('.')) symlinkSync(join(from, name), join(to, name), 'junction');
+  const filter = (path: string): boolean => path === SETUP_FOLDER || basename(path).startsWith('package-lock.');
+  cpSync(SETUP_FOLDER, join(folder, relative(ROOT, SETUP_FOLDER)), { recursive: true, filter });
+  for (const name of readdirSync(from)) {
+    if (name !== '.cache') symlinkSync(join(from, name), join(to, name), 'junction');
+  }
 }
 
 export function npm(cwd: string, ...args: readonly string[]): void {

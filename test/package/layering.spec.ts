@@ -1,7 +1,7 @@
 import { isBuiltin } from 'node:module';
 import { posix } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { filesUnder, packageJson } from './source.js';
+import { filesUnder, packageJson } from '../support/source.js';
 
 const { peerDependencies, peerDependenciesMeta = {} } = packageJson();
 const isClient = (name: string): boolean => peerDependenciesMeta[name]?.optional === true;

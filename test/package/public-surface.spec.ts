@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { filesUnder, packageJson } from './source.js';
+import { filesUnder, packageJson } from '../support/source.js';
 
 const SNAPSHOT = join(import.meta.dirname, 'public-surface.txt');
 const files = filesUnder('lib');

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ROOT } from './source.js';
+import { ROOT } from '../support/source.js';
 
 const COLUMNS = ['all tests', 'short check', 'by hand'] as const;
 export type Column = (typeof COLUMNS)[number];

@@ -1,4 +1,4 @@
-import { remains } from '../core/world.js';
+import { remains } from '../support/world.js';
 import { type Family, type Store } from './families/family.js';
 import { type Entry, History } from './history.js';
 import { Dice } from './kernel/dice.js';

@@ -2,11 +2,8 @@ import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, syml
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { transformSync } from '@swc/core';
-// @ts-expect-error a JavaScript file without types
-import config from '../../jest.config.js';
-
-const ROOT = join(import.meta.dirname, '../..');
-const [, options] = config.projects[0].transform['\\.ts$'] as [string, object];
+import { ROOT } from './source.js';
+import { swcOptions } from './swc-options.mjs';
 
 /**
  * Folders of the repository, compiled to JavaScript for threads. The hooks of `typescript.mjs` would load the compiler
@@ -36,7 +33,7 @@ export class Compiled implements Disposable {
 
   private compile(source: string): void {
     const filename = join(ROOT, source);
-    const { code } = transformSync(readFileSync(filename, 'utf8'), { ...options, filename });
+    const { code } = transformSync(readFileSync(filename, 'utf8'), { ...swcOptions, filename });
     mkdirSync(dirname(this.pathOf(source)), { recursive: true });
     writeFileSync(this.pathOf(source), code);
   }

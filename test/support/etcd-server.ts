@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { join } from 'node:path';
-import { programOf } from '../../tools/servers.mjs';
+import { requireProgram } from '../../tools/requirements.mjs';
 import { freePort } from './free-port.js';
 import { type OwnCommand, OwnServer, started } from './own-server.js';
 
@@ -43,7 +43,7 @@ export async function startEtcdCluster(): Promise<readonly EtcdServer[]> {
 
 export class EtcdServer extends OwnServer {
   readonly url: string;
-  private readonly program = programOf('etcd');
+  private readonly program = requireProgram('etcd');
 
   constructor(
     private readonly member: Member,

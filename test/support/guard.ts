@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { requireProgram } from '../../tools/requirements.mjs';
 import { CLOSE_INHERITED } from './close-inherited.js';
 
 /**
@@ -11,9 +12,9 @@ export class Guard {
   private readonly shell: ChildProcess;
 
   constructor(pid: number, folder = '') {
-    const script = `${CLOSE_INHERITED} read -r _ || kill -9 "$1"; read -r _ || rm -rf "$2"`;
+    const script = `${CLOSE_INHERITED} read -r _ || kill -9 "$1"; read -r _ || /bin/rm -rf "$2"`;
     // The guard has a session of its own, because Ctrl+C must not end it first.
-    this.shell = spawn('bash', ['-c', script, 'guard', String(pid), folder], {
+    this.shell = spawn(requireProgram('bash'), ['-c', script, 'guard', String(pid), folder], {
       stdio: ['pipe', 'ignore', 'ignore'],
       detached: true,
     });

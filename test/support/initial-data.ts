@@ -1,17 +1,18 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, renameSync, rmSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { SETUP_FOLDER } from '../../tools/requirements.mjs';
 
 /** Has the initial data of each server program. It goes with the installed packages. */
-const KEPT = join(import.meta.dirname, '../../node_modules/.prepared');
+const KEPT = join(SETUP_FOLDER, 'initial-data');
 
 /**
  * Calls `create` to create the data folder of a new server. That takes seconds, so later calls copy the folder that the
  * first one has created for the same program.
  */
 export function createData(folder: string, program: string, create: () => void): void {
-  // Another version of the program may need other data.
-  const kept = join(KEPT, `${basename(program)}-${statSync(program).mtimeMs}`);
+  // Another version of the program may need other data, and another user cannot read the files.
+  const kept = join(KEPT, `${basename(program)}-${statSync(program).mtimeMs}-${process.getuid?.()}`);
   if (existsSync(kept)) return copy(kept, folder);
   create();
   const own = `${kept}-${process.pid}`;
@@ -27,5 +28,5 @@ export function createData(folder: string, program: string, create: () => void):
 
 /** Copies a folder with the owners of its files, which `cpSync` would not keep. */
 function copy(from: string, to: string): void {
-  execFileSync('cp', ['-Rp', from, to]);
+  execFileSync('/bin/cp', ['-Rp', from, to]);
 }

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
-import { programOf } from '../../tools/servers.mjs';
+import { requireProgram } from '../../tools/requirements.mjs';
 import { freePort } from './free-port.js';
 import { createData } from './initial-data.js';
 import { type OwnCommand, OwnServer, started } from './own-server.js';
@@ -24,7 +24,7 @@ export class MariaDbServer extends OwnServer {
     super('mariadb', process.getuid?.() === 0 ? accountOf('mysql') : undefined);
     this.url = `mysql://root@127.0.0.1:${port}/test`;
     const options = ['--no-defaults', `--datadir=${this.data}`, '--auth-root-authentication-method=normal', SMALL_LOG];
-    createData(this.data, programOf('mariadbd'), () => {
+    createData(this.data, requireProgram('mariadbd'), () => {
       execFileSync('mariadb-install-db', options, { cwd: this.folder, stdio: 'pipe', ...this.user });
     });
   }
@@ -47,6 +47,6 @@ export class MariaDbServer extends OwnServer {
         await connection.end();
       }
     };
-    return { command: programOf('mariadbd'), args, answers };
+    return { command: requireProgram('mariadbd'), args, answers };
   }
 }

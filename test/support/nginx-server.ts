@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { programOf } from '../../tools/servers.mjs';
+import { requireProgram } from '../../tools/requirements.mjs';
 import { freePort } from './free-port.js';
 import { type OwnCommand, OwnServer, started } from './own-server.js';
 
@@ -23,7 +23,7 @@ export class NginxServer extends OwnServer {
 
   protected command(): OwnCommand {
     return {
-      command: programOf('nginx'),
+      command: requireProgram('nginx'),
       args: ['-p', this.folder, '-c', 'nginx.conf', '-e', 'stderr'],
       answers: async () => (await fetch(this.url).catch(() => undefined)) !== undefined,
     };

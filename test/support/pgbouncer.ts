@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import pg from 'pg';
-import { programOf } from '../../tools/servers.mjs';
+import { requireProgram } from '../../tools/requirements.mjs';
 import { freePort } from './free-port.js';
 import { type OwnCommand, OwnServer, started } from './own-server.js';
 import { accountOf, type PostgresServer } from './postgres-server.js';
@@ -43,7 +43,7 @@ export class Pgbouncer extends OwnServer {
 
   protected command(): OwnCommand {
     return {
-      command: programOf('pgbouncer'),
+      command: requireProgram('pgbouncer'),
       args: [join(this.folder, 'pgbouncer.ini')],
       answers: () => this.answers(),
     };

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import pg from 'pg';
-import { programOf } from '../../tools/servers.mjs';
+import { requireProgram } from '../../tools/requirements.mjs';
 import { freePort } from './free-port.js';
 import { createData } from './initial-data.js';
 import { type OwnCommand, OwnServer, started } from './own-server.js';
@@ -10,7 +10,7 @@ import { type OwnCommand, OwnServer, started } from './own-server.js';
 /** Starts a PostgreSQL server on a free loopback port, with a superuser and a database named `postgres`. */
 export function startPostgres(
   settings: Readonly<Record<string, string | number>> = {},
-  program = programOf('postgres'),
+  program = requireProgram('postgres'),
 ): Promise<PostgresServer> {
   return started(async () => new PostgresServer(await freePort(), settings, program));
 }
@@ -98,6 +98,6 @@ export class PostgresServer extends OwnServer {
 export function accountOf(name: string): { uid: number; gid: number } {
   const [, uid, gid] = new RegExp(`^${name}:[^:]*:(\\d+):(\\d+):`, 'm').exec(readFileSync('/etc/passwd', 'utf8')) ?? [];
   if (uid === undefined)
-    throw new Error(`there is no user ${name}. Run node tools/servers.mjs, which installs the server that creates it.`);
+    throw new Error(`There is no user ${name}. "npm run setup" installs the server that creates it.`);
   return { uid: Number(uid), gid: Number(gid) };
 }

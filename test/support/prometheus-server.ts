@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { programOf } from '../../tools/servers.mjs';
+import { requireProgram } from '../../tools/requirements.mjs';
 import { freePort } from './free-port.js';
 import { type OwnCommand, OwnServer, started } from './own-server.js';
 
@@ -10,7 +10,7 @@ export function startPrometheus(target: string, rules: string): Promise<Promethe
 }
 
 export class PrometheusServer extends OwnServer {
-  private readonly program = programOf('prometheus');
+  private readonly program = requireProgram('prometheus');
   private readonly url: string;
 
   constructor(

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it } from '@jest/globals';
-import { nodeWithSqlite } from '../../tools/servers.mjs';
+import { requireNodeWithSqlite } from '../../tools/requirements.mjs';
 
 const JEST = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
 
@@ -16,8 +16,8 @@ export function describeWithSqlite(specFile: string, name: string, define: () =>
     return;
   }
   it(`${name}: passes with a Node that has node:sqlite`, async () => {
-    const args = [...JEST, '--selectProjects', 'everyday', 'slow', '--runTestsByPath', specFile];
-    const child = spawn(nodeWithSqlite(), args, { cwd: join(import.meta.dirname, '../..'), timeout: 540_000 });
+    const args = [...JEST, '--config', 'jest.all.config.js', '--runTestsByPath', specFile];
+    const child = spawn(requireNodeWithSqlite(), args, { cwd: join(import.meta.dirname, '../..'), timeout: 540_000 });
     const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
     expect(stdout + stderr).toMatch(/^Tests: +(\d+) passed, \1 total$/m);
   });

@@ -5,12 +5,11 @@ import { register } from 'node:module';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { isMainThread, threadId } from 'node:worker_threads';
-import config from '../../jest.config.js';
+import { swcOptions } from './swc-options.mjs';
 
 // Hooks run on a thread of their own, which loads this file, too.
 if (isMainThread) register(import.meta.url);
 
-const [, options] = config.projects[0].transform['\\.ts$'];
 /** Has the compiled files, because the tests start hundreds of processes. It goes with the installed compiler. */
 const CACHE = join(import.meta.dirname, '../../node_modules/.cache/typescript');
 
@@ -35,7 +34,7 @@ export async function load(url, context, next) {
   const cached = join(
     CACHE,
     createHash('sha1')
-      .update(JSON.stringify([options, filename, source]))
+      .update(JSON.stringify([swcOptions, filename, source]))
       .digest('hex'),
   );
   if (!existsSync(cached)) {
@@ -43,7 +42,7 @@ export async function load(url, context, next) {
     // Complete before it has its name, because other processes may read it.
     const own = `${cached}-${process.pid}-${threadId}`;
     mkdirSync(CACHE, { recursive: true });
-    writeFileSync(own, transformSync(source, { ...options, filename }).code);
+    writeFileSync(own, transformSync(source, { ...swcOptions, filename }).code);
     renameSync(own, cached);
   }
   return { format: 'module', source: readFileSync(cached, 'utf8'), shortCircuit: true };

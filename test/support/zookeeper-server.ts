@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
-import { zooKeeperClassPath } from '../../tools/servers.mjs';
+import { requireProgram, zooKeeperClassPath } from '../../tools/requirements.mjs';
 import { CLOSE_INHERITED } from './close-inherited.js';
 import { freePort } from './free-port.js';
 import { type OwnCommand, OwnServer, started } from './own-server.js';
@@ -94,7 +94,7 @@ export class ZooKeeperServer extends OwnServer {
     const main = 'org.apache.zookeeper.server.quorum.QuorumPeerMain';
     const java = [...JAVA, ...properties, '-cp', zooKeeperClassPath, main, this.configuration];
     return {
-      command: 'bash',
+      command: requireProgram('bash'),
       args: ['-c', `${CLOSE_INHERITED} exec java "$@"`, 'zookeeper', ...java],
       ...(this.waits && { answers: () => this.answers() }),
     };

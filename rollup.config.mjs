@@ -1,0 +1,102 @@
+// The second step of "npm run build": bundles the output of tsc into dist, as ES modules and as CommonJS.
+// Each entry point becomes one file, because Node.js needs time for each file that it loads.
+import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { posix, relative, resolve, sep } from 'node:path';
+import { transformSync } from '@swc/core';
+
+/** The `outDir` of tsconfig.build.json. */
+const COMPILED = 'dist-tsc';
+/** The folders of lib that the main entry loads. Each of them becomes one chunk that the entry points share. */
+const MAIN_FOLDERS = ['core', 'jobs', 'memory', 'nest', 'overlaps', 'reports'];
+
+/** The modules that `exports` in package.json names, such as `redis/index`. */
+const entries = Object.values(JSON.parse(readFileSync('package.json', 'utf8')).exports).flatMap(
+  (target) => /^\.\/dist\/(.+)\.js$/.exec(target.default)?.[1] ?? [],
+);
+const splitPath = (path) => relative(COMPILED, path).split(sep);
+
+export default {
+  input: Object.fromEntries(entries.map((entry) => [entry, resolve(COMPILED, `${entry}.js`)])),
+  external: (name, importer, isResolved) => importer !== undefined && !isResolved && !name.startsWith('.'),
+  treeshake: false,
+  // The value of a top-level `this`, which TypeScript's decorator helpers read.
+  context: '(void 0)',
+  onwarn({ code, message }) {
+    if (code !== 'CIRCULAR_DEPENDENCY') throw new Error(message);
+  },
+  plugins: [cleanFolders(), embedDashboardPage(), emitBothModuleFormats(), emitDeclarations()],
+  output: {
+    dir: 'dist',
+    manualChunks: (path) => MAIN_FOLDERS.find((name) => name === splitPath(path)[0]),
+    chunkFileNames: ({ name, moduleIds }) =>
+      `chunks/${MAIN_FOLDERS.includes(name) ? `${name}.js` : splitPath(moduleIds.at(-1)).join('-')}`,
+    hoistTransitiveImports: false,
+    minifyInternalExports: false,
+  },
+};
+
+/** Removes the previous build before the new one is written, and the output of tsc afterwards. */
+function cleanFolders() {
+  return {
+    name: 'clean-folders',
+    renderStart: () => rmSync('dist', { recursive: true, force: true }),
+    closeBundle: () => rmSync(COMPILED, { recursive: true, force: true }),
+  };
+}
+
+/** Puts the files of the dashboard page into the code, because an application that is bundled has no other files. */
+function embedDashboardPage() {
+  const folder = 'lib/dashboard/page';
+  return {
+    name: 'embed-dashboard-page',
+    load(path) {
+      if (path !== resolve(COMPILED, 'dashboard/page-source.js')) return null;
+      const files = readdirSync(folder).map((name) => [name, readFileSync(`${folder}/${name}`, 'utf8')]);
+      return `export const PAGE_SOURCE = ${JSON.stringify(Object.fromEntries(files), null, 2)};\n`;
+    },
+  };
+}
+
+/**
+ * Writes each chunk as an ES module and as a CommonJS module, which only Jest needs (docs/adr/0022). Names and line
+ * breaks are kept, so a stack trace needs no source map. Comments are removed, except for those that webpack reads.
+ */
+function emitBothModuleFormats() {
+  const minify = { compress: false, mangle: false, format: { comments: { regex: '^ webpack[A-Z]' } } };
+  const options = { swcrc: false, jsc: { target: 'es2022', keepClassNames: true, minify } };
+  const convert = (code, type) => transformSync(code, { ...options, module: { type } }).code;
+  return {
+    name: 'emit-both-module-formats',
+    generateBundle(_, bundle) {
+      for (const chunk of Object.values(bundle)) {
+        const source = convert(chunk.code, 'commonjs');
+        this.emitFile({ type: 'asset', fileName: `commonjs/${chunk.fileName}`, source });
+        chunk.code = convert(chunk.code, 'es6');
+      }
+      this.emitFile({ type: 'asset', fileName: 'commonjs/package.json', source: '{ "type": "commonjs" }\n' });
+    },
+  };
+}
+
+/**
+ * Copies the declaration files that the entry points import. CommonJS gets its own copies, because TypeScript takes the
+ * module format from the folder.
+ */
+function emitDeclarations() {
+  return {
+    name: 'emit-declarations',
+    generateBundle() {
+      const modules = new Set(entries);
+      // The loop also visits the modules that it adds to the set.
+      for (const module of modules) {
+        const source = readFileSync(`${COMPILED}/${module}.d.ts`, 'utf8');
+        for (const folder of ['', 'commonjs/']) {
+          this.emitFile({ type: 'asset', fileName: `${folder}${module}.d.ts`, source });
+        }
+        for (const [, path] of source.matchAll(/(?:from |import[ (])['"](\.[^'"]+)\.js['"]/g)) {
+          modules.add(posix.join(posix.dirname(module), path));
+        }
+      }
+    },
+  };
+}

@@ -1,0 +1,34 @@
+import { describe, expect, it } from '@jest/globals';
+import type { INestApplication } from '@nestjs/common';
+import { OperatedModule } from '../../../sample/00-readme/dashboard.js';
+import { run } from './applications.js';
+
+describe('docs/dashboard.md', () => {
+  it('shows an application that reads its password at start-up, and not when it is imported', async () => {
+    delete process.env['LOCKS_PASSWORD'];
+    const { AppModule } = await import('../../../sample/00-readme/dashboard-password.js');
+    await expect(run({ imports: [AppModule] })).rejects.toThrow(/"LOCKS_PASSWORD" does not exist/);
+    process.env['LOCKS_PASSWORD'] = 'sesame';
+    const { url } = await run({ imports: [AppModule] });
+    const authorization = `Basic ${Buffer.from('ops:sesame').toString('base64')}`;
+    expect((await fetch(`${url}/locks`)).status).toBe(401);
+    expect((await fetch(`${url}/locks`, { headers: { authorization } })).status).toBe(200);
+  });
+
+  it('shows a guard that admits only operators', async () => {
+    let user: object | undefined;
+    const prepare = (app: INestApplication): unknown =>
+      app.use((request: { user?: object | undefined }, _response: unknown, next: () => void) => {
+        request.user = user;
+        next();
+      });
+    const { url } = await run({ imports: [OperatedModule] }, { prepare });
+    const statusFor = async (visitor?: object): Promise<number> => {
+      user = visitor;
+      return (await fetch(`${url}/locks`)).status;
+    };
+    expect(await statusFor()).toBe(403);
+    expect(await statusFor({ roles: ['author'] })).toBe(403);
+    expect(await statusFor({ roles: ['author', 'operator'] })).toBe(200);
+  });
+});

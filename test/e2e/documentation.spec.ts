@@ -1,0 +1,330 @@
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { type AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { describe, expect, it } from '@jest/globals';
+import {
+  Controller,
+  type DynamicModule,
+  Get,
+  Inject,
+  type INestApplication,
+  Module,
+  type ModuleMetadata,
+} from '@nestjs/common';
+import { type Type } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Locked, LockLostError, LockModule, LockService } from 'nestjs-locked';
+import { Balances } from '../../sample/00-readme/balances.js';
+import { Reports as DailyReports } from '../../sample/00-readme/cron.js';
+import { answeringModule, explain } from '../../sample/00-readme/errors.js';
+import { Alerts } from '../../sample/00-readme/events.js';
+import { Announcements, type Database, publish } from '../../sample/00-readme/fencing.js';
+import { CartController } from '../../sample/00-readme/interceptor.js';
+import { Mailbox } from '../../sample/00-readme/lead.js';
+import { Shop } from '../../sample/00-readme/locked.js';
+import { HealthModule, ObservedModule } from '../../sample/00-readme/observability.js';
+import { AppModule, Reports } from '../../sample/00-readme/modules.js';
+import { Imports } from '../../sample/00-readme/overlapping.js';
+import { StoredWalletModule } from '../../sample/00-readme/postgres.js';
+import { WalletModule, Wallets } from '../../sample/00-readme/quick-start.js';
+import { AppModule as OrderModule } from '../../sample/00-readme/redis.js';
+import { Transfers } from '../../sample/00-readme/service.js';
+import { freeOrder } from '../../sample/00-readme/stuck-lock.js';
+import { AccountTable, Transactional } from '../../sample/00-readme/transaction.js';
+import { Accounts } from '../../sample/00-readme/transactional.js';
+import { AppModule as StoreModule } from '../../sample/00-store/module.js';
+import { Telemetry } from '../support/telemetry.js';
+import { startPostgres } from '../support/postgres-server.js';
+import { LeaderController } from '../../sample/00-readme/who-leads.js';
+import { ConsensusWalletModule } from '../../sample/00-readme/zookeeper.js';
+import { startRedisServer } from '../support/redis-server.js';
+import { until } from '../support/until.js';
+import { startZooKeeperServer } from '../support/zookeeper-server.js';
+
+/** README and the pages in docs copy their code from these files, so the files must do what the text says. */
+describe('the code of the documentation', () => {
+  it('quick start: no deposit is lost', async () => {
+    await within(WalletModule, async (app) => {
+      const deposits = Array.from({ length: 20 }, () => app.get(Wallets).deposit('ann', 5));
+      await Promise.all(deposits);
+      expect(await app.get(Balances).read('ann')).toBe(100);
+    });
+  });
+
+  it('Redis: a request waits for the lock of another application, and gets 423 after waitMs', async () => {
+    const redis = await startRedisServer();
+    process.env['REDIS_URL'] = redis.url;
+    try {
+      await within(OrderModule, (app) =>
+        within(OrderModule, async (other) => {
+          const url = `${await app.getUrl()}/orders/7/ship`;
+          const lock = await other.get(LockService).acquire('order:7');
+          const first = fetch(url, { method: 'POST' });
+          while ((await other.get(LockService).inspect('order:7')).waiters.length === 0) await sleep(5);
+          await lock.release();
+          expect(await (await first).text()).toBe('order 7 shipped');
+
+          await other.get(LockService).acquire('order:7');
+          const second = await fetch(url, { method: 'POST' });
+          expect([second.status, second.headers.get('Retry-After')]).toEqual([423, expect.stringMatching(/^2[01]$/)]);
+        }),
+      );
+    } finally {
+      await redis.stop();
+    }
+  });
+
+  it('transactions: no deposit is lost with @Locked above @Transactional, but some are in reverse order', async () => {
+    class Reversed {
+      constructor(private readonly accounts: AccountTable) {}
+
+      @Transactional()
+      @Locked('ann')
+      async deposit(account: string, amount: number): Promise<void> {
+        await this.accounts.setBalance(account, (await this.accounts.balanceOf(account)) + amount);
+      }
+    }
+    Inject(AccountTable)(Reversed, undefined, 0);
+    await within(withLocks({ providers: [AccountTable, Accounts, Reversed] }), async (app) => {
+      const balanceAfter = async (accounts: Accounts | Reversed, account: string): Promise<number> => {
+        await Promise.all(Array.from({ length: 20 }, () => accounts.deposit(account, 5)));
+        return app.get(AccountTable).balanceOf(account);
+      };
+      expect(await balanceAfter(app.get(Accounts), 'ann')).toBe(100);
+      expect(await balanceAfter(app.get(Reversed), 'ben')).toBeLessThan(100);
+    });
+  });
+
+  it('PostgreSQL: two applications exclude each other, and no lock stays in the table', async () => {
+    const postgres = await startPostgres();
+    process.env['DATABASE_URL'] = postgres.url;
+    try {
+      await expectExclusion(StoredWalletModule);
+      const { rows } = await postgres.admin.query('SELECT * FROM nestjs_locks');
+      expect(rows).toEqual([]);
+    } finally {
+      await postgres.stop();
+    }
+  });
+
+  it('a store of your own: its module acquires locks', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-docs-'));
+    process.env['LOCKS_FOLDER'] = folder;
+    await within(StoreModule, async (app) => {
+      expect(await app.get(LockService).run('a', () => 'done')).toBe('done');
+    });
+    rmSync(folder, { recursive: true });
+  });
+
+  describe('ZooKeeper', () => {
+    it('makes two applications exclude each other', async () => {
+      const server = await startZooKeeperServer();
+      process.env['ZOOKEEPER_CONNECT'] = server.connect;
+      try {
+        await expectExclusion(ConsensusWalletModule);
+      } finally {
+        await server.stop();
+      }
+    });
+  });
+
+  it('decorator: keys come from arguments, and one of two concurrent reports is skipped', async () => {
+    await within(withLocks({ providers: [Shop] }), async (app) => {
+      const shop = app.get(Shop);
+      await shop.rebuildCatalogue();
+      await Promise.all([shop.ship({ id: '7' }), shop.cancel({ id: '8' }), shop.move('a', 'b'), shop.move('b', 'a')]);
+      expect(shop.done.toSorted()).toEqual(['a → b', 'b → a', 'cancelled 8', 'catalogue', 'shipped 7']);
+      expect(await Promise.all([shop.report(), shop.report()])).toEqual(['reported', undefined]);
+    });
+  });
+
+  it('jobs: each runs, and a mailbox is polled until the application closes', async () => {
+    let polling: Promise<void> | undefined;
+    await within(
+      withLocks({ controllers: [LeaderController], providers: [DailyReports, Imports, Mailbox] }),
+      async (app) => {
+        await app.get(DailyReports).sendDailyReport();
+        await app.get(Imports).importOrders();
+        polling = app.get(Mailbox).pollWhileLeading();
+        const invoices = await app.get(LockService).acquire('invoices');
+        expect(await (await fetch(`${await app.getUrl()}/leader`)).json()).toMatchObject({ pid: process.pid });
+        await invoices.release();
+        await until('the mailbox was polled twice', () => app.get(Mailbox).fetchedAt.length > 1);
+      },
+    );
+    await polling;
+  });
+
+  it('observability: locks are measured, and the health check answers', async () => {
+    const telemetry = new Telemetry();
+    try {
+      await within({ module: ObservedModule, imports: [HealthModule] }, async (app) => {
+        const health = await (await fetch(`${await app.getUrl()}/health`)).json();
+        expect(health).toMatchObject({ status: 'ok', details: { locks: { status: 'up' } } });
+        expect(await telemetry.total('lock.wait.duration')).toBe(1);
+      });
+    } finally {
+      await telemetry.stop();
+    }
+  });
+
+  it('events: an alert is sent when a lock is lost', async () => {
+    await within(withLocks({ providers: [Alerts] }), async (app) => {
+      const run = app.get(LockService).run('a', { maxHoldMs: 1 }, () => sleep(50));
+      await expect(run).rejects.toThrow(LockLostError);
+      expect(app.get(Alerts).sent).toEqual(['Lock a was lost: max-hold']);
+    });
+  });
+
+  it('service: opposite transfers lose no money and do not deadlock, and readers share a lock', async () => {
+    await within(withLocks({ providers: [Transfers, Balances] }), async (app) => {
+      const [transfers, balances] = [app.get(Transfers), app.get(Balances)];
+      await balances.write('ann', 100);
+      const there = Array.from({ length: 10 }, () => transfers.transfer('ann', 'ben', 3));
+      const back = Array.from({ length: 10 }, () => transfers.transfer('ben', 'ann', 1));
+      await Promise.all([...there, ...back]);
+      expect(await Promise.all([transfers.audit('ann'), transfers.audit('ben')])).toEqual([80, 20]);
+
+      const audits = await Promise.all(Array.from({ length: 11 }, () => transfers.tryAudit('ann')));
+      expect(audits.toSorted()).toEqual([...Array.from({ length: 10 }, () => 80), null]);
+    });
+  });
+
+  it('interceptor: requests of one user run one at a time', async () => {
+    await within(withLocks({ controllers: [CartController], providers: [Balances] }), async (app) => {
+      const url = `${await app.getUrl()}/cart/items`;
+      const add = async (): Promise<unknown> =>
+        (await fetch(url, { method: 'POST', headers: { 'x-user': 'ann' } })).json();
+      const counts = await Promise.all([add(), add(), add(), add(), add()]);
+      expect(counts.toSorted()).toEqual([1, 2, 3, 4, 5]);
+    });
+  });
+
+  it('modules: two lock services have separate locks', async () => {
+    await within(AppModule, async (app) => {
+      const reports = app.get(Reports);
+      await app.get(LockService).run('monthly', async () => {
+        expect(await reports.monthly()).toBe(true);
+      });
+    });
+  });
+
+  it('fencing: a late write with an older token is rejected', async () => {
+    await within(withLocks(), async (app) => {
+      const bodies: unknown[] = [];
+      let fence = 0n;
+      const db: Database = {
+        query: async (_sql, [body, token]) => {
+          if (fence > (token as bigint)) return { rowCount: 0 };
+          fence = token as bigint;
+          bodies.push(body);
+          return { rowCount: 1 };
+        },
+      };
+      const locks = app.get(LockService);
+      await publish(locks, db, 'a', 'first');
+      await publish(locks, db, 'a', 'second');
+      fence = 2n ** 63n - 1n;
+      await expect(publish(locks, db, 'a', 'late')).rejects.toThrow('under a newer lock');
+      expect(bodies).toEqual(['first', 'second']);
+    });
+  });
+
+  it('signal: a request with the signal of the lock is aborted when the lock is lost', async () => {
+    await using silent = await serverThatNeverAnswers();
+    await within(withLocks({ providers: [Announcements] }), async (app) => {
+      const announced = app.get(Announcements).announce(silent.url);
+      await silent.asked;
+      await Promise.all([expect(announced).rejects.toBeInstanceOf(LockLostError), app.close()]);
+    });
+  });
+
+  it('stuck lock: the next caller gets it after forceRelease', async () => {
+    await within(withLocks(), async (app) => {
+      const locks = app.get(LockService);
+      const stuck = await locks.acquire('order:7');
+      await freeOrder(locks);
+      expect(await locks.run('order:7', () => stuck.held)).toBe(false);
+    });
+  });
+
+  it('errors: each class of lock errors is recognized, and errors of the body are rethrown', async () => {
+    await within(withLocks(), async (app) => {
+      const locks = app.get(LockService);
+      const failure = async (run: Promise<unknown>): Promise<unknown> => run.catch((error: unknown) => error);
+      const held = await locks.acquire('a');
+      expect(explain(await failure(locks.run('a', { waitMs: 1 }, () => 1)))).toMatch(/^busy: 1 ahead after \d/);
+      await held.release();
+      const lost = await failure(locks.run('a', { maxHoldMs: 1 }, () => sleep(50)));
+      expect(explain(lost)).toBe('the lock was lost while it ran: max-hold');
+      await app.close();
+      const closed = await failure(locks.run('a', () => 1));
+      expect(explain(closed)).toMatch(/^did not run, the backend failed: .*closed/);
+      const own = new Error('of the body');
+      expect(() => explain(own)).toThrow(own);
+    });
+  });
+
+  it('errors: the response to a client can be changed', async () => {
+    @Controller()
+    class Busy {
+      @Get()
+      @Locked('a', { waitMs: 0 })
+      async get(): Promise<void> {}
+    }
+    @Module({ imports: answeringModule, controllers: [Busy] })
+    class BusyModule {}
+    await within(BusyModule, async (app) => {
+      await app.get(LockService).acquire('a');
+      expect((await fetch(await app.getUrl())).status).toBe(409);
+    });
+  });
+});
+
+/** Expects two applications to exclude each other, as two processes do. */
+async function expectExclusion(module: Type): Promise<void> {
+  await within(module, (app) =>
+    within(module, async (other) => {
+      const lock = await app.get(LockService).acquire('wallet:ann');
+      // A busy machine may need long for the first connection.
+      expect(await other.get(LockService).tryAcquire('wallet:ann', { answerWithinMs: 60_000 })).toBeNull();
+      await lock.release();
+      await Promise.all([app, other].map((each) => each.get(Wallets).deposit('ann', 5)));
+      // The application releases this lock before it closes its connections.
+      await other.get(LockService).acquire('wallet:ben');
+    }),
+  );
+}
+
+function withLocks(metadata: ModuleMetadata = {}): DynamicModule {
+  class ReadmeModule {}
+  return { module: ReadmeModule, ...metadata, imports: [LockModule.forRoot({ drainMs: 20 })] };
+}
+
+async function within(module: Type | DynamicModule, body: (app: INestApplication) => Promise<void>): Promise<void> {
+  const app = await NestFactory.create<INestApplication>(module, { logger: ['error'] });
+  try {
+    await app.listen(0, '127.0.0.1');
+    await body(app);
+  } finally {
+    await app.close();
+  }
+}
+
+async function serverThatNeverAnswers(): Promise<{ url: string; asked: Promise<unknown> } & AsyncDisposable> {
+  const server = createServer(() => undefined).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  return {
+    url: `http://127.0.0.1:${port}`,
+    asked: once(server, 'request'),
+    [Symbol.asyncDispose]: async () => {
+      server.close();
+      server.closeAllConnections();
+    },
+  };
+}

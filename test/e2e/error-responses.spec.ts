@@ -1,0 +1,216 @@
+import assert from 'node:assert';
+import { describe, expect, it } from '@jest/globals';
+import { type ArgumentsHost, Catch, ConflictException, Controller, type ExceptionFilter, Get } from '@nestjs/common';
+import { ExternalContextCreator } from '@nestjs/core';
+import { type BackendClaim, LockConfigError, Locked, LockError, LockErrorFilter } from 'nestjs-locked';
+import { LockLostError, LockModule, type LockModuleOptions, LockReentrancyError, LockService } from 'nestjs-locked';
+import { type LockErrorAnswer, LockUnavailableError } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { type Client, create, errorOf, Log, problemsOf, serve, until } from '../support/apps.js';
+
+/** A backend in memory that fails as if it had a server which cannot be reached. */
+class UnreachableBackend extends MemoryBackend {
+  override claim(...args: Parameters<MemoryBackend['claim']>): BackendClaim {
+    return { ...super.claim(...args), attempt: () => Promise.reject(new Error('connect ECONNREFUSED 10.0.0.3:6379')) };
+  }
+}
+
+@Controller()
+class Shop {
+  @Get('busy')
+  @Locked('secret-key', { waitMs: 0 })
+  async busy(): Promise<void> {}
+
+  @Get('patient')
+  @Locked('secret-key', { waitMs: 1_050 })
+  async patient(): Promise<void> {}
+
+  @Get('lost')
+  @Locked('other', { maxHoldMs: 20 })
+  async lost(): Promise<void> {
+    const { signal } = LockService.current()!;
+    await until(() => signal.aborted);
+  }
+
+  @Get('nested')
+  @Locked('nested')
+  async nested(): Promise<void> {
+    await this.inner();
+  }
+
+  @Locked('nested')
+  async inner(): Promise<void> {}
+
+  @Get('keyless')
+  @Locked(() => '')
+  async keyless(): Promise<void> {}
+
+  @Get('conflict')
+  @Locked('conflict')
+  async conflict(): Promise<never> {
+    throw new ConflictException({ mine: true });
+  }
+
+  @Get('bug')
+  @Locked('bug')
+  async bug(): Promise<never> {
+    throw new TypeError('mine');
+  }
+}
+
+async function shop(options: LockModuleOptions = {}, log = new Log()): Promise<Client> {
+  const send = await serve({ imports: [LockModule.forRoot(options)], controllers: [Shop] }, log);
+  if (options.backend === undefined) await send.app.get(LockService).acquire('secret-key');
+  return send;
+}
+
+async function answerOf(
+  send: Client,
+  path: string,
+): Promise<[status: number, retryAfter: string | null, body: unknown]> {
+  const answer = await send(path);
+  return [answer.status, answer.headers.get('retry-after'), await answer.json()];
+}
+
+describe('an HTTP client', () => {
+  it('gets 423 with Retry-After if the key is locked', async () => {
+    const log = new Log();
+    const send = await shop({}, log);
+    const message = expect.stringContaining('locked by another request') as unknown;
+    const busy = { statusCode: 423, code: 'LOCK_UNAVAILABLE', message };
+    expect(await answerOf(send, '/busy')).toEqual([423, '1', busy]);
+    const [status, retryAfter] = await answerOf(send, '/patient');
+    expect(status).toBe(423);
+    expect(Number(retryAfter)).toBeGreaterThanOrEqual(2);
+    expect(log.errors).toEqual([]);
+  });
+
+  it('gets 503 without details of the server if the backend fails', async () => {
+    const log = new Log();
+    const send = await shop({ backend: new UnreachableBackend(), leaseMs: 100 }, log);
+    const [status, retryAfter, body] = await answerOf(send, '/busy');
+    expect([status, retryAfter]).toEqual([503, '1']);
+    expect(body).toMatchObject({ statusCode: 503, code: 'LOCK_BACKEND' });
+    expect(JSON.stringify(body)).not.toMatch(/ECONNREFUSED|secret-key/);
+    expect(log.errors).toEqual([]);
+    expect(log.warnings.filter((line) => line.includes('LockErrorFilter'))).toEqual([
+      expect.stringContaining('ECONNREFUSED'),
+    ]);
+  });
+
+  it('gets 500 if the backend fails for a lock that a locked method needs, because the method has run in part', async () => {
+    @Controller()
+    class Payments {
+      @Get()
+      @Locked('order')
+      async charge(): Promise<void> {
+        await this.book();
+      }
+
+      @Locked('account', { service: 'accounts', waitMs: 0 })
+      async book(): Promise<void> {}
+    }
+    const accounts = LockModule.forRoot({ name: 'accounts', backend: new UnreachableBackend(), leaseMs: 100 });
+    const send = await serve({ imports: [LockModule.forRoot(), accounts], controllers: [Payments] });
+    expect(await answerOf(send, '/')).toMatchObject([500, null, { statusCode: 500, code: 'LOCK_BACKEND' }]);
+  });
+
+  it.each([
+    ['/lost', 'LOCK_LOST', LockLostError],
+    ['/nested', 'LOCK_REENTRANCY', LockReentrancyError],
+    ['/keyless', 'LOCK_CONFIG', LockConfigError],
+  ])('gets 500 for %s, and the error is logged', async (path, code, type) => {
+    const log = new Log();
+    expect(await answerOf(await shop({}, log), path)).toMatchObject([500, null, { statusCode: 500, code }]);
+    expect(log.errors).toEqual([expect.any(type)]);
+  });
+
+  it('gets the errors of the handler unchanged', async () => {
+    const send = await shop();
+    expect(await answerOf(send, '/conflict')).toEqual([409, null, { mine: true }]);
+    expect(await answerOf(send, '/bug')).toMatchObject([500, null, { message: 'Internal server error' }]);
+  });
+});
+
+describe('answerError', () => {
+  it('replaces the default response, unless it returns undefined', async () => {
+    const send = await shop({
+      answerError: (error, usual) => {
+        if (!(error instanceof LockUnavailableError)) return undefined;
+        return { ...usual, status: 409, message: `${error.key} is taken`, details: { ahead: error.ahead } };
+      },
+    });
+    const body = { statusCode: 409, code: 'LOCK_UNAVAILABLE', message: 'secret-key is taken', ahead: 1 };
+    expect(await answerOf(send, '/busy')).toEqual([409, '1', body]);
+    expect(await answerOf(send, '/keyless')).toMatchObject([500, null, { code: 'LOCK_CONFIG' }]);
+  });
+
+  it('may come from the factory of a named module', async () => {
+    const module = LockModule.forRootAsync({
+      name: 'other',
+      useFactory: async () => ({ answerError: () => ({ status: 418, code: 'MINE', message: 'mine' }) }),
+    });
+    const send = await serve({ imports: [LockModule.forRoot(), module], controllers: [Shop] });
+    expect(await answerOf(send, '/keyless')).toEqual([418, null, { statusCode: 418, code: 'MINE', message: 'mine' }]);
+  });
+
+  it.each<[string, (usual: LockErrorAnswer) => unknown]>([
+    ['a promise', async (usual) => usual],
+    ['no status', (usual) => ({ ...usual, status: undefined })],
+    ['a success status', (usual) => ({ ...usual, status: 200 })],
+    ['no code', (usual) => ({ ...usual, code: 1 })],
+    ['an invalid retryAfterSeconds', (usual) => ({ ...usual, retryAfterSeconds: '1\r\nSet-Cookie: a=b' })],
+    ['details that JSON cannot represent', (usual) => ({ ...usual, details: { fencingToken: 5n } })],
+    ['null', () => null],
+    ['nothing, because it throws', () => assert.fail('mine')],
+  ])('falls back to the default response if it returns %s, and the mistake is logged', async (_result, mistaken) => {
+    const log = new Log();
+    const answerError = (_error: unknown, usual: LockErrorAnswer): never => mistaken(usual) as never;
+    expect(await answerOf(await shop({ answerError }, log), '/busy')).toMatchObject([423, '1', { statusCode: 423 }]);
+    expect(String(log.errors[0])).toMatch(/answerError must return|BigInt|mine/);
+  });
+
+  it('fails the start if two modules have one', async () => {
+    const imports = ['default', 'other'].map((name) => LockModule.forRoot({ name, answerError: () => undefined }));
+    expect(await problemsOf({ imports })).toEqual([expect.stringContaining('Several LockModules set answerError')]);
+  });
+});
+
+describe('a filter of the application', () => {
+  @Catch(LockUnavailableError)
+  class Teapot implements ExceptionFilter {
+    catch(_error: LockUnavailableError, host: ArgumentsHost): void {
+      host.switchToHttp().getResponse<{ sendStatus(status: number): void }>().sendStatus(418);
+    }
+  }
+
+  it('takes precedence if it is passed to useGlobalFilters', async () => {
+    const app = await create({ imports: [LockModule.forRoot()], controllers: [Shop] });
+    app.useGlobalFilters(new Teapot());
+    await app.listen(0, '127.0.0.1');
+    await app.get(LockService).acquire('secret-key');
+    expect((await fetch(`${await app.getUrl()}/busy`)).status).toBe(418);
+    await app.close();
+  });
+});
+
+describe('LockErrorFilter', () => {
+  const error = new LockUnavailableError('secret-key', { waitedMs: 5, ahead: 1 });
+
+  it('rethrows the error in a context of an unknown type', async () => {
+    const { app } = await shop();
+    const [handlers, context, none] = [app.get(Shop), app.get(ExternalContextCreator), undefined];
+    const call = context.create(handlers, handlers.busy, 'busy', none, none, none, none, none, 'bot');
+    expect(await errorOf(call() as Promise<unknown>)).toBeInstanceOf(LockUnavailableError);
+  });
+
+  it('catches the lock errors of every copy of this package, and no other errors', () => {
+    const [caught] = Reflect.getMetadata('__filterCatchExceptions__', LockErrorFilter) as [new () => unknown];
+    const copy = Object.defineProperty(new Error('busy'), Symbol.for('nestjs-locked:LockError'), { value: true });
+    for (const lockError of [error, new LockLostError('key', 'closed'), copy]) expect(lockError).toBeInstanceOf(caught);
+    expect(copy).not.toBeInstanceOf(LockError);
+    for (const other of [new Error('mine'), new ConflictException(), undefined, null, 'text']) {
+      expect(other instanceof caught).toBe(false);
+    }
+  });
+});

@@ -1,0 +1,223 @@
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import { Injectable } from '@nestjs/common';
+import {
+  CommandHandler,
+  CqrsModule,
+  EventBus,
+  EventsHandler,
+  type ICommand,
+  type ICommandHandler,
+  type IEvent,
+  type IEventHandler,
+  ofType,
+  Saga,
+} from '@nestjs/cqrs';
+import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
+import { APP_INTERCEPTOR } from '@nestjs/core';
+import { OnQueueEvent, OnWorkerEvent } from '@nestjs/bullmq';
+import { WsAdapter } from '@nestjs/platform-ws';
+import { Test } from '@nestjs/testing';
+import { type OnGatewayConnection, WebSocketGateway } from '@nestjs/websockets';
+import { map, type Observable } from 'rxjs';
+import { WebSocket } from 'ws';
+import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
+import { Log, start, until } from '../support/apps.js';
+
+const done: string[] = [];
+
+@Injectable()
+class Orders {
+  constructor(private readonly events: EventEmitter2) {}
+
+  @Locked((id: string) => `order:${id}`)
+  async pay(id: string): Promise<void> {
+    this.events.emit('order.paid', id);
+    await sleep(20);
+    done.push('paid');
+  }
+
+  @Locked((id: string) => `order:${id}`)
+  async cancel(id: string): Promise<void> {
+    await this.events.emitAsync('order.cancelled', id);
+    done.push('cancelled');
+  }
+}
+
+@Injectable()
+class Listeners {
+  @OnEvent('order.paid')
+  // An option that is undefined counts as not set.
+  @Locked((id: string) => `order:${id}`, { reentrant: undefined })
+  async write(_id: string): Promise<void> {
+    done.push('invoice');
+  }
+
+  @OnEvent('order.cancelled')
+  @Locked((id: string) => `order:${id}`, { reentrant: true })
+  async refund(_id: string): Promise<void> {
+    done.push('refund');
+  }
+}
+
+class Paid {
+  constructor(readonly id: string) {}
+}
+
+@Injectable()
+class Payments {
+  constructor(private readonly events: EventBus) {}
+
+  @Locked((id: string) => `order:${id}`)
+  async pay(id: string): Promise<void> {
+    this.events.publish(new Paid(id));
+    await sleep(20);
+    done.push('paid');
+  }
+
+  @Locked((id: string) => `order:${id}`)
+  async refund(_id: string): Promise<void> {
+    done.push('refund');
+  }
+}
+
+@EventsHandler(Paid)
+class PaidHandler implements IEventHandler<Paid> {
+  @Locked(({ id }: Paid) => `order:${id}`)
+  async handle(_paid: Paid): Promise<void> {
+    done.push('invoice');
+  }
+}
+
+class Invoice extends Paid {}
+
+@CommandHandler(Invoice)
+class InvoiceHandler implements ICommandHandler<Invoice> {
+  @Locked(({ id }: Invoice) => `order:${id}`)
+  async execute(_invoice: Invoice): Promise<void> {
+    done.push('invoice');
+  }
+}
+
+@Injectable()
+class Sagas {
+  @Saga()
+  paid = (events: Observable<IEvent>): Observable<ICommand> =>
+    events.pipe(
+      ofType(Paid),
+      map(({ id }) => new Invoice(id)),
+    );
+}
+
+/** Its handler has no lock, and calls a method that has one. */
+@EventsHandler(Paid)
+class CancellingHandler implements IEventHandler<Paid> {
+  constructor(private readonly payments: Payments) {}
+
+  async handle({ id }: Paid): Promise<void> {
+    await this.payments.refund(id);
+  }
+}
+
+@Injectable()
+class Workers {
+  @OnWorkerEvent('completed')
+  @Locked('rooms', { waitMs: 0 })
+  async completed(): Promise<void> {
+    done.push('completed');
+  }
+
+  @OnQueueEvent('failed')
+  @Locked('rooms', { waitMs: 0 })
+  async failed(): Promise<void> {
+    throw new Error('mine');
+  }
+}
+
+@WebSocketGateway()
+class Rooms implements OnGatewayConnection {
+  @Locked('rooms', { waitMs: 0 })
+  async handleConnection(): Promise<void> {
+    done.push('connected');
+  }
+}
+
+beforeEach(() => void done.splice(0));
+
+describe('an event listener that locks the key of the emitting method', () => {
+  const imports = [EventEmitterModule.forRoot(), LockModule.forRoot()];
+
+  it('acquires the lock after that method has ended', async () => {
+    const app = await start({ imports, providers: [Orders, Listeners] });
+    await app.get(Orders).pay('1');
+    await until(() => done.length === 2);
+    expect(done).toEqual(['paid', 'invoice']);
+  });
+
+  it.each([
+    ['the handler of a CQRS event', [PaidHandler], 'invoice'],
+    ['the command of a saga', [Sagas, InvoiceHandler], 'invoice'],
+    ['a method that the handler of a CQRS event calls', [CancellingHandler], 'refund'],
+  ])('so does %s', async (_name, listeners, last) => {
+    const imports = [CqrsModule.forRoot(), LockModule.forRoot()];
+    const app = await start({ imports, providers: [Payments, ...listeners] });
+    await app.get(Payments).pay('1');
+    await until(() => done.length === 2);
+    expect(done).toEqual(['paid', last]);
+  });
+
+  it('runs under the lock of that method if it is reentrant and awaited', async () => {
+    const app = await start({ imports, providers: [Orders, Listeners] });
+    await app.get(Orders).cancel('1');
+    expect(done).toEqual(['refund', 'cancelled']);
+  });
+});
+
+it('a busy lock of a method that Nest does not await is logged, and does not end the process', async () => {
+  const log = new Log();
+  // An interceptor of all routes must not change that.
+  const providers = [Rooms, { provide: APP_INTERCEPTOR, useClass: LockInterceptor('all') }];
+  const module = await Test.createTestingModule({ imports: [LockModule.forRoot()], providers })
+    .setLogger(log)
+    .compile();
+  const app = module.createNestApplication();
+  app.useWebSocketAdapter(new WsAdapter(app));
+  await app.listen(0, '127.0.0.1');
+  const lock = await app.get(LockService).acquire('rooms');
+  const connect = async (): Promise<void> => {
+    const client = new WebSocket((await app.getUrl()).replace('http', 'ws'));
+    await once(client, 'open');
+    client.close();
+  };
+  await connect();
+  await until(() => log.errors.length === 1);
+  expect(log.errors).toEqual([expect.objectContaining({ code: 'LOCK_UNAVAILABLE' })]);
+  await lock.release();
+  await connect();
+  await until(() => done.length === 1);
+  await app.close();
+});
+
+it('a busy lock of a listener of BullMQ is logged, and an error of its own reaches the process', async () => {
+  const log = new Log();
+  const app = await start({ imports: [LockModule.forRoot()], providers: [Workers] }, log);
+  const workers = app.get(Workers);
+  await app.get(LockService).run('rooms', async () => {
+    // BullMQ may call them while the code that caused the event holds the lock.
+    await Promise.all([workers.completed(), workers.failed()]);
+  });
+  expect(log.errors).toEqual(Array(2).fill(expect.objectContaining({ code: 'LOCK_UNAVAILABLE' })));
+  await expect(workers.failed()).rejects.toThrow('mine');
+  await workers.completed();
+  expect(done).toEqual(['completed']);
+});
+
+it('an application starts with a mock in the place of the EventBus', async () => {
+  const module = await Test.createTestingModule({ imports: [CqrsModule.forRoot(), LockModule.forRoot()] })
+    .overrideProvider(EventBus)
+    .useValue({ register: () => undefined, registerSagas: () => undefined })
+    .compile();
+  await module.init();
+  await module.close();
+});

@@ -1,0 +1,338 @@
+import { describe, expect, it } from '@jest/globals';
+import {
+  type CallHandler,
+  type CanActivate,
+  ConflictException,
+  Controller,
+  type ExecutionContext,
+  Get,
+  Injectable,
+  type MessageEvent,
+  type NestInterceptor,
+  type PipeTransform,
+  Post,
+  Query,
+  Scope,
+  Sse,
+  UnauthorizedException,
+  UseGuards,
+  UseInterceptors,
+} from '@nestjs/common';
+import { Observable, Subject, timeout } from 'rxjs';
+import { LockConfigError, LockInterceptor, LockModule, LockService, type LockTransactions } from 'nestjs-locked';
+import {
+  aMoment,
+  type Client,
+  emptyQueue,
+  errorOf,
+  Log,
+  problemsOf,
+  queueOf,
+  Room,
+  serve,
+  until,
+} from '../support/apps.js';
+
+interface UserRequest {
+  user?: string;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+@Injectable()
+class UserGuard implements CanActivate {
+  canActivate(context: ExecutionContext): boolean {
+    const request = context.switchToHttp().getRequest<UserRequest>();
+    const user = request.headers['x-user'];
+    if (user !== undefined) request.user = user;
+    return true;
+  }
+}
+
+function cartOf(context: ExecutionContext): string {
+  const { user } = context.switchToHttp().getRequest<UserRequest>();
+  if (user === undefined) throw new UnauthorizedException();
+  return `cart:${user}`;
+}
+
+let room = new Room();
+let events = new Subject<MessageEvent>();
+
+@Injectable()
+class GiveUp implements NestInterceptor {
+  intercept(_context: ExecutionContext, next: CallHandler): Observable<unknown> {
+    return next.handle().pipe(timeout(50));
+  }
+}
+
+abstract class SlowHandlers {
+  @Get('promise')
+  async promise(): Promise<void> {
+    await room.stay();
+  }
+
+  @Get('observable')
+  observable(): Observable<MessageEvent> {
+    return events;
+  }
+}
+
+@Controller('impatient')
+@UseInterceptors(GiveUp, LockInterceptor('impatient'))
+class ImpatientController extends SlowHandlers {}
+
+/** Its timeout is inside of the lock. */
+@Controller('hasty')
+@UseInterceptors(LockInterceptor('impatient'), GiveUp)
+class HastyController extends SlowHandlers {}
+
+@Controller('cart')
+@UseGuards(UserGuard)
+class CartController {
+  @Post()
+  @UseInterceptors(LockInterceptor(cartOf))
+  async add(): Promise<string> {
+    await room.stay();
+    return String(LockService.current()?.key);
+  }
+
+  @Post('skip')
+  @UseInterceptors(LockInterceptor(cartOf, { onBusy: 'skip' }))
+  async skip(): Promise<string> {
+    return 'added';
+  }
+
+  @Post('conflict')
+  @UseInterceptors(LockInterceptor(cartOf))
+  async conflict(): Promise<never> {
+    throw new ConflictException('mine');
+  }
+
+  @Post('nameless')
+  @UseInterceptors(LockInterceptor((context) => `cart:${context.switchToHttp().getRequest<UserRequest>().user}`))
+  async nameless(): Promise<string> {
+    return 'added';
+  }
+
+  @Post('several')
+  @UseInterceptors(LockInterceptor(['b', 'a']))
+  async several(): Promise<readonly string[] | undefined> {
+    return LockService.current()?.keys;
+  }
+
+  @Sse('events')
+  @UseInterceptors(LockInterceptor('events'))
+  events(): Observable<MessageEvent> {
+    return events;
+  }
+}
+
+@Controller({ path: 'scoped', scope: Scope.REQUEST })
+@UseInterceptors(LockInterceptor('scoped'))
+class ScopedController {
+  @Get()
+  async get(): Promise<string> {
+    await room.stay();
+    return String(LockService.current()?.key);
+  }
+}
+
+const shop = { imports: [LockModule.forRoot()], controllers: [CartController, ScopedController] };
+
+async function open(log?: Log): Promise<{ send: Client; locks: LockService }> {
+  room = new Room();
+  events = new Subject();
+  const send = await serve(shop, log);
+  return { send, locks: send.app.get(LockService) };
+}
+
+const post = (user: string, signal?: AbortSignal): RequestInit => {
+  return { method: 'POST', headers: { 'x-user': user }, ...(signal && { signal }) };
+};
+
+describe('LockInterceptor', () => {
+  it('runs one handler at a time for a key that guards have added to the request', async () => {
+    const { send, locks } = await open();
+    const answers = [send('/cart', post('ann')), send('/cart', post('ann')), send('/cart', post('ben'))];
+    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 1 && room.inside === 2);
+    room.open();
+    const texts = await Promise.all(answers.map(async (answer) => (await answer).text()));
+    expect(texts).toEqual(['cart:ann', 'cart:ann', 'cart:ben']);
+    expect(room.most).toBe(2);
+    expect(await queueOf(locks, 'cart:ann')).toEqual(emptyQueue);
+  });
+
+  it('accepts fixed keys, and locks whole controllers of any scope', async () => {
+    const { send, locks } = await open();
+    expect(await (await send('/cart/several', post('ann'))).json()).toEqual(['a', 'b']);
+    const answers = [send('/scoped'), send('/scoped')];
+    await until(async () => (await queueOf(locks, 'scoped')).waiters === 1 && room.inside === 1);
+    room.open();
+    expect(await Promise.all(answers.map(async (answer) => (await answer).text()))).toEqual(['scoped', 'scoped']);
+    expect(room.most).toBe(1);
+  });
+
+  it('passes on the errors of the handler and of the key function', async () => {
+    const { send, locks } = await open();
+    const answer = await send('/cart/conflict', post('ann'));
+    expect([answer.status, await answer.json()]).toMatchObject([409, { message: 'mine' }]);
+    expect((await send('/cart', { method: 'POST' })).status).toBe(401);
+    expect(await queueOf(locks, 'cart:ann')).toEqual(emptyQueue);
+  });
+
+  it("sends an empty response if the key is locked and onBusy is 'skip'", async () => {
+    const { send, locks } = await open();
+    await locks.acquire('cart:ann');
+    const answer = await send('/cart/skip', post('ann'));
+    expect([answer.status, await answer.text()]).toEqual([201, '']);
+    expect(await (await send('/cart/skip', post('ben'))).text()).toBe('added');
+  });
+
+  it('does not run the handler if the key was made of a value that is undefined', async () => {
+    const log = new Log();
+    const { send } = await open(log);
+    const anonymous = { method: 'POST', headers: { authorization: 'Bearer undefined' } };
+    expect((await send('/cart/nameless', anonymous)).status).toBe(500);
+    expect(String(log.errors[0])).toContain('CartController.nameless: key "cart:undefined"');
+    // The client has sent this word itself.
+    expect(await (await send('/cart/nameless?user=undefined', anonymous)).text()).toBe('added');
+  });
+
+  it('fails the start without LockModule, or with an unknown service name', async () => {
+    @Controller()
+    @UseInterceptors(LockInterceptor('key', { service: 'zk' }))
+    class Named {}
+
+    expect(String(await problemsOf({ controllers: [CartController] }))).toContain('LockModule.forRoot()');
+    expect(String(await problemsOf({ imports: [LockModule.forRoot()], controllers: [Named] }))).toContain("'zk'");
+  });
+
+  it('checks its key and its options when it is created', () => {
+    expect(() => LockInterceptor('key', { waitMs: -1 })).toThrow(LockConfigError);
+    expect(() => LockInterceptor('')).toThrow(LockConfigError);
+  });
+});
+
+describe('the disconnection of an HTTP client', () => {
+  it('removes its waiting request from the queue without an error, and the next one is served', async () => {
+    const log = new Log();
+    const { send, locks } = await open(log);
+    const other = await locks.acquire('cart:ann');
+    const client = new AbortController();
+    const gone = errorOf(send('/cart', post('ann', client.signal)));
+    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 1);
+    const next = send('/cart', post('ann'));
+    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 2);
+    client.abort();
+    await gone;
+    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 1);
+    expect(room.visits).toBe(0);
+    room.open();
+    await other.release();
+    expect((await next).status).toBe(201);
+    expect(room.visits).toBe(1);
+    expect(log.errors).toEqual([]);
+  });
+
+  it('keeps its request out of the queue if a guard still runs', async () => {
+    @Injectable()
+    class SlowGuard implements CanActivate {
+      static entered = false;
+      static passed = false;
+
+      async canActivate(context: ExecutionContext): Promise<boolean> {
+        const response = context.switchToHttp().getResponse<{ readonly destroyed: boolean }>();
+        SlowGuard.entered = true;
+        await until(() => response.destroyed);
+        return (SlowGuard.passed = true);
+      }
+    }
+
+    @Controller()
+    class Slow {
+      @Get()
+      @UseGuards(SlowGuard)
+      @UseInterceptors(LockInterceptor('slow'))
+      async get(): Promise<void> {
+        room.enter();
+      }
+    }
+    const send = await serve({ imports: [LockModule.forRoot()], controllers: [Slow] });
+    const joined: string[] = [];
+    send.app.get(LockService).subscribe(({ type }) => joined.push(type));
+    const client = new AbortController();
+    const visits = room.visits;
+    const gone = errorOf(send('/', { signal: client.signal }));
+    await until(() => SlowGuard.entered);
+    client.abort();
+    await gone;
+    await until(() => SlowGuard.passed);
+    await aMoment();
+    expect([joined, room.visits]).toEqual([[], visits]);
+  });
+
+  it('does not release the lock while the handler runs', async () => {
+    const { send, locks } = await open();
+    const client = new AbortController();
+    const gone = errorOf(send('/cart', post('ann', client.signal)));
+    await until(() => room.inside === 1);
+    client.abort();
+    await gone;
+    const next = send('/cart', post('ann'));
+    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 1);
+    expect(await queueOf(locks, 'cart:ann')).toEqual({ holders: 1, waiters: 1 });
+    expect(room.inside).toBe(1);
+    room.open();
+    expect(await (await next).text()).toBe('cart:ann');
+    expect([room.most, room.visits]).toEqual([1, 2]);
+  });
+});
+
+describe.each(['impatient', 'hasty'])('a handler that another interceptor times out (%s)', (path) => {
+  const impatient = { imports: [LockModule.forRoot()], controllers: [ImpatientController, HastyController] };
+
+  it('holds the lock until it has ended', async () => {
+    room = new Room();
+    const get = await serve(impatient);
+    const locks = get.app.get(LockService);
+    expect((await get(`/${path}/promise`)).status).toBe(500);
+    expect(await queueOf(locks, 'impatient')).toEqual({ holders: 1, waiters: 0 });
+    const second = get(`/impatient/promise`);
+    expect((await second).status).toBe(500);
+    expect(room.visits).toBe(1);
+    room.open();
+    await until(async () => (await queueOf(locks, 'impatient')).holders === 0);
+  });
+
+  it('is unsubscribed and releases the lock at once if it returns an Observable', async () => {
+    events = new Subject();
+    const get = await serve(impatient);
+    expect((await get(`/${path}/observable`)).status).toBe(500);
+    expect(events.observed).toBe(false);
+    await until(async () => (await queueOf(get.app.get(LockService), 'impatient')).holders === 0);
+  });
+});
+
+it.each([{}, { transaction: true }])(
+  'a handler does not begin after its interceptor has given it up: %j',
+  async (options) => {
+    let calls = 0;
+    let piped = (): void => undefined;
+    const slowly: PipeTransform = { transform: () => new Promise<void>((resolve) => (piped = resolve)) };
+
+    @Controller()
+    class Slow {
+      @Get()
+      @UseInterceptors(LockInterceptor('slow', options), GiveUp)
+      async get(@Query('id', slowly) _id: string): Promise<void> {
+        calls += 1;
+      }
+    }
+    const transactions: LockTransactions = { checkLocking: () => undefined, run: (_lock, body) => body() };
+    const get = await serve({ imports: [LockModule.forRoot({ transactions })], controllers: [Slow] });
+    expect((await get('/')).status).toBe(500);
+    await until(async () => (await queueOf(get.app.get(LockService), 'slow')).holders === 0);
+    piped();
+    await aMoment();
+    expect(calls).toBe(0);
+  },
+);

@@ -1,0 +1,476 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { Injectable, Module, type ModuleMetadata, type Provider, type Type } from '@nestjs/common';
+import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
+import { CronTime } from 'cron';
+import {
+  type BackendClaim,
+  type ClaimRequest,
+  LockModule,
+  LockService,
+  OnOneInstance,
+  WithoutOverlapping,
+} from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { giveLocks, UnlockedLockService } from 'nestjs-locked/testing';
+import { Log, start, until } from '../support/apps.js';
+
+const DAY_MS = 86_400_000;
+
+/** What the jobs of a test have done. */
+let runs: string[] = [];
+beforeEach(() => {
+  runs = [];
+});
+const key = (): string => LockService.current()!.key;
+
+/** Starts replicas of an application with these jobs, on one backend. */
+async function startReplicas(
+  count: number,
+  jobs: readonly Provider[],
+  log = new Log(),
+  { backend = new MemoryBackend(), more = (): NonNullable<ModuleMetadata['imports']> => [] } = {},
+): Promise<void> {
+  for (let n = 0; n < count; n += 1) {
+    const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend }), ...more()];
+    await start({ imports, providers: [...jobs] }, log);
+  }
+}
+
+/** Calls `beforeAttempt` before each attempt to lock a key. */
+class WatchedBackend extends MemoryBackend {
+  constructor(private readonly beforeAttempt: () => void) {
+    super();
+  }
+
+  override claim(request: ClaimRequest): BackendClaim {
+    const claim = super.claim(request);
+    const attempt: BackendClaim['attempt'] = async (options) => {
+      this.beforeAttempt();
+      return claim.attempt(options);
+    };
+    return { ...claim, attempt };
+  }
+}
+
+type AnyDecorator = (target: object, name: string, descriptor: PropertyDescriptor) => void;
+
+/** Makes the class a provider, with decorators on one of its methods, the lowest first. */
+function decorate(target: Type, name: string, decorators: readonly AnyDecorator[]): void {
+  const descriptor = Object.getOwnPropertyDescriptor(target.prototype, name)!;
+  for (const each of decorators) each(target.prototype as object, name, descriptor);
+  Object.defineProperty(target.prototype, name, descriptor);
+  Injectable()(target);
+}
+
+describe('@OnOneInstance', () => {
+  it('runs each tick of a job on one replica', async () => {
+    @Injectable()
+    class Jobs {
+      @OnOneInstance()
+      @Cron('* * * * * *')
+      async above(): Promise<void> {
+        runs.push(key());
+      }
+
+      @Cron('* * * * * *')
+      @OnOneInstance()
+      async below(): Promise<void> {
+        runs.push(key());
+      }
+
+      @Cron('* * * * * *', { timeZone: 'Asia/Kolkata' })
+      @OnOneInstance({ key: 'in another time zone' })
+      async elsewhere(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    // Only its name is that of a method of `@nestjs/schedule`.
+    @Injectable()
+    class JobAdmin {
+      getCronJobs(): string[] {
+        return [];
+      }
+    }
+    // A job that a class inherits is its own.
+    @Injectable()
+    class Letters extends Jobs {}
+    // Jobs with one key are one, so that a method can be renamed.
+    @Injectable()
+    class Old {
+      @Cron('* * * * * *')
+      @OnOneInstance({ key: 'report' })
+      async report(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    @Injectable()
+    class Renamed {
+      @Cron('* * * * * *')
+      @OnOneInstance({ key: 'report' })
+      async monthly(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    const startedAt = Date.now();
+    await startReplicas(3, [JobAdmin, Jobs, Letters, Old, Renamed]);
+    const jobs = ['Jobs.above', 'Jobs.below', 'Letters.above', 'Letters.below', 'in another time zone', 'report'];
+    await until(() => jobs.every((job) => runs.filter((run) => run.startsWith(`${job}@`)).length > 1));
+    const seconds = (Date.now() - startedAt) / 1_000;
+    expect(new Set(runs).size).toBe(runs.length);
+    const counts = new Map<string, number>();
+    for (const run of runs) {
+      const [, job] = /^(.+)@20\d\d-\d\d-\d\dT\d\d:\d\d:\d\dZ$/.exec(run)!;
+      counts.set(job!, (counts.get(job!) ?? 0) + 1);
+    }
+    expect([...counts.keys()].toSorted()).toEqual(jobs.toSorted());
+    for (const count of counts.values()) expect(count).toBeLessThanOrEqual(seconds + 1);
+  });
+
+  it('runs each tick of an interval once, and a timeout in one of the replicas that start together', async () => {
+    @Injectable()
+    class Jobs {
+      @Interval(300)
+      @OnOneInstance()
+      async often(): Promise<void> {
+        runs.push(key());
+      }
+
+      @Timeout(100)
+      @OnOneInstance()
+      async once(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    await startReplicas(3, [Jobs]);
+    const startedAt = Date.now();
+    await sleep(2_000);
+    const ticks = 1 + (Date.now() - startedAt) / 300;
+    const often = runs.filter((run) => run.startsWith('Jobs.often@'));
+    expect(runs.filter((run) => run === 'Jobs.once@start')).toHaveLength(1);
+    expect(new Set(often).size).toBe(often.length);
+    expect(often.length).toBeGreaterThanOrEqual(4);
+    expect(often.length).toBeLessThanOrEqual(ticks + 1);
+  });
+
+  it('lets a job that outlasts its period overlap with itself, and goes on after an error', async () => {
+    let running = 0;
+    let most = 0;
+    @Injectable()
+    class Jobs {
+      @Interval(100)
+      @OnOneInstance()
+      async long(): Promise<void> {
+        running += 1;
+        most = Math.max(most, running);
+        await sleep(250);
+        running -= 1;
+      }
+
+      @Interval(100)
+      @OnOneInstance()
+      async fails(): Promise<void> {
+        runs.push('failed');
+        throw new Error('out of paper');
+      }
+    }
+    const log = new Log();
+    await startReplicas(2, [Jobs], log);
+    await until(() => most >= 2 && runs.length >= 3);
+    expect(log.errors.map((error) => (error as Error).message)).toContain('out of paper');
+  });
+
+  it('runs a method that a test calls without a schedule', async () => {
+    class Jobs {
+      @OnOneInstance()
+      async report(): Promise<void> {
+        runs.push('ran');
+      }
+    }
+    await giveLocks(new Jobs(), new UnlockedLockService()).report();
+    expect(runs).toHaveLength(1);
+  });
+
+  it('runs every direct call, also right after a tick and from another job', async () => {
+    let calls = 0;
+    @Injectable()
+    class Jobs {
+      @Cron('* * * * * *')
+      @OnOneInstance()
+      async report(): Promise<string> {
+        runs.push('report');
+        return 'ran';
+      }
+
+      @Cron('0 0 1 1 *')
+      @OnOneInstance()
+      async yearly(): Promise<void> {
+        runs.push('yearly');
+      }
+
+      @Cron('*/1 * * * * *')
+      async other(): Promise<void> {
+        calls += 1;
+        await this.yearly();
+      }
+    }
+    const app = await start({ imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] });
+    await startReplicas(2, [Jobs]);
+    await until(() => runs.includes('report') && calls >= 3);
+    const direct = await Promise.all(Array.from({ length: 5 }, () => app.get(Jobs).report()));
+    expect(direct).toEqual(Array(5).fill('ran'));
+    expect(runs.filter((run) => run === 'yearly')).toHaveLength(calls);
+  });
+
+  describe('at six in the morning', () => {
+    @Injectable()
+    class Jobs {
+      @Cron('0 6 * * *', { timeZone: 'UTC' })
+      @OnOneInstance()
+      async report(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    const tick = 'Jobs.report@2026-12-24T06:00:00Z';
+    afterEach(() => void jest.useRealTimers());
+
+    it('runs a job for a date once', async () => {
+      @Injectable()
+      class Christmas {
+        @Cron(new Date('2026-12-24T06:00:00Z'))
+        @OnOneInstance()
+        async greet(): Promise<void> {
+          runs.push(key());
+        }
+      }
+      jest.useFakeTimers({ now: new Date('2026-12-24T05:59:59Z') });
+      await startReplicas(2, [Christmas]);
+      await jest.advanceTimersByTimeAsync(10_000);
+      expect(runs).toEqual(['Christmas.greet@2026-12-24T06:00:00Z']);
+    });
+
+    it('runs the tick once, although replicas start at this moment', async () => {
+      jest.useFakeTimers({ now: new Date('2026-12-24T06:00:00.1Z') });
+      // Then `cron` calls the job at once, before it is registered.
+      const timeouts = [-100, DAY_MS, -100, DAY_MS];
+      const getTimeout = jest.spyOn(CronTime.prototype, 'getTimeout').mockImplementation(() => timeouts.shift()!);
+      const warn = jest.spyOn(console, 'warn').mockReturnValue();
+      await startReplicas(2, [Jobs]);
+      for (const spy of [getTimeout, warn]) spy.mockRestore();
+      expect([runs, timeouts]).toEqual([[tick], []]);
+    });
+  });
+
+  it.each([
+    ['@Cron', () => Cron('* * * * *')],
+    ['@Interval', () => Interval(60_000)],
+    ['@Timeout', () => Timeout(60_000)],
+  ])('does not run a tick of %s if the replica was paused before its request', async (_name, schedule) => {
+    class Jobs {
+      async report(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    decorate(Jobs, 'report', [OnOneInstance(), schedule()]);
+    jest.useFakeTimers({ now: new Date('2026-12-24T06:00:00Z') });
+    try {
+      const log = new Log();
+      // Another replica may have run the tick, and its key is free again.
+      const backend = new WatchedBackend(() => jest.setSystemTime(Date.now() + 900_000));
+      await startReplicas(1, [Jobs], log, { backend });
+      await jest.advanceTimersByTimeAsync(60_000);
+      expect([runs, log.errors]).toEqual([
+        [],
+        expect.arrayContaining([expect.stringContaining('It is not known whether `Jobs.report` of')]),
+      ]);
+    } finally {
+      jest.useRealTimers();
+    }
+  });
+
+  it('does not run a @Timeout if the replica was paused before its timer rang, but runs later calls', async () => {
+    class Jobs {
+      async report(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    decorate(Jobs, 'report', [OnOneInstance(), Timeout(2_000)]);
+    jest.useFakeTimers({ now: new Date('2026-12-24T06:00:00Z') });
+    try {
+      const log = new Log();
+      const replica = await start(
+        { imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] },
+        log,
+      );
+      // Another replica has run the job meanwhile, and its key is free again.
+      jest.setSystemTime(Date.now() + 68_000);
+      await jest.advanceTimersByTimeAsync(2_000);
+      expect([runs, log.errors]).toEqual([
+        [],
+        [expect.stringContaining('not known whether `Jobs.report` of the start')],
+      ]);
+      await replica.get(Jobs).report();
+      expect(runs).toEqual(['Jobs.report@start']);
+    } finally {
+      jest.useRealTimers();
+    }
+  });
+
+  describe('if a job is registered twice', () => {
+    abstract class Import {
+      @Cron('0 * * * * *')
+      @OnOneInstance()
+      async eachMinute(): Promise<void> {
+        runs.push(key().split('@')[0]!);
+      }
+
+      @Interval(60_000)
+      @OnOneInstance()
+      async often(): Promise<void> {
+        runs.push(key().split('@')[0]!);
+      }
+
+      @Timeout(1_000)
+      @OnOneInstance()
+      async once(): Promise<void> {
+        runs.push(key().split('@')[0]!);
+      }
+    }
+    @Injectable()
+    class Orders extends Import {}
+    @Injectable()
+    class Users extends Import {}
+    const inAnotherModule = (metadata: () => ModuleMetadata) => (): [Type] => {
+      @Module(metadata())
+      class Feature {}
+      return [Feature];
+    };
+
+    it.each([
+      {
+        how: 'because two modules import ScheduleModule.forRoot()',
+        more: inAnotherModule(() => ({ imports: [ScheduleModule.forRoot()] })),
+      },
+      { how: 'because two modules provide its class', more: inAnotherModule(() => ({ providers: [Orders, Users] })) },
+      { how: 'because its class has an alias', aliases: [Orders, Users] },
+    ])('runs each tick once for each class: $how', async ({ more, aliases = [] }) => {
+      jest.useFakeTimers({ now: new Date('2026-12-24T05:59:10Z') });
+      try {
+        const log = new Log();
+        const providers = aliases.map((useExisting) => ({ provide: `the ${useExisting.name}`, useExisting }));
+        await startReplicas(2, [Orders, Users, ...providers], log, more && { more });
+        await jest.advanceTimersByTimeAsync(190_000);
+        const expected = ['Orders', 'Users'].flatMap((name) => [
+          ...Array<string>(3).fill(`${name}.eachMinute`),
+          ...Array<string>(3).fill(`${name}.often`),
+          `${name}.once`,
+        ]);
+        expect([runs.toSorted(), log.warnings]).toEqual([expected, []]);
+      } finally {
+        jest.useRealTimers();
+      }
+    });
+  });
+
+  it('leaves a tick to other replicas while the application shuts down, and runs it if none does', async () => {
+    @Injectable()
+    class Jobs {
+      @Timeout(60_000)
+      @OnOneInstance()
+      async shared(replica: string): Promise<void> {
+        runs.push(`${key()} on the replica that ${replica}`);
+      }
+
+      @Timeout(60_000)
+      @OnOneInstance()
+      async alone(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    const backend = new MemoryBackend();
+    const log = new Log();
+    const replica = () => start({ imports: [LockModule.forRoot({ backend })], providers: [Jobs] }, log);
+    const [leaving, staying] = [await replica(), await replica()];
+    void leaving.get(LockService).drain();
+    const jobs = leaving.get(Jobs);
+    await Promise.all([jobs.shared('leaves'), jobs.alone(), staying.get(Jobs).shared('stays')]);
+    expect([runs, log.errors]).toEqual([['Jobs.shared@start on the replica that stays', 'Jobs.alone@start'], []]);
+    await leaving.get(LockService).close();
+    await jobs.alone();
+    expect([runs.length, log.errors]).toEqual([2, []]);
+  });
+
+  it('runs a tick that it has won, although the application begins to shut down', async () => {
+    let closing: Promise<void> | undefined;
+    @Injectable()
+    class Jobs {
+      @Interval(50)
+      @OnOneInstance()
+      @WithoutOverlapping()
+      async report(): Promise<void> {
+        runs.push('ran');
+      }
+    }
+    class SlowBackend extends MemoryBackend {
+      override claim(request: ClaimRequest): BackendClaim {
+        const claim = super.claim(request);
+        const attempt: BackendClaim['attempt'] = async (options) => {
+          const status = await claim.attempt(options);
+          closing ??= app.get(LockService).drain();
+          await sleep(50);
+          return status;
+        };
+        return { ...claim, attempt };
+      }
+    }
+    const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: new SlowBackend() })];
+    const log = new Log();
+    const app = await start({ imports, providers: [Jobs] }, log);
+    await until(() => closing !== undefined);
+    await closing;
+    expect([runs, log.errors]).toEqual([['ran'], []]);
+  });
+
+  it('fails the start without a LockModule, and if two classes have a job with one name', async () => {
+    const jobs = (): Type => {
+      @Injectable()
+      class Tasks {
+        @Interval(50)
+        @OnOneInstance()
+        async handleCron(): Promise<void> {}
+      }
+      return Tasks;
+    };
+    const schedule = ScheduleModule.forRoot();
+    await expect(start({ imports: [schedule], providers: [jobs()] })).rejects.toThrow(
+      /^Tasks\.handleCron needs the lock service 'default', .* Import LockModule/,
+    );
+    const imports = [schedule, LockModule.forRoot()];
+    await expect(start({ imports, providers: [jobs(), jobs()] })).rejects.toThrow(
+      'Two classes have a job with the name Tasks.handleCron. Set another key in one of them.',
+    );
+  });
+});
+
+describe('@WithoutOverlapping', () => {
+  it.each([
+    ['alone', () => []],
+    ['with @OnOneInstance', () => [OnOneInstance()]],
+  ])('skips ticks while an earlier run goes on in any replica: %s', async (_name, others) => {
+    let running = 0;
+    let most = 0;
+    class Jobs {
+      async long(): Promise<void> {
+        running += 1;
+        most = Math.max(most, running);
+        runs.push('ran');
+        await sleep(120);
+        running -= 1;
+      }
+    }
+    decorate(Jobs, 'long', [WithoutOverlapping(), ...others(), Interval(50)]);
+    await startReplicas(2, [Jobs]);
+    await until(() => runs.length >= 4);
+    expect(most).toBe(1);
+  });
+});

@@ -1,0 +1,399 @@
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { type INestApplication, Injectable, type Provider, type Type } from '@nestjs/common';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { CronTime } from 'cron';
+import {
+  currentTick,
+  LockConfigError,
+  type LockEvent,
+  LockModule,
+  LockService,
+  OnOneInstance,
+  type OnOneInstanceOptions,
+  WithoutOverlapping,
+} from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { giveLocks } from 'nestjs-locked/testing';
+import { NightlyImport } from '../../sample/00-readme/nightly-import.js';
+import { OrderArchive } from '../../sample/00-readme/orders.js';
+import { Network } from '../support/world.js';
+import { create, Log } from '../support/apps.js';
+
+const SECOND = 1_000;
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+
+/** Replicas of an application on a backend that keeps its data, with the timers of jest. */
+class Shop {
+  /** The planned time of each run, such as `'24 06:00:00'`. */
+  readonly runs: string[] = [];
+  readonly events: (LockEvent & { readonly type: 'tick' })[] = [];
+  readonly log = new Log();
+  readonly replicas: { readonly app: INestApplication; readonly network: Network }[] = [];
+  work = async (): Promise<unknown> => undefined;
+  leaseMs: number | undefined;
+
+  constructor(private readonly memory = new MemoryBackend({ expires: true })) {}
+
+  job(options: OnOneInstanceOptions = {}, expression = '0 6 * * *', apart: MethodDecorator = () => undefined): Type {
+    const run = (): Promise<unknown> => {
+      this.runs.push(timeOf(currentTick()));
+      return this.work();
+    };
+    @Injectable()
+    class Reports {
+      @Cron(expression, { timeZone: 'UTC', name: 'send' })
+      @OnOneInstance(options)
+      @apart
+      async send(): Promise<void> {
+        await run();
+      }
+    }
+    return Reports;
+  }
+
+  /** Returns a job whose schedule does not call the method while an earlier call goes on. */
+  waitingJob(expression: string): Type {
+    const { runs, work } = this;
+    @Injectable()
+    class Orders {
+      @Cron(expression, { name: 'poll', waitForCompletion: true })
+      @OnOneInstance()
+      async poll(): Promise<void> {
+        runs.push(timeOf(currentTick()));
+        await work();
+      }
+    }
+    return Orders;
+  }
+
+  async start(...providers: readonly Provider[]): Promise<INestApplication> {
+    const network = new Network(this.memory);
+    const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: network, leaseMs: this.leaseMs })];
+    const app = await create({ imports, providers: [...providers] }, this.log);
+    this.replicas.push({ app, network });
+    app.get(LockService).subscribe((event) => event.type === 'tick' && this.events.push(event));
+    await app.init();
+    await pass(SECOND);
+    return app;
+  }
+
+  /** With `crash`, the backend hears nothing more of the replica. */
+  async stop(how: 'close' | 'crash' = 'close'): Promise<void> {
+    const { app, network } = this.replicas.shift()!;
+    if (how === 'crash') network.fate = () => 'not sent';
+    await Promise.all([app.close(), pass(15 * SECOND)]);
+  }
+
+  get outcomes(): readonly string[] {
+    return this.events.map(({ outcome, plannedAt }) => `${timeOf(plannedAt)} ${outcome}`);
+  }
+}
+
+const timeOf = (date: Date | undefined): string => date?.toISOString().slice(8, 19).replace('T', ' ') ?? 'no tick';
+const pass = (ms: number): Promise<void> => jest.advanceTimersByTimeAsync(ms);
+const passUntil = (time: string): Promise<void> => pass(Date.parse(`2026-12-${time.replace(' ', 'T')}Z`) - Date.now());
+
+/** Lets time pass without a timer, as a blocked event loop does. */
+const block = (ms: number): void => jest.setSystemTime(Date.now() + ms);
+
+let shop: Shop;
+
+describe('a job with @OnOneInstance', () => {
+  beforeEach(() => {
+    jest.useFakeTimers({ now: new Date('2026-12-24T05:59:00Z') });
+    shop = new Shop();
+  });
+  afterEach(async () => {
+    while (shop.replicas.length > 0) await shop.stop();
+    jest.useRealTimers();
+  });
+
+  it('runs its tick late if all replicas were busy', async () => {
+    await shop.start(shop.job());
+    await shop.start(shop.job());
+    block(5 * MINUTE);
+    await pass(2 * MINUTE);
+    expect([shop.runs, shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00'], ['24 06:00:00 done'], []]);
+  });
+
+  it('runs the ticks that the schedule has left out meanwhile, and reports those that are older than 30 s', async () => {
+    await shop.start(shop.job({}, '*/20 * * * * *'));
+    block(65 * SECOND);
+    await pass(20 * SECOND);
+    expect(shop.runs.toSorted()).toEqual(['24 06:00:00', '24 06:00:20']);
+    expect(shop.outcomes.filter((each) => each.endsWith('missed')).toSorted()).toEqual([
+      '24 05:59:20 missed',
+      '24 05:59:40 missed',
+    ]);
+  });
+
+  it('does not make up for the time in which the application had stopped it', async () => {
+    const app = await shop.start(shop.job({}, '*/10 * * * * *'));
+    const job = app.get(SchedulerRegistry).getCronJob('send');
+    await job.stop();
+    await passUntil('24 05:59:35');
+    job.start();
+    await pass(10 * SECOND);
+    expect(shop.outcomes).toEqual(['24 05:59:40 done']);
+  });
+
+  it.each([
+    { backAt: '06:00:25', options: {}, outcome: 'done' },
+    { backAt: '06:00:35', options: {}, outcome: 'missed' },
+    { backAt: '06:04:00', options: { catchUpMs: 5 * MINUTE }, outcome: 'done' },
+    { backAt: '06:06:00', options: { catchUpMs: 5 * MINUTE }, outcome: 'missed' },
+  ])('is $outcome with $options if the backend is back at $backAt', async ({ backAt, options, outcome }) => {
+    await shop.start(shop.job(options));
+    await shop.start(shop.job(options));
+    for (const { network } of shop.replicas) network.fate = () => 'not sent';
+    await passUntil(`24 ${backAt}`);
+    for (const { network } of shop.replicas) network.fate = () => 'answered';
+    await pass(MINUTE);
+    expect([shop.runs.length, shop.outcomes]).toEqual([Number(outcome === 'done'), [`24 06:00:00 ${outcome}`]]);
+    const run = '`Reports.send` of 2026-12-24T06:00:00Z';
+    const overdue = expect.stringContaining(`${run} is overdue, because the backend does not answer.`);
+    expect(shop.log.errors).toEqual(
+      outcome === 'done' ? [] : [overdue, overdue, expect.stringContaining(`${run} ran on no replica.`)],
+    );
+  });
+
+  it('reports a tick for which the backend refuses the login', async () => {
+    await shop.start(shop.job());
+    const error = new LockConfigError('wrong password');
+    shop.replicas[0]!.network.fate = () => {
+      throw error;
+    };
+    await passUntil('24 06:00:01');
+    expect([shop.outcomes, shop.log.errors.at(-1)]).toEqual([['24 06:00:00 unknown'], error]);
+  });
+
+  it('runs its tick once below a decorator that takes seconds, and runs the next call of the application', async () => {
+    const run = (): number => shop.runs.push(timeOf(currentTick()));
+    const slow: MethodDecorator = (_target, _name, descriptor: PropertyDescriptor) => {
+      const method = descriptor.value as () => unknown;
+      descriptor.value = function (this: object) {
+        return new Promise((resolve) => setTimeout(resolve, 5 * SECOND)).then(() => method.call(this));
+      };
+    };
+    @Injectable()
+    class Reports {
+      @Cron('0 6 * * *', { timeZone: 'UTC', name: 'send' })
+      @slow
+      @OnOneInstance()
+      async send(): Promise<void> {
+        run();
+      }
+    }
+    await shop.start(Reports);
+    const app = await shop.start(Reports);
+    await passUntil('24 06:00:06');
+    app.get(SchedulerRegistry).getCronJob('send').setTime(new CronTime('0 5 * * *', 'UTC'));
+    await Promise.all([app.get(Reports).send(), pass(5 * SECOND)]);
+    expect(shop.runs).toEqual(['24 06:00:00', 'no tick']);
+  });
+
+  it('catches up on the latest tick once, and reports those before (recipe "import each night")', async () => {
+    const days: string[] = [];
+    const providers = [
+      NightlyImport,
+      { provide: OrderArchive, useValue: { replaceDay: async (day: string) => days.push(day) } },
+    ];
+    await shop.start(...providers);
+    await shop.stop('crash');
+    await passUntil('26 14:00:00');
+    await Promise.all([shop.start(...providers), shop.start(...providers)]);
+    await shop.stop();
+    await shop.start(...providers);
+    await pass(MINUTE);
+    expect([days, shop.outcomes.toSorted()]).toEqual([['2026-12-25'], ['25 03:00:00 missed', '26 03:00:00 done']]);
+  });
+
+  it.each([
+    { what: 'a changed expression', expression: '30 6 * * *' },
+    { what: 'a new name', key: 'other' },
+  ])('does not run a tick from before the deploy of $what', async ({ expression, key }) => {
+    await shop.start(shop.job({ catchUpMs: HOUR }));
+    await passUntil('24 06:45:00');
+    await shop.start(shop.job({ catchUpMs: HOUR, key }, expression));
+    await pass(MINUTE);
+    expect(shop.outcomes).toEqual(['24 06:00:00 done']);
+  });
+
+  it('does not catch up on a backend that forgets the keys of a process, and says so', async () => {
+    shop = new Shop(new MemoryBackend());
+    await shop.start(shop.job({ catchUpMs: HOUR }));
+    await passUntil('24 06:10:00');
+    await shop.stop();
+    await shop.start(shop.job({ catchUpMs: HOUR }));
+    expect([shop.runs.length, shop.log.warnings[0]]).toEqual([1, expect.stringContaining('catchUpMs cannot catch up')]);
+  });
+
+  it.each([
+    { crashRetries: 0, outcomes: ['died'] },
+    { crashRetries: 1, outcomes: ['died', 'done'] },
+  ])('reports a run that died, once, with crashRetries: $crashRetries', async ({ crashRetries, outcomes }) => {
+    for (let replicas = 0; replicas < 3; replicas += 1) await shop.start(shop.job({ crashRetries }));
+    shop.work = () => new Promise(() => undefined);
+    await passUntil('24 06:00:41');
+    shop.work = async () => undefined;
+    await shop.stop('crash');
+    await pass(2 * MINUTE);
+    expect(shop.runs).toEqual(Array(1 + crashRetries).fill('24 06:00:00'));
+    expect(shop.events.map(({ outcome }) => outcome)).toEqual(outcomes);
+    expect(shop.log.errors).toEqual([
+      expect.stringMatching(/^`Reports.send` of \S+ died with \S+ \(pid \d+\) after 40 s\./),
+    ]);
+  });
+
+  it('repeats a run that died, although its lock of @WithoutOverlapping outlives it', async () => {
+    shop.leaseMs = 2 * MINUTE;
+    const job = () => shop.job({ crashRetries: 1 }, '0 6 * * *', WithoutOverlapping() as MethodDecorator);
+    await shop.start(job());
+    await shop.start(job());
+    shop.work = () => new Promise(() => undefined);
+    await passUntil('24 06:00:01');
+    shop.work = async () => undefined;
+    await shop.stop('crash');
+    await pass(3 * MINUTE);
+    expect(shop.outcomes).toEqual(['24 06:00:00 died', '24 06:00:00 done']);
+  });
+
+  it('reports a run that died, although no replica lives for half a minute', async () => {
+    await shop.start(shop.job());
+    shop.work = () => new Promise(() => undefined);
+    await passUntil('24 06:00:10');
+    for (let starts = 0; starts < 5; starts += 1) {
+      await shop.stop('crash');
+      await shop.start(shop.job());
+      await pass(11 * SECOND);
+    }
+    expect(shop.outcomes).toEqual(['24 06:00:00 died']);
+  });
+
+  it('does not take a run for dead that is long, has failed, or has ended before a deploy', async () => {
+    await shop.start(shop.job({ crashRetries: 1 }));
+    await shop.start(shop.job({ crashRetries: 1 }));
+    shop.work = () => new Promise((_, reject) => setTimeout(reject, 3 * MINUTE, new Error('out of paper')));
+    await passUntil('24 06:03:01');
+    await shop.stop();
+    await shop.start(shop.job({ crashRetries: 1 }));
+    await pass(2 * MINUTE);
+    expect([shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00 failed'], [new Error('out of paper')]]);
+  });
+
+  it('runs a tick whose key another replica had for a moment, without knowing it', async () => {
+    await shop.start(shop.job());
+    await shop.start(shop.job());
+    const { network } = shop.replicas[0]!;
+    network.fate = (call) => (call === 'attempt' ? 'reply lost' : 'answered');
+    await passUntil('24 06:00:01');
+    await shop.stop();
+    await pass(MINUTE);
+    expect(shop.outcomes).toEqual(['24 06:00:00 done']);
+  });
+
+  it('does not repeat a run that died long ago, or while the application has stopped the job', async () => {
+    await shop.start(shop.job({ crashRetries: 1 }));
+    const app = await shop.start(shop.job({ crashRetries: 1 }));
+    shop.work = () => new Promise(() => undefined);
+    await passUntil('24 06:00:01');
+    await app.get(SchedulerRegistry).getCronJob('send').stop();
+    await shop.stop('crash');
+    await pass(2 * MINUTE);
+    await shop.start(shop.job({ crashRetries: 1 }));
+    await pass(MINUTE);
+    expect([shop.runs.length, shop.outcomes]).toEqual([1, ['24 06:00:00 died']]);
+  });
+
+  it('does not catch up on the times that the application has replaced', async () => {
+    const app = await shop.start(shop.job({ catchUpMs: HOUR }));
+    app.get(SchedulerRegistry).getCronJob('send').setTime(new CronTime('5 6 * * *', 'UTC'));
+    await passUntil('24 06:10:00');
+    await shop.start(shop.job({ catchUpMs: HOUR }));
+    expect([shop.outcomes, shop.log.warnings]).toEqual([['24 06:05:00 done'], [expect.stringContaining('setTime')]]);
+  });
+
+  it('catches up on one tick after a restart, also if several are younger than 30 s', async () => {
+    await shop.start(shop.job({}, '*/10 * * * * *'));
+    await shop.stop();
+    await passUntil('24 05:59:32');
+    await shop.start(shop.job({}, '*/10 * * * * *'));
+    await passUntil('24 05:59:55');
+    expect(shop.runs).toEqual(['24 05:59:30', '24 05:59:40', '24 05:59:50']);
+    expect(shop.outcomes).toContain('24 05:59:20 missed');
+  });
+
+  describe('and waitForCompletion', () => {
+    it('makes up only for the latest tick', async () => {
+      shop.work = () => new Promise((resolve) => setTimeout(resolve, 3 * SECOND));
+      await shop.start(shop.waitingJob('*/10 * * * * *'));
+      block(22 * SECOND);
+      await pass(10 * SECOND);
+      expect(shop.runs).toEqual(['24 05:59:30']);
+    });
+
+    it('reports the ticks of an outage, and runs the latest one', async () => {
+      await shop.start(shop.waitingJob('* * * * *'));
+      const { network } = shop.replicas[0]!;
+      network.fate = () => 'not sent';
+      await passUntil('24 06:02:10');
+      network.fate = () => 'answered';
+      await passUntil('24 06:02:50');
+      expect(shop.outcomes.toSorted()).toEqual(['24 06:00:00 missed', '24 06:01:00 missed', '24 06:02:00 done']);
+    });
+
+    it('reports the ticks during a long run as skipped', async () => {
+      shop.work = () => new Promise((resolve) => setTimeout(resolve, 150 * SECOND));
+      await shop.start(shop.waitingJob('* * * * *'));
+      await passUntil('24 06:02:50');
+      expect(shop.outcomes).toEqual(['24 06:01:00 skipped', '24 06:02:00 skipped', '24 06:00:00 done']);
+    });
+
+    it.each(['stop', 'setTime'] as const)('runs no tick of its expression after %s', async (method) => {
+      const app = await shop.start(shop.waitingJob('* * * * *'));
+      await app.get(SchedulerRegistry).getCronJob('poll')[method](new CronTime('0 7 * * *', 'UTC'));
+      await pass(3 * MINUTE);
+      expect(shop.outcomes).toEqual([]);
+    });
+  });
+
+  it('runs with a mock in the place of the lock service', async () => {
+    const job = shop.job();
+    await giveLocks(new job(), { run: jest.fn() } as never).send();
+    expect(shop.runs).toHaveLength(1);
+  });
+
+  it('says for which run @WithoutOverlapping skips a tick', async () => {
+    const logged = jest.spyOn(shop.log, 'log');
+    await shop.start(shop.job({}, '* * * * *', WithoutOverlapping() as MethodDecorator));
+    shop.work = () => new Promise((resolve) => setTimeout(resolve, 90 * SECOND));
+    await passUntil('24 06:01:40');
+    expect(shop.events).toMatchObject([
+      { outcome: 'skipped', ranMs: MINUTE, owner: { pid: process.pid } },
+      { outcome: 'done' },
+    ]);
+    expect(logged.mock.lastCall).toEqual([
+      expect.stringMatching(/of \S+T06:01:00\S+, because the run of \S+T06:00:00\S+ is still going on at /),
+      'LockModule',
+    ]);
+  });
+
+  it('has no tick if the application calls the method', async () => {
+    const job = shop.job();
+    await (await shop.start(job)).get(job).send();
+    expect([shop.runs, shop.events]).toEqual([['no tick'], []]);
+  });
+
+  it('fails the start with a wrong option', async () => {
+    @Injectable()
+    class Often {
+      @Interval(MINUTE)
+      @OnOneInstance({ catchUpMs: HOUR })
+      async poll(): Promise<void> {}
+    }
+    await expect(shop.start(Often)).rejects.toThrow('Often.poll: catchUpMs needs @Cron');
+    await expect(shop.start(shop.job({ catchUpMs: '1h' as never }))).rejects.toThrow('catchUpMs must be from 0 to');
+    await expect(shop.start(shop.job({ crashRetries: -1 }))).rejects.toThrow('crashRetries must be a whole number');
+  });
+});

@@ -1,0 +1,427 @@
+import { EventEmitter, on, once } from 'node:events';
+import { Readable } from 'node:stream';
+import { ReadableStream } from 'node:stream/web';
+import { describe, expect, it } from '@jest/globals';
+import { Controller, Get, Injectable, StreamableFile, UseInterceptors } from '@nestjs/common';
+import { Observable, of } from 'rxjs';
+import {
+  LockConfigError,
+  Locked,
+  LockInterceptor,
+  LockLostError,
+  LockModule,
+  LockReentrancyError,
+  LockService,
+  LockUnavailableError,
+} from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { systemClock } from '../../lib/core/clock.js';
+import {
+  aMoment,
+  emptyQueue,
+  errorOf,
+  held,
+  lose,
+  queueOf,
+  Room,
+  serve,
+  start,
+  startWith,
+  until,
+} from '../support/apps.js';
+
+const keyNow = (): string | undefined => LockService.current()?.key;
+
+let room = new Room();
+
+/** A source of two items that records its steps. */
+class Source {
+  steps: string[] = [];
+
+  async *items(): AsyncGenerator<unknown, string, unknown> {
+    this.steps.push('start');
+    try {
+      const sent = yield keyNow();
+      await aMoment();
+      this.steps.push(`sent ${String(sent)}`);
+      yield keyNow();
+      return 'returned';
+    } catch (error) {
+      this.steps.push('catch');
+      throw error;
+    } finally {
+      await aMoment();
+      this.steps.push(`finally under ${keyNow()}`);
+    }
+  }
+}
+
+/** An iterable with other members, such as a database cursor. */
+class Cursor implements AsyncIterable<unknown> {
+  #closed = false;
+
+  constructor(private readonly source: Source) {}
+
+  [Symbol.asyncIterator](): AsyncIterator<unknown> {
+    return this.source.items();
+  }
+
+  close(): boolean {
+    return (this.#closed = true);
+  }
+
+  get closed(): boolean {
+    return this.#closed;
+  }
+}
+
+@Injectable()
+class Catalogue {
+  source = new Source();
+
+  @Locked('items')
+  async *items(): AsyncGenerator<unknown, string, unknown> {
+    return yield* this.source.items();
+  }
+
+  @Locked('items')
+  async promised(): Promise<AsyncGenerator<unknown, string, unknown>> {
+    return this.source.items();
+  }
+
+  // Only a generator function is known to return an iterable before it is called. So this call returns a promise.
+  @Locked('items')
+  plain(): AsyncIterable<unknown> {
+    return this.source.items();
+  }
+
+  @Locked('items')
+  async cursor(): Promise<Cursor> {
+    return new Cursor(this.source);
+  }
+
+  @Locked('items')
+  async frozen(): Promise<AsyncIterable<unknown>> {
+    return Object.freeze({ [Symbol.asyncIterator]: () => this.source.items() });
+  }
+
+  /** Returns an iterator whose `next` settles when `room` opens, even if `return` was called before. */
+  @Locked('items')
+  async rooms(): Promise<AsyncIterable<string>> {
+    const next = async (): Promise<IteratorResult<string>> => {
+      await room.stay();
+      return { done: false, value: 'left' };
+    };
+    return { [Symbol.asyncIterator]: () => ({ next, return: async () => ({ done: true, value: undefined }) }) };
+  }
+
+  @Locked((key: string) => key, { waitMs: 0 })
+  async *keyed(_key: string): AsyncGenerator<unknown> {
+    yield* this.source.items();
+  }
+
+  @Locked('items', { onLost: 'ignore' })
+  async *careless(): AsyncGenerator<unknown> {
+    yield* this.source.items();
+  }
+}
+
+const iterables: Record<string, (catalogue: Catalogue) => Promise<AsyncIterable<unknown>>> = {
+  'an async generator': async (catalogue) => catalogue.items(),
+  'a promise of an async generator': (catalogue) => catalogue.promised(),
+  'an async iterable of a normal method': (catalogue) => catalogue.plain() as never,
+  'a promise of a frozen iterable': (catalogue) => catalogue.frozen(),
+  'a promise of an iterable with other members': (catalogue) => catalogue.cursor(),
+};
+
+describe.each(Object.entries(iterables))('%s', (_way, open) => {
+  it('holds the lock until it has ended', async () => {
+    const [from, locks] = await startWith(Catalogue);
+    const seen: unknown[] = [];
+    for await (const item of await open(from)) {
+      seen.push(item, await queueOf(locks, 'items'));
+      expect(keyNow()).toBeUndefined();
+    }
+    expect(seen).toEqual(['items', held, 'items', held]);
+    expect(await queueOf(locks, 'items')).toEqual(emptyQueue);
+    expect(from.source.steps).toEqual(['start', 'sent undefined', 'finally under items']);
+  });
+
+  it('holds the lock until the loop breaks, and runs its finally blocks before the release', async () => {
+    const [from, locks] = await startWith(Catalogue);
+    for await (const _ of await open(from)) break;
+    expect(await queueOf(locks, 'items')).toEqual(emptyQueue);
+    expect(from.source.steps).toEqual(['start', 'finally under items']);
+  });
+});
+
+describe('an async generator method', () => {
+  it('acquires the lock at the first item, and passes on values, results and errors', async () => {
+    const [from, locks] = await startWith(Catalogue);
+    const items = from.items();
+    await aMoment();
+    expect([from.source.steps, await queueOf(locks, 'items')]).toEqual([[], emptyQueue]);
+    expect(await items.next()).toEqual({ done: false, value: 'items' });
+    expect(await queueOf(locks, 'items')).toEqual(held);
+    await items.next('hello');
+    expect(from.source.steps.at(-1)).toBe('sent hello');
+    expect(await items.next()).toEqual({ done: true, value: 'returned' });
+    expect(await items.next()).toEqual({ done: true, value: undefined });
+
+    const thrown = new Error('mine');
+    const failing = from.items();
+    await failing.next();
+    expect(await errorOf(failing.throw(thrown))).toBe(thrown);
+    expect(from.source.steps).toContain('catch');
+    expect(await queueOf(locks, 'items')).toEqual(emptyQueue);
+  });
+
+  it('never acquires the lock if it is ended before its first item', async () => {
+    const [from, locks] = await startWith(Catalogue);
+    const other = await locks.acquire('items');
+    expect(await from.items().return('early')).toEqual({ done: true, value: 'early' });
+    await other.release();
+    expect(from.source.steps).toEqual([]);
+  });
+
+  it('leaves the queue and is not called if it is ended while it waits', async () => {
+    const [from, locks] = await startWith(Catalogue);
+    const other = await locks.acquire('items');
+    const items = from.items();
+    const first = items.next();
+    await until(async () => (await queueOf(locks, 'items')).waiters === 1);
+    const left = items.return('early');
+    expect(await first).toEqual({ done: true, value: undefined });
+    expect(await left).toEqual({ done: true, value: 'early' });
+    expect(await queueOf(locks, 'items')).toEqual(held);
+    await other.release();
+    expect([from.source.steps, await queueOf(locks, 'items')]).toEqual([[], emptyQueue]);
+  });
+
+  it('releases the lock and is not called if it is ended in the turn of the grant', async () => {
+    const [from, locks] = await startWith(Catalogue);
+    const items = from.items();
+    locks.subscribe(({ type }) => {
+      if (type === 'acquired') queueMicrotask(() => void items.return('early'));
+    });
+    expect(await items.next()).toEqual({ done: true, value: undefined });
+    expect([from.source.steps, await queueOf(locks, 'items')]).toEqual([[], emptyQueue]);
+  });
+
+  it('rejects at the first item if the key is locked or invalid, or without a lock service', async () => {
+    const [from, locks] = await startWith(Catalogue);
+    const other = await locks.acquire('busy');
+    expect(await errorOf(from.keyed('busy').next())).toBeInstanceOf(LockUnavailableError);
+    expect(await errorOf(from.keyed('').next())).toBeInstanceOf(LockConfigError);
+    expect(await errorOf(new Catalogue().items().next())).toBeInstanceOf(LockConfigError);
+    await other.release();
+  });
+
+  it("rejects with LockLostError after a loss and runs its finally blocks, unless onLost is 'ignore'", async () => {
+    const [from, locks] = await startWith(Catalogue);
+    const items = from.items();
+    await items.next();
+    await lose(locks, 'items');
+    expect(await errorOf(items.next())).toBeInstanceOf(LockLostError);
+    expect(from.source.steps.map((step) => step.split(' ')[0])).toEqual(['start', 'finally']);
+    expect(await items.next()).toEqual({ done: true, value: undefined });
+
+    const careless = from.careless();
+    await careless.next();
+    await lose(locks, 'items');
+    expect((await careless.next()).done).toBe(false);
+    expect((await careless.next()).done).toBe(true);
+  });
+});
+
+describe('a wall clock that jumps', () => {
+  it('does not end a stream, because the lock is in doubt and not lost', async () => {
+    let wall = Date.now();
+    const clock = { ...systemClock, wall: () => wall };
+    const useFactory = (): LockService => new LockService({ backend: new MemoryBackend() }, { clock });
+    const app = await start({ providers: [Catalogue, { provide: LockService, useFactory }] });
+    const items = app.get(Catalogue).items();
+    await items.next();
+    wall += 3_600_000;
+    expect((await items.next()).done).toBe(false);
+    expect((await items.next()).done).toBe(true);
+  });
+});
+
+describe('an iterable that a promise resolves to', () => {
+  it('keeps its other members, holds the lock from the call on, and cannot be iterated again', async () => {
+    const [from, locks] = await startWith(Catalogue);
+    const cursor = await from.cursor();
+    expect(cursor).toBeInstanceOf(Cursor);
+    expect([cursor.closed, cursor.close(), cursor.closed]).toEqual([false, true, true]);
+    expect(await queueOf(locks, 'items')).toEqual(held);
+    for await (const _ of cursor);
+    const again = async (): Promise<void> => {
+      for await (const _ of cursor);
+    };
+    expect(await errorOf(again())).toBeInstanceOf(LockLostError);
+  });
+
+  it('cannot acquire its own key again', async () => {
+    const [from, locks] = await startWith(Catalogue);
+    from.source.items = async function* () {
+      yield await errorOf(locks.acquire('items'));
+      return '';
+    };
+    for await (const error of await from.promised()) expect(error).toBeInstanceOf(LockReentrancyError);
+  });
+});
+
+describe('an iterator that a promise resolves to', () => {
+  it('holds the lock until it is ended, even if its reader only calls next, as GraphQL does for a filter', async () => {
+    const bus = new EventEmitter();
+    @Injectable()
+    class Orders {
+      @Locked('orders')
+      async paid(): Promise<AsyncIterableIterator<unknown>> {
+        return on(bus, 'paid');
+      }
+    }
+    const [orders, locks] = await startWith(Orders);
+    const events = await orders.paid();
+    const event = events.next();
+    bus.emit('paid', 7);
+    expect(await event).toEqual({ done: false, value: [7] });
+    expect(await queueOf(locks, 'orders')).toEqual(held);
+    await events.return!();
+    expect(await queueOf(locks, 'orders')).toEqual(emptyQueue);
+  });
+});
+
+let made: Readable;
+
+async function* chunks(): AsyncGenerator<string> {
+  for (let chunk = 0; chunk < 3; chunk += 1) {
+    yield `chunk ${chunk}\n`;
+    await aMoment();
+  }
+}
+
+function slow(): Readable {
+  made = Readable.from(chunks());
+  return made;
+}
+
+/** Returns a stream of one chunk that stays open until it is destroyed. */
+function endless(): Readable {
+  made = new Readable({ read() {} });
+  made.push('chunk\n');
+  return made;
+}
+
+@Controller()
+class Files {
+  @Get('file')
+  @Locked('file')
+  async file(): Promise<StreamableFile> {
+    return new StreamableFile(slow());
+  }
+
+  @Get('endless')
+  @Locked('file')
+  async endless(): Promise<StreamableFile> {
+    return new StreamableFile(endless());
+  }
+
+  @Locked('file')
+  async web(): Promise<ReadableStream> {
+    const source = endless();
+    return new ReadableStream({ start: (chunks) => chunks.enqueue('chunk'), cancel: () => void source.destroy() });
+  }
+
+  @Get('observable')
+  @Locked('file')
+  observable(): Observable<StreamableFile> {
+    return of(new StreamableFile(slow()));
+  }
+
+  @Get('intercepted')
+  @UseInterceptors(LockInterceptor('file'))
+  intercepted(): StreamableFile {
+    return new StreamableFile(slow());
+  }
+
+  @Get('intercepted-endless')
+  @UseInterceptors(LockInterceptor('file'))
+  interceptedEndless(): StreamableFile {
+    return new StreamableFile(endless());
+  }
+}
+
+const files = { imports: [LockModule.forRoot()], controllers: [Files] };
+
+describe('a streamed response', () => {
+  it.each(['file', 'observable', 'intercepted'])('holds the lock until its end: %s', async (path) => {
+    const get = await serve(files);
+    const locks = get.app.get(LockService);
+    const ends: { holders: number }[] = [];
+    locks.subscribe(({ type }) => {
+      if (type === 'released') ends.push({ holders: made.readableEnded ? 0 : 1 });
+    });
+    const answer = await get(`/${path}`);
+    expect([answer.status, await answer.text()]).toEqual([200, 'chunk 0\nchunk 1\nchunk 2\n']);
+    await until(() => ends.length > 0);
+    expect(ends).toEqual([{ holders: 0 }]);
+    expect(await queueOf(locks, 'file')).toEqual(emptyQueue);
+  });
+
+  it.each(['endless', 'intercepted-endless'])('holds the lock until the client disconnects: %s', async (path) => {
+    const get = await serve(files);
+    const locks = get.app.get(LockService);
+    const client = new AbortController();
+    const answer = await get(`/${path}`, { signal: client.signal });
+    await answer.body!.getReader().read();
+    expect(await queueOf(locks, 'file')).toEqual(held);
+    client.abort();
+    await until(async () => (await queueOf(locks, 'file')).holders === 0);
+    expect(made.destroyed).toBe(true);
+  });
+
+  it('is destroyed when the lock is lost, without an unhandled error if it has no reader', async () => {
+    const [controller, locks] = await startWith(Files);
+    await controller.endless();
+    await lose(locks, 'file');
+    await until(() => made.destroyed);
+    const failed = once((await controller.endless()).getStream().resume(), 'error');
+    await lose(locks, 'file');
+    expect(await failed).toEqual([expect.any(LockLostError)]);
+
+    const reader = (await controller.web()).getReader();
+    await reader.read();
+    const reading = errorOf(reader.read());
+    await lose(locks, 'file');
+    expect(await reading).toBeInstanceOf(LockLostError);
+    await until(() => made.destroyed);
+  });
+});
+
+describe('an iterator that is ended before a call of next has settled', () => {
+  it('holds the lock until that call has settled', async () => {
+    room = new Room();
+    const [source, locks] = await startWith(Catalogue);
+    const first = (await source.rooms())[Symbol.asyncIterator]();
+    const asked = first.next();
+    await until(() => room.visits === 1);
+    expect(await first.return!()).toEqual({ done: true, value: undefined });
+    expect(await queueOf(locks, 'items')).toEqual(held);
+    room.open();
+    expect(await asked).toEqual({ done: false, value: 'left' });
+    await until(async () => (await queueOf(locks, 'items')).holders === 0);
+    expect(await first.next()).toEqual({ done: true, value: undefined });
+  });
+});
+
+describe('a web stream', () => {
+  it('releases the lock and destroys its source if it is cancelled', async () => {
+    const { app } = await serve(files);
+    const stream = await app.get(Files).web();
+    await stream.cancel();
+    await until(async () => (await queueOf(app.get(LockService), 'file')).holders === 0);
+    await until(() => made.destroyed);
+  });
+});

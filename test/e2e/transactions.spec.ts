@@ -1,0 +1,203 @@
+import { Readable } from 'node:stream';
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import { Controller, Get, Injectable, type Type, UseInterceptors } from '@nestjs/common';
+import { Observable, of } from 'rxjs';
+import {
+  LockConfigError,
+  Locked,
+  LockInterceptor,
+  LockModule,
+  LockService,
+  type LockTransactions,
+} from 'nestjs-locked';
+import { Log, problemsOf, serve, start } from '../support/apps.js';
+
+let steps: string[] = [];
+/** Writes down when transactions begin and end. */
+const transactions: LockTransactions = {
+  checkLocking: () => undefined,
+  run: async (_lock, body) => {
+    steps.push('begin');
+    try {
+      const value = await body();
+      steps.push('commit');
+      return value;
+    } catch (error) {
+      steps.push('rollback');
+      throw error;
+    }
+  },
+};
+const imports = [LockModule.forRoot({ transactions })];
+
+beforeEach(() => {
+  steps = [];
+});
+
+describe('a method with transaction: true', () => {
+  it('fails the start if its result does not end with the method', async () => {
+    @Injectable()
+    class Reports {
+      @Locked('report', { transaction: true })
+      rows(): Observable<number> {
+        return of(1);
+      }
+
+      @Locked('report', { transaction: true })
+      async *lines(): AsyncGenerator<string> {
+        yield 'line';
+      }
+    }
+    expect(await problemsOf({ imports, providers: [Reports] })).toEqual([
+      'Reports.rows: with transaction: true, the method must return a promise',
+      'Reports.lines: with transaction: true, the method must return a promise',
+    ]);
+  });
+
+  it.each([
+    ['a stream', () => Readable.from(['row'])],
+    ['an Observable', () => of(1)],
+  ])('is rolled back if its promise resolves with %s', async (_name, result) => {
+    @Injectable()
+    class Reports {
+      @Locked('report', { transaction: true })
+      async read(): Promise<unknown> {
+        return result();
+      }
+    }
+    const app = await start({ imports, providers: [Reports] });
+    await expect(app.get(Reports).read()).rejects.toBeInstanceOf(LockConfigError);
+    expect(steps).toEqual(['begin', 'rollback']);
+  });
+});
+
+describe('a decorator above @Locked', () => {
+  type Method = (this: unknown, ...args: unknown[]) => Promise<unknown>;
+  const replace =
+    (wrap: (method: Method) => Method): MethodDecorator =>
+    (_target, _name, descriptor: PropertyDescriptor) => {
+      descriptor.value = wrap(descriptor.value as Method);
+    };
+  /** A decorator whose wrapper has the call in its source text. */
+  const Calling = (call: string): MethodDecorator =>
+    replace((method) => new Function('method', `return async function (...args) { ${call}; }`)(method) as Method);
+
+  const Transactional = Calling('database.transaction(method)');
+  const Measured = Calling('apm.startTransaction(); method()');
+
+  /** Starts an application with the class, and returns the methods for which the start-up check has warned. */
+  async function warnedFor(type: Type): Promise<string[]> {
+    // As in an application with @nestjs-cls/transactional.
+    class TransactionHost {
+      withoutTransaction(): void {}
+    }
+    const log = new Log();
+    await start({ imports: [LockModule.forRoot()], providers: [type, TransactionHost] }, log);
+    return log.warnings.flatMap((warning) => warning.match(/(?<=\w\.)\w+(?=: a decorator above)/g) ?? []);
+  }
+
+  it.each([
+    ['this.db.runTransaction(method)', true],
+    ['transaction(method)', true],
+    ['(0, orm.withTransaction)(method)', true],
+    ['prisma.$transaction(method)', true],
+    ['pool.executeTransaction(method)', true],
+    ['session.startTransaction(); await method(); await session.commitTransaction()', true],
+    ['const transaction = apm.startTransaction(); await method(); transaction.end()', false],
+    ['newrelic.startBackgroundTransaction(method)', false],
+    ['apm.setTransactionName(method.name); sentry.getTransaction()', false],
+  ])('seems to open a transaction if it calls %s: %j', async (call, expected) => {
+    @Injectable()
+    class Wallet {
+      @Calling(call)
+      @Locked('a')
+      async pay(): Promise<void> {}
+    }
+    expect(await warnedFor(Wallet)).toEqual(expected ? ['pay'] : []);
+  });
+
+  it('may be a Proxy, which counts as a transaction unless one stands below the lock decorator', async () => {
+    const Proxied = replace((method) => new Proxy(method, {}));
+    @Injectable()
+    class Wallet {
+      @Proxied
+      @Locked('a')
+      async wrong(): Promise<void> {}
+
+      @Proxied
+      @Locked('a')
+      @Proxied
+      async right(): Promise<void> {}
+    }
+    expect(await warnedFor(Wallet)).toEqual(['wrong']);
+  });
+
+  it('is a warning at start-up if it seems to open a transaction, also above another decorator', async () => {
+    @Injectable()
+    class Wallet {
+      @Transactional
+      @Locked('a')
+      async next(): Promise<void> {}
+
+      @Transactional
+      @Measured
+      @Locked('a')
+      async over(): Promise<void> {}
+
+      @Transactional
+      @Locked('b')
+      @Locked('a')
+      async twice(): Promise<void> {}
+
+      @Measured
+      @Locked('a')
+      @Transactional
+      async right(): Promise<void> {}
+    }
+    expect(await warnedFor(Wallet)).toEqual(['next', 'over', 'twice']);
+  });
+});
+
+describe('LockInterceptor with transaction: true', () => {
+  @Controller()
+  @UseInterceptors(LockInterceptor('orders', { transaction: true }))
+  class OrderController {
+    @Get('done')
+    async done(): Promise<string> {
+      steps.push('done');
+      return 'done';
+    }
+
+    @Get('fails')
+    async fails(): Promise<string> {
+      throw new Error('out of stock');
+    }
+  }
+
+  it('commits after the handler, and rolls back if it fails', async () => {
+    const client = await serve({ imports, controllers: [OrderController] });
+    expect(await (await client('/done')).text()).toBe('done');
+    expect((await client('/fails')).status).toBe(500);
+    expect(steps).toEqual(['begin', 'done', 'commit', 'begin', 'rollback']);
+  });
+
+  it('fails the start without the option transactions', async () => {
+    expect(await problemsOf({ imports: [LockModule.forRoot()], controllers: [OrderController] })).toEqual([
+      expect.stringMatching(/^LockInterceptor in \w+ has transaction: true, but its LockModule has no option/),
+    ]);
+  });
+
+  it('sends what the Observable of onBusy emits', async () => {
+    @Controller()
+    class RateController {
+      @Get()
+      @UseInterceptors(LockInterceptor('rates', { transaction: true, onBusy: () => of('cached') }))
+      async read(): Promise<string> {
+        return 'computed';
+      }
+    }
+    const client = await serve({ imports, controllers: [RateController] });
+    await client.app.get(LockService).acquire('rates');
+    expect(await (await client('/')).text()).toBe('cached');
+  });
+});

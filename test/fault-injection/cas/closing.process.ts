@@ -1,0 +1,28 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type LockError, LockManager } from '../../../lib/index.js';
+import { type Address, openBackend } from '../../support/backend-address.js';
+
+/** What the process tells its parent: how its lock went, and what keeps it alive although it has no work. */
+export type Report = 'was held' | LockError['code'] | readonly string[];
+
+export interface Arguments {
+  readonly address: Address;
+  readonly waitMs: number;
+}
+
+/** How long the process may live after its last lock is released, in milliseconds. */
+const GRACE_MS = 5_000;
+const LEASE_MS = 1_500;
+
+const { address, waitMs } = JSON.parse(process.argv[2]!) as Arguments;
+const locks = new LockManager({ backend: await openBackend(address) });
+const report = await locks
+  .run('key', { leaseMs: LEASE_MS, waitMs }, async (lock): Promise<Report> => {
+    await sleep(2 * LEASE_MS);
+    lock.assertHeld();
+    return 'was held';
+  })
+  .catch((error: LockError): Report => error.code);
+process.send!(report);
+// The process never closes its manager. This timer does not keep it alive.
+setTimeout(() => process.send!(process.getActiveResourcesInfo(), () => process.exit(1)), GRACE_MS).unref();

@@ -1,0 +1,99 @@
+import { type ChildProcess, fork } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { CasBackend, MemoryStore } from '../../../lib/cas/index.js';
+import { LockBackendError, LockManager } from '../../../lib/core/index.js';
+import { type Address, openBackend } from '../../support/backend-address.js';
+import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
+import { freePort } from '../../support/free-port.js';
+import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
+import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
+import { TcpProxy } from '../../support/tcp-proxy.js';
+import { until } from '../../support/until.js';
+import type { Arguments, Report } from './closing.process.js';
+
+it('a manager that closes in the minHoldMs of a key frees it when that is over, and not when the lease is', async () => {
+  const store = new MemoryStore();
+  const open = (leaseMs: number): LockManager => new LockManager({ backend: new CasBackend({ store }), leaseMs });
+  const [closing, other] = [open(60_000), open(10_000)];
+  const startedAt = performance.now();
+  await closing.run('job', { minHoldMs: 1_000 }, () => undefined);
+  const next = other.acquire('job', { waitMs: 30_000 });
+  await closing.close();
+  await (await next).release();
+  expect(performance.now() - startedAt).toBeGreaterThan(950);
+  await other.close();
+});
+
+describe.each([
+  { name: 'PostgreSQL', start: startPostgres, addressOf: (port: number): Address => ({ kind: 'postgres', port }) },
+  { name: 'MariaDB', start: startMariaDb, addressOf: (port: number): Address => ({ kind: 'mysql', port }) },
+  { name: 'etcd', start: startEtcd, addressOf: (port: number): Address => ({ kind: 'etcd', ports: [port] }) },
+])('on $name', ({ start, addressOf }) => {
+  let server: PostgresServer | MariaDbServer | EtcdServer;
+  beforeAll(async () => {
+    server = await start();
+  });
+  afterAll(() => server.stop());
+
+  it('a manager closes at once if its requests were never sent, because no server listens', async () => {
+    const locks = new LockManager({ backend: await openBackend(addressOf(await freePort())) });
+    await expect(locks.acquire('a', { waitMs: 0 })).rejects.toThrow(/ECONNREFUSED/);
+    const startedAt = performance.now();
+    await locks.close();
+    expect(performance.now() - startedAt).toBeLessThan(3_000);
+  });
+
+  it('a manager closes without an error while its first request still connects, and no server listens', async () => {
+    const locks = new LockManager({ backend: await openBackend(addressOf(await freePort())) });
+    const asked = expect(locks.inspect('a')).rejects.toBeInstanceOf(LockBackendError);
+    await locks.close();
+    await asked;
+  });
+
+  it('a process waits for its lock, keeps it, and then ends although its manager is open', async () => {
+    const locks = new LockManager({ backend: await openBackend(addressOf(server.port)) });
+    const held = await locks.acquire('key');
+    const ended = run({ address: addressOf(server.port), waitMs: 20_000 });
+    await until('the process waits for the lock', async () => (await locks.inspect('key')).waiters.length === 1);
+    await held.release();
+    expect(await ended).toEqual({ code: 0, reports: ['was held'] });
+    await locks.close();
+  });
+
+  it('a process ends although its manager is open and no server listens', async () => {
+    const ended = run({ address: addressOf(await freePort()), waitMs: 0 });
+    expect(await ended).toEqual({ code: 0, reports: ['LOCK_BACKEND'] });
+  });
+
+  it('a process ends although its connections have died in silence, and the server never closes them', async () => {
+    const proxy = await TcpProxy.start(server.port);
+    const child = forked('silent-connections', addressOf(proxy.port));
+    const ended = once(child, 'exit').then(([code]) => Promise.reject(new Error(`the process ended with ${code}`)));
+    await Promise.race([once(child, 'message'), ended]);
+    for (const direction of [proxy.toServer, proxy.toClient]) direction.holdUpOpenStreams();
+    child.send('cut off');
+    const hung = setTimeout(() => child.kill('SIGKILL'), 20_000);
+    const [code] = await once(child, 'exit');
+    clearTimeout(hung);
+    proxy.close();
+    expect(code).toBe(0);
+  });
+});
+
+async function run(options: Arguments): Promise<{ code: number | null; reports: Report[] }> {
+  const child = forked('closing', options);
+  const reports: Report[] = [];
+  child.on('message', (report) => reports.push(report as Report));
+  const hung = setTimeout(() => child.kill('SIGKILL'), 40_000);
+  const [code] = (await once(child, 'exit')) as [number | null];
+  clearTimeout(hung);
+  return { code, reports };
+}
+
+function forked(program: string, options: object): ChildProcess {
+  return fork(join(import.meta.dirname, `${program}.process.ts`), [JSON.stringify(options)], {
+    execArgv: ['--import', join(import.meta.dirname, '../../support/typescript.mjs')],
+  });
+}

@@ -1,0 +1,175 @@
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
+import { Cluster } from 'ioredis';
+import { createCluster } from 'redis';
+import { type LockManager } from '../../../lib/core/index.js';
+import { clusterBucketOf } from '../../../lib/redis/cluster-buckets.js';
+import { type RedisConnection } from '../../../lib/redis/index.js';
+import { type ClusterSetUp, startRedisCluster } from '../../support/redis-cluster.js';
+import { asks, startRedisProxy } from '../../support/redis-proxy.js';
+import { type RedisServer } from '../../support/redis-server.js';
+import { until } from '../../support/until.js';
+import { clusterNode, OwnRedis, untilWaiting } from '../../support/own-redis.js';
+
+const CLIENTS = ['ioredis', 'node-redis'];
+const LEASE = 20_000;
+/** The tests of a Cluster run one after the other, because they move its hash slots. */
+let setUp: ClusterSetUp;
+let redis: OwnRedis;
+
+async function start(): Promise<void> {
+  setUp = await startRedisCluster();
+  redis = new OwnRedis(setUp.nodes[0]!);
+}
+
+describe('clients of a Cluster', () => {
+  beforeAll(start);
+  afterEach(() => redis.closeAll());
+  afterAll(() => setUp.stop());
+
+  it('return the result of the body if the reply to the release is lost', async () => {
+    const proxies = await Promise.all(setUp.nodes.map((node) => startRedisProxy(node)));
+    const addresses = proxies.map(({ port }) => ({ host: '127.0.0.1', port }));
+    const natMap = Object.fromEntries(setUp.nodes.map(({ port }, index) => [`127.0.0.1:${port}`, addresses[index]!]));
+    const client = new Cluster(addresses, { lazyConnect: true, natMap });
+    const locks = redis.manager({ via: { client } });
+    await locks.run('a', () => 'connected');
+    for (const proxy of proxies) proxy.dropRepliesThenReset(asks('w'));
+    expect(await locks.run('a', () => 'done')).toBe('done');
+    // The call does not wait for the reply.
+    await locks.close();
+    expect(proxies.reduce((lost, { repliesLost }) => lost + repliesLost, 0)).toBeGreaterThan(0);
+    for (const proxy of proxies) proxy.close();
+  });
+
+  it.each(CLIENTS)('of %s are notified although their subscriptions were cut', async (client) => {
+    const both = openTwo(client);
+    await handOver(both);
+    const cut = () => Promise.all(setUp.nodes.map(({ admin }) => admin.call('CLIENT', 'KILL', 'TYPE', 'pubsub')));
+    expect(await handOver(both, { meanwhile: cut })).toBeLessThan(LEASE / 4);
+  });
+
+  it.each(CLIENTS)('of %s are notified after the hash slot has moved', async (client) => {
+    const both = openTwo(client);
+    await handOver(both);
+    await handOver(both.toReversed());
+    const move = async () => (await beginMove('a')).end();
+    expect(await handOver(both, { meanwhile: move })).toBeLessThan(LEASE / 4);
+  });
+
+  it.each(CLIENTS)(
+    'of %s renew and acquire locks while the hash slot moves: MOVED, ASK and TRYAGAIN',
+    async (client) => {
+      const [one, other] = openTwo(client);
+      const before = one!.backend.claim({ key: 'before', id: 'before', maxHolders: 1, leaseMs: 60_000 });
+      await before.attempt({ enqueue: true });
+      await Promise.all(setUp.nodes.map(({ admin }) => admin.config('RESETSTAT')));
+      const { end } = await beginMove('before');
+      expect(await before.renew(60_000)).toBe('kept');
+      const during = other!.acquire(inBucketOf('before'));
+      await until('a node answers TRYAGAIN', async () => {
+        const stats = await Promise.all(setUp.nodes.map(({ admin }) => admin.info('errorstats')));
+        return stats.some((text) => text.includes('errorstat_TRYAGAIN'));
+      });
+      await end();
+      await (await during).release();
+      expect(await before.withdraw()).toBe(true);
+    },
+  );
+
+  it('find a held key busy also while its hash slot moves, and are served when it is released', async () => {
+    const [holder, other] = openTwo('ioredis');
+    const lock = await holder!.acquire('a');
+    // Connects, and subscribes.
+    expect(await other!.tryAcquire('a')).toBeNull();
+    await lock.release();
+    const again = await holder!.acquire('a');
+    const { end } = await beginMove('a');
+    expect(await other!.tryAcquire('a')).toBeNull();
+    const next = other!.acquire('a', { waitMs: 10_000 });
+    await untilWaiting(holder!);
+    expect(await again.release()).toBe(true);
+    await (await next).release();
+    await end();
+  });
+});
+
+describe('a primary of a Cluster that is killed, and replaced by its replica', () => {
+  beforeEach(start);
+  afterEach(() => redis.closeAll().then(() => setUp.stop()));
+
+  it.each(CLIENTS)('is found by clients of %s, which then lock and are notified', async (client) => {
+    const replica = await startReplica(setUp.nodes[0]!);
+    const both = openTwo(client);
+    // Spread over all nodes.
+    const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
+    const handOverAll = () => Promise.all(keys.map((key) => handOver(both, { key })));
+    await handOverAll();
+    await setUp.nodes[0]!.kill();
+    await replica.admin.call('CLUSTER', 'FAILOVER', 'TAKEOVER');
+    await handOverAll();
+  });
+});
+
+function openTwo(client: string): readonly LockManager[] {
+  return [1, 2].map(() => redis.manager({ via: connectionOf(client), leaseMs: LEASE, waitMs: 3 * LEASE }));
+}
+
+function connectionOf(client: string): RedisConnection {
+  const { startupNodes } = setUp;
+  if (client === 'ioredis') return { client: new Cluster([...startupNodes], { lazyConnect: true }) };
+  return {
+    client: createCluster({ rootNodes: startupNodes.map(({ port }) => ({ url: `redis://127.0.0.1:${port}` })) }),
+  };
+}
+
+/** Returns how long the lock takes from one client to the other, in milliseconds. */
+async function handOver(
+  [from, to]: readonly LockManager[],
+  { key = 'a', meanwhile = async (): Promise<unknown> => undefined } = {},
+): Promise<number> {
+  const lock = await from!.acquire(key);
+  const next = to!.acquire(key);
+  await untilWaiting(from!, 1, key);
+  await meanwhile();
+  const releasedAt = performance.now();
+  await lock.release();
+  await (await next).release();
+  return performance.now() - releasedAt;
+}
+
+/** Begins to move the hash slot of a key that was locked to another node. `end` moves what is in it. */
+async function beginMove(key: string): Promise<{ end: () => Promise<void> }> {
+  const { nodes } = setUp;
+  const last = `lock:{${clusterBucketOf(key)}}:last`;
+  const owners = await Promise.all(nodes.map(({ admin }) => admin.exists(last).catch(() => 0)));
+  const [from, to] = [nodes[owners.indexOf(1)]!, nodes[owners.indexOf(0)]!];
+  const slot = Number(await from.admin.cluster('KEYSLOT', last));
+  const [fromId, toId] = [String(await from.admin.cluster('MYID')), String(await to.admin.cluster('MYID'))];
+  await to.admin.call('CLUSTER', 'SETSLOT', slot, 'IMPORTING', fromId);
+  await from.admin.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', toId);
+  const end = async (): Promise<void> => {
+    const keys = (await from.admin.cluster('GETKEYSINSLOT', slot, 100)) as string[];
+    if (keys.length > 0) await from.admin.call('MIGRATE', '127.0.0.1', to.port, '', 0, 5_000, 'KEYS', ...keys);
+    for (const { admin } of [to, from, ...nodes]) await admin.call('CLUSTER', 'SETSLOT', slot, 'NODE', toId);
+  };
+  return { end };
+}
+
+/** Returns another key of the same bucket. */
+function inBucketOf(key: string): string {
+  let number = 0;
+  while (clusterBucketOf(`during ${number}`) !== clusterBucketOf(key)) number += 1;
+  return `during ${number}`;
+}
+
+async function startReplica(primary: RedisServer): Promise<RedisServer> {
+  const replica = await clusterNode(redis, { 'repl-diskless-sync': 'no' });
+  const nodes = String(await primary.admin.call('CLUSTER', 'NODES'));
+  const [, id, busPort] = /^(\w+) \S+@(\d+)\S* myself/m.exec(nodes)!;
+  await replica.admin.call('CLUSTER', 'MEET', '127.0.0.1', primary.port, busPort!);
+  await until('the replica knows the primary', () => replica.admin.call('CLUSTER', 'REPLICATE', id!));
+  await until('the replica follows', async () =>
+    (await replica.admin.info('replication')).includes('master_link_status:up'),
+  );
+  return replica;
+}

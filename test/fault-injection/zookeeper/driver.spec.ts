@@ -1,0 +1,77 @@
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { describe, expect, it } from '@jest/globals';
+import { loadDriver } from '../../../lib/zookeeper/native-driver.js';
+import { lanes } from '../../support/lanes.js';
+import { OwnZooKeeper } from '../../support/own-zookeeper.js';
+
+describe('a process with the ZooKeeper driver', () => {
+  const zooKeeper = new OwnZooKeeper({ tickMs: 500 });
+  const inLane = lanes(3);
+
+  // Three at a time: they mostly wait, but more processes that start together would starve the sessions of others.
+  it.concurrent.each<[string, unknown]>([
+    ['a second thread', { inThread: 'LOCK_CONFIG', held: true }],
+    ['closing while watches are delivered', 'closed'],
+    ['closing when the connection is lost, while several claims wait', 'closed'],
+    ['a session that is opened when a call fails with its connection', 5],
+    ['requests right after the connection was reset', [true, true, true, true]],
+    ['lost connections while child processes run that have closed inherited files', 'idle'],
+    ['other sockets while a server does not answer', 3],
+    ['other sockets after the event loop was blocked', 9],
+    ['an address that cannot be reached, beside a server that answers', 8],
+    ['a server that closes one connection after the other, as during an election', 'acquired'],
+    ['requests after closing, and closing again', [2, 'rejected', 'gone', true, 'rejected']],
+    ['a long answer in small pieces', [1, 300, true]],
+    ['a host name without an address, and a port without a server', ['LOCK_BACKEND', 'LOCK_BACKEND']],
+    ['a server that does not answer when the session is closed', 'closed'],
+  ])('survives, and exits when all is closed: %s', async (name, result) => {
+    expect(await inLane(() => run(name, zooKeeper.server.connect))).toEqual({
+      code: 0,
+      signal: null,
+      result,
+      errors: '',
+    });
+  });
+});
+
+describe('a driver that cannot be loaded', () => {
+  const failing = (error: Error) => loadDriver(() => Promise.reject(error));
+
+  it.each([
+    { message: "Cannot find package 'zookeeper' imported from /app/main.js", code: 'ERR_MODULE_NOT_FOUND' },
+    { message: "Cannot find module 'zookeeper'", code: 'MODULE_NOT_FOUND' },
+  ])('causes the advice to install it if it is missing: $message', async ({ message, code }) => {
+    await expect(failing(Object.assign(new Error(message), { code }))).rejects.toThrow(/npm install zookeeper/);
+  });
+
+  it.each([
+    { message: 'was compiled against a different Node.js version', code: 'ERR_DLOPEN_FAILED' },
+    { message: 'No native build was found for platform=linux arch=x64', code: undefined },
+  ])('causes the advice to rebuild it: $message', async ({ message, code }) => {
+    const error = Object.assign(new Error(message), { code });
+    await expect(failing(error)).rejects.toThrow(/npm rebuild zookeeper/);
+    await expect(failing(error)).rejects.toThrow(expect.objectContaining({ code: 'LOCK_CONFIG', cause: error }));
+  });
+
+  it('causes an error if another module is in its place', async () => {
+    await expect(loadDriver(async () => ({}))).rejects.toThrow(/cannot be loaded/);
+  });
+});
+
+/** Runs a situation in a process of its own. Returns how the process ended, and what it reported. */
+async function run(name: string, server: string) {
+  const child = fork(join(import.meta.dirname, 'driver.process.ts'), [name, server], {
+    execArgv: ['--import', join(import.meta.dirname, '../../support/typescript.mjs')],
+    stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+  });
+  let result: unknown;
+  let errors = '';
+  child.on('message', (message) => (result = (message as { result: unknown }).result));
+  child.stderr!.on('data', (text) => (errors += String(text)));
+  const hung = setTimeout(() => child.kill('SIGKILL'), 120_000);
+  const [code, signal] = (await once(child, 'close')) as [number | null, NodeJS.Signals | null];
+  clearTimeout(hung);
+  return { code, signal, result, errors };
+}

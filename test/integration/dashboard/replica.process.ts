@@ -1,0 +1,94 @@
+// One replica of a shop with the lock dashboard. The parent makes incidents in it.
+import 'reflect-metadata';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Injectable, Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Interval } from '@nestjs/schedule';
+import { LockModule, LockService, OnOneInstance } from '../../../lib/index.js';
+import { LockDashboardModule } from '../../../lib/dashboard/index.js';
+import { RedisBackend } from '../../../lib/redis/index.js';
+
+/** An order to a replica. All work goes on until the process ends. */
+export type Order =
+  /** Locks the keys one inside the other, with a pause between them. */
+  | { readonly type: 'nest'; readonly site: string; readonly keys: readonly string[] }
+  /** Locks the keys and never releases them. */
+  | { readonly type: 'leak'; readonly site: string; readonly keys: readonly string[] }
+  /** Begins so many calls for the key, each of which holds it for 20 ms. */
+  | { readonly type: 'crowd'; readonly site: string; readonly key: string; readonly callers: number }
+  | { readonly type: 'lead'; readonly key: string }
+  /** Begins a tick of a job, or watches the replica that has begun it. */
+  | { readonly type: 'job' }
+  /** Answers with what the process has used and lost. */
+  | { readonly type: 'costs' }
+  /** Blocks the event loop for so long, again and again. */
+  | { readonly type: 'block'; readonly forMs: number };
+
+const [url = '', prefix = ''] = process.argv.slice(2);
+
+@Injectable()
+class Reports {
+  /** An order calls it, in place of the schedule. */
+  @Interval(86_400_000)
+  @OnOneInstance()
+  async sendDaily(): Promise<void> {
+    await sleep(3_600_000);
+  }
+}
+
+@Module({
+  providers: [Reports],
+  imports: [
+    LockModule.forRoot({
+      backend: new RedisBackend({ url, prefix, onWarning: () => undefined }),
+      owner: { application: 'web-shop' },
+      waitMs: 120_000,
+    }),
+    LockDashboardModule.forRoot(),
+  ],
+})
+class AppModule {}
+
+const app = await NestFactory.create(AppModule, { logger: ['error'] });
+await app.listen(0, '127.0.0.1');
+const locks = app.get(LockService);
+process.on('message', (order) => void obey(order as Order));
+process.on('disconnect', () => process.exit());
+let lost = 0;
+locks.subscribe(({ type }) => void (type === 'lost' && (lost += 1)));
+process.send!({ url: await app.getUrl(), name: `(pid ${process.pid})` });
+
+async function obey(order: Order): Promise<void> {
+  if (order.type === 'nest') await nest(order.site, order.keys);
+  else if (order.type === 'leak') await leak(order.site, order.keys);
+  else if (order.type === 'lead') await locks.lead(order.key, () => sleep(3_600_000), { site: 'Mail.send' });
+  else if (order.type === 'job') await app.get(Reports).sendDaily();
+  else if (order.type === 'costs') {
+    const { system, user } = process.cpuUsage();
+    process.send!({ cpuMs: (system + user) / 1_000, lost });
+  } else if (order.type === 'crowd') {
+    const { callers, key, site } = order;
+    const call = (): Promise<void> => locks.run(key, { site }, () => sleep(20));
+    await Promise.all(Array.from({ length: callers }, call));
+  } else {
+    for (;;) {
+      const end = performance.now() + order.forMs;
+      while (performance.now() < end);
+      await sleep(1_000);
+    }
+  }
+}
+
+async function leak(site: string, keys: readonly string[]): Promise<void> {
+  for (let from = 0; from < keys.length; from += 100) {
+    await Promise.all(keys.slice(from, from + 100).map((key) => locks.acquire(key, { site })));
+  }
+}
+
+async function nest(site: string, [key, ...others]: readonly string[]): Promise<void> {
+  if (key === undefined) return sleep(3_600_000);
+  await locks.run(key, { site }, async () => {
+    await sleep(500);
+    await nest(site, others);
+  });
+}

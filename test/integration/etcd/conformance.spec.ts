@@ -1,0 +1,29 @@
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
+import { EtcdStore } from '../../../lib/cas/etcd/index.js';
+import { CasBackend } from '../../../lib/cas/index.js';
+import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
+import { paced } from '../../support/paced.js';
+import { ONE_MODE } from '../../support/suites/one-mode.js';
+
+describe('etcd', () => {
+  let server: EtcdServer;
+  beforeAll(async () => {
+    server = await startEtcd();
+  });
+  afterAll(() => server.stop());
+
+  describeBackendConformance(
+    {
+      name: 'compare-and-swap on etcd',
+      connect: () => new CasBackend({ store: new EtcdStore({ url: server.url }) }),
+      residue: async () => {
+        const everything = { key: 'AA==', range_end: 'AA==', count_only: true };
+        const { count = 0 } = await server.ask<{ count?: string }>('/v3/kv/range', everything);
+        return Number(count);
+      },
+      leaseMs: paced(500),
+    },
+    { it: it.concurrent, only: ONE_MODE },
+  );
+});

@@ -1,0 +1,37 @@
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
+import { type Connection, createConnection, type RowDataPacket } from 'mysql2/promise';
+import { CasBackend } from '../../../lib/cas/index.js';
+import { MysqlStore } from '../../../lib/cas/mysql/index.js';
+import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
+import { paced } from '../../support/paced.js';
+import { ONE_MODE } from '../../support/suites/one-mode.js';
+
+describe('MariaDB', () => {
+  let server: MariaDbServer;
+  let admin: Connection;
+  beforeAll(async () => {
+    server = await startMariaDb();
+    admin = await createConnection(server.url);
+  });
+  afterAll(async () => {
+    await admin.end();
+    await server.stop();
+  });
+
+  describeBackendConformance(
+    {
+      name: 'compare-and-swap on MariaDB',
+      connect: () => new CasBackend({ store: new MysqlStore({ url: server.url, createTable: true }) }),
+      residue: async () => {
+        const [rows] = await admin.query<RowDataPacket[]>(
+          'SELECT count(*) AS count FROM nestjs_locks WHERE value IS NOT NULL',
+        );
+        return Number(rows[0]!['count']);
+      },
+      leaseMs: paced(500),
+      skip: [{ test: /is notified/, reason: 'the server cannot notify its clients' }],
+    },
+    { it: it.concurrent, only: ONE_MODE },
+  );
+});

@@ -1,0 +1,33 @@
+import type { Socket } from 'node:net';
+import { it } from '@jest/globals';
+import { type Connection, createServer } from 'mysql2';
+import { MysqlStore } from '../../../lib/cas/mysql/index.js';
+import { freePort } from '../../support/free-port.js';
+import { afterTest, expectAdvice, opened } from '../../support/store-set-up.js';
+
+/** Starts a server that answers each login with the demand to use this authentication plugin. Returns its URL. */
+async function startServer(plugin: string): Promise<{ readonly url: string; stop(): void }> {
+  const server = createServer(() => undefined);
+  server.on('connection', (connection: Connection & { readonly stream: Socket }) => {
+    connection.on('error', () => undefined);
+    const authCallback = () => {
+      const demand = Buffer.from(`\xfe${plugin}\0${'x'.repeat(20)}\0`, 'latin1');
+      connection.stream.write(Buffer.concat([Buffer.from([demand.length, 0, 0, 2]), demand]));
+    };
+    connection.serverHandshake({ serverVersion: '8.4.0', characterSet: 8, capabilityFlags: 0xffffff, authCallback });
+  });
+  const port = await freePort();
+  server.listen(port);
+  return { url: `mysql://locks:swordfish@127.0.0.1:${port}/shop`, stop: () => server.close(() => undefined) };
+}
+
+it.each([
+  ['sha256_password', 'serverPublicKey'],
+  ['mysql_clear_password', 'enableCleartextPlugin'],
+  ['dialog', 'authPlugins'],
+])('if the server wants a login with %s, the error names the option of a pool', async (plugin, option) => {
+  const server = await startServer(plugin);
+  afterTest(server.stop);
+  const reading = opened(new MysqlStore({ url: server.url })).read('a');
+  for (const part of ['mysql: login refused. Set a pool of yours', option, plugin]) await expectAdvice(reading, part);
+});

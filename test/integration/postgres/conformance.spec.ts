@@ -1,0 +1,34 @@
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
+import type pg from 'pg';
+import { CasBackend } from '../../../lib/cas/index.js';
+import { PostgresStore } from '../../../lib/cas/postgres/index.js';
+import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
+import { paced } from '../../support/paced.js';
+import { ONE_MODE } from '../../support/suites/one-mode.js';
+
+describe('PostgreSQL', () => {
+  let server: PostgresServer;
+  let pool: pg.Pool;
+  beforeAll(async () => {
+    server = await startPostgres();
+    pool = server.pool({ max: 100 });
+  });
+  afterAll(async () => {
+    await pool.end();
+    await server.stop();
+  });
+
+  describeBackendConformance(
+    {
+      name: 'compare-and-swap on PostgreSQL',
+      connect: () => new CasBackend({ store: new PostgresStore({ pool, createTable: true }) }),
+      residue: async () => {
+        const { rows } = await server.admin.query<{ count: number }>('SELECT count(*)::int AS count FROM nestjs_locks');
+        return rows[0]!.count;
+      },
+      leaseMs: paced(500),
+    },
+    { it: it.concurrent, only: ONE_MODE },
+  );
+});

@@ -1,0 +1,286 @@
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { beforeAll, describe, expect, it } from '@jest/globals';
+import pg from 'pg';
+import { PostgresStore } from '../../../lib/cas/postgres/index.js';
+import { isLockError, LockConfigError } from '../../../lib/core/index.js';
+import { until } from '../../support/until.js';
+import { settledCalls, testChanges } from '../../support/suites/every-store.js';
+import { inOpenTransaction, open, pool, server } from '../../support/postgres-set-up.js';
+import {
+  A,
+  afterTest,
+  expectAdvice,
+  proxied,
+  rejection,
+  silence,
+  versionOf,
+  watched,
+} from '../../support/store-set-up.js';
+
+beforeAll(() =>
+  server.admin.query(`CREATE ROLE "needs a password" LOGIN PASSWORD 'secret'; CREATE ROLE "not welcome" LOGIN`),
+);
+
+/** Runs as many queries at the same time, each on a connection of its own. Returns the ids of the connections. */
+async function useAtOnce(shared: pg.Pool, connections: number): Promise<number[]> {
+  const idOfOne = async (): Promise<number> => (await shared.query('SELECT pg_backend_pid() AS id')).rows[0].id;
+  return Promise.all(Array.from({ length: connections }, idOfOne));
+}
+
+describe('a pool of PostgreSQL', () => {
+  it('causes a LockConfigError if it is missing, or another option is invalid', () => {
+    expect(() => new PostgresStore({ pool: undefined })).toThrow(LockConfigError);
+    expect(() => open({ commandTimeoutMs: 0 })).toThrow(LockConfigError);
+    expect(() => new PostgresStore({ url: server.url, pool: pool() })).toThrow(/exactly one of url and pool/);
+    const noUrl = (): PostgresStore => new PostgresStore({ url: 'user:secret@host' });
+    expect(noUrl).toThrow(/^(?!.*secret).*url must begin with/);
+  });
+
+  it('is created for a url, and ended with the store', async () => {
+    const store = new PostgresStore({ url: `${server.url}?application_name=own`, createTable: true });
+    const notified = new Promise<void>((resolve) => store.watch!('own', resolve));
+    expect(await store.write('own', A, null)).toMatchObject({ ok: true });
+    await notified;
+    expect(await server.connections('own')).toBeGreaterThan(0);
+    await Promise.all([store.close(), store.close()]);
+    await until('its connections are gone', async () => (await server.connections('own')) === 0);
+  });
+
+  it('leaves no statement behind that waits for it when the store is closed', async () => {
+    const options = { url: server.url, table: 'not_yet_there', createTable: true, commandTimeoutMs: 60_000 };
+    const store = new PostgresStore(options);
+    // The table is created when the first statement has failed.
+    const reading = rejection(store.read('key'));
+    await store.close();
+    const closedAt = performance.now();
+    expect((await reading).message).toContain('the store is closed');
+    expect(performance.now() - closedAt).toBeLessThan(20_000);
+  });
+
+  it('is left open and unchanged when the store is closed', async () => {
+    const borrowed = pool();
+    const listeners = (): number[] => borrowed.eventNames().map((event) => borrowed.listenerCount(event));
+    const before = listeners();
+    const store = open({ pool: borrowed });
+    const notified = new Promise<void>((resolve) => store.watch!('key', resolve));
+    await store.write('key', A, null);
+    await notified;
+    await store.close();
+    expect(borrowed.idleCount).toBe(borrowed.totalCount);
+    expect(listeners()).toEqual(before);
+    expect((await borrowed.query('SELECT 1 AS one')).rows).toEqual([{ one: 1 }]);
+  });
+
+  it('loses no write if a connection was returned to it in the middle of a transaction', async () => {
+    const one = pool({ max: 1 });
+    const store = open({ pool: one, listen: false });
+    await store.read('key');
+    const forgetful = await one.connect();
+    await forgetful.query('BEGIN');
+    forgetful.release();
+    const written = await store.write('in a transaction', A, null);
+    expect(written.ok).toBe(true);
+    const others = open();
+    expect(await others.read('in a transaction')).toMatchObject({ value: A });
+  });
+
+  it('causes a LockConfigError if its version of pg is too old, and keeps its connections', async () => {
+    class OldClient extends pg.Client {
+      override getTransactionStatus = undefined as unknown as pg.Client['getTransactionStatus'];
+    }
+    const old = pool({ Client: OldClient, max: 1 });
+    const store = open({ pool: old, listen: false });
+    await expectAdvice(store.read('old'), 'update pg to 8.21 or later');
+    await expectAdvice(store.write('old', A, null), 'update pg to 8.21 or later');
+    expect([old.totalCount, old.idleCount]).toEqual([1, 1]);
+  });
+
+  it('causes an error after commandTimeoutMs if it has no free connection', async () => {
+    const one = pool({ max: 1 });
+    const store = open({ pool: one, commandTimeoutMs: 1_000 });
+    const held = await one.connect();
+    const errors = await Promise.all([rejection(store.read('busy')), rejection(store.write('busy', A, null))]);
+    for (const error of errors) expect(error.message).toContain('the pool provided no free or new connection');
+    expect(errors.some(isLockError)).toBe(false);
+    held.release();
+    expect(await store.read('busy')).toBeNull();
+    // Connections that came too late were returned.
+    await until('no caller waits for a connection', () => one.waitingCount === 0 && one.idleCount === 1);
+  });
+
+  it('gets every connection back while the server ends half of them again and again', async () => {
+    const shared = pool({ max: 4, application_name: 'ended' });
+    const store = open({ pool: shared, listen: false });
+    const over = new AbortController();
+    const callers = Array.from({ length: 8 }, async () => {
+      while (!over.signal.aborted) await store.read('never written').catch(() => sleep(5));
+    });
+    for (let round = 0; round < 50; round += 1) {
+      const end = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'ended' AND random() < 0.5`;
+      await server.admin.query(end);
+      await sleep(20);
+    }
+    over.abort();
+    await Promise.all(callers);
+    expect([shared.waitingCount, shared.totalCount - shared.idleCount]).toEqual([0, 0]);
+    expect(await store.read('never written')).toBeNull();
+  });
+
+  it('costs one call if all its connections die in silence, whoever has used them', async () => {
+    const proxy = await proxied(server.port);
+    const through = pool({ port: proxy.port, max: 5 });
+    await useAtOnce(through, 5);
+    const store = open({ pool: through, commandTimeoutMs: 1_000, listen: false });
+    silence(proxy);
+    expect((await rejection(store.read('never written'))).message).toContain('the server did not answer');
+    // More than the pool has connections.
+    const reads = Array.from({ length: 20 }, () => store.read('never written'));
+    expect(await Promise.all(reads)).toEqual(reads.map(() => null));
+  });
+
+  it('uses no dead connection after an outage in which it could open no new one', async () => {
+    const proxy = await proxied(server.port);
+    const sockets = new Set<Socket>();
+    const silent = createServer((socket) => void sockets.add(socket.on('error', () => undefined)));
+    await once(silent.listen(0, '127.0.0.1'), 'listening');
+    const through = pool({ port: proxy.port });
+    await useAtOnce(through, 5);
+    const store = open({ pool: through, commandTimeoutMs: 1_000, listen: false });
+    silence(proxy);
+    const { target } = proxy;
+    proxy.target = (silent.address() as AddressInfo).port;
+    await rejection(store.read('never written'));
+    await Promise.all([1, 2, 3].map(() => rejection(store.read('never written'))));
+    proxy.target = target;
+    try {
+      expect(await store.read('never written')).toBeNull();
+    } finally {
+      for (const socket of sockets) socket.destroy();
+      silent.close();
+    }
+  });
+
+  it('keeps the connections that have worked since a call without an answer was sent', async () => {
+    const shared = pool();
+    const store = open({ pool: shared, commandTimeoutMs: 1_000, listen: false });
+    await store.read('never written');
+    const old = await useAtOnce(shared, 4);
+    const blocker = await inOpenTransaction('LOCK TABLE nestjs_locks');
+    const unanswered = rejection(store.read('never written'));
+    const working = await useAtOnce(shared, 2);
+    expect((await unanswered).message).toContain('the server did not answer');
+    await blocker.query('ROLLBACK');
+    await Promise.all(Array.from({ length: 3 }, () => store.read('never written')));
+    // Of the four old connections, one gave no answer, and one was idle.
+    const now = await useAtOnce(shared, 3);
+    expect(old.filter((id) => now.includes(id)).toSorted()).toEqual(working.toSorted());
+  });
+
+  it('keeps its last connection if the server accepts no new one', async () => {
+    const proxy = await proxied(server.port);
+    const shared = pool({ port: proxy.port });
+    const store = open({ pool: shared, commandTimeoutMs: 1_000, listen: false });
+    await store.read('never written');
+    await useAtOnce(shared, 3);
+    const blocker = await inOpenTransaction('LOCK TABLE nestjs_locks');
+    expect((await rejection(store.read('never written'))).message).toContain('the server did not answer');
+    await blocker.query('ROLLBACK');
+    proxy.refuse();
+    expect(await store.read('never written')).toBeNull();
+    await useAtOnce(shared, 1);
+  });
+
+  it('is not exhausted by connections that were started while the server did not answer', async () => {
+    const proxy = await proxied(server.port);
+    proxy.toClient.blackHole();
+    const url = `postgres://postgres@127.0.0.1:${proxy.port}/postgres`;
+    const store = open({ url, commandTimeoutMs: 1_000 });
+    // More calls than the pool has connections.
+    for (let round = 0; round < 2; round += 1) {
+      await Promise.all(Array.from({ length: 10 }, () => rejection(store.read('never written'))));
+    }
+    // The old connections have lost data and stay dead. New ones work.
+    proxy.toClient.pass();
+    await until('the store works again', async () => (await store.read('never written')) === null);
+  });
+
+  it('keeps a connection whose statement has failed', async () => {
+    const one = pool({ max: 1 });
+    const store = open({ pool: one, createTable: false, listen: false, table: 'not_there' });
+    const before = await useAtOnce(one, 1);
+    expect(await rejection(store.read('key'))).toMatchObject({ code: 'LOCK_CONFIG' });
+    expect(await useAtOnce(one, 1)).toEqual(before);
+  });
+
+  const secret = 'swordfish';
+  it.each([
+    ['a wrong password', { user: 'needs a password', password: secret }, 'Check user name, password'],
+    ['no password', { user: 'needs a password' }, 'Check user name'],
+    ['a user without access', { user: 'not welcome', password: secret }, 'pg_hba.conf'],
+    ['a missing database', { database: 'nothing', password: secret }, 'the database does not exist'],
+    ['a server without TLS', { ssl: true, password: secret }, 'Check the certificates, and ssl of the pool'],
+  ])('causes a LockConfigError with advice and without secrets: %s', async (_name, config: pg.PoolConfig, advice) => {
+    await expectAdvice(open({ pool: pool(config) }).write('key', Buffer.from(secret), null), advice);
+  });
+
+  it('causes a LockConfigError if it was ended', async () => {
+    const ended = server.pool();
+    await ended.end();
+    await expectAdvice(open({ pool: ended }).read('key'), 'End it after the application has closed its locks');
+  });
+
+  it('causes an error that is worth a retry if no server listens', async () => {
+    const error = await rejection(open({ pool: pool({ port: 1 }) }).read('key'));
+    expect(isLockError(error)).toBe(false);
+    expect(error.message).toContain('ECONNREFUSED');
+  });
+});
+
+describe('changes in PostgreSQL', () => {
+  testChanges(async () => {
+    const cut = async (): Promise<void> => {
+      const listening = `pg_stat_activity WHERE application_name = 'listens' AND query LIKE 'LISTEN%'`;
+      expect((await server.admin.query(`SELECT pg_terminate_backend(pid) FROM ${listening}`)).rowCount).toBe(1);
+    };
+    return { store: open({ pool: pool({ application_name: 'listens' }) }), writer: open(), cut };
+  });
+
+  it.each([1, 2])('are polled on a pool of %i, until the watch ends, and no connection is kept', async (max) => {
+    const small = pool({ max });
+    const store = open({ pool: small });
+    const seen = { calls: 0 };
+    const unwatch = store.watch!('key', () => (seen.calls += 1));
+    await until('the watcher is called several times', () => seen.calls > 3);
+    expect(small.totalCount - small.idleCount).toBe(0);
+    unwatch();
+    const { calls } = seen;
+    await sleep(400);
+    expect(seen.calls).toBe(calls);
+  });
+
+  it('leave two connections to the application and the locks if several stores share a pool', async () => {
+    const shared = pool({ max: 4, application_name: 'shared' });
+    const seen = Array.from({ length: 4 }, () => watched(open({ pool: shared }), 'shared'));
+    const listening = `SELECT FROM pg_stat_activity WHERE application_name = 'shared' AND query LIKE 'LISTEN%'`;
+    await until('two stores listen', async () => (await server.admin.query(listening)).rowCount === 2);
+    const busy = await shared.connect();
+    afterTest(() => busy.release());
+    const before = seen.map(({ calls }) => calls);
+    // A store that does not listen notifies those that do.
+    const other = open({ pool: shared });
+    await versionOf(other.write('shared', A, await versionOf(other.write('shared', A, null))));
+    await until('all watchers are called', () => seen.every(({ calls }, index) => calls > before[index]!));
+  });
+
+  it('are neither sent nor received with listen: false', async () => {
+    const silent = open({ listen: false });
+    expect(silent.watch).toBeUndefined();
+    const seen = watched(open(), 'unreported key');
+    const calls = await settledCalls(seen);
+    await versionOf(silent.write('unreported key', A, await versionOf(silent.write('unreported key', A, null))));
+    await sleep(300);
+    expect(seen.calls).toBe(calls);
+  });
+});

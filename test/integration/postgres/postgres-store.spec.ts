@@ -1,0 +1,374 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { describe, expect, it } from '@jest/globals';
+import pg from 'pg';
+import { CasBackend } from '../../../lib/cas/index.js';
+import { PostgresStore, postgresTableSql } from '../../../lib/cas/postgres/index.js';
+import { LockConfigError, LockManager } from '../../../lib/core/index.js';
+import { startPgbouncer } from '../../support/pgbouncer.js';
+import { until } from '../../support/until.js';
+import { testValues } from '../../support/suites/every-store.js';
+import { inOpenTransaction, open, pool, server } from '../../support/postgres-set-up.js';
+import {
+  A,
+  afterTest,
+  ageMs,
+  B,
+  expectAdvice,
+  listed,
+  newTable,
+  opened,
+  versionOf,
+} from '../../support/store-set-up.js';
+
+describe('a value in PostgreSQL', () => {
+  testValues(() => {
+    const table = newTable();
+    return [open({ table }), open({ table })];
+  });
+
+  it('is returned in its latest version if the write had to wait for another transaction', async () => {
+    const table = newTable();
+    const store = open({ table });
+    const first = await versionOf(store.write('there', A, null));
+    const other = await inOpenTransaction(`UPDATE ${table} SET value = 'b', version = 100`);
+    await other.query(`INSERT INTO ${table} VALUES ('new', 'b', 200)`);
+    const writes = [store.write('there', A, first), store.write('there', null, first), store.write('new', A, null)];
+    const waiting = `SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock'`;
+    await until('all writes wait', async () => (await server.admin.query(waiting)).rowCount === 3);
+    await other.query('COMMIT');
+    const current = (version: bigint) => ({ ok: false, current: { version, value: B, ageMs } });
+    expect(await Promise.all(writes)).toEqual([current(100n), current(100n), current(200n)]);
+  });
+
+  it('is read correctly with any type parsers of the pool and any bytea_output', async () => {
+    const types = { getTypeParser: () => () => 'something else' } as unknown as pg.CustomTypesConfig;
+    await server.admin.query(`ALTER DATABASE postgres SET bytea_output = 'escape'`);
+    try {
+      for (const config of [{ types }, { binary: true }] as pg.PoolConfig[]) {
+        const store = open({ pool: pool(config), table: newTable() });
+        const written = await store.write('key', Buffer.from([0, 255, 92]), null);
+        expect(written).toEqual({ ok: true, version: 1n });
+        expect(await store.read('key')).toEqual({ version: 1n, value: Buffer.from([0, 255, 92]), ageMs });
+      }
+    } finally {
+      await server.admin.query('ALTER DATABASE postgres RESET bytea_output');
+    }
+  });
+
+  it.each(['read committed', 'repeatable read', 'serializable'])(
+    'is swapped atomically under %s',
+    async (isolation) => {
+      await server.admin.query(`ALTER DATABASE postgres SET default_transaction_isolation = '${isolation}'`);
+      try {
+        const stores = Array.from({ length: 4 }, () => open({ pool: pool({ max: 2 }) }));
+        const key = `swaps under ${isolation}`;
+        let added = 0;
+        const add = async (store: PostgresStore): Promise<void> => {
+          for (let conflicts = 0; conflicts < 1_000; conflicts += 1) {
+            const now = await store.read(key);
+            const next = Buffer.from(String(Number(now?.value.toString() ?? 0) + 1));
+            if ((await store.write(key, next, now?.version ?? null)).ok) return void (added += 1);
+          }
+        };
+        await Promise.all(stores.flatMap((store) => Array.from({ length: 10 }, () => add(store))));
+        expect(added).toBe(40);
+        expect((await stores[0]!.read(key))?.value.toString()).toBe('40');
+      } finally {
+        await server.admin.query('ALTER DATABASE postgres RESET default_transaction_isolation');
+      }
+    },
+  );
+});
+
+describe('writes that PostgreSQL gets at the same time', () => {
+  it('are one transaction, in which each has its own result', async () => {
+    const table = newTable();
+    const store = open({ table });
+    const taken = await store.write('taken', A, null);
+    const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
+    const write = (key: string) => store.write(key, A, null, false);
+    const [conflict, again, ...inserted] = await Promise.all(['taken', 'key 0', ...keys].map(write));
+    expect(conflict).toEqual({ ok: false, current: { version: taken.ok && taken.version, value: A, ageMs } });
+    expect(again).toMatchObject({ ok: true });
+    expect(inserted[0]).toMatchObject({ ok: false });
+    const rows = `SELECT count(*)::int AS rows, count(DISTINCT xmin::text)::int AS transactions FROM ${table}`;
+    expect((await server.admin.query(rows)).rows).toEqual([{ rows: 21, transactions: 2 }]);
+
+    const versions = await Promise.all(keys.map(async (key) => (await store.read(key))!.version));
+    expect(inserted.slice(1).map((written) => written.ok && written.version)).toEqual(versions.slice(1));
+    // The first two expect the version of the other one.
+    const expected = [versions[1]!, versions[0]!, ...versions.slice(2)];
+    const deleted = await Promise.all(keys.map((key, index) => store.write(key, null, expected[index]!, false)));
+    expect(deleted.map(({ ok }) => ok)).toEqual(keys.map((_, index) => index > 1));
+    expect((await server.admin.query(rows)).rows).toEqual([{ rows: 3, transactions: 2 }]);
+  });
+
+  it('wait for a row that someone has locked by hand only for commandTimeoutMs', async () => {
+    const table = newTable();
+    const store = open({ table, commandTimeoutMs: 2_000 });
+    const keys = ['by hand', 'b', 'c'];
+    const versions = await Promise.all(keys.map((key) => versionOf(store.write(key, A, null))));
+    await inOpenTransaction(`SELECT FROM ${table} WHERE key = 'by hand' FOR UPDATE`);
+    const deleted = await Promise.allSettled(keys.map((key, index) => store.write(key, null, versions[index]!)));
+    expect(deleted.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled']);
+    expect(await listed(store, '')).toEqual(['by hand']);
+  });
+
+  it('never wait for each other in a circle', async () => {
+    const table = newTable();
+    const stores = Array.from({ length: 4 }, () => open({ table, pool: pool({ max: 3 }) }));
+    const keys = Array.from({ length: 10 }, (_, index) => `key ${index}`);
+    const use = async (store: PostgresStore, key: string): Promise<void> => {
+      const written = await store.write(key, A, null, false);
+      if (written.ok) expect(await store.write(key, null, written.version, false)).toMatchObject({ ok: true });
+    };
+    for (let round = 0; round < 50; round += 1) {
+      await Promise.all(
+        stores.map((store, index) => {
+          const ordered = index % 2 === 0 ? keys : keys.toReversed();
+          return Promise.all(ordered.map((key) => use(store, key)));
+        }),
+      );
+    }
+    const { rows } = await server.admin.query('SELECT deadlocks::int FROM pg_stat_database WHERE datname = $1', [
+      'postgres',
+    ]);
+    expect(rows).toEqual([{ deadlocks: 0 }]);
+  });
+});
+
+describe('a connection of PostgreSQL that belongs to the store', () => {
+  it('finds keys by the index, also if the table was empty when its statements were planned', async () => {
+    const table = newTable();
+    await server.admin.query(`${postgresTableSql(table)}; ALTER TABLE ${table} SET (autovacuum_enabled = off)`);
+    await server.admin.query(`VACUUM ${table}`);
+    const store = open({ url: server.url, table, listen: false });
+    const use = async (): Promise<void> => {
+      const written = await store.write('key', A, null, false);
+      if (written.ok) await store.write('key', null, written.version, false);
+    };
+    for (let round = 0; round < 100; round += 1) await use();
+    const { rows } = await until('the server has counted them', async () => {
+      // A connection reports what it did about once a second, after a statement.
+      await use();
+      const counts = `SELECT seq_scan::int AS scans FROM pg_stat_user_tables WHERE relname = $1 AND n_tup_del >= 100`;
+      const found = await server.admin.query(counts, [table]);
+      return found.rowCount === 1 && found;
+    });
+    // The server has built the index by one.
+    expect(rows).toEqual([{ scans: 1 }]);
+  });
+
+  it('is left as it is if it belongs to a pooler', async () => {
+    const pooler = await startPgbouncer(server, 3);
+    afterTest(() => pooler.stop());
+    const store = open({ url: pooler.url, table: newTable(), listen: false });
+    for (let round = 0; round < 20; round += 1) {
+      // One call after the other, so that each is a statement of its own, and several at the same time.
+      const keys = Array.from({ length: 6 }, (_, index) => `key ${index}`);
+      const write = async (key: string, index: number): Promise<void> => {
+        await sleep(index % 3);
+        const written = await store.write(key, A, null, false);
+        expect(written.ok && (await store.write(key, null, written.version, false))).toMatchObject({ ok: true });
+      };
+      await Promise.all(keys.map(write));
+    }
+    const others = new pg.Pool({ connectionString: pooler.url, max: 6 });
+    afterTest(() => others.end());
+    const settings = await Promise.all(
+      Array.from({ length: 6 }, () =>
+        others.query('SELECT pg_sleep(0.05), current_setting($1) AS scans', ['enable_seqscan']),
+      ),
+    );
+    expect(settings.map(({ rows }) => rows[0].scans)).toEqual(settings.map(() => 'on'));
+  });
+});
+
+describe('callers behind a pooler in transaction mode', () => {
+  it('hold a key one after the other although no notification arrives, and leave no advisory lock behind', async () => {
+    const pooler = await startPgbouncer(server, 3);
+    afterTest(() => pooler.stop());
+    const processes = Array.from({ length: 2 }, () => {
+      const store = new PostgresStore({ url: pooler.url, createTable: true, commandTimeoutMs: 1_000 });
+      return opened(new LockManager({ backend: new CasBackend({ store }), localHandOffs: 0, waitMs: 60_000 }));
+    });
+    let sum = 0;
+    const add = async (): Promise<void> => {
+      const now = sum;
+      await sleep(1);
+      sum = now + 1;
+    };
+    // Without notifications and without polling, each of these would wait for a third of a lease.
+    const callers = processes.flatMap((locks) => Array.from({ length: 20 }, () => locks.run('busy', add)));
+    await Promise.all(callers);
+    expect(sum).toBe(40);
+    const advisory = await server.admin.query(`SELECT FROM pg_locks WHERE locktype = 'advisory'`);
+    expect(advisory.rowCount).toBe(0);
+  });
+});
+
+describe('a lock whose release has resolved', () => {
+  it('is seen by no other connection, even if another caller gives up waiting for it meanwhile', async () => {
+    const [holder, waiter, observer] = Array.from({ length: 3 }, () => {
+      return opened(new LockManager({ backend: new CasBackend({ store: open() }) }));
+    }) as [LockManager, LockManager, LockManager];
+    for (let round = 0; round < 8 * 5; round += 1) {
+      const lock = await holder.acquire(`key ${round}`);
+      const other = waiter.run(lock.key, { waitMs: 1 + (round % 8) }, () => undefined).catch(() => undefined);
+      await sleep(round % 5);
+      expect(await lock.release()).toBe(true);
+      const { holders, waiters } = await observer.inspect(lock.key);
+      expect([...holders, ...waiters].map(({ fencingToken }) => fencingToken)).not.toContain(lock.fencingToken);
+      await other;
+    }
+  });
+});
+
+describe('the versions of a key', () => {
+  it.each([
+    ['does not exist', false],
+    ['exists, and is deleted meanwhile', true],
+  ])('rise in the order of the writes if an insertion is delayed and its key %s', async (_name, there) => {
+    const table = newTable();
+    const store = open({ table });
+    await store.read('key');
+    const current = there ? await store.write('key', A, null) : undefined;
+    await server.admin.query(`
+      CREATE TABLE ${table}_landed (number bigserial, version bigint);
+      CREATE FUNCTION ${table}_land() RETURNS trigger LANGUAGE plpgsql AS $$
+        BEGIN INSERT INTO ${table}_landed (version) VALUES (NEW.version); RETURN NULL; END $$;
+      CREATE TRIGGER land AFTER INSERT OR UPDATE ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_land();
+      -- Delays an insertion that has drawn its version, but is not written yet.
+      CREATE FUNCTION ${table}_wait() RETURNS trigger LANGUAGE plpgsql AS $$
+        BEGIN IF NEW.value = 'late' THEN PERFORM pg_sleep(0.8); END IF; RETURN NEW; END $$;
+      CREATE TRIGGER wait BEFORE INSERT ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_wait();`);
+
+    const late = store.write('key', Buffer.from('late'), null);
+    await sleep(300);
+    if (current?.ok) await remove(current.version);
+    for (let round = 0; round < 3; round += 1) {
+      const written = await store.write('key', A, null);
+      const version = written.ok ? written.version : written.current?.version;
+      if (version !== undefined) await remove(version);
+    }
+    await late;
+
+    const { rows } = await server.admin.query<{ version: string }>(
+      `SELECT version FROM ${table}_landed ORDER BY number`,
+    );
+    const landed = rows.map(({ version }) => Number(version));
+    expect(landed.length).toBeGreaterThan(3);
+    expect(landed).toEqual([...new Set(landed)].toSorted((a, b) => a - b));
+
+    async function remove(version: bigint): Promise<void> {
+      const updated = await store.write('key', B, version);
+      if (updated.ok) await store.write('key', null, updated.version);
+    }
+  });
+
+  it('rise over a table that is dropped and made anew, and over a restart of the server', async () => {
+    const table = newTable();
+    const versions: bigint[] = [];
+    const write = async (): Promise<unknown> => versions.push(await versionOf(open({ table }).write('key', A, null)));
+    await write();
+    await server.admin.query(`DROP TABLE ${table}`);
+    await write();
+    await server.admin.query(`DELETE FROM ${table}`);
+    await server.restart();
+    await write();
+    expect(versions).toEqual([...new Set(versions)].toSorted((a, b) => (a < b ? -1 : 1)));
+  });
+});
+
+describe('a sequence that starts again at 1, as on a logical replica,', () => {
+  it('goes on behind all tokens when it is set as the page says, however often', async () => {
+    const page = readFileSync(join(import.meta.dirname, '../../../docs/backends/postgres.md'), 'utf8');
+    const [setOn] = /SELECT setval.*;/.exec(page)!;
+    const store = open();
+    const version = (): Promise<bigint> => versionOf(store.write(`version ${(keys += 1)}`, A, null));
+    let keys = 0;
+    for (let last = await version(), round = 0; round < 2; round += 1) {
+      await server.admin.query('ALTER SEQUENCE nestjs_locks_version RESTART');
+      expect(await version()).toBe(1n);
+      await server.admin.query(setOn);
+      const next = await version();
+      expect(next).toBeGreaterThan(last);
+      expect(next).toBeLessThan(BigInt(Number.MAX_SAFE_INTEGER) / 2n);
+      last = next;
+    }
+  });
+});
+
+describe('an insertion that has to wait for another transaction for longer than commandTimeoutMs', () => {
+  it('writes nothing', async () => {
+    const table = newTable();
+    const store = open({ table, commandTimeoutMs: 1_000 });
+    await store.read('key');
+    const blocker = await inOpenTransaction(`INSERT INTO ${table} VALUES ('key', 'b', 1)`);
+    await expect(store.write('key', A, null)).rejects.toThrow('lock timeout');
+    await blocker.query('ROLLBACK');
+    await sleep(200);
+    expect(await store.read('key')).toBeNull();
+    expect(await store.write('key', A, null)).toMatchObject({ ok: true });
+  });
+});
+
+describe('the table', () => {
+  it('is created once if many stores need it at the same time', async () => {
+    const table = newTable();
+    const stores = Array.from({ length: 12 }, () => open({ table, pool: pool({ max: 2 }) }));
+    const written = await Promise.all(stores.map((store) => store.write('key', A, null)));
+    expect(written.filter(({ ok }) => ok)).toHaveLength(1);
+  });
+
+  it('is created by the SQL for migrations, also in a schema, and is not changed by running it twice', async () => {
+    await server.admin.query('CREATE SCHEMA IF NOT EXISTS locks');
+    const table = `locks.${newTable()}`;
+    const store = open({ table, createTable: false });
+    await expectAdvice(store.read('key'), 'Set createTable: true, or run postgresTableSql()');
+    await server.admin.query(postgresTableSql(table));
+    const written = await store.write('key', A, null);
+    await server.admin.query(postgresTableSql(table));
+    expect(await store.read('key')).toEqual({ version: written.ok && written.version, value: A, ageMs });
+  });
+
+  it('is in the schema public if no schema is given, whatever the search_path of the connection', async () => {
+    await server.admin.query('CREATE SCHEMA elsewhere');
+    const table = newTable();
+    const elsewhere = { pool: pool({ options: '-c search_path=elsewhere' }), table };
+    const written = await open(elsewhere).write('key', A, null);
+    expect(await open({ table }).read('key')).toEqual({ version: written.ok && written.version, value: A, ageMs });
+    expect(await open({ table: `public.${table}` }).write('key', B, null)).toMatchObject({ ok: false });
+    const { rows } = await server.admin.query('SELECT schemaname FROM pg_tables WHERE tablename = $1', [table]);
+    expect(rows).toEqual([{ schemaname: 'public' }]);
+  });
+
+  it('can be used by a role with no more rights than the page demands', async () => {
+    const [table, role] = [newTable(), 'may little'];
+    await open({ table }).read('key');
+    await server.admin.query(`CREATE ROLE "${role}" LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
+    const store = open({ table, pool: pool({ user: role }) });
+    await expectAdvice(store.write('key', A, null), 'grant the rights in docs/backends/postgres.md');
+    await server.admin.query(`
+      GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO "${role}";
+      GRANT USAGE ON SEQUENCE ${table}_version TO "${role}"`);
+    const written = await store.write('key', A, null);
+    expect(written.ok && (await store.write('key', B, written.version))).toMatchObject({ ok: true });
+    await expectAdvice(
+      open({ table: newTable(), pool: pool({ user: role }) }).read('key'),
+      'Create the table in a migration',
+    );
+  });
+
+  it.each(['', 'a"b', 'a;b', 'a.b.c', '1a', 'a b', 'a'.repeat(52), '.a', 'a.'])('cannot have the name %j', (table) => {
+    expect(() => postgresTableSql(table)).toThrow(LockConfigError);
+  });
+
+  it('is rejected if it is not a table of locks', async () => {
+    const table = newTable();
+    await server.admin.query(`CREATE TABLE ${table} (id serial)`);
+    await expectAdvice(open({ table }).read('key'), 'the table was not made for locks');
+  });
+});

@@ -1,0 +1,50 @@
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { type LockService, LockManager } from 'nestjs-locked';
+import { fenceTableSql } from 'nestjs-locked/transactions';
+import { type Pool } from 'pg';
+import { MemoryBackend } from '../../../lib/memory/index.js';
+import { deposit, openPool } from '../../../sample/00-readme/fence.js';
+import { breakTheLock } from '../../../sample/09-transactions/break-the-lock.js';
+import { openDatabase } from '../../../sample/09-transactions/open-database.js';
+import { startPgbouncer } from '../../support/pgbouncer.js';
+import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
+
+describe('a fenced transaction on PostgreSQL', () => {
+  const locks = new LockManager({ backend: new MemoryBackend() }) as unknown as LockService;
+  let postgres: PostgresServer;
+  let pool: Pool;
+  beforeAll(async () => {
+    postgres = await startPostgres();
+    pool = openPool(postgres.url);
+    const tables = [fenceTableSql('postgres'), 'CREATE TABLE wallet (id int PRIMARY KEY, balance int NOT NULL)'];
+    for (const sql of [...tables, 'INSERT INTO wallet VALUES (1, 0)']) await postgres.admin.query(sql);
+  });
+  afterAll(async () => {
+    await pool?.end();
+    await postgres?.stop();
+  });
+
+  it('loses no update behind PgBouncer in transaction mode', async () => {
+    const pooler = await startPgbouncer(postgres, 3);
+    const database = openDatabase(pooler.url);
+    const { lost, committed } = await breakTheLock(database, 'READ COMMITTED', 'fence', 60);
+    await database.close();
+    await pooler.stop();
+    expect(lost).toBe(0);
+    expect(committed).toBeGreaterThan(0);
+  });
+
+  it('that calls fence itself, as documented, fails alone if the server ends its connection', async () => {
+    await deposit(locks, pool, 1, 5);
+    const reported = jest.spyOn(console, 'error').mockReturnValue();
+    await postgres.admin.query(`
+      CREATE FUNCTION end_connection() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); RETURN NEW; END';
+      CREATE TRIGGER ends_connection BEFORE UPDATE ON wallet FOR EACH ROW EXECUTE FUNCTION end_connection()`);
+    await expect(deposit(locks, pool, 1, 5)).rejects.toThrow();
+    await postgres.admin.query('DROP TRIGGER ends_connection ON wallet');
+    await deposit(locks, pool, 1, 5);
+    expect((await postgres.admin.query('SELECT balance FROM wallet')).rows).toEqual([{ balance: 10 }]);
+    expect(reported).toHaveBeenCalledWith('Connection terminated unexpectedly');
+  });
+});

@@ -1,0 +1,143 @@
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { type CallHandler, Controller, type ExecutionContext, Get, Injectable, UseInterceptors } from '@nestjs/common';
+import { Locked, LockInterceptor, LockManager, LockModule } from 'nestjs-locked';
+import { FencedTransactions } from 'nestjs-locked/transactions';
+import { from, lastValueFrom, type Observable } from 'rxjs';
+import { DataSource, EntitySchema } from 'typeorm';
+import {
+  addTransactionalDataSource,
+  initializeTransactionalContext,
+  runInTransaction,
+  Transactional,
+} from 'typeorm-transactional';
+import { MemoryBackend } from '../../../lib/memory/index.js';
+import { Log, serve, start } from '../../support/apps.js';
+import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
+
+const Wallet = new EntitySchema<{ id: number; balance: number }>({
+  name: 'wallet',
+  columns: { id: { type: 'int', primary: true }, balance: { type: 'int' } },
+});
+
+let primary: PostgresServer;
+/** Stands for a replica that has not received the latest commit. */
+let replica: PostgresServer;
+let database: DataSource;
+let transactions: FencedTransactions;
+
+beforeAll(async () => {
+  initializeTransactionalContext();
+  [primary, replica] = await Promise.all([startPostgres(), startPostgres()]);
+  const balances = [
+    [primary, 100],
+    [replica, 5],
+  ] as const;
+  for (const [{ admin }, balance] of balances) {
+    await admin.query('CREATE TABLE wallet (id int PRIMARY KEY, balance int NOT NULL)');
+    await admin.query('INSERT INTO wallet VALUES (1, $1)', [balance]);
+  }
+  const replication = { master: { url: primary.url }, slaves: [{ url: replica.url }] };
+  database = addTransactionalDataSource(new DataSource({ type: 'postgres', replication, entities: [Wallet] }));
+  await database.initialize();
+  transactions = new FencedTransactions({
+    createTable: true,
+    run: (body) => runInTransaction(body),
+    query: (sql, values) => database.query(sql, values),
+    isActive: () => database.manager.queryRunner?.isTransactionActive === true,
+  });
+});
+afterAll(async () => {
+  await database?.destroy();
+  await primary?.stop();
+  await replica?.stop();
+});
+
+it.each(['exclusive', 'shared'] as const)(
+  'under an %s lock, TypeORM reads from the primary with transaction: true, and from a replica without',
+  async (mode) => {
+    const locks = new LockManager({ backend: new MemoryBackend(), transactions });
+    const balance = async (): Promise<number> =>
+      (await database.getRepository(Wallet).findOneByOrFail({ id: 1 })).balance;
+    expect(await locks.run('wallet', { transaction: true, mode }, balance)).toBe(100);
+    expect(await locks.run('wallet', { mode }, balance)).toBe(5);
+  },
+);
+
+it('a method may catch an error inside a nested transaction of TypeORM', async () => {
+  const locks = new LockManager({ backend: new MemoryBackend(), transactions });
+  await locks.run('wallet', { transaction: true }, async () => {
+    await database.query('INSERT INTO wallet VALUES (2, 0)');
+    const again = database.manager.transaction((nested) => nested.query('INSERT INTO wallet VALUES (2, 0)'));
+    await expect(again).rejects.toThrow('duplicate key');
+    await database.query('UPDATE wallet SET balance = 7 WHERE id = 2');
+  });
+  expect((await primary.admin.query('SELECT balance FROM wallet WHERE id = 2')).rows).toEqual([{ balance: 7 }]);
+});
+
+type Begin = <T>(body: () => Promise<T>) => Promise<T>;
+
+/** Returns an interceptor that runs the handler in a transaction. */
+const inTransaction = (begin: Begin) => ({
+  intercept: (_context: ExecutionContext, next: CallHandler): Observable<unknown> =>
+    from(begin(() => lastValueFrom(next.handle()))),
+});
+const ofContext = inTransaction((body) => runInTransaction(body));
+const ofItsOwn = inTransaction((body) => database.transaction(body));
+
+@Injectable()
+class Wallets {
+  @Locked('wallet')
+  async pay(): Promise<string> {
+    return 'paid';
+  }
+}
+
+@Controller()
+class WalletController {
+  constructor(private readonly wallets: Wallets) {}
+
+  @Get('decorator')
+  @Transactional()
+  decorator(): Promise<string> {
+    return this.wallets.pay();
+  }
+
+  @Get('interceptor')
+  @UseInterceptors(ofContext)
+  interceptor(): Promise<string> {
+    return this.wallets.pay();
+  }
+
+  @Get('own-transaction')
+  @UseInterceptors(ofItsOwn)
+  ownTransaction(): Promise<string> {
+    return this.wallets.pay();
+  }
+
+  @Get('lock-first')
+  @UseInterceptors(LockInterceptor('cart'), ofContext)
+  lockFirst(): string {
+    return 'paid';
+  }
+}
+
+it('a locked service is refused if its controller has opened a transaction that isActive sees', async () => {
+  const imports = [LockModule.forRoot({ backend: new MemoryBackend(), transactions })];
+  const client = await serve({ imports, controllers: [WalletController], providers: [Wallets] });
+  for (const path of ['/decorator', '/interceptor']) {
+    expect(await (await client(path)).json()).toMatchObject({ code: 'LOCK_CONFIG' });
+  }
+  for (const path of ['/own-transaction', '/lock-first']) expect(await (await client(path)).text()).toBe('paid');
+});
+
+it('a warning at start-up names a lock inside of @Transactional if LockModule has no option transactions', async () => {
+  @Injectable()
+  class Mistakes {
+    @Transactional()
+    @Locked('above')
+    async pay(): Promise<void> {}
+  }
+  const log = new Log();
+  await start({ imports: [LockModule.forRoot()], providers: [Mistakes] }, log);
+  expect(log.warnings).toEqual([expect.stringMatching(/Mistakes\.pay: .* seems to open a transaction/)]);
+});

@@ -1,0 +1,101 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { type INestApplication, Injectable, Module } from '@nestjs/common';
+import { Timeout } from '@nestjs/schedule';
+import { metrics } from '@opentelemetry/api';
+import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
+import { MeterProvider } from '@opentelemetry/sdk-metrics';
+import { LockModule, LockService, OnOneInstance } from 'nestjs-locked';
+import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { start } from '../../support/apps.js';
+import { freePort } from '../../support/free-port.js';
+import { type PrometheusServer, startPrometheus } from '../../support/prometheus-server.js';
+import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { until } from '../../support/until.js';
+
+/** Without the delays of the alerts, which would only make the test longer. */
+const RULES = readFileSync(join(import.meta.dirname, '../../../sample/08-observability/alerts.yml'), 'utf8').replace(
+  /^ +for: .*\n/gm,
+  '',
+);
+
+@Injectable()
+class Jobs {
+  /** The test calls it, in place of the schedule. */
+  @Timeout(0)
+  @OnOneInstance()
+  async migrate(): Promise<void> {}
+}
+
+describe('the alert rules', () => {
+  let redis: RedisServer;
+  let exporter: PrometheusExporter;
+  let prometheus: PrometheusServer;
+  let app: INestApplication;
+  let locks: LockService;
+
+  beforeAll(async () => {
+    redis = await startRedisServer();
+    const port = await freePort();
+    exporter = new PrometheusExporter({ port, host: '127.0.0.1' });
+    metrics.setGlobalMeterProvider(new MeterProvider({ readers: [exporter] }));
+    prometheus = await startPrometheus(`http://127.0.0.1:${port}`, RULES);
+  });
+  afterAll(async () => {
+    await prometheus?.stop();
+    await exporter?.shutdown();
+    await redis?.stop();
+  });
+
+  /** Starts an application that has used a lock, and expects that no alert fires. */
+  async function calm(): Promise<void> {
+    const backend = new RedisBackend({ url: redis.url, onWarning: () => undefined });
+    @Module({
+      imports: [LockModule.forRoot({ backend, drainMs: 100 }), LockTelemetryModule.forRoot()],
+      providers: [Jobs],
+    })
+    class AppModule {}
+    app = await start({ imports: [AppModule] });
+    locks = app.get(LockService);
+    await locks.run('a', { site: 'Orders.ship' }, () => sleep(3_000));
+    expect(await prometheus.alerts()).toEqual([]);
+  }
+
+  async function fires(alert: string): Promise<void> {
+    await until(`${alert} fires`, async () => (await prometheus.alerts()).includes(alert), 120_000);
+  }
+
+  it('each fire after their incident, and not before', async () => {
+    await calm();
+    const never = new Promise<never>(() => undefined);
+    void locks.run('hangs', { site: 'Payments.capture' }, () => never).catch(() => undefined);
+    void locks.run('hangs', { site: 'Orders.cancel', waitMs: 600_000 }, () => never).catch(() => undefined);
+    await fires('LockHolderHangs');
+    expect(await prometheus.alerts()).toEqual(['LockHolderHangs']);
+
+    // More than 30 s after it was due.
+    await app.get(Jobs).migrate();
+    await fires('JobDidNotRun');
+
+    const tries = async (): Promise<unknown> =>
+      Promise.all(Array.from({ length: 20 }, () => locks.tryAcquire('hangs', { site: 'Orders.look' })));
+    // A rate needs two measurements.
+    await tries();
+    await sleep(3_000);
+    await tries();
+    await fires('LocksBusy');
+    expect(await prometheus.alerts()).not.toContain('LocksLost');
+
+    await redis.admin.flushall();
+    await fires('LocksLost');
+    expect(await prometheus.alerts()).not.toContain('LockBackendFails');
+
+    redis.pause();
+    await expect(locks.acquire('b', { waitMs: 1_000 })).rejects.toThrow('redis');
+    await fires('LockBackendFails');
+    redis.resume();
+  }, 600_000);
+});

@@ -1,0 +1,123 @@
+import { setMaxListeners } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { describe, expect } from '@jest/globals';
+import { type LockManager, type LockManagerOptions } from '../../../lib/index.js';
+import { type SeenCommand } from '../../support/redis-commands.js';
+import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+
+/** The commands are counted on the server. */
+describe('a lock manager on Redis', () => {
+  it('sends 2 commands for an uncontended lock', async (redis) => {
+    const manager = await connected(redis);
+    const watch = await redis.watch();
+    for (let index = 0; index < 5; index += 1) await (await manager.acquire('free')).release();
+    const { sent, pushes } = await watch.take();
+    expect(sent.map((command) => callsOf(command).join())).toEqual(
+      Array.from({ length: 5 }, () => ['attempt', 'withdraw']).flat(),
+    );
+    expect(sent.map(({ name }) => name)).toEqual(Array.from({ length: 10 }, () => 'evalsha'));
+    expect(pushes).toEqual([]);
+  });
+
+  it('sends at most 2 commands, and gets at most 1 notification, for each lock that two processes take in turn', async (redis) => {
+    const both = [await connected(redis, { localHandOffs: 0 }), await connected(redis, { localHandOffs: 0 })];
+    const watch = await redis.watch();
+    const inTurn: number[] = [];
+    const callers = Array.from({ length: 100 }, (_, index) => index % 2);
+    await Promise.all(callers.map((process) => both[process]!.run('contended', async () => void inTurn.push(process))));
+    const { sent, pushes } = await watch.take();
+    expect(inTurn).toHaveLength(100);
+    expect(inTurn.filter((process, index) => process !== inTurn[index - 1]).length).toBeGreaterThan(1);
+    expect(sent.length).toBeLessThanOrEqual(2 * callers.length);
+    expect(pushes.length).toBeLessThanOrEqual(callers.length);
+  });
+
+  it('sends the calls for a hundred free keys that are locked together in commands of up to 32', async (redis) => {
+    const manager = await connected(redis);
+    const watch = await redis.watch();
+    const keys = Array.from({ length: 100 }, (_, index) => `free ${index}`);
+    await Promise.all(keys.map(async (key) => (await manager.acquire(key)).release()));
+    const { sent } = await watch.take();
+    const calls = sent.map((command) => callsOf(command).length);
+    expect(calls.slice(0, 4)).toEqual([32, 32, 32, 4]);
+    expect(calls.reduce((sum, each) => sum + each, 0)).toBe(200);
+    expect(calls.length).toBeLessThanOrEqual(9);
+  });
+
+  it('sends 1 attempt per lease for a hundred waiting callers', async (redis) => {
+    const leaseMs = 4_000;
+    const holder = await connected(redis, { leaseMs });
+    const waiting = await connected(redis, { leaseMs });
+    const watch = await redis.watch();
+    await holder.acquire('long');
+    const aborting = new AbortController();
+    setMaxListeners(0, aborting.signal);
+    const waiters = Array.from({ length: 100 }, () =>
+      waiting.acquire('long', { signal: aborting.signal }).catch(() => 0),
+    );
+    await untilWaiting(holder, 1, 'long');
+    const joined = await watch.take();
+    expect(joined.sent.flatMap(callsOf).filter((verb) => verb === 'attempt')).toHaveLength(2);
+
+    await sleep(2 * leaseMs);
+    const idle = await watch.take();
+    const calls = idle.sent.flatMap(callsOf);
+    const count = (verb: string): number => calls.filter((call) => call === verb).length;
+    expect(count('attempt')).toBeGreaterThan(0);
+    expect(count('attempt')).toBeLessThanOrEqual(2);
+    expect(count('attempt') + count('renew')).toBe(calls.length);
+    aborting.abort();
+    await Promise.all(waiters);
+  });
+
+  it('sends nothing but renewals for locks that were waited for', async (redis) => {
+    const leaseMs = 6_000;
+    const [first, manager] = [await connected(redis, { leaseMs }), await connected(redis, { leaseMs })];
+    const keys = Array.from({ length: 100 }, (_, index) => `waited for ${index}`);
+    const before = await Promise.all(keys.map((key) => first.acquire(key)));
+    const waiting = Promise.all(keys.map((key) => manager.acquire(key)));
+    await untilWaiting(first, 1, keys.at(-1));
+    await Promise.all(before.map((lock) => lock.release()));
+    await waiting;
+    const watch = await redis.watch();
+    await sleep(leaseMs / 2);
+    const { sent } = await watch.take();
+    expect(new Set(sent.flatMap(callsOf))).toEqual(new Set(['renew']));
+  });
+
+  it('sends at most 8 commands to renew a thousand locks', async (redis) => {
+    const leaseMs = 6_000;
+    const manager = await connected(redis, { leaseMs });
+    const locks = await Promise.all(Array.from({ length: 1_000 }, (_, index) => manager.acquire(`held ${index}`)));
+    const watch = await redis.watch();
+    await sleep(leaseMs);
+    const { sent } = await watch.take();
+    const calls = sent.flatMap(callsOf);
+    expect(new Set(calls)).toEqual(new Set(['renew']));
+    const renewals = calls.length;
+    expect(renewals).toBeGreaterThanOrEqual(2_000);
+    expect(sent.length).toBeLessThanOrEqual((8 * renewals) / locks.length);
+    expect(locks.every(({ held }) => held)).toBe(true);
+  });
+});
+
+/** Resolves when a new manager is connected and the server has the script. It has no owner, so it writes no reports. */
+async function connected(redis: OwnRedis, options: Partial<LockManagerOptions> = {}): Promise<LockManager> {
+  const manager = redis.manager({ leaseMs: 20_000, owner: false, commandTimeoutMs: 30_000, drainMs: 0, ...options });
+  // An attempt that may wait also opens the connection for notifications.
+  await (await manager.acquire('warm-up')).release();
+  return manager;
+}
+
+const CALLS: Readonly<Record<string, string>> = { r: 'renew', w: 'withdraw', i: 'inspect' };
+
+/**
+ * Returns the calls on claims that one command makes. The verbs of an attempt count as one. An `eval` counts as none: it
+ * repeats an `evalsha` whose script the server did not know yet.
+ */
+function callsOf({ name, args }: SeenCommand): string[] {
+  if (name === 'eval') return [];
+  if (name !== 'evalsha') return [name];
+  const verbs = args[3 + Number(args[1])]!;
+  return [...verbs].map((letter) => CALLS[letter] ?? 'attempt');
+}

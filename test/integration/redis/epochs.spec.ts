@@ -1,0 +1,75 @@
+import { describe, expect } from '@jest/globals';
+import { freePort } from '../../support/free-port.js';
+import { until } from '../../support/until.js';
+import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+
+describe('a claim on Redis when a server becomes the primary', () => {
+  it('gets a new sequence, above all that were given before, because those may have been granted', async (redis) => {
+    const [first, second, third] = [1, 2, 3].map(() => redis.manager({ leaseMs: 10_000 }));
+    const holder = await first!.acquire('a');
+    const waiting = [second!.acquire('a')];
+    await untilWaiting(first!);
+    waiting.push(third!.acquire('a'));
+    await untilWaiting(first!, 2);
+    const before = await redis.backend().inspect('a');
+
+    await beginEpoch(redis);
+
+    expect(await holder.release()).toBe(true);
+    const tokens: bigint[] = [];
+    await Promise.all(
+      waiting.map(async (acquiring) => {
+        const lock = await acquiring;
+        tokens.push(lock.fencingToken);
+        await lock.release();
+      }),
+    );
+    expect(tokens[0]! >> 10n).toBeGreaterThan(before.at(-1)!.sequence!);
+    expect(tokens[1]!).toBeGreaterThan(tokens[0]!);
+  });
+
+  it('keeps the lock when a copy of its last attempt arrives in the next epoch', async (redis) => {
+    const backend = redis.backend();
+    const watch = await redis.watch();
+    const [holder, next] = ['one', 'two'].map((id) => backend.claim({ key: 'e', id, maxHolders: 1, leaseMs: 60_000 }));
+    await holder!.attempt({ enqueue: true });
+    for (let attempts = 0; attempts < 2; attempts += 1) await next!.attempt({ enqueue: true });
+    const { sent } = await watch.take();
+    const lastAttempt = sent.findLast(({ args }) => args.includes('J'))!;
+
+    await holder!.withdraw();
+    await beginEpoch(redis);
+    await redis.admin.call(lastAttempt.name, ...lastAttempt.args);
+    expect(await next!.renew(60_000)).toBe('kept');
+    expect(await next!.withdraw()).toBe(true);
+  });
+
+  it('is not renewed by a server on which it waits, until that server grants it', async (redis) => {
+    const backend = redis.backend();
+    const [before, next] = ['one', 'two'].map((id) => backend.claim({ key: 'f', id, maxHolders: 1, leaseMs: 60_000 }));
+    for (const claim of [before!, next!]) await claim.attempt({ enqueue: true });
+    // Simulates a grant by another server, which has failed since.
+    await expect(next!.renew(60_000)).rejects.toThrow('does not know yet');
+    expect(await before!.renew(60_000)).toBe('kept');
+    expect(await before!.withdraw()).toBe(true);
+    expect(await next!.renew(60_000)).toBe('kept');
+    expect(await next!.withdraw()).toBe(true);
+  });
+
+  it('loses the lock and leaves the queue if the server has it with another sequence', async (redis) => {
+    const lock = await redis.manager({ leaseMs: 4_500 }).acquire('d');
+    const queue = 'lock:{0}:queue:d';
+    const [sequence, ...claim] = (await redis.admin.get(queue))!.split(' ');
+    // Simulates a grant by another server, after which this one took over with an older copy of the queue.
+    await redis.admin.set(queue, [BigInt(sequence!) - 1n, ...claim].join(' '), 'KEEPTTL');
+    await until('the holder learns of its loss', () => lock.signal.aborted);
+    expect(lock.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'claim-gone' });
+    expect(await redis.backend().inspect('d')).toEqual([]);
+    expect(await lock.release()).toBe(false);
+  });
+});
+
+async function beginEpoch({ admin }: OwnRedis): Promise<void> {
+  await admin.replicaof('127.0.0.1', await freePort());
+  await admin.replicaof('NO', 'ONE');
+}

@@ -1,0 +1,54 @@
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { type LockBackend, LockModule } from 'nestjs-locked';
+import { LockDashboardModule } from 'nestjs-locked/dashboard';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { converted, LocksStorage, lockStoreAt, Stock } from '../../../sample/00-readme/nestjs-locks.js';
+import { Network } from '../../support/world.js';
+import { serve } from '../../support/apps.js';
+import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { until } from '../../support/until.js';
+
+let redis: RedisServer;
+beforeAll(async () => void (redis = await startRedisServer()));
+afterAll(() => redis.stop());
+
+it('the store of docs/moving/nestjs-locks.md registers itself, shows on the dashboard, and keeps a moved method waiting', async () => {
+  const imports = [
+    LockModule.forRoot({ backend: new RedisBackend({ url: redis.url }) }),
+    LockDashboardModule.forRoot(),
+  ];
+  const request = await serve({ imports, providers: [LocksStorage, lockStoreAt(redis.url), Stock] });
+  const store = request.app.get(LocksStorage).source!;
+  const { fencingToken } = (await store.acquire('stock:7', 'a', 60_000)) as { fencingToken: number };
+  await expect(request.app.get(Stock).count('7')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  const headers = { 'content-type': 'application/json', 'sec-fetch-site': 'same-origin' };
+  const page = await request('/locks/state', { method: 'POST', headers, body: '{"prefix":"","key":"stock:7"}' });
+  expect(await page.json()).toMatchObject({ state: { queue: { holder: { site: '@nestjs/locks' } } } });
+  await store.release('stock:7', 'a');
+  const token = (await request.app.get(Stock).count('7')).split(' ').at(-1)!;
+  expect(BigInt(token)).toBeGreaterThan(converted(fencingToken));
+});
+
+it('tokens rise after Redis has lost its data', async () => {
+  const store = new NestLocksStore(new RedisBackend({ url: redis.url }));
+  const before = (await store.acquire('k', 'a', 60_000)) as { fencingToken: number };
+  await redis.restart();
+  const after = (await until('Redis answers', () => store.acquire('k', 'b', 60_000))) as typeof before;
+  expect([after.fencingToken > before.fencingToken, await store.renew('k', 'a', 60_000)]).toEqual([true, false]);
+  await store.onApplicationShutdown();
+});
+
+it('a lock whose release has failed is withdrawn soon', async () => {
+  const network = new Network(new MemoryBackend());
+  const store = new NestLocksStore(network);
+  await store.acquire('k', 'a', 600_000);
+  network.fate = () => (network.count('withdraw') < 3 ? 'not sent' : 'answered');
+  await expect(store.release('k', 'a')).rejects.toMatchObject({ code: 'LOCK_BACKEND' });
+  await until('the key is free', async () => (await network.inspect('k')).length === 0, 30_000);
+});
+
+it('the store refuses ZooKeeper', () => {
+  expect(() => new NestLocksStore({ name: 'zookeeper' } as LockBackend)).toThrow('ends with its session');
+});

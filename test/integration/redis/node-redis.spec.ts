@@ -1,0 +1,88 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { describe, expect } from '@jest/globals';
+import { createClient, createSentinel } from 'redis';
+import { LockBackendError } from '../../../lib/core/index.js';
+import { killSubscribers } from '../../support/redis-commands.js';
+import { until } from '../../support/until.js';
+import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+
+describe('a lock manager with a client of node-redis', () => {
+  it('connects again, and is notified again, after its connections were cut', async (redis) => {
+    const { proxy, far, near } = await connect(redis);
+    for (let cut = 0; cut < 3; cut += 1) {
+      const lock = await near.acquire('a');
+      const waiting = far.acquire('a');
+      await untilWaiting(near);
+      if (cut === 1) await killSubscribers(redis.server);
+      else proxy.cut();
+      await until('the channel is subscribed again', async () => {
+        const channels = (await redis.admin.pubsub('CHANNELS', 'lock:*')) as string[];
+        return channels.length === 2;
+      });
+      await lock.release();
+      await (await waiting).release();
+    }
+  });
+
+  it('reports that the server does not answer, whichever request found out first', async (redis) => {
+    const { proxy, far } = await connect(redis);
+    await (await far.acquire('warm')).release();
+    proxy.toServer.delay(Infinity);
+    const reasons = await Promise.all(
+      // The first requests are on one connection. The later ones begin while other connections are being opened.
+      [0, 100, 350, 700, 1_000].map(async (afterMs) => {
+        await sleep(afterMs);
+        return far.tryAcquire(`after ${afterMs} ms`).catch(({ cause }) => (cause as Error).message);
+      }),
+    );
+    for (const reason of reasons) expect(reason).toMatch(/^no (answer|connection)/);
+    proxy.toServer.pass();
+  });
+
+  it('does not keep requests for later that have found no connection', async (redis) => {
+    const { proxy, far } = await connect(redis);
+    const watch = await redis.watch();
+    proxy.refuse();
+    await expect(far.tryAcquire('a')).rejects.toBeInstanceOf(LockBackendError);
+    // The last attempt may still be connecting. It would then be sent, and withdrawn.
+    await sleep(600);
+    await proxy.accept();
+    await (await far.acquire('b')).release();
+    const queues = (await watch.take()).sent.flatMap(({ args }) => args.filter((arg) => arg.includes(':queue:')));
+    expect(new Set(queues.map((queue) => queue.at(-1)))).toEqual(new Set(['b']));
+  });
+
+  it('holds the lock once if its request reaches the server only after it has asked again', async (redis) => {
+    const { proxy, far, near } = await connect(redis);
+    await (await far.acquire('warm')).release();
+    const { accepted } = proxy;
+    proxy.toServer.delay(Infinity);
+    const acquiring = far.acquire('a');
+    await until('the client has a new connection', () => proxy.accepted > accepted);
+    const other = await near.acquire('a');
+    proxy.toServer.pass();
+    await untilWaiting(near);
+    await other.release();
+    const lock = await acquiring;
+    expect(lock.fencingToken > other.fencingToken).toBe(true);
+    expect(await near.tryAcquire('a')).toBeNull();
+    expect(await lock.release()).toBe(true);
+    expect(await near.inspect('a')).toMatchObject({ holders: [], waiters: [] });
+  });
+
+  it('says that a client of Sentinel has to be connected', async (redis) => {
+    const client = createSentinel({
+      name: 'locks',
+      sentinelRootNodes: [{ host: '127.0.0.1', port: redis.server.port }],
+    });
+    const locks = redis.manager({ via: { client } });
+    await expect(locks.tryAcquire('a')).rejects.toThrow(/Call its connect\(\) first/);
+  });
+});
+
+async function connect(redis: OwnRedis) {
+  const proxy = await redis.proxy();
+  const client = createClient({ url: `redis://127.0.0.1:${proxy.port}` });
+  const far = redis.manager({ via: { client }, commandTimeoutMs: 300, leaseMs: 30_000 });
+  return { proxy, far, near: redis.manager({ leaseMs: 30_000 }) };
+}

@@ -1,0 +1,46 @@
+// Books overlapping times of one room with TypeORM, and repeats one request. Prints the answers and the bookings.
+// A process, because Jest cannot load packages that need Nest 12 with `require`.
+import 'reflect-metadata';
+import { Global, Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { DataSource } from 'typeorm';
+import { dataSourceFactory } from '../../../sample/00-readme/typeorm-transactional.js';
+
+const { lockModule } = await import('../../../sample/00-readme/typeorm.js');
+const { Booking, Rooms } = await import('../../../sample/00-readme/rooms.js');
+
+const database = await dataSourceFactory({
+  type: 'mysql',
+  url: process.argv[2]!,
+  entities: [Booking],
+  synchronize: true,
+});
+await database.initialize();
+
+@Global()
+@Module({ providers: [{ provide: DataSource, useValue: database }], exports: [DataSource] })
+class DatabaseModule {}
+
+@Module({ imports: [DatabaseModule, lockModule], providers: [Rooms] })
+class AppModule {}
+
+const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
+const at = (hour: number, minute: number): Date => new Date(Date.UTC(2030, 0, 1, hour, minute));
+const book = (minute: number, key: string): Promise<string> =>
+  app
+    .get(Rooms)
+    .book('blue', at(10, minute), at(12, minute), key)
+    .then(
+      (booking) => booking.key,
+      (error: Error) => error.message,
+    );
+
+const answers = await Promise.all(Array.from({ length: 20 }, (_, n) => book(n, `client ${n}`)));
+const booked = answers.find((answer) => answer.startsWith('client'))!;
+const repeated = await book(Number(booked.replace('client ', '')), booked);
+const bookings = await database.getRepository(Booking).count();
+await app.close();
+await database.destroy();
+console.log(
+  JSON.stringify({ refused: answers.filter((answer) => answer !== booked), repeated: repeated === booked, bookings }),
+);

@@ -1,0 +1,31 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, it } from '@jest/globals';
+import { CasBackend } from '../../../lib/cas/index.js';
+import { SqliteStore } from '../../../lib/cas/sqlite/index.js';
+import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { keysOf } from '../../support/memory.fixture.js';
+import { paced } from '../../support/paced.js';
+import { describeWithSqlite } from '../../support/sqlite-node.js';
+import { ONE_MODE } from '../../support/suites/one-mode.js';
+
+describeWithSqlite(import.meta.filename, 'SQLite', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-sqlite-'));
+  const file = join(folder, 'locks.sqlite');
+  const observer = new SqliteStore({ file });
+  afterAll(async () => {
+    await observer.close();
+    rmSync(folder, { recursive: true });
+  });
+
+  describeBackendConformance(
+    {
+      name: 'compare-and-swap on SQLite',
+      connect: () => new CasBackend({ store: new SqliteStore({ file }) }),
+      residue: () => keysOf({ list: () => observer.list('') }),
+      leaseMs: paced(800),
+    },
+    { it: it.concurrent, only: ONE_MODE },
+  );
+});

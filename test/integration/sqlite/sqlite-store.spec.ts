@@ -1,0 +1,292 @@
+import { type ChildProcess, fork } from 'node:child_process';
+import { once } from 'node:events';
+import {
+  chmodSync,
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, describe, expect, it } from '@jest/globals';
+import { SqliteStore } from '../../../lib/cas/sqlite/index.js';
+import { loadSqlite, type SqliteDatabase } from '../../../lib/cas/sqlite/driver.js';
+import { isOnNetwork, SqliteFile } from '../../../lib/cas/sqlite/file.js';
+import { describeWithSqlite } from '../../support/sqlite-node.js';
+import { until } from '../../support/until.js';
+import type { Counting } from './sqlite-counter.process.js';
+import { testValues } from '../../support/suites/every-store.js';
+import { A, ageMs, B, opened, rejection, versionOf } from '../../support/store-set-up.js';
+
+describeWithSqlite(import.meta.filename, 'SqliteStore', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-sqlite-'));
+  let files = 0;
+  afterAll(() => rmSync(folder, { recursive: true }));
+
+  const newFile = (): string => join(folder, `locks-${(files += 1)}.sqlite`);
+  const open = (file = newFile()): SqliteStore => opened(new SqliteStore({ file }));
+  /** Opens the file as another program does. */
+  const openDatabase = async (file: string): Promise<SqliteDatabase> => opened((await loadSqlite())(file));
+
+  describe('a value', () => {
+    testValues(() => {
+      const file = newFile();
+      return [open(file), open(file)];
+    });
+  });
+
+  describe('the versions', () => {
+    const write = async (store: SqliteStore): Promise<bigint> => {
+      const version = await versionOf(store.write('key', A, null));
+      await store.write('key', null, version);
+      return version;
+    };
+    const rises = (versions: readonly bigint[]): void => {
+      expect(versions).toEqual([...new Set(versions)].toSorted((a, b) => (a < b ? -1 : 1)));
+      expect(versions.at(-1)).toBeLessThan(2n ** 53n / 2n);
+    };
+
+    it('rise over deletions, restarts and the loss of the file', async () => {
+      const file = newFile();
+      const store = open(file);
+      const versions = [await write(store), await write(store)];
+      await store.close();
+      const restarted = open(file);
+      versions.push(await write(restarted));
+      await restarted.close();
+      // A new file starts at the clock, and each opening has skipped 0.13 s.
+      await sleep(300);
+      rmSync(file);
+      versions.push(await write(open(file)));
+      rises(versions);
+    });
+
+    it('rise over a power failure that undoes all writes since the latest one that was synced', async () => {
+      const file = newFile();
+      const store = open(file);
+      const versions = [await write(store)];
+      const disk = mkdtempSync(join(folder, 'disk-'));
+      for (const end of ['', '-wal']) cpSync(file + end, join(disk, `file${end}`));
+      for (let writes = 0; writes < 490; writes += 1) versions.push(await write(store));
+      await store.close();
+      for (const end of ['', '-wal']) cpSync(join(disk, `file${end}`), file + end);
+      versions.push(await write(open(file)));
+      rises(versions);
+    });
+  });
+
+  describe('a change of a watched key', () => {
+    it.each(['the same store', 'another store'])('is reported soon and once if it was made by %s', async (by) => {
+      const file = newFile();
+      const [store, other] = [open(file), open(file)];
+      const writer = by === 'the same store' ? store : other;
+      await store.read('key');
+      const heard: number[] = [];
+      const unwatch = store.watch('key', () => heard.push(performance.now()));
+      const delays: number[] = [];
+      for (let round = 0, version: bigint | null = null; round < 20; round += 1) {
+        await writer.write(`other ${round}`, A, null);
+        const writtenAt = performance.now();
+        version = await versionOf(writer.write('key', A, version));
+        await until('the change is reported', () => heard.length > round);
+        delays.push(heard.at(-1)! - writtenAt);
+      }
+      expect(heard).toHaveLength(20);
+      // A claim that is not told asks again after some seconds.
+      expect(delays.toSorted((a, b) => a - b)[10]).toBeLessThan(500);
+      unwatch();
+      await writer.write('key', A, null);
+      await sleep(50);
+      expect(heard).toHaveLength(20);
+    });
+  });
+
+  describe('other processes', () => {
+    it('lose no update of a counter, even if one of them is killed', async () => {
+      const [file, counter] = [newFile(), join(folder, 'counter')];
+      writeFileSync(counter, '0');
+      const start = (times: number): ChildProcess => {
+        const counting: Counting = { file, counter, times };
+        const execArgv = ['--import', join(import.meta.dirname, '../../support/typescript.mjs')];
+        return fork(join(import.meta.dirname, 'sqlite-counter.process.ts'), [JSON.stringify(counting)], { execArgv });
+      };
+      const seen: number[] = [];
+      const victim = start(1_000);
+      const others = [start(60), start(60), start(60)];
+      for (const child of [victim, ...others]) child.on('message', (count) => seen.push(Number(count)));
+      const ends = others.map((child) => once(child, 'exit'));
+      let killedAfter = 0;
+      victim.on('message', () => (killedAfter += 1) === 20 && victim.kill('SIGKILL'));
+      try {
+        expect(await Promise.all(ends)).toEqual(others.map(() => [0, null]));
+        expect(victim.signalCode).toBe('SIGKILL');
+        // The victim may have added once more without reporting it.
+        const count = Number(readFileSync(counter, 'utf8'));
+        expect(new Set(seen).size).toBe(seen.length);
+        expect([seen.length, seen.length + 1]).toContain(count);
+        expect(seen.length).toBeGreaterThanOrEqual(200);
+      } finally {
+        for (const child of [victim, ...others]) child.kill('SIGKILL');
+      }
+    });
+
+    it('that write only delay a write, while the event loop runs. After a second, nothing was sent', async () => {
+      const file = newFile();
+      const store = open(file);
+      const version = await versionOf(store.write('key', A, null));
+      const database = await openDatabase(file);
+      database.exec('BEGIN IMMEDIATE');
+      let ticks = 0;
+      const ticking = setInterval(() => (ticks += 1), 5);
+      const written = store.write('key', B, version);
+      await until('timers have run', () => ticks > 10);
+      database.exec('COMMIT');
+      expect(await written).toMatchObject({ ok: true });
+      clearInterval(ticking);
+      database.exec('BEGIN IMMEDIATE');
+      await expect(store.write('key', A, null)).rejects.toMatchObject({ name: 'NotSentError' });
+      expect((await store.read('key'))?.value).toEqual(B);
+      database.exec('ROLLBACK');
+    });
+  });
+
+  describe('a series of calls', () => {
+    it('lets timers run', async () => {
+      const store = open();
+      await store.read('key');
+      let ticks = 0;
+      const ticking = setInterval(() => (ticks += 1), 1);
+      for (const end = performance.now() + 20_000; performance.now() < end;) {
+        await store.read('key');
+        if (ticks > 5) break;
+      }
+      clearInterval(ticking);
+      expect(ticks).toBeGreaterThan(5);
+    });
+  });
+
+  describe('a file', () => {
+    it('that was deleted or replaced is left for the new one, so that all processes use the same', async () => {
+      const file = newFile();
+      const store = open(file);
+      const version = await versionOf(store.write('key', A, null));
+      for (const end of ['', '-wal', '-shm']) rmSync(file + end);
+      const other = await versionOf(open(file).write('key', B, null));
+      expect(await store.write('key', A, version)).toEqual({ ok: false, current: { version: other, value: B, ageMs } });
+    });
+
+    it('can be opened by many stores at once', async () => {
+      const file = newFile();
+      const written = await Promise.all(Array.from({ length: 12 }, () => open(file).write('key', A, null)));
+      expect(written.filter(({ ok }) => ok)).toHaveLength(1);
+    });
+
+    it.each(['', ':memory:', 'file:locks.sqlite', undefined])('cannot be %j', (file) => {
+      expect(() => new SqliteStore({ file: file! })).toThrow(/file must be the path of a file/);
+    });
+
+    it('whose folder does not exist is a LockConfigError', async () => {
+      await fails(join(folder, 'missing/locks.sqlite'), 'LOCK_CONFIG', /Create its folder/);
+    });
+
+    it('that is no database, or that of another application, is a LockConfigError, and is not changed', async () => {
+      const text = newFile();
+      writeFileSync(text, 'something else '.repeat(1_000));
+      await fails(text, 'LOCK_CONFIG', /not a database of SQLite\. Set another file/);
+      const file = newFile();
+      const database = await openDatabase(file);
+      database.exec('CREATE TABLE users (name TEXT)');
+      const before = readFileSync(file);
+      await fails(file, 'LOCK_CONFIG', /the database of another application.*Set another file/);
+      expect(readFileSync(file)).toEqual(before);
+    });
+
+    it('is refused on a network file system, which Linux tells by its number', () => {
+      const type = (number: number) => ({ ...statfsSync(folder), type: number });
+      expect(isOnNetwork(folder)).toBe(false);
+      expect(isOnNetwork(folder, type(0x6969))).toBe(true);
+      expect(isOnNetwork(folder, type(0xff534d42))).toBe(true);
+    });
+
+    it('that is damaged is a LockBackendError', async () => {
+      const file = newFile();
+      const store = open(file);
+      await store.write('key', A, null);
+      await store.close();
+      const bytes = readFileSync(file);
+      writeFileSync(file, bytes.fill(0xff, 4_096));
+      await fails(file, 'LOCK_BACKEND', /is damaged\. Stop all processes/);
+    });
+
+    it('that may not be written is a LockConfigError', async () => {
+      const [file, closedFolder] = [newFile(), join(folder, 'closed')];
+      const store = open(file);
+      await store.write('key', A, null);
+      await store.close();
+      mkdirSync(closedFolder);
+      chmodSync(folder, 0o777);
+      chmodSync(file, 0o444);
+      chmodSync(closedFolder, 0o555);
+      await asOrdinaryUser(async () => {
+        await fails(file, 'LOCK_CONFIG', /cannot be written\. Allow this user/);
+        await fails(join(closedFolder, 'locks.sqlite'), 'LOCK_CONFIG', /cannot be opened\. .*allow this user/);
+      });
+    });
+
+    it('needs no more space for renewals and releases, so that a full disk ends no lock', async () => {
+      const file = newFile();
+      const store = open(file);
+      let version = await versionOf(store.write('key', A, null));
+      const sizes = (): number[] => ['', '-wal', '-shm'].map((end) => statSync(file + end).size);
+      const before = sizes();
+      for (let renewals = 0; renewals < 2_000; renewals += 1) {
+        version = await versionOf(store.write('key', B, version));
+      }
+      await versionOf(store.write('key', null, version));
+      expect(sizes()).toEqual(before);
+    });
+
+    it('on a disk with little space refuses claims that join with a LockBackendError, and no others', async () => {
+      const path = newFile();
+      const store = open(path);
+      const first = await versionOf(store.write('key', A, null));
+      // As if the disk had less space than the store leaves to renewals.
+      Object.assign(store, { file: new SqliteFile(await loadSqlite(), path, Infinity) });
+      await expect(store.write('other', A, null)).rejects.toMatchObject({
+        code: 'LOCK_BACKEND',
+        message: expect.stringContaining('the disk is full. New locks are refused until space is freed'),
+      });
+      const second = await versionOf(store.write('key', B, first));
+      await versionOf(store.write('key', null, second));
+    });
+
+    it('is not used after the store was closed', async () => {
+      const store = open();
+      await store.close();
+      await expect(store.read('key')).rejects.toMatchObject({ code: 'LOCK_BACKEND' });
+    });
+  });
+
+  async function fails(file: string, code: string, message: RegExp): Promise<void> {
+    const error = await rejection(open(file).write('key', A, null));
+    expect(error).toMatchObject({ code, message: expect.stringMatching(message) });
+  }
+});
+
+/** Root may write everything. */
+async function asOrdinaryUser(work: () => Promise<void>): Promise<void> {
+  const { geteuid, seteuid } = process;
+  if (geteuid?.() !== 0) return work();
+  seteuid!(65_534);
+  try {
+    await work();
+  } finally {
+    seteuid!(0);
+  }
+}

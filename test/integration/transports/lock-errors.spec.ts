@@ -1,0 +1,162 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { Controller, Sse } from '@nestjs/common';
+import { Observable, of } from 'rxjs';
+import { type LockErrorAnswer, type LockModuleOptions, LockService } from 'nestjs-locked';
+import { Locked, LockModule, LockUnavailableError } from 'nestjs-locked';
+import { type Client, Log, serve, until } from '../../support/apps.js';
+import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { Cell } from '../../e2e/entry-points/cell.js';
+import { entries, type EntryPointName, entryPoints } from '../../e2e/entry-points/entries/index.js';
+import { KEY, Workshop } from '../../e2e/entry-points/workshop.js';
+
+let redis: RedisServer | undefined;
+
+beforeAll(async () => {
+  redis = await startRedisServer();
+});
+
+afterAll(() => redis?.stop());
+
+/** Outcomes without a rendered answer. With `nothing`, the error is logged. Server-sent events have their own tests. */
+type Otherwise = 'the error itself' | 'nothing' | 'an event in a response that has begun';
+
+/** Expected answer of each entry point, in the format of its transport. */
+const answers: Record<EntryPointName, ((answer: LockErrorAnswer) => unknown) | Otherwise> = {
+  'HTTP on Express': http,
+  'HTTP on Fastify': http,
+  'server-sent events on Express': 'an event in a response that has begun',
+  'server-sent events on Fastify': 'an event in a response that has begun',
+  'streamed file on Express': http,
+  'streamed file on Fastify': http,
+  'GraphQL query': graphql('handle'),
+  'GraphQL mutation': graphql('handle'),
+  'GraphQL field': graphql('shelf', 'handle'),
+  'message over TCP': (answer) => ({ error: report(answer) }),
+  'event over TCP': 'nothing',
+  'message over Redis': (answer) => ({ error: report(answer) }),
+  'event over Redis': 'nothing',
+  'gateway on ws': exception,
+  'gateway on socket.io': exception,
+  '@Cron': 'nothing',
+  '@Interval': 'nothing',
+  '@Timeout': 'nothing',
+  'BullMQ processor': () => ({ error: expect.objectContaining({ message: expect.stringContaining(LOGGED) }) }),
+  'CQRS command handler': 'the error itself',
+  'CQRS query handler': 'the error itself',
+  'CQRS event handler': 'nothing',
+  'standalone application': 'the error itself',
+};
+
+const LOGGED = 'Could not acquire lock';
+
+function http({ status, code, message, retryAfterSeconds, details }: LockErrorAnswer): unknown {
+  const body = JSON.stringify({ statusCode: status, message, code, ...details });
+  return { status, type: 'application/json; charset=utf-8', retryAfter: String(retryAfterSeconds), body };
+}
+
+function graphql(...path: string[]): (answer: LockErrorAnswer) => unknown {
+  return ({ code, message, retryAfterSeconds, details }) => {
+    const locations = expect.any(Array) as unknown;
+    const extensions = { code, retryAfterSeconds, ...details };
+    return { status: 200, body: { errors: [{ message, locations, path, extensions }], data: null } };
+  };
+}
+
+function report({ code, message, retryAfterSeconds, details }: LockErrorAnswer): object {
+  return { status: 'error', code, message, retryAfterSeconds, ...details };
+}
+
+function exception(answer: LockErrorAnswer): unknown {
+  const cause = { pattern: 'work', data: { item: 7, by: 'friend' } };
+  return { event: 'exception', data: { cause, ...report(answer) } };
+}
+
+const busy: LockErrorAnswer = {
+  status: 423,
+  code: 'LOCK_UNAVAILABLE',
+  message: 'This resource is locked by another request. Try again later.',
+  retryAfterSeconds: 1,
+};
+
+const other: LockErrorAnswer = {
+  status: 409,
+  code: 'MINE',
+  message: 'mine',
+  retryAfterSeconds: 7,
+  details: { ahead: 1, nested: { also: null } },
+};
+
+for (const name of entryPoints.filter((each) => answers[each] !== 'an event in a response that has begun')) {
+  (entries[name].needsRedis ? describe : describe)(name, () => {
+    it('reports that the key is locked', async () => {
+      await expectAnswer(name, { waitMs: 0 }, busy);
+    });
+
+    if (typeof answers[name] !== 'function' || name === 'BullMQ processor') return;
+
+    it('reports the answer of answerError', async () => {
+      await expectAnswer(name, { waitMs: 0, answerError: () => other }, other);
+    });
+  });
+}
+
+/** Calls the method while another caller holds its lock. */
+async function expectAnswer(name: EntryPointName, locks: LockModuleOptions, answer: LockErrorAnswer): Promise<void> {
+  const entryPoint = entries[name];
+  const [workshop, log] = [new Workshop(entryPoint.failure?.()), new Log()];
+  const hasLogged = (): boolean => String([...log.errors, ...log.warnings]).includes(LOGGED);
+  // A scheduled job may have its first run before this test acquires the lock. That run must end.
+  workshop.open();
+  const door = await entryPoint.open(new Cell('singleton', 'above'), { workshop, log, redis: redis?.url ?? '', locks });
+  try {
+    await door.app.get(LockService).acquire(KEY, { waitMs: 10_000 });
+    const visits = workshop.visits;
+    const got = await door.call();
+    const expected = answers[name];
+    if (typeof expected === 'function') expect(got).toEqual(expected(answer));
+    else if (expected === 'the error itself') expect(got).toEqual({ error: expect.any(LockUnavailableError) });
+    // Without a caller to answer, the error is logged.
+    else await until(hasLogged);
+    expect(workshop.visits).toBe(visits);
+  } finally {
+    await door.close();
+  }
+}
+
+describe('server-sent events', () => {
+  @Controller()
+  class Feeds {
+    @Sse('observable')
+    @Locked(KEY)
+    observable(): Observable<{ data: string }> {
+      return of({ data: 'mine' });
+    }
+
+    @Sse('promise')
+    @Locked(KEY)
+    async promise(): Promise<Observable<{ data: string }>> {
+      return of({ data: 'mine' });
+    }
+  }
+
+  async function busyFeeds(log: Log): Promise<Client> {
+    const send = await serve({ imports: [LockModule.forRoot({ waitMs: 100 })], controllers: [Feeds] }, log);
+    await send.app.get(LockService).acquire(KEY);
+    return send;
+  }
+
+  it('are answered with 423 if the key is locked and the method returns a promise', async () => {
+    const send = await busyFeeds(new Log());
+    const answer = await send('/promise');
+    expect([answer.status, answer.headers.get('retry-after')]).toEqual([423, '1']);
+  });
+
+  it('start before the grant if the method returns an Observable, and report the error as an event', async () => {
+    const log = new Log();
+    const send = await busyFeeds(log);
+    const answer = await send('/observable');
+    expect(answer.status).toBe(200);
+    expect(await answer.text()).toContain('event: error');
+    expect(log.errors).toEqual([expect.any(LockUnavailableError)]);
+  });
+});

@@ -1,0 +1,88 @@
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { LockConfigError } from '../../../lib/core/index.js';
+import { TcpProxy } from '../../support/tcp-proxy.js';
+import { until } from '../../support/until.js';
+import { ZooKeeperStranger } from '../../support/zookeeper-stranger.js';
+import { OwnZooKeeper } from '../../support/own-zookeeper.js';
+
+describe('another client on the same ZooKeeper', () => {
+  const zooKeeper = new OwnZooKeeper();
+  let stranger: ZooKeeperStranger;
+  beforeEach(async () => {
+    stranger = await ZooKeeperStranger.connect(zooKeeper.server.connect);
+  });
+  afterEach(() => stranger.close());
+
+  it('writes to the node of a holder: the waiter is not granted the lock', async () => {
+    const [holder, waiter] = [0, 1].map(() => zooKeeper.manager({ localHandOffs: 0 }));
+    const first = await holder!.acquire('written');
+    const second = waiter!.acquire('written');
+    let isGranted = false;
+    void second.then(() => (isGranted = true));
+    await until('the waiter is in the queue', async () => (await holder!.inspect('written')).waiters.length === 1);
+    const queue = '/nestjs-locked/written';
+    for (let times = 0; times < 3; times += 1) {
+      for (const name of await stranger.children(queue)) await stranger.write(`${queue}/${name}`, 'x');
+      await sleep(100);
+    }
+    expect(first.held).toBe(true);
+    expect(isGranted).toBe(false);
+    expect(await first.release()).toBe(true);
+    expect(await (await second).release()).toBe(true);
+  });
+
+  it('removes the node of a holder that has no connection: the holder learns of its loss when it has one again', async () => {
+    const proxy = await TcpProxy.start(zooKeeper.server.port);
+    try {
+      const holder = zooKeeper.manager({ connect: `127.0.0.1:${proxy.port}`, sessionTimeoutMs: 12_000 });
+      const lock = await holder.acquire('cut off');
+      let renewals = 0;
+      holder.subscribe(({ type }) => void (renewals += Number(type === 'renewed')));
+      await until('the node is watched instead of read', () => renewals >= 1);
+      proxy.close();
+      const queue = '/nestjs-locked/cut%20off';
+      await stranger.remove(`${queue}/${(await stranger.children(queue))[0]}`);
+      await proxy.accept();
+      await until('the holder learns of its loss', () => lock.signal.aborted);
+      expect(lock.signal.reason).toMatchObject({ reason: 'forced' });
+      await holder.close();
+    } finally {
+      proxy.close();
+    }
+  });
+
+  it('adds nodes with other names to the queue: they do not count as claims', async () => {
+    const manager = zooKeeper.manager({ localHandOffs: 0 });
+    const first = await manager.acquire('foreign');
+    for (const name of ['%zz,1,0000000001', 'a,0,0000000001', 'a,1', 'notes', '%2e,1,0000000001']) {
+      await stranger.make(`/nestjs-locked/foreign/${name}`);
+    }
+    await first.release();
+    const lock = await manager.acquire('foreign');
+    expect(await manager.inspect('foreign')).toMatchObject({ holders: [{}], waiters: [] });
+    expect(await manager.tryAcquire('foreign')).toBeNull();
+    expect(await lock.release()).toBe(true);
+  });
+
+  it('forbids new nodes at the top: the root is still created below a permitted path, and protected by auth', async () => {
+    await stranger.make('/app');
+    await stranger.setRights('/', READ + ADMIN);
+    try {
+      const auth = { user: 'locks', password: 'secret' };
+      const owner = zooKeeper.manager({ connect: `${zooKeeper.server.connect}/app`, root: '/its/locks', auth });
+      expect(await (await owner.acquire('a')).release()).toBe(true);
+      await expect(stranger.make('/app/its/locks/b')).rejects.toThrow('(-102)');
+
+      const outside = zooKeeper.manager({ root: '/elsewhere' });
+      const error = await outside.tryAcquire('a').catch((each: unknown) => each);
+      expect(error).toBeInstanceOf(LockConfigError);
+      expect(String(error)).toMatch(/does not permit access below \/elsewhere/);
+    } finally {
+      await stranger.setRights('/', 31);
+    }
+  });
+});
+
+const READ = 1;
+const ADMIN = 16;

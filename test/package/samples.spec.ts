@@ -1,0 +1,25 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it } from '@jest/globals';
+import { filesUnder } from '../support/source.js';
+
+const SAMPLES = join(import.meta.dirname, '../../sample');
+/** Sources of the README, an example of a store, and two samples that have tests of their own. */
+const OTHERS = ['00-readme', '00-store', '01-ticket-sale', '09-transactions', 'dist'];
+
+const folders = readdirSync(SAMPLES, { withFileTypes: true }).filter((entry) => entry.isDirectory());
+const samples = folders.map(({ name }) => name).filter((name) => !OTHERS.includes(name));
+const specs = [...filesUnder('test/integration/samples').values()].join('\n');
+const readme = readFileSync(join(SAMPLES, '../README.md'), 'utf8');
+
+describe.each(samples)('sample %s', (name) => {
+  it('has less than 150 lines', () => {
+    const lines = [...filesUnder(`sample/${name}`).values()].flatMap((text) => text.trimEnd().split('\n'));
+    expect(lines.length).toBeLessThan(150);
+  });
+
+  it('is started by a test, and named in the README', () => {
+    expect(specs).toMatch(new RegExp(`(SampleProcess.start|twoReplicas)\\('${name}'`));
+    expect(readme).toContain(`(sample/${name})`);
+  });
+});

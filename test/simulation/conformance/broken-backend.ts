@@ -1,0 +1,56 @@
+import { MemoryBackend } from '../../../lib/memory/index.js';
+import {
+  type BackendClaim,
+  type ClaimRequest,
+  type ClaimStatus,
+  type LockBackend,
+  type QueueEntry,
+} from '../../../lib/core/backend.js';
+import { type BackendFixture } from '../../../lib/conformance/index.js';
+import { IdleClock } from '../../support/idle-clock.js';
+import { keysOf } from '../../support/memory.fixture.js';
+
+/** The parts of a correct backend that a mistake replaces. The other parts stay as they are. */
+export interface Changes extends Partial<Pick<LockBackend, 'list' | 'evict' | 'publish'>> {
+  /** Changes the request that the store gets. */
+  request?(request: ClaimRequest): ClaimRequest;
+  /** Replaces methods of a claim. `claim` is the claim of the store. */
+  claim?(claim: BackendClaim, request: ClaimRequest): Partial<BackendClaim>;
+  /** Changes the status that an attempt or a notification reports. */
+  status?(status: ClaimStatus, request: ClaimRequest): ClaimStatus;
+  inspect?(queue: readonly QueueEntry[]): readonly QueueEntry[];
+}
+
+/** Makes a mistake in a correct store, which all clients share. */
+export type Mistake = (store: MemoryBackend, clock: IdleClock) => Changes;
+
+/** Creates a correct backend with one mistake, in virtual time. */
+export function brokenFixture(name: string, mistake: Mistake): BackendFixture {
+  const clock = new IdleClock();
+  const store = new MemoryBackend({ clock, expires: true });
+  const { request = (same) => same, claim, status, inspect, ...methods } = mistake(store, clock);
+  const keyOf = (key: string): string => request({ key, id: '', maxHolders: 1, leaseMs: 1 }).key;
+  const backend: LockBackend = {
+    name: 'broken',
+    claim: (asked) => {
+      const sound = store.claim(request(asked));
+      const broken = { ...sound, ...claim?.(sound, asked) };
+      const report = (real: ClaimStatus): ClaimStatus => status?.(real, asked) ?? real;
+      return {
+        ...broken,
+        attempt: async (options) => report(await broken.attempt(options)),
+        watch: (notify) => broken.watch!((real) => notify(real && report(real))),
+      };
+    },
+    inspect: async (key) => {
+      const queue = await store.inspect(keyOf(key));
+      return inspect?.(queue) ?? queue;
+    },
+    list: (options) => store.list(options),
+    evict: (key, id) => store.evict(keyOf(key), id),
+    publish: (id, report) => store.publish(id, report),
+    reports: () => store.reports(),
+    ...methods,
+  };
+  return { name, connect: () => backend, residue: () => keysOf(store), clock };
+}

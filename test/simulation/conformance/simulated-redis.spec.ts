@@ -1,0 +1,26 @@
+import { RedisBackend } from '../../../lib/redis/index.js';
+import { loadScript } from '../../../lib/redis/lua/calls.js';
+import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { RedisConnections } from '../redis/redis-connection.js';
+import { RedisServer } from '../redis/redis-server.js';
+import { IdleClock } from '../../support/idle-clock.js';
+
+// Runs the suite that real Redis passes, so that the simulated server is known to behave like it.
+const clock = new IdleClock();
+const server = new RedisServer(() => clock.wall(), loadScript({ cluster: false }).text);
+const nearBy = {
+  open: true,
+  ask: async <T>(execute: () => Promise<T>): Promise<T> => execute(),
+  tell: (deliver: () => void): void => queueMicrotask(deliver),
+};
+
+describeBackendConformance({
+  name: 'redis, simulated, in virtual time',
+  connect: () =>
+    new RedisBackend(
+      { url: 'redis://simulated' },
+      { clock, connection: (listeners) => new RedisConnections(server, clock, nearBy, listeners) },
+    ),
+  residue: () => server.keys().filter((key) => !key.endsWith('}:last')).length,
+  clock,
+});

@@ -1,0 +1,17 @@
+import { describeInstallation, findMissing, PROJECT_REQUIREMENTS } from '../../../tools/requirements.mjs';
+
+/** Ends `npm test` with the suites that it has left out, and with the command that installs their servers. */
+export default function reportMissingServers() {
+  const leftOut = Object.entries(PROJECT_REQUIREMENTS)
+    .map(([project, requirements]) => ({ project, missing: findMissing(requirements) }))
+    .filter(({ missing }) => missing.length > 0);
+  if (leftOut.length === 0) return;
+  const lines = [
+    '',
+    'These suites were left out:',
+    ...leftOut.map(({ project, missing }) => `  test/integration/${project} needs ${missing.join(', ')}`),
+    '',
+    ...describeInstallation([...new Set(leftOut.flatMap(({ missing }) => missing))]),
+  ];
+  console.error(lines.join('\n'));
+}

@@ -1,0 +1,96 @@
+import { test } from '@jest/globals';
+import { type Redis } from 'ioredis';
+import { LockManager, type LockManagerOptions } from '../../lib/core/index.js';
+import { RedisBackend, type RedisBackendOptions, type RedisConnection } from '../../lib/redis/index.js';
+import { freePort } from './free-port.js';
+import { CommandWatch } from './redis-commands.js';
+import { startRedisProxy } from './redis-proxy.js';
+import { type RedisConfig, type RedisServer, type RedisServerOptions, startRedisServer } from './redis-server.js';
+import { type TcpProxy } from './tcp-proxy.js';
+import { until } from './until.js';
+
+interface ManagerOptions extends Partial<Omit<LockManagerOptions, 'backend'>> {
+  /** How to connect: as for `RedisBackend`, or a port on this machine. Default: the server of the test. */
+  readonly via?: RedisConnection | { readonly port: number };
+  readonly commandTimeoutMs?: number;
+}
+
+/** Registers a test that has a server of its own, and so runs beside the other tests of its file. */
+export function it(name: string, run: (redis: OwnRedis) => Promise<void>): void {
+  test.concurrent(name, async () => {
+    const redis = new OwnRedis(await startRedisServer());
+    await run(redis).finally(() => redis.closeAll().finally(() => redis.server.stop()));
+  });
+}
+
+/** A server, and all that a test opens on it. Each client has connections of its own, as a separate process has. */
+export class OwnRedis {
+  readonly admin: Redis;
+  /** Called when the test has ended, the latest first. */
+  readonly stops: (() => unknown)[] = [];
+
+  constructor(readonly server: RedisServer) {
+    this.admin = server.admin;
+  }
+
+  manager({ via = this.server, commandTimeoutMs, ...options }: ManagerOptions = {}): LockManager {
+    const connection: RedisConnection = 'port' in via ? { url: `redis://127.0.0.1:${via.port}` } : via;
+    const backend = this.backend({ ...connection, commandTimeoutMs });
+    const manager = new LockManager({ drainMs: 500, waitMs: 30_000, ...options, backend });
+    this.stops.push(() => manager.close());
+    return manager;
+  }
+
+  /** By default, the backend is patient, because no core repeats a call that a busy machine has delayed. */
+  backend(options: RedisBackendOptions = { url: this.server.url, commandTimeoutMs: 30_000 }): RedisBackend {
+    const backend = new RedisBackend({ onWarning: () => undefined, ...options });
+    this.stops.push(() => backend.close());
+    return backend;
+  }
+
+  async proxy(): Promise<TcpProxy> {
+    const proxy = await startRedisProxy(this.server);
+    this.stops.push(() => proxy.close());
+    return proxy;
+  }
+
+  async watch(): Promise<CommandWatch> {
+    const watch = await CommandWatch.start(this.server);
+    this.stops.push(() => watch.stop());
+    return watch;
+  }
+
+  /** Starts another server. */
+  async other(config: NonNullable<RedisServerOptions['config']>): Promise<RedisServer> {
+    const server = await startRedisServer({ config });
+    this.stops.push(() => server.stop());
+    return server;
+  }
+
+  async closeAll(): Promise<void> {
+    for (const stop of this.stops.splice(0).toReversed()) await stop();
+  }
+}
+
+/** Waits until so many claims wait for the key. */
+export async function untilWaiting(locks: LockManager, count = 1, key = 'a'): Promise<void> {
+  await until(`${count} claims wait`, async () => (await locks.inspect(key)).waiters.length === count);
+}
+
+/** Starts a node of a Cluster. The default port of its bus, its port plus 10000, may exceed 65535. */
+export async function clusterNode(redis: OwnRedis, config: RedisConfig = {}): Promise<RedisServer> {
+  const own = { 'cluster-enabled': 'yes', 'cluster-announce-ip': '127.0.0.1', ...config };
+  return redis.other(async () => ({ ...own, 'cluster-port': await freePort() }));
+}
+
+/** Starts a Cluster of one node. */
+export async function oneNodeCluster(redis: OwnRedis): Promise<RedisServer> {
+  const node = await clusterNode(redis);
+  await node.admin.call('CLUSTER', 'ADDSLOTSRANGE', '0', '16383');
+  await untilClusterIsUp(node);
+  return node;
+}
+
+export async function untilClusterIsUp({ admin }: RedisServer): Promise<void> {
+  await until('all slots have a node', async () => String(await admin.cluster('INFO')).includes('cluster_state:ok'));
+}

@@ -1,0 +1,70 @@
+import { afterEach, expect } from '@jest/globals';
+import type { CasStore, Version, Written } from '../../lib/cas/index.js';
+import { TcpProxy } from './tcp-proxy.js';
+
+export const A = Buffer.from('a');
+export const B = Buffer.from('b');
+export const ageMs = expect.any(Number);
+
+const closings: (() => unknown)[] = [];
+afterEach(async () => {
+  for (const close of closings.splice(0).toReversed()) await close();
+});
+
+/** Calls `close` after the running test, the latest first. */
+export function afterTest(close: () => unknown): void {
+  closings.push(close);
+}
+
+/** Closes it after the running test. */
+export function opened<T extends { close(): unknown }>(closable: T): T {
+  afterTest(() => closable.close());
+  return closable;
+}
+
+let names = 0;
+export function newTable(): string {
+  return `locks_${(names += 1)}`;
+}
+
+export async function proxied(port: number): Promise<TcpProxy> {
+  return opened(await TcpProxy.start(port));
+}
+
+/** Lets the open connections die in silence. New ones work. */
+export function silence(proxy: TcpProxy): void {
+  for (const direction of [proxy.toServer, proxy.toClient]) direction.holdUpOpenStreams();
+}
+
+export function rejection(work: Promise<unknown>): Promise<Error> {
+  return work.then(
+    () => new Error('it did not reject'),
+    (error: Error) => error,
+  );
+}
+
+/** Expects a LockConfigError with this advice, and without the password or the value `swordfish`. */
+export async function expectAdvice(work: Promise<unknown>, advice: string): Promise<void> {
+  const error = await rejection(work);
+  expect(error).toMatchObject({ code: 'LOCK_CONFIG', message: expect.stringContaining(advice) });
+  expect(JSON.stringify([error, error.message, error.cause, String(error.cause)])).not.toContain('swordfish');
+}
+
+export async function versionOf(writing: Promise<Written>): Promise<Version> {
+  const written = await writing;
+  if (!written.ok) throw new Error('the value had another version');
+  return written.version;
+}
+
+export async function listed(store: CasStore, prefix: string): Promise<string[]> {
+  const keys = [];
+  for await (const key of store.list!(prefix)) keys.push(key);
+  return keys.toSorted();
+}
+
+/** Watches the key, and counts the calls of the watcher. */
+export function watched(store: CasStore, key: string): { readonly calls: number } {
+  const seen = { calls: 0 };
+  afterTest(store.watch!(key, () => (seen.calls += 1)));
+  return seen;
+}

@@ -1,0 +1,64 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
+import { type Redis } from 'ioredis';
+import { RedisBackend, type RedisConnection } from '../../../lib/redis/index.js';
+import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { paced } from '../paced.js';
+import { lanes } from '../lanes.js';
+
+/** The servers of one topology, and how a client connects to them. */
+export interface Started {
+  readonly connection: () => RedisConnection;
+  readonly primaries: () => readonly Redis[];
+  readonly stop: () => Promise<unknown>;
+}
+
+/**
+ * Runs the conformance suite on the servers that `start` starts. `only` selects the cases, and `atOnce` limits how many
+ * of them run concurrently.
+ */
+export function conformanceOnRedis(
+  name: string,
+  start: () => Promise<Started>,
+  { only, atOnce = Infinity }: { readonly only: RegExp; readonly atOnce?: number },
+): void {
+  describe(`redis, ${name}`, () => {
+    const inLane = lanes(atOnce);
+    let started: Started;
+    beforeAll(async () => {
+      started = await start();
+    });
+    afterAll(() => started.stop());
+
+    describeBackendConformance(
+      {
+        name: `redis, ${name}`,
+        connect: () =>
+          // A new client of a Cluster connects to all nodes. A busy machine can need more than the default for that.
+          new RedisBackend({ ...started.connection(), commandTimeoutMs: 5_000, onWarning: () => undefined }),
+        residue: async () => {
+          const keys = await Promise.all(started.primaries().map((primary) => primary.keys('*')));
+          return keys.flat().filter((key) => !key.endsWith('}:last')).length;
+        },
+        leaseMs: paced(600),
+      },
+      { it: (title, run) => it.concurrent(title, () => inLane(run)), only },
+    );
+  });
+}
+
+/** Returns the arguments of the command `ACL SETUSER …` in the documentation, where it has several lines. */
+export function leastPermissions(): string[] {
+  return words(/^ACL (SETUSER locks on >password [^`]+)```$/m);
+}
+
+/** Returns the additional permissions that the documentation gives for a Cluster. */
+export function clusterPermissions(): string[] {
+  return words(/a Cluster\s+`([^`]+)`/);
+}
+
+function words(pattern: RegExp): string[] {
+  const page = readFileSync(join(import.meta.dirname, '../../../docs/backends/redis.md'), 'utf8');
+  return pattern.exec(page)![1]!.trim().split(/\s+/);
+}

@@ -1,0 +1,134 @@
+import { describe, expect, it } from '@jest/globals';
+import { CasBackend, type CasBackendOptions, MemoryStore } from '../../../lib/cas/index.js';
+import { type ClaimStatus } from '../../../lib/core/index.js';
+import { VirtualClock } from '../../support/virtual-clock.js';
+import { keysOf } from '../../support/memory.fixture.js';
+
+const LEASE = 1_000;
+
+/** A store with a clock of its own, and processes that ask for one key. */
+class World {
+  readonly clock = new VirtualClock();
+  /** By how much the clock of the store is ahead of that of the processes. */
+  aheadMs = 0;
+  readonly store = new MemoryStore(() => this.clock.now() + this.aheadMs);
+  private processes = 0;
+
+  /** Asks once, in a process that has never seen the key. */
+  async try(store: CasBackendOptions['store'] = this.store): Promise<boolean> {
+    return (await this.claim(store).attempt({ enqueue: false })).held;
+  }
+
+  claim(store: CasBackendOptions['store'] = this.store): ReturnType<CasBackend['claim']> {
+    const random = { id: () => 'unused', fraction: () => 0.5 };
+    const backend = new CasBackend({ store }, { clock: this.clock, random });
+    return backend.claim({ key: 'a', id: `claim ${(this.processes += 1)}`, maxHolders: 1, leaseMs: LEASE });
+  }
+}
+
+describe('the lock of a process that crashed', () => {
+  it('goes to a process that asks once after two leases, and not before', async () => {
+    const world = new World();
+    await world.claim().attempt({ enqueue: true });
+    for (let passed = 0; passed < 2 * LEASE; passed += LEASE / 4) {
+      expect(await world.try()).toBe(false);
+      await world.clock.pass(LEASE / 4);
+    }
+    await world.clock.pass(LEASE / 20);
+    expect(await world.try()).toBe(true);
+  });
+
+  it('is free after two leases, although processes that wait briefly write the queue again and again', async () => {
+    const world = new World();
+    await world.claim().attempt({ enqueue: true });
+    let status: ClaimStatus | undefined;
+    let passed = 0;
+    for (; status?.held !== true; passed += LEASE / 4) {
+      expect(passed).toBeLessThan(2.5 * LEASE);
+      const waiter = world.claim();
+      status = await waiter.attempt({ enqueue: true });
+      await world.clock.pass(LEASE / 8);
+      if (!status.held) await waiter.withdraw();
+      await world.clock.pass(LEASE / 8);
+    }
+    expect(passed).toBeGreaterThanOrEqual(2 * LEASE);
+  });
+
+  it('is free for a waiter after two leases, or after the one that it watched', async () => {
+    for (const [asksAfter, free] of [
+      [0.2, 1.2],
+      [1.7, 2],
+    ] as const) {
+      const world = new World();
+      await world.claim().attempt({ enqueue: true });
+      await world.clock.pass(asksAfter * LEASE);
+      const waiter = world.claim();
+      expect((await waiter.attempt({ enqueue: true })).held).toBe(false);
+      await world.clock.pass((free - asksAfter) * LEASE);
+      expect((await waiter.attempt({ enqueue: true })).held).toBe(false);
+      await world.clock.pass(LEASE / 20);
+      expect((await waiter.attempt({ enqueue: true })).held).toBe(true);
+    }
+  });
+
+  it('is free for a waiter that watched it for a lease, if the store tells no age or nonsense', async () => {
+    for (const ageMs of [undefined, Number.NaN, -Infinity]) {
+      const world = new World();
+      const store = Object.create(world.store) as MemoryStore;
+      store.write = async (...call) => {
+        const written = await world.store.write(...call);
+        return written.ok || written.current === null ? written : { ok: false, current: { ...written.current, ageMs } };
+      };
+      await world.claim(store).attempt({ enqueue: true });
+      const waiter = world.claim(store);
+      expect((await waiter.attempt({ enqueue: true })).held).toBe(false);
+      await world.clock.pass(1.05 * LEASE);
+      expect((await waiter.attempt({ enqueue: true })).held).toBe(true);
+    }
+  });
+});
+
+describe('a lock that is held', () => {
+  it('outlasts a clock of the store that is set, by up to a lease, or by any time if the claim is young', async () => {
+    for (const { heldFor, setBy } of [
+      { heldFor: 10, setBy: 0.9 },
+      { heldFor: 10, setBy: -1_000 },
+      { heldFor: 1, setBy: 1_000 },
+    ]) {
+      const world = new World();
+      const holder = world.claim();
+      await holder.attempt({ enqueue: true });
+      for (let leases = 0; leases < heldFor; leases += 0.5) {
+        await world.clock.pass(LEASE / 2);
+        expect(await holder.renew(LEASE)).toBe('kept');
+      }
+      world.aheadMs = setBy * LEASE;
+      await world.clock.pass(LEASE / 2);
+      expect(await world.try()).toBe(false);
+      expect(await holder.renew(LEASE)).toBe('kept');
+    }
+  });
+});
+
+it('the report of a process that has crashed is deleted by the first one that reads it 30 s later', async () => {
+  let now = 0;
+  const store = new MemoryStore(() => now);
+  const [crashed, reader] = [new CasBackend({ store }), new CasBackend({ store })];
+  await crashed.publish!('crashed', 'its report');
+  now = 29_000;
+  expect(await reader.reports!()).toEqual([{ report: 'its report', ageMs: 29_000 }]);
+  now = 31_000;
+  expect(await reader.reports!()).toEqual([]);
+  expect(await keysOf({ list: () => store.list('') })).toBe(0);
+});
+
+it('the queue of a key that no process asks for again is deleted by a process that has locks', async () => {
+  const { clock, store } = new World();
+  const [crashed, living] = [new CasBackend({ store }, { clock }), new CasBackend({ store }, { clock })];
+  await crashed.claim({ key: 'dead', id: '1', maxHolders: 1, leaseMs: LEASE }).attempt({ enqueue: false });
+  await crashed.claim({ key: 'kept', id: '2', maxHolders: 1, leaseMs: 600 * LEASE }).attempt({ enqueue: false });
+  await clock.pass(60_000);
+  await living.publish!('living', 'its report');
+  await clock.pass(0);
+  expect([await keysOf(living), await living.inspect('kept')]).toEqual([1, [expect.anything()]]);
+});

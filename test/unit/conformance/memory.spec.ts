@@ -1,0 +1,41 @@
+import { randomFaults, seededChance } from '../../../lib/conformance/fault-plan.js';
+import { FaultyBackend } from '../../../lib/conformance/faulty-backend.js';
+import { type BackendFixture, describeBackendConformance } from '../../../lib/conformance/index.js';
+import { MemoryBackend } from '../../../lib/memory/index.js';
+import { TestingBackend } from '../../../lib/testing/index.js';
+import { keysOf, memoryFixture } from '../../support/memory.fixture.js';
+import { IdleClock } from '../../support/idle-clock.js';
+
+describeBackendConformance(memoryFixture('memory, in virtual time', { clock: new IdleClock() }));
+
+describeBackendConformance(ofTesting());
+
+describeBackendConformance(behindFaults());
+
+function ofTesting(): BackendFixture {
+  const clock = new IdleClock();
+  const store = new TestingBackend({ clock });
+  return { name: 'the backend of nestjs-locked/testing', connect: () => store, residue: () => keysOf(store), clock };
+}
+
+/** Each client has faults of its own between itself and the store. The suite and the core both call through it. */
+function behindFaults(): BackendFixture {
+  const clock = new IdleClock();
+  const store = new MemoryBackend({ clock, expires: true });
+  const chance = seededChance(1);
+  const rates = { fail: 0.05, loseReply: 0.05, duplicate: 0.05, delay: 0.2, drop: 0.3 };
+  return {
+    name: 'memory behind random faults',
+    connect: () => new FaultyBackend(store, { plan: randomFaults(chance() * 2 ** 32, rates), clock }),
+    residue: () => keysOf(store),
+    clock,
+    mayReject: true,
+    skip: [
+      { test: /is notified/, reason: 'notifications are dropped' },
+      {
+        test: 'a repeated release withdraws the claim once, and does not affect the next holder',
+        reason: 'a withdrawal is repeated if its reply is lost',
+      },
+    ],
+  };
+}

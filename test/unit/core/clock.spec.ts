@@ -1,0 +1,115 @@
+import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { systemClock, Timers } from '../../../lib/core/clock.js';
+import { type Clock, LockManager } from '../../../lib/core/index.js';
+import { MemoryBackend } from '../../../lib/memory/index.js';
+import { settled, type VirtualClock } from '../../support/virtual-clock.js';
+import { World } from '../../support/world.js';
+
+afterEach(() => {
+  jest.useRealTimers();
+  jest.restoreAllMocks();
+});
+
+function open(leaseMs: number): LockManager {
+  return new LockManager({ backend: new MemoryBackend({ expires: true }), leaseMs });
+}
+
+const others = ['hrtime', 'nextTick', 'performance', 'queueMicrotask', 'setImmediate', 'setInterval', 'setTimeout'];
+
+it.each<[string, () => void]>([
+  [
+    'jest.useFakeTimers for Date alone',
+    () => jest.useFakeTimers({ doNotFake: [...others, 'clearImmediate', 'clearInterval', 'clearTimeout'] as never }),
+  ],
+  ['jest.spyOn', () => jest.spyOn(Date, 'now').mockReturnValue(1_700_000_000_000)],
+])('a lock stays held while a test freezes the date with %s', async (_way, freeze) => {
+  const locks = open(1_000);
+  const lock = await locks.acquire('a');
+  freeze();
+  await new Promise((resolve) => setTimeout(resolve, 60));
+  expect(() => lock.assertHeld()).not.toThrow();
+  await lock.release();
+  await locks.close();
+});
+
+it('a lock is renewed in the time of fake timers', async () => {
+  jest.useFakeTimers();
+  const locks = open(1_000);
+  const lock = await locks.acquire('a');
+  await jest.advanceTimersByTimeAsync(10_000);
+  expect(() => lock.assertHeld()).not.toThrow();
+  expect(await locks.tryAcquire('a')).toBeNull();
+  await lock.release();
+  await locks.close();
+});
+
+describe('the timers of a manager', () => {
+  it('do not fire early when their delay is longer than the longest timeout of Node', async () => {
+    const timers = new Timers(systemClock);
+    let fired = false;
+    const timer = timers.set(systemClock.now() + 2 ** 31 + 5_000, false, () => (fired = true));
+    await new Promise((resolve) => setTimeout(resolve, 50));
+    expect(fired).toBe(false);
+    timers.cancel(timer);
+  });
+});
+
+/** Returns a clock whose alarms fire in the async context in which they were set, as timers of Node do. */
+function asNode(clock: VirtualClock): Clock {
+  return {
+    now: () => clock.now(),
+    wall: () => clock.wall(),
+    alarm: (delayMs, ring) => clock.alarm(delayMs, AsyncResource.bind(ring)),
+  };
+}
+
+describe('the alarm that all callers of a manager share', () => {
+  it('does not carry the lock of one call chain into another', async () => {
+    const world = new World();
+    const locks = new LockManager({ backend: world.memory }, { clock: asNode(world.clock) });
+    let inside = 0;
+    let most = 0;
+    const work = async (ms: number): Promise<void> => {
+      most = Math.max(most, (inside += 1));
+      await world.after(ms);
+      inside -= 1;
+    };
+    // This call chain sets the alarm while it holds `a`.
+    const one = locks.run('a', async () => {
+      await locks.run('x', { maxHoldMs: 30 }, () => undefined);
+      await work(300);
+    });
+    await settled();
+    // The alarm reports the loss of `b`. The listener then calls for `a`, which its call chain does not hold.
+    const b = await locks.acquire('b', { maxHoldMs: 60 });
+    let two: Promise<void> | undefined;
+    b.signal.addEventListener('abort', () => (two = locks.run('a', { reentrant: true }, () => work(10))));
+    await world.clock.pass(400);
+    await one;
+    await two!;
+    expect(most).toBe(1);
+  });
+
+  it('does not carry the async context of one caller into the events and requests of another', async () => {
+    const requests = new AsyncLocalStorage<string>();
+    const world = new World();
+    const { network } = world.process();
+    const locks = new LockManager({ backend: network, leaseMs: 1_000 }, { clock: asNode(world.clock) });
+    const seen: [string, string | undefined][] = [];
+    network.fate = (call) => {
+      if (call === 'renew') seen.push(['request', requests.getStore()]);
+      return 'answered';
+    };
+    requests.run('of the listener', () => {
+      locks.subscribe(({ type }) => void (type === 'renewed' && seen.push(['event', requests.getStore()])));
+    });
+    await requests.run('one', async () => (await locks.acquire('x')).release());
+    await requests.run('two', async () => locks.acquire('a'));
+    await world.clock.pass(500);
+    expect(seen).toEqual([
+      ['request', undefined],
+      ['event', 'of the listener'],
+    ]);
+  });
+});

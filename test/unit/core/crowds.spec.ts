@@ -1,0 +1,136 @@
+import { describe, expect, it } from '@jest/globals';
+import { LockManager } from '../../../lib/core/index.js';
+import { MemoryBackend } from '../../../lib/memory/index.js';
+import { endLoops, NOTHING, outcome, type Process, remains, World } from '../../support/world.js';
+
+describe('a crowd', () => {
+  it('of readers of one process is granted the key together, not one round trip after the other', async () => {
+    const world = new World();
+    const { locks, network } = world.process();
+    network.fate = () => world.after(5);
+    const readers = Array.from({ length: 100 }, () => outcome(locks.acquire('a', { mode: 'shared' })));
+    await world.clock.pass(10);
+    expect(readers.filter(({ state }) => state === 'fulfilled')).toHaveLength(100);
+  });
+
+  it('of readers of one process costs the backend one claim, however many join and leave', async () => {
+    const world = new World();
+    const { locks, network } = world.process();
+    const first = await Promise.all(Array.from({ length: 500 }, () => locks.acquire('a', { mode: 'shared' })));
+    const second = await Promise.all(Array.from({ length: 500 }, () => locks.acquire('a', { mode: 'shared' })));
+    for (const reader of [...first, ...second]) expect(await reader.release()).toBe(true);
+    expect(network.calls).toEqual(['attempt', 'withdraw']);
+    expect(remains(locks)).toEqual(NOTHING);
+  });
+
+  it('of readers that came one by one lets the next one in without a look at each of their claims', async () => {
+    const world = new World();
+    const { locks } = world.process({ leaseMs: 600_000 });
+    for (let reader = 0; reader < 200; reader += 1) {
+      await locks.acquire('a', { mode: 'shared' });
+      await world.clock.pass(60);
+    }
+    const clock = endLoops(world);
+    await locks.acquire('a', { mode: 'shared' });
+    expect(clock.readings).toBeLessThan(50);
+  });
+
+  it.each([{ mode: 'shared' as const }, { mode: { limit: 5_000 } }, { mode: 'exclusive' as const }])(
+    'of 3,000 callers behind a writer is served, with $mode',
+    async ({ mode }) => {
+      const locks = new LockManager({ backend: new MemoryBackend() });
+      const writer = await locks.acquire('a');
+      let served = 0;
+      const all = Array.from({ length: 3_000 }, () => locks.run('a', { mode }, () => void (served += 1)));
+      await writer.release();
+      await Promise.all(all);
+      expect(served).toBe(3_000);
+      await locks.close();
+    },
+  );
+
+  it.each([{ mode: 'shared' as const }, { mode: { limit: 5_000 } }])(
+    'of 2,000 holders with $mode can lose all its locks at once while a writer waits',
+    async ({ mode }) => {
+      const world = new World();
+      const { locks, network } = world.process({ leaseMs: 1_000 });
+      const held = await Promise.all(Array.from({ length: 2_000 }, () => locks.acquire('a', { mode })));
+      let lost = 0;
+      for (const { signal } of held) signal.addEventListener('abort', () => (lost += 1));
+      const writer = outcome(locks.acquire('a'));
+      network.fate = (call) => (call === 'renew' ? 'not sent' : 'answered');
+      world.clock.stall(1_500);
+      await world.clock.pass(100);
+      expect(lost).toBe(2_000);
+      expect(writer.value?.held).toBe(true);
+    },
+  );
+
+  it('of 20,000 waiters times out without a search of the whole queue for each of them', async () => {
+    const world = new World();
+    const { locks } = world.process({ maxWaiters: 20_000 });
+    await locks.acquire('a');
+    const crowd = Array.from({ length: 20_000 }, () => outcome(locks.acquire('a', { waitMs: 1_000 })));
+    await world.clock.pass(900);
+    const before = process.cpuUsage();
+    await world.clock.pass(100);
+    const cpuMs = process.cpuUsage(before).user / 1_000;
+    expect(crowd.every(({ state }) => state === 'rejected')).toBe(true);
+    // It takes 1,300 ms, and would take 9,000 ms with such searches.
+    expect(cpuMs).toBeLessThan(5_000);
+  });
+
+  it('of 20,000 calls of tryAcquire is refused without a search of all callers for each of them', async () => {
+    const world = new World();
+    const [one, two] = [world.process(), world.process()];
+    await one.locks.acquire('a');
+    const before = process.cpuUsage();
+    const crowd = await Promise.all(Array.from({ length: 20_000 }, () => two.locks.tryAcquire('a')));
+    const cpuMs = process.cpuUsage(before).user / 1_000;
+    expect(crowd.every((lock) => lock === null)).toBe(true);
+    // It takes 1,800 ms, and would take 13,000 ms with such searches.
+    expect(cpuMs).toBeLessThan(5_000);
+  });
+
+  it('of readers that keep coming does not keep a writer of another process out', async () => {
+    const world = new World();
+    const [one, two] = [world.process(), world.process()];
+    const stop = new AbortController();
+    const read = async (): Promise<void> => {
+      while (!stop.signal.aborted) await one.locks.run('a', { mode: 'shared' }, () => world.after(20));
+    };
+    const reading = Array.from({ length: 5 }, () => read());
+    await world.clock.pass(7);
+    reading.push(read(), read());
+    await world.clock.pass(100);
+    const writer = outcome(two.locks.acquire('a'));
+    await world.clock.pass(100);
+    expect(writer.value?.held).toBe(true);
+    await writer.value!.release();
+    stop.abort();
+    await world.clock.pass(200);
+    await Promise.all(reading);
+  });
+
+  it('of three processes whose bodies take a second has its turns shared out, and no caller is refused', async () => {
+    const world = new World();
+    const processes = [1, 2, 3].map(() => world.process());
+    const refused: unknown[] = [];
+    let done = 0;
+    const work = async ({ locks }: Process): Promise<void> => {
+      while (world.clock.now() < 30_000) {
+        await locks
+          .run('a', () => world.after(1_000))
+          .then(
+            () => (done += 1),
+            (error: unknown) => refused.push(error),
+          );
+      }
+    };
+    const all = processes.flatMap((process) => [1, 2, 3].map(() => work(process)));
+    await world.clock.pass(45_000);
+    await Promise.all(all);
+    expect(refused).toEqual([]);
+    expect(done).toBeGreaterThan(25);
+  });
+});

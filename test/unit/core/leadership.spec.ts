@@ -1,0 +1,135 @@
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterEach, describe, expect, it } from '@jest/globals';
+import { type Lock, LockConfigError, LockManager, type LockManagerOptions } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { until } from '../../support/until.js';
+import { settled } from '../../support/virtual-clock.js';
+import { outcome, World } from '../../support/world.js';
+
+describe('lead', () => {
+  const backend = new MemoryBackend();
+  const managers: LockManager[] = [];
+  const open = (options: Partial<LockManagerOptions> = {}): LockManager => {
+    const locks = new LockManager({ backend, ...options });
+    managers.push(locks);
+    return locks;
+  };
+  afterEach(async () => {
+    await Promise.all(managers.splice(0).map((locks) => locks.close()));
+  });
+  /** Leads until it is told to stop. */
+  const untilTold = async ({ signal }: Lock): Promise<void> => {
+    if (!signal.aborted) await once(signal, 'abort');
+  };
+
+  it('runs one body at a time, and the next one after the leader has stopped', async () => {
+    const steps: string[] = [];
+    const lead = (name: string, locks: LockManager): Promise<void> =>
+      locks.lead('one', async (lock) => {
+        steps.push(`${name} leads`);
+        await untilTold(lock);
+        await sleep(20);
+        steps.push(`${name} has stopped`);
+      });
+    const [first, second] = [open(), open()];
+    const leading = [lead('first', first)];
+    await until('the first one leads', () => steps.length === 1);
+    leading.push(lead('second', second));
+    await first.close();
+    await until('the second one leads', () => steps.length === 3);
+    await second.close();
+    await Promise.all(leading);
+    expect(steps).toEqual(['first leads', 'first has stopped', 'second leads', 'second has stopped']);
+  });
+
+  it('ends when its body returns, and rejects with the error of its body', async () => {
+    const locks = open();
+    await locks.lead('ends', () => 'done');
+    const own = new Error('of the body');
+    await expect(locks.lead('ends', () => Promise.reject(own))).rejects.toBe(own);
+    expect((await locks.inspect('ends')).holders).toEqual([]);
+  });
+
+  it('ends when its body returns, even if the body holds its lock with `await using`', async () => {
+    const world = new World();
+    const { locks } = world.process();
+    let terms = 0;
+    const leading = outcome(
+      locks.lead('a', async (lock) => {
+        await using _ = lock;
+        terms += 1;
+      }),
+    );
+    await world.clock.pass(10_000);
+    expect([terms, leading.state]).toEqual([1, 'fulfilled']);
+  });
+
+  it('ends when its signal aborts, while it leads and while it waits', async () => {
+    const [leader, waiter] = [new AbortController(), new AbortController()];
+    const leading = open().lead('aborted', untilTold, { signal: leader.signal });
+    const waiting = open().lead('aborted', () => expect('this one').toBe('never leading'), { signal: waiter.signal });
+    waiter.abort();
+    await waiting;
+    leader.abort();
+    await leading;
+  });
+
+  it('ends when its signal aborts while the backend fails', async () => {
+    const world = new World();
+    const { locks, network } = world.process();
+    network.fate = () => 'not sent';
+    const stop = new AbortController();
+    const leading = outcome(locks.lead('a', () => undefined, { signal: stop.signal }));
+    await world.clock.pass(10_000);
+    expect(leading.state).toBe('pending');
+    stop.abort();
+    await settled();
+    expect(leading.state).toBe('fulfilled');
+  });
+
+  it('competes again after a loss', async () => {
+    const locks = open();
+    const terms: Lock[] = [];
+    const leading = locks.lead('lost', async (lock) => {
+      terms.push(lock);
+      await sleep(60_000, undefined, { signal: lock.signal });
+    });
+    await until('it leads', () => terms.length === 1);
+    const [holder] = (await locks.inspect('lost')).holders;
+    await open().forceRelease('lost', { claim: holder!.claim });
+    await until('it leads again', () => terms.length === 2);
+    expect(terms[0]!.signal.reason).toMatchObject({ reason: 'forced' });
+    expect(terms[1]!.fencingToken).toBeGreaterThan(terms[0]!.fencingToken);
+    await locks.close();
+    await leading;
+  });
+
+  it('lets another process lead when its body releases the lock, and competes again', async () => {
+    const leaders: { readonly name: string; readonly lock: Lock }[] = [];
+    const names = ['first', 'second'];
+    const all = names.map(() => open());
+    const leading = all.map((locks, n) =>
+      locks.lead('resign', async (lock) => {
+        leaders.push({ name: names[n]!, lock });
+        await untilTold(lock);
+      }),
+    );
+    for (let term = 1; term < 4; term += 1) {
+      await until('one leads', () => leaders.length === term);
+      await until('the other one waits', async () => (await all[0]!.inspect('resign')).waiters.length === 1);
+      const { lock } = leaders.at(-1)!;
+      expect(await lock.release()).toBe(true);
+      expect(lock.signal.reason).toMatchObject({ reason: 'released' });
+    }
+    await until('one leads', () => leaders.length === 4);
+    expect(leaders.map(({ name }) => name)).toEqual(['first', 'second', 'first', 'second']);
+    await Promise.all(all.map((locks) => locks.close()));
+    await Promise.all(leading);
+  });
+
+  it('rejects an invalid key or option at once', async () => {
+    await expect(open().lead('', () => undefined)).rejects.toThrow(LockConfigError);
+    await expect(open().lead('a', () => undefined, { waitMs: 1 } as object)).rejects.toThrow(LockConfigError);
+  });
+});

@@ -1,0 +1,173 @@
+import { describe, expect, it } from '@jest/globals';
+import { LockConfigError, LockUnavailableError } from '../../../lib/core/index.js';
+import { settled } from '../../support/virtual-clock.js';
+import { outcome, World } from '../../support/world.js';
+
+describe('a lock of several keys', () => {
+  it('has its keys sorted, each once, with a fencing token for each', async () => {
+    const world = new World();
+    const { locks, events } = world.process();
+    const lock = await locks.acquire(['b', 'a', 'b', 'c']);
+    expect(lock.keys).toEqual(['a', 'b', 'c']);
+    expect(lock.held).toBe(true);
+    expect(lock.fencingTokens.get('b')! < lock.fencingTokens.get('c')!).toBe(true);
+    expect(() => lock.fencingToken).toThrow(LockConfigError);
+    expect(await lock.release()).toBe(true);
+    const released = events.filter(({ type }) => type === 'released').map(({ key }) => key);
+    expect(released).toEqual(['a', 'b', 'c']);
+    expect(lock.held).toBe(false);
+  });
+
+  it('has one waitMs for all keys, and releases the granted keys if another is not granted', async () => {
+    const world = new World();
+    const [one, two] = [world.process(), world.process()];
+    const a = await one.locks.acquire('a');
+    await one.locks.acquire('b');
+    const waiting = outcome(two.locks.acquire(['a', 'b'], { waitMs: 1_000 }));
+    await world.clock.pass(600);
+    await a.release();
+    await world.clock.pass(399);
+    expect(waiting.state).toBe('pending');
+    await world.clock.pass(1);
+    expect(waiting.error).toBeInstanceOf(LockUnavailableError);
+    expect(waiting.error).toMatchObject({ key: 'b', waitedMs: 1_000 });
+    await settled();
+    expect(await world.queueLength('a')).toBe(0);
+    expect(await two.locks.tryAcquire(['b', 'a'])).toBeNull();
+    expect(await world.queueLength('a')).toBe(0);
+  });
+
+  it('is not given to the caller if its last key and the loss of another one are answered together', async () => {
+    const world = new World();
+    const holder = await world.process().locks.acquire('b');
+    const { locks, network } = world.process({ leaseMs: 1_000 });
+    network.notifications = false;
+    const acquiring = outcome(locks.acquire(['a', 'b'], { waitMs: 60_000 }));
+    await world.clock.pass(10);
+    await world.vanish('a');
+    await holder.release();
+    let answer: () => void = () => undefined;
+    const together = new Promise<void>((resolve) => (answer = resolve));
+    const before = network.calls.length;
+    network.fate = () => together;
+    while (network.calls.length < before + 2) await world.clock.pass(1);
+    expect(network.calls.slice(before).toSorted()).toEqual(['attempt', 'renew']);
+    network.fate = () => 'answered';
+    answer();
+    await settled();
+    expect(acquiring.error).toMatchObject({ key: 'a', cause: { reason: 'claim-gone' } });
+  });
+
+  it('is lost when one of its keys is lost', async () => {
+    const world = new World();
+    const { locks } = world.process({ leaseMs: 1_000 });
+    const lock = await locks.acquire(['a', 'b']);
+    const { signal } = lock;
+    await world.vanish('b');
+    await world.clock.pass(500);
+    expect(signal.aborted).toBe(true);
+    expect(signal.reason).toMatchObject({ key: 'b', reason: 'claim-gone' });
+    expect(lock.held).toBe(false);
+    expect(await lock.release()).toBe(false);
+    expect(await world.queueLength('a')).toBe(0);
+  });
+
+  it('reports a loss that only its release finds, as the lock of one key does', async () => {
+    const world = new World();
+    const { locks } = world.process();
+    const running = locks.run(['a', 'b'], () => world.vanish('a'));
+    await expect(running).rejects.toMatchObject({ code: 'LOCK_LOST', key: 'a' });
+  });
+
+  it('keeps all its keys for minHoldMs from when the last was granted', async () => {
+    const world = new World();
+    const [one, two] = [world.process(), world.process()];
+    const busy = await two.locks.acquire('b');
+    const job = outcome(one.locks.run(['a', 'b'], { minHoldMs: 1_000 }, () => undefined));
+    await world.clock.pass(1_500);
+    await busy.release();
+    await world.clock.pass(900);
+    expect(job.state).toBe('fulfilled');
+    expect([await two.locks.tryAcquire('a'), await two.locks.tryAcquire('b')]).toEqual([null, null]);
+    await world.clock.pass(100);
+    expect([await world.queueLength('a'), await world.queueLength('b')]).toEqual([0, 0]);
+  });
+});
+
+describe('a caller of several keys that waits for the rest of them', () => {
+  it('is rejected at once after an abort, however long the withdrawals take', async () => {
+    const world = new World();
+    const [one, two] = [world.process(), world.process()];
+    await one.locks.acquire('c');
+    const abort = new AbortController();
+    const got = outcome(two.locks.acquire(['a', 'b', 'c'], { signal: abort.signal, waitMs: Infinity }));
+    await settled();
+    two.network.fate = (call) => (call === 'withdraw' ? 'hangs' : 'answered');
+    abort.abort('no');
+    await settled();
+    expect(got.error).toBe('no');
+    expect(two.network.count('withdraw')).toBe(3);
+  });
+
+  it('is rejected with the last key if a granted one was lost meanwhile', async () => {
+    const world = new World();
+    const [one, two] = [world.process(), world.process({ leaseMs: 1_000 })];
+    const holder = await one.locks.acquire('b');
+    const got = outcome(two.locks.acquire(['a', 'b'], { waitMs: Infinity }));
+    await settled();
+    await world.vanish('a');
+    await world.clock.pass(500);
+    await holder.release();
+    await world.clock.pass(10);
+    // Not LockLostError, which says that the work may have been done.
+    expect(got.error).toMatchObject({ code: 'LOCK_BACKEND', key: 'a', cause: { reason: 'claim-gone' } });
+    expect(await world.queueLength('b')).toBe(0);
+  });
+
+  it('is told that it was forced to give up, whether its claim was granted or waited', async () => {
+    for (const forced of ['a', 'b']) {
+      const world = new World();
+      const [one, two] = [world.process(), world.process()];
+      const holder = await one.locks.acquire('b');
+      const got = outcome(two.locks.run(['a', 'b'], () => 'ran'));
+      await settled();
+      const { holders, waiters } = await one.locks.inspect(forced);
+      await one.locks.forceRelease(forced, (waiters[0] ?? holders[0])!);
+      await holder.release();
+      await world.clock.pass(10);
+      expect(got.error).toMatchObject({ code: 'LOCK_UNAVAILABLE', key: forced, reason: 'forced' });
+    }
+  });
+
+  it('does not keep the granted keys for minHoldMs if its body never ran', async () => {
+    const world = new World();
+    const [one, two] = [world.process(), world.process()];
+    await one.locks.acquire('b');
+    let ran = false;
+    const running = two.locks.run(['a', 'b'], { minHoldMs: 60_000, waitMs: 0 }, () => void (ran = true));
+    await expect(running).rejects.toBeInstanceOf(LockUnavailableError);
+    await settled();
+    expect(ran).toBe(false);
+    expect(await world.queueLength('a')).toBe(0);
+  });
+});
+
+describe('maxHoldMs of several keys', () => {
+  it('starts when all of them are held', async () => {
+    const world = new World();
+    const { locks } = world.process();
+    const busy = await locks.acquire('b');
+    const running = outcome(
+      locks.run(['a', 'b'], { maxHoldMs: 500, onLost: 'ignore' }, async (lock) => {
+        await world.after(499);
+        const held = lock.held;
+        await world.after(2);
+        return [held, lock.held];
+      }),
+    );
+    await world.clock.pass(1_000);
+    await busy.release();
+    await world.clock.pass(1_000);
+    expect(running.value).toEqual([true, false]);
+  });
+});

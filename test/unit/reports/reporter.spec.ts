@@ -1,0 +1,82 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { Logger } from '@nestjs/common';
+import { LockManager } from '../../../lib/core/index.js';
+import { readOwner } from '../../../lib/core/inspection.js';
+import { LockService } from '../../../lib/nest/service.js';
+import { Reporter } from '../../../lib/reports/reporter.js';
+import { settled } from '../../support/virtual-clock.js';
+import { outcome, World } from '../../support/world.js';
+
+const LEASE = 1_000;
+
+describe('the report of a process', () => {
+  class ReportingManager extends LockManager {
+    readonly reporter = new Reporter({
+      runtime: this.runtime,
+      queues: this.queues,
+      unenforced: new Map(),
+      owner: readOwner('[]'),
+      warn: () => undefined,
+    });
+  }
+
+  /** A manager that has reported, and has been idle since. `look`: looks until the next report is due. */
+  async function idle(world: World) {
+    const locks = new ReportingManager({ backend: world.memory }, { clock: world.clock });
+    const look = async (): Promise<void> => {
+      for (let looks = 0; looks < 6; looks += 1) {
+        await world.clock.pass(500);
+        locks.reporter.look();
+      }
+      await settled();
+    };
+    const lock = await locks.acquire('k');
+    await look();
+    await lock.release();
+    await look();
+    return { locks, look };
+  }
+
+  it('is one, even if its deletion has failed', async () => {
+    const world = new World();
+    const { locks, look } = await idle(world);
+    const publish = world.memory.publish.bind(world.memory);
+    world.memory.publish = () => Promise.reject(new Error('connection reset'));
+    await look();
+    world.memory.publish = publish;
+    await locks.acquire('k');
+    await look();
+    expect(await world.memory.reports()).toHaveLength(1);
+  });
+
+  it('is deleted before the backend is closed', async () => {
+    const world = new World();
+    const { locks, look } = await idle(world);
+    const order: string[] = [];
+    world.memory.publish = () => world.after(20).then(() => void order.push('deleted'));
+    Object.assign(world.memory, { close: async () => void order.push('closed') });
+    await look();
+    locks.reporter.end();
+    void locks.close();
+    await world.clock.pass(5_000);
+    expect(order.at(-1)).toBe('closed');
+  });
+});
+
+it('a lock that is lost while its service closes is logged like any other', async () => {
+  const world = new World();
+  const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+  const locks = new LockService({ backend: world.memory, leaseMs: LEASE }, { clock: world.clock });
+  const call = outcome(locks.run('k', () => world.after(5 * LEASE)));
+  await settled();
+  const closing = locks.close();
+  await world.vanish('k');
+  await world.clock.pass(5 * LEASE);
+  // The reporter looks twice a second, by the clock of Node.
+  await new Promise((resolve) => setTimeout(resolve, 1_100));
+  const lines = warn.mock.calls.map(([line]) => String(line));
+  warn.mockRestore();
+  await Promise.all([closing, world.clock.pass(20 * LEASE)]);
+  expect(call.error).toMatchObject({ code: 'LOCK_LOST' });
+  expect(lines).toEqual([expect.stringContaining('was lost')]);
+});

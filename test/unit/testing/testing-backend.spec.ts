@@ -1,0 +1,138 @@
+import { describe, expect, it } from '@jest/globals';
+import { Injectable } from '@nestjs/common';
+import { type Lock, Locked, LockLostError, LockManager, LockModule, LockService } from 'nestjs-locked';
+import { TestingBackend } from 'nestjs-locked/testing';
+import { errorOf, pass, Room, start, stopTime, until } from '../../support/apps.js';
+
+const room = { current: new Room() };
+let locks: Lock[] = [];
+
+@Injectable()
+class Orders {
+  @Locked((id: string) => `order:${id}`, { waitMs: 0 })
+  async ship(_id: string): Promise<string> {
+    locks.push(LockService.current()!);
+    await room.current.stay();
+    return 'shipped';
+  }
+
+  @Locked('stock', { mode: 'shared', waitMs: 0 })
+  async count(): Promise<number> {
+    return 1;
+  }
+}
+
+async function application() {
+  room.current = new Room();
+  locks = [];
+  const backend = new TestingBackend();
+  const app = await start({ imports: [LockModule.forRoot({ backend, leaseMs: 60_000 })], providers: [Orders] });
+  return { orders: app.get(Orders), service: app.get(LockService), backend };
+}
+
+describe('a TestingBackend that several applications share', () => {
+  it('works on after one of them closes, and releases the keys that were made busy', async () => {
+    const backend = new TestingBackend();
+    const first = new LockManager({ backend });
+    await backend.busy('a');
+    await first.close();
+    const second = new LockManager({ backend });
+    await (await second.acquire('a', { waitMs: 0 })).release();
+    const busy = await backend.busy('a');
+    expect(await second.tryAcquire('a')).toBeNull();
+    await busy.release();
+    await second.close();
+  });
+
+  it('accepts two concurrent calls of lose for one key', async () => {
+    const backend = new TestingBackend();
+    const manager = new LockManager({ backend });
+    const lock = await manager.acquire('a');
+    await Promise.allSettled([backend.lose('a'), backend.lose('a')]);
+    expect(lock.signal.aborted).toBe(true);
+    await manager.close();
+  });
+});
+
+describe('TestingBackend', () => {
+  it('makes a key busy, and frees it again', async () => {
+    const { orders, service, backend } = await application();
+    room.current.open();
+    const busy = await backend.busy('order:1');
+    expect(await errorOf(orders.ship('1'))).toMatchObject({ code: 'LOCK_UNAVAILABLE', key: 'order:1' });
+    expect(await orders.ship('2')).toBe('shipped');
+    expect((await service.inspect('order:1')).holders).toHaveLength(1);
+    await busy.release();
+    expect(await orders.ship('1')).toBe('shipped');
+  });
+
+  it('makes a key busy in a mode, and rejects a key that is already held', async () => {
+    const { orders, backend } = await application();
+    const reader = await backend.busy('stock', { mode: 'shared' });
+    expect(await orders.count()).toBe(1);
+    await reader.release();
+    await using _ = await backend.busy('stock');
+    expect(await errorOf(orders.count())).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(await errorOf(backend.busy('stock'))).toMatchObject({
+      message: expect.stringContaining('busy("stock") failed'),
+    });
+  });
+
+  it('takes a lock, which its holder learns at once, and grants the next caller after the body has ended', async () => {
+    const { orders, service, backend } = await application();
+    const shipping = errorOf(orders.ship('1'));
+    await until(() => room.current.inside === 1);
+    const next = service.acquire('order:1');
+    await backend.lose('order:1');
+    expect(locks[0]!.signal.reason).toBeInstanceOf(LockLostError);
+    expect(locks[0]!.signal.reason).toMatchObject({ reason: 'claim-gone' });
+    room.current.open();
+    expect(await shipping).toBe(locks[0]!.signal.reason);
+    expect((await next).fencingToken).toBeGreaterThan(locks[0]!.fencingToken);
+  });
+
+  it('ends a lease, which its holder learns at the next renewal, and grants the next caller a larger token before', async () => {
+    const { orders, backend } = await application();
+    stopTime();
+    const shipping = errorOf(orders.ship('1'));
+    await pass(1);
+    await backend.expire('order:1');
+    const other = await backend.busy('order:1');
+    expect([locks[0]!.held, other.held]).toEqual([true, true]);
+    expect(other.fencingToken).toBeGreaterThan(locks[0]!.fencingToken);
+    await pass(25);
+    expect(locks[0]!.signal.reason).toMatchObject({ reason: 'claim-gone' });
+    room.current.open();
+    expect(await shipping).toBeInstanceOf(LockLostError);
+    expect(other.held).toBe(true);
+  });
+
+  it('lists the held keys, and none after all calls have ended', async () => {
+    const { orders, backend } = await application();
+    const shipping = [orders.ship('2'), orders.ship('1')];
+    await until(() => room.current.inside === 2);
+    expect(await backend.heldKeys()).toEqual(['order:1', 'order:2']);
+    expect(await backend.inspect('order:1')).toMatchObject([{ held: true, maxHolders: 1 }]);
+    room.current.open();
+    await Promise.all(shipping);
+    expect(await backend.heldKeys()).toEqual([]);
+  });
+
+  it('names the held keys if a test takes a key that the application does not hold', async () => {
+    const { orders, backend } = await application();
+    expect(await errorOf(backend.lose('order:1'))).toMatchObject({
+      message: expect.stringContaining('Locked keys: none'),
+    });
+    const shipping = orders.ship('1');
+    await until(() => room.current.inside === 1);
+    for (const wrong of [backend.lose('order'), backend.expire('order')]) {
+      expect(await errorOf(wrong)).toMatchObject({
+        message: 'The application does not hold "order". Locked keys: "order:1".',
+      });
+    }
+    await using _ = await backend.busy('mine');
+    expect(await errorOf(backend.lose('mine'))).toMatchObject({ message: expect.stringContaining('does not hold') });
+    room.current.open();
+    await shipping;
+  });
+});

@@ -1,0 +1,76 @@
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { type LockBackend } from '../../../lib/core/backend.js';
+import { VirtualZooKeeper } from './virtual-zookeeper.js';
+
+let zooKeeper: VirtualZooKeeper;
+beforeEach(() => {
+  zooKeeper = new VirtualZooKeeper();
+});
+afterEach(() => zooKeeper.stop());
+
+describe('a queue on ZooKeeper that its last claim has left', () => {
+  it('is deleted when it was unused for 5 to 10 s', async () => {
+    const backend = zooKeeper.connect();
+    // More than are deleted in one flight.
+    await Promise.all(Array.from({ length: 60 }, (_, n) => lockOnce(backend, `order:${n}`)));
+    await zooKeeper.sleep(4_900);
+    expect(zooKeeper.queues.size).toBe(60);
+    await zooKeeper.sleep(5_200);
+    expect([...zooKeeper.queues.keys()]).toEqual([]);
+    await backend.close();
+  });
+
+  it('is deleted when the backend is closed, unless another process has a claim in it', async () => {
+    const [backend, other] = [zooKeeper.connect(), zooKeeper.connect()];
+    for (const key of ['a', 'b', 'c']) await lockOnce(backend, key);
+    const claim = other.claim({ key: 'b', id: 'other', maxHolders: 1, leaseMs: 1_000 });
+    await claim.attempt({ enqueue: true });
+    await backend.close();
+    expect([...zooKeeper.queues.keys()]).toEqual(['b']);
+    expect(await claim.withdraw()).toBe(true);
+    await other.close();
+    expect([...zooKeeper.queues.keys()]).toEqual([]);
+  });
+
+  it('delays the closing of the backend by at most a second if the servers do not answer', async () => {
+    const backend = zooKeeper.connect();
+    await lockOnce(backend, 'a');
+    zooKeeper.isCut = true;
+    const closedAt = zooKeeper.now;
+    await backend.close();
+    expect(zooKeeper.now - closedAt).toBeLessThanOrEqual(1_010);
+  });
+});
+
+it('a release that waits for a lost connection reports no loss when the backend is closed', async () => {
+  const backend = zooKeeper.connect();
+  const claim = backend.claim({ key: 'a', id: 'x', maxHolders: 1, leaseMs: 1_000 });
+  expect(await claim.attempt({ enqueue: true })).toMatchObject({ held: true });
+  zooKeeper.isCut = true;
+  await zooKeeper.sleep(2_000);
+  const withdrawn = claim.withdraw();
+  await zooKeeper.sleep(10);
+  await backend.close();
+  expect(await withdrawn).toBe(true);
+});
+
+it('a claim that was renewed for some time keeps its key for so long after the backend is closed', async () => {
+  const [closing, other] = [zooKeeper.connect(), zooKeeper.connect()];
+  const request = { key: 'a', maxHolders: 1, leaseMs: 1_000 };
+  const claim = closing.claim({ ...request, id: 'kept' });
+  expect(await claim.attempt({ enqueue: true })).toMatchObject({ held: true });
+  expect(await claim.renew(500)).toBe('kept');
+  await closing.close();
+  const next = other.claim({ ...request, id: 'next' });
+  await zooKeeper.sleep(400);
+  expect(await next.attempt({ enqueue: true })).toMatchObject({ held: false });
+  await zooKeeper.sleep(200);
+  expect(await next.attempt({ enqueue: true })).toMatchObject({ held: true });
+  await other.close();
+});
+
+async function lockOnce(backend: LockBackend, key: string): Promise<void> {
+  const claim = backend.claim({ key, id: 'once', maxHolders: 1, leaseMs: 1_000 });
+  expect(await claim.attempt({ enqueue: true })).toMatchObject({ held: true });
+  expect(await claim.withdraw()).toBe(true);
+}

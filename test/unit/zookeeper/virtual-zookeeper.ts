@@ -1,0 +1,71 @@
+import { systemRandom } from '../../../lib/core/clock.js';
+import { type ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
+import { Dice } from '../../simulation/kernel/dice.js';
+import { simulatedBackend } from '../../simulation/zookeeper/backend.js';
+import { Ensemble, type Timeline } from '../../simulation/zookeeper/ensemble.js';
+import { IdleClock } from '../../support/idle-clock.js';
+
+const SESSION_MS = 4_000;
+
+/** A simulated ensemble in virtual time. It does not delete empty queues by itself. */
+export class VirtualZooKeeper {
+  /** Whether messages between clients and servers are lost. */
+  isCut = false;
+  private readonly clock = new IdleClock();
+  private readonly timeline = timelineOf(this.clock);
+  private readonly ensemble = new Ensemble({
+    timeline: this.timeline,
+    dice: new Dice(1),
+    tickMs: SESSION_MS / 5,
+    hopMs: 1,
+    collectEveryMs: Infinity,
+    happens: () => undefined,
+  });
+
+  /** Virtual time in milliseconds. */
+  get now(): number {
+    return this.clock.now();
+  }
+
+  /** The paths of all queues, and the transactions that created them. */
+  get queues(): ReadonlyMap<string, number> {
+    const { tree } = this.ensemble.members[0]!;
+    const root = '/nestjs-locked';
+    return new Map(tree.children(root).map((name) => [name, tree.stat(`${root}/${name}`)!.czxid]));
+  }
+
+  /** Returns a client with a session of its own, as another process has. */
+  connect(): ZooKeeperBackend {
+    const way = {
+      timeline: this.timeline,
+      clock: this.clock,
+      there: () => ({ delayMs: 0 }),
+      backMs: () => 0,
+      reaches: () => !this.isCut,
+      whenAwake: (work: () => void) => work(),
+    };
+    return simulatedBackend(this.ensemble, way, { sessionMs: SESSION_MS, random: systemRandom });
+  }
+
+  /** Passes virtual time. */
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.clock.alarm(ms, resolve));
+  }
+
+  /**
+   * Waits until the sessions of all closed clients have ended. Timers of the simulation that run after the tests would
+   * keep the process of Jest from exiting.
+   */
+  async stop(): Promise<void> {
+    await this.sleep(3 * SESSION_MS);
+  }
+}
+
+function timelineOf(clock: IdleClock): Timeline {
+  return {
+    get time() {
+      return clock.now();
+    },
+    at: (due, happen) => clock.alarm(due - clock.now(), happen).cancel,
+  };
+}

@@ -1,0 +1,172 @@
+// Lists the servers and programs that the tests need, and finds them on this machine. This file installs nothing:
+// tools/setup.mjs does that.
+import { spawnSync } from 'node:child_process';
+import { existsSync, readdirSync, realpathSync } from 'node:fs';
+import { delimiter, dirname, join } from 'node:path';
+
+export const ROOT = dirname(import.meta.dirname);
+
+/** The folder for everything that the set-up downloads or creates. `npm ci` removes it. */
+export const SETUP_FOLDER = join(ROOT, 'node_modules/.cache/setup');
+
+/** The folder of a second Node.js, for the tests of `node:sqlite` when the running version does not have that module. */
+export const SQLITE_NODE_FOLDER = join(SETUP_FOLDER, 'node-with-sqlite');
+
+/** The class path of ZooKeeper. The default is that of the Debian package, with a logger for the server's errors. */
+export const zooKeeperClassPath =
+  process.env.ZOOKEEPER_CLASSPATH ?? '/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar';
+
+/** Whether this is a CI run, in which a missing server or a skipped test is a failure. */
+export const isCi = !['', '0', 'false'].includes(process.env.CI ?? '');
+
+/**
+ * Everything that some test needs, by the name that messages use. `isMet` checks this machine. `apt` and `brew` are the
+ * packages that provide the requirement, and `hint` is printed when it is missing.
+ */
+const REQUIREMENTS = {
+  bash: { isMet: () => hasPrograms('bash'), apt: ['bash'], hint: 'On Windows, run the tests in WSL.' },
+  'Redis 7 or newer': {
+    isMet: () => readMajorVersion('redis-server') >= 7,
+    apt: ['redis-server'],
+    brew: ['redis'],
+    hint: 'Debian 12 and Ubuntu 24.04 are the first releases that have Redis 7.',
+  },
+  'PostgreSQL 14 or newer': { isMet: hasPostgres, apt: ['postgresql'], brew: ['postgresql@17'] },
+  'ZooKeeper and Java': {
+    isMet: hasZooKeeper,
+    apt: ['libzookeeper-java', 'default-jre-headless'],
+    hint: 'For a ZooKeeper that is not from a Debian package, set ZOOKEEPER_CLASSPATH to its jar files.',
+  },
+  'the native ZooKeeper driver': {
+    isMet: canLoadZooKeeperDriver,
+    apt: ['python3', 'make', 'g++'],
+    hint: 'The set-up compiles the driver when ZooKeeper, python3, make and a C++ compiler are on the PATH.',
+  },
+  'a C compiler': { isMet: () => hasPrograms('cc'), apt: ['g++'] },
+  'Node.js with node:sqlite': { isMet: () => findNodeWithSqlite() !== undefined, hint: 'Use Node.js 22.13 or newer.' },
+  MariaDB: { isMet: () => hasPrograms('mariadbd'), apt: ['mariadb-server'], brew: ['mariadb'] },
+  etcd: { isMet: () => hasPrograms('etcd'), apt: ['etcd-server'], brew: ['etcd'] },
+  PgBouncer: { isMet: () => hasPrograms('pgbouncer'), apt: ['pgbouncer'], brew: ['pgbouncer'] },
+  nginx: { isMet: () => hasPrograms('nginx'), apt: ['nginx-light'], brew: ['nginx'] },
+  Prometheus: { isMet: () => hasPrograms('prometheus'), apt: ['prometheus'], brew: ['prometheus'] },
+  Chromium: { isMet: () => hasPrograms('chromium'), apt: ['chromium'] },
+  Spin: { isMet: () => hasPrograms('spin'), apt: ['spin'], brew: ['spin'] },
+  OpenSSL: { isMet: () => hasPrograms('openssl'), apt: ['openssl'] },
+  micromamba: {
+    isMet: () => hasPrograms('micromamba'),
+    brew: ['micromamba'],
+    hint: 'The tests use micromamba to get actionlint and other versions of the servers from conda-forge.',
+  },
+};
+
+/** The requirements of `npm run test:all`. */
+export const ALL_REQUIREMENTS = Object.keys(REQUIREMENTS);
+
+/** The requirements of the jest projects of `npm test` that need a server. */
+export const PROJECT_REQUIREMENTS = {
+  redis: ['bash', 'Redis 7 or newer'],
+  zookeeper: ['bash', 'ZooKeeper and Java', 'the native ZooKeeper driver'],
+  postgres: ['bash', 'PostgreSQL 14 or newer'],
+};
+
+/** Returns the given requirements that this machine does not meet. */
+export function findMissing(names) {
+  return [...new Set(names)].filter((name) => !REQUIREMENTS[name].isMet());
+}
+
+/** Returns the packages of `apt` or `brew` that provide the given requirements. */
+export function listPackages(names, packageManager) {
+  return [...new Set(names.flatMap((name) => REQUIREMENTS[name][packageManager] ?? []))];
+}
+
+/** Returns lines of text that say how to install the given requirements on this operating system. */
+export function describeInstallation(names) {
+  const [packageManager, command] =
+    process.platform === 'darwin'
+      ? ['brew', 'Install with Homebrew: brew install']
+      : ['apt', 'Install on Debian or Ubuntu: sudo apt-get install'];
+  const packages = listPackages(names, packageManager);
+  return [
+    ...(packages.length > 0 ? [`${command} ${packages.join(' ')}`] : []),
+    ...names.flatMap((name) => REQUIREMENTS[name].hint ?? []),
+  ];
+}
+
+/** Returns the path of a program. @throws if the program is not installed. */
+export function requireProgram(name) {
+  const path = findProgram(name);
+  if (path === undefined) throw new Error(`${name} is not installed. "npm run setup" installs it, or says how.`);
+  return path;
+}
+
+/** Returns the path of a Node.js that has `node:sqlite`, preferably the running one. @throws if there is none. */
+export function requireNodeWithSqlite() {
+  const path = findNodeWithSqlite();
+  if (path === undefined) throw new Error('No Node.js with node:sqlite is installed. "npm run setup" installs one.');
+  return path;
+}
+
+/** Returns whether all of these programs are installed. */
+export function hasPrograms(...names) {
+  return names.every((name) => findProgram(name) !== undefined);
+}
+
+/** Returns the real path of a program on the PATH, or in a folder in which package managers put it outside the PATH. */
+function findProgram(name) {
+  const otherFolders = {
+    bash: ['/bin'],
+    postgres: listPostgresFolders(),
+    mariadbd: ['/usr/sbin'],
+    pgbouncer: ['/usr/sbin'],
+    nginx: ['/usr/sbin'],
+  };
+  const folders = [...(process.env.PATH ?? '').split(delimiter), ...(otherFolders[name] ?? [])];
+  const path = folders.map((folder) => join(folder, name)).find((candidate) => existsSync(candidate));
+  // PostgreSQL's initdb is beside the real file. Other programs, such as redis-server, depend on the name of their link.
+  return name === 'postgres' && path !== undefined ? realpathSync(path) : path;
+}
+
+/** Returns the folders of the PostgreSQL versions of Debian and Homebrew, the newest first. */
+function listPostgresFolders() {
+  return ['/usr/lib/postgresql', '/opt/homebrew/opt', '/usr/local/opt'].flatMap((parent) =>
+    (existsSync(parent) ? readdirSync(parent) : [])
+      .filter((name) => /^(postgresql@)?\d+$/.test(name))
+      .toSorted((a, b) => b.localeCompare(a, 'en', { numeric: true }))
+      .map((name) => join(parent, name, 'bin')),
+  );
+}
+
+/** Returns the major version that a program reports, or 0 if the program is not installed. */
+function readMajorVersion(name) {
+  const path = findProgram(name);
+  if (path === undefined) return 0;
+  const { stdout } = spawnSync(path, ['--version'], { encoding: 'utf8' });
+  return Number(/(\d+)\.\d+/.exec(stdout ?? '')?.[1] ?? 0);
+}
+
+function hasPostgres() {
+  if (readMajorVersion('postgres') < 14) return false;
+  // PostgreSQL refuses to run as root, so root starts it as the user that the Debian package creates.
+  return process.getuid?.() !== 0 || succeeds('/usr/bin/id', 'postgres');
+}
+
+function hasZooKeeper() {
+  // An entry that ends with "*" stands for all jar files of a folder.
+  const firstEntry = zooKeeperClassPath.split(delimiter)[0].replace(/\*$/, '');
+  // macOS has a program named java even without Java, so the check runs it.
+  return existsSync(firstEntry) && succeeds('java', '-version');
+}
+
+function canLoadZooKeeperDriver() {
+  return succeeds(process.execPath, '--eval', "require('zookeeper')");
+}
+
+function findNodeWithSqlite() {
+  if (process.getBuiltinModule('node:sqlite') !== undefined) return process.execPath;
+  const path = join(SQLITE_NODE_FOLDER, 'node_modules/node/bin/node');
+  return existsSync(path) ? path : undefined;
+}
+
+function succeeds(command, ...args) {
+  return spawnSync(command, args, { cwd: ROOT, stdio: 'ignore' }).status === 0;
+}
