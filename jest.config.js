@@ -3,12 +3,14 @@ import { availableParallelism } from 'node:os';
 import { swcOptions } from './test/support/swc-options.mjs';
 import { findMissing, isCi, PROJECT_REQUIREMENTS } from './tools/requirements.mjs';
 
+// Jest keeps the value of the shell, and with 'production' LockModule would refuse its default backend.
+process.env.NODE_ENV = 'test';
+
 /** Returns a jest project that runs the specs in a folder of `test`, except for those in the `excluded` folders. */
 export function defineProject(displayName, folder, excluded = []) {
   return {
     displayName,
-    roots: ['<rootDir>/lib', `<rootDir>/test/${folder}`],
-    testRegex: '\\.spec\\.ts$',
+    testMatch: [`<rootDir>/test/${folder}/**/*.spec.ts`],
     testPathIgnorePatterns: excluded.map((path) => `<rootDir>/test/${path}/`),
     testEnvironment: '<rootDir>/test/support/jest/environment.mjs',
     // The tests run as native ES modules, because NestJS 12 is published in no other format.

@@ -12,8 +12,12 @@ export interface BackendFixture {
   /**
    * Returns a new client, as independent of the others as another process would be. All clients share one store, and
    * nothing else may use it: give the suite a prefix or a database of its own. The suite closes the client.
+   *
+   * `leaseMs` is the lease duration that the case needs from this client. It matters only if claims live as long as the
+   * session of their client. Then derive the session timeout from it, so that a session is short only if the case waits
+   * for its end.
    */
-  connect(): LockBackend | Promise<LockBackend>;
+  connect(client: { readonly leaseMs: number }): LockBackend | Promise<LockBackend>;
 
   /**
    * Cuts the connection of a client without closing it, as if its process were stopped. The resolved function restores
@@ -31,14 +35,14 @@ export interface BackendFixture {
   residue?(): number | Promise<number>;
 
   /**
-   * Lease duration in milliseconds that the store keeps reliably on a busy machine. Many cases wait for the end of a
-   * lease. Default: 500.
+   * Lease duration in milliseconds of the claims that a case lets expire. It must be several times as long as a call to
+   * the store usually takes. Default: 500.
    */
   readonly leaseMs?: number;
 
   /**
    * Whether calls may reject although the backend is correct. Then the suite repeats them, as the core does. Otherwise
-   * a rejection fails the case. Default: false.
+   * a rejection fails the case, unless a timeout or the end of a short session explains it. Default: false.
    */
   readonly mayReject?: boolean;
 

@@ -6,6 +6,11 @@ import type { BackendFixture } from './backend-fixture.js';
 export interface CaseTimes {
   /** Lease duration of claims that are to expire. */
   readonly leaseMs: number;
+  /**
+   * Lease duration of locks that must not be lost. It outlasts a pause of the process, and still lets a waiter ask again
+   * within the case if it gets no notification.
+   */
+  readonly steadyMs: number;
   /** How long a case waits for an event that should come soon. */
   readonly patienceMs: number;
   /** How long a case may take. */
@@ -15,7 +20,8 @@ export interface CaseTimes {
 }
 
 export function caseTimes({ leaseMs = 500 }: BackendFixture): CaseTimes {
-  const patienceMs = 6_000 + 6 * leaseMs;
-  const limitMs = 4 * patienceMs;
-  return { leaseMs, patienceMs, limitMs, longMs: 3 * limitMs };
+  const steadyMs = 6_000 + 8 * leaseMs;
+  const patienceMs = 2 * steadyMs;
+  const limitMs = 5 * patienceMs;
+  return { leaseMs, steadyMs, patienceMs, limitMs, longMs: 3 * limitMs };
 }

@@ -27,6 +27,8 @@ export class CheckedClaim {
     private readonly trial: Trial,
     readonly request: ClaimRequest,
     private readonly claim: BackendClaim,
+    /** Whether its calls may reject, whatever the fixture says. */
+    private readonly mayReject: boolean,
   ) {}
 
   get id(): string {
@@ -50,6 +52,19 @@ export class CheckedClaim {
   /** Attempts, and must wait behind this number of claims. Bystanders of the trial do not count. */
   async waits(ahead: number): Promise<Waiting> {
     return this.assertWaiting(await this.attempts(), ahead);
+  }
+
+  /**
+   * Attempts until it waits behind this number of claims, and must not be granted. A claim with a short lease uses this
+   * and `acquires`, because it may have to wait for the end of its own earlier session.
+   */
+  async movesUpTo(ahead: number): Promise<void> {
+    const countAhead = async (): Promise<number> => {
+      const status = await this.attempts();
+      if (status.held) assert.fail(`claim ${this.id} should wait behind ${ahead}, but holds the key`);
+      return status.ahead - this.trial.bystanders(this.request.key);
+    };
+    await this.trial.becomes(ahead, countAhead, `number of claims ahead of claim ${this.id}`);
   }
 
   /** Attempts with `enqueue: false`, and must be granted. */
@@ -135,7 +150,7 @@ export class CheckedClaim {
   async withdrawsDuringAttempt(): Promise<void> {
     const attempt = Promise.allSettled([this.claim.attempt({ enqueue: true })]);
     let sent: Answer<boolean> | undefined = this.claim.withdraw();
-    await this.trial.untilAnswered(() => {
+    await this.untilAnswered(() => {
       const withdrawal = sent ?? this.claim.withdraw();
       sent = undefined;
       return withdrawal;
@@ -164,12 +179,16 @@ export class CheckedClaim {
 
   /** Withdraws, whether the claim is in the queue or not. */
   async cleanUp(): Promise<void> {
-    await this.trial.untilAnswered(() => this.claim.withdraw());
+    await this.untilAnswered(() => this.claim.withdraw());
+  }
+
+  private untilAnswered<T>(call: () => Answer<T>): Promise<{ readonly answer: T; readonly repeated: boolean }> {
+    return this.trial.untilAnswered(call, this.mayReject);
   }
 
   private async send(options: { readonly enqueue: boolean }): Promise<ClaimStatus> {
     this.renewedAt = this.trial.now();
-    const { answer } = await this.trial.untilAnswered(() => this.claim.attempt(options));
+    const { answer } = await this.untilAnswered(() => this.claim.attempt(options));
     // A wrong number would make a lease or a pause of any length.
     assert.ok(isValid(answer), `an attempt of claim ${this.id} was answered with ${format(answer)}`);
     return answer;
@@ -177,19 +196,19 @@ export class CheckedClaim {
 
   private async renew(leaseMs = this.request.leaseMs): Promise<Renewal> {
     const sentAt = this.trial.now();
-    const { answer } = await this.trial.untilAnswered(() => this.claim.renew(leaseMs));
+    const { answer } = await this.untilAnswered(() => this.claim.renew(leaseMs));
     if (answer === 'kept') this.renewedAt = sentAt;
     return answer;
   }
 
   private async withdraw({ wasQueued }: { readonly wasQueued: boolean }): Promise<void> {
-    const { answer, repeated } = await this.trial.untilAnswered(() => this.claim.withdraw());
+    const { answer, repeated } = await this.untilAnswered(() => this.claim.withdraw());
     if (!repeated) assert.equal(answer, wasQueued, `whether claim ${this.id} was in the queue when it withdrew`);
   }
 
   private async evict(client: LockBackend, { wasQueued }: { readonly wasQueued: boolean }): Promise<void> {
     const { key, id } = this.request;
-    const { answer, repeated } = await this.trial.untilAnswered(() => client.evict(key, id));
+    const { answer, repeated } = await this.untilAnswered(() => client.evict(key, id));
     if (!repeated) assert.equal(answer, wasQueued, `whether claim ${id} was in the queue when it was evicted`);
   }
 

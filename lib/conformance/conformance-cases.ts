@@ -23,6 +23,7 @@ export interface CaseInMode {
   /** The name, followed by the mode if the case runs in several modes. */
   readonly title: string;
   readonly mode: MutexMode;
+  readonly isTimed: boolean;
   readonly run: ConformanceCase['run'];
 }
 
@@ -58,9 +59,9 @@ function inModes(
   cases: readonly ConformanceCase[],
   mutexes: readonly MutexMode[],
 ): CaseInMode[] {
-  return cases.flatMap(({ name, modes, run }) =>
+  return cases.flatMap(({ name, modes, isTimed = false, run }) =>
     modes === 'every mutex'
-      ? mutexes.map((mode) => ({ part, name, title: `${name} [${mode.name}]`, mode, run }))
-      : [{ part, name, title: name, mode: mutexModes[0], run }],
+      ? mutexes.map((mode) => ({ part, name, title: `${name} [${mode.name}]`, mode, isTimed, run }))
+      : [{ part, name, title: name, mode: mutexModes[0], isTimed, run }],
   );
 }

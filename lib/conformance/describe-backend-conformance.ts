@@ -5,6 +5,11 @@ import { type CaseInMode, conformanceCases } from './conformance-cases.js';
 import { LockTrial } from './lock-trial.js';
 import type { Trial } from './trial.js';
 
+/** A delay of this part of `trial.leaseMs` may fail a timed case, because several delays add up within one lease. */
+const HARMFUL_DELAY = 1 / 10;
+/** The longest lease of a timed case, as a multiple of the lease of the fixture. */
+const MAX_LEASE_FACTOR = 8;
+
 /** The functions of a test runner that the suite needs. Jest, Vitest, Mocha and `node:test` have them. */
 export interface TestRunner {
   readonly describe: (name: string, body: () => void) => unknown;
@@ -44,8 +49,8 @@ export function describeBackendConformance(
   }
   const selected = conformanceCases.filter((each) => matches(each, only));
   if (selected.length === 0) throw new Error(`No conformance case matches ${only}.`);
-  // The case and its clean-up may take `limitMs` each. The rest is a margin.
-  const limitMs = 2.5 * caseTimes(fixture).limitMs;
+  // The case, its clean-up and the earlier runs of a timed case may take `limitMs` each. The rest is a margin.
+  const limitMs = 3.5 * caseTimes(fixture).limitMs;
   const running = new Set<Trial>();
 
   const register = (each: CaseInMode): void => {
@@ -54,6 +59,7 @@ export function describeBackendConformance(
     const body = function (this: { timeout?: unknown } | undefined): Promise<void> {
       // Mocha ignores the third argument of `it`.
       if (typeof this?.timeout === 'function') this.timeout(limitMs);
+      if (each.isTimed) return runTimedCase(fixture, each, running);
       return runCase(new LockTrial(fixture, each.mode, running), each);
     };
     it(each.title, body, limitMs);
@@ -67,6 +73,24 @@ export function describeBackendConformance(
 
 function matches({ part, name, title }: CaseInMode, test: string | RegExp): boolean {
   return typeof test === 'string' ? test === name : `${part}: ${title}`.search(test) >= 0;
+}
+
+/**
+ * Runs a timed case. If it fails after a measured delay that was too long for its lease, the failure says nothing about
+ * the backend, so the case runs with twice the lease. A wrong backend fails with every lease.
+ */
+async function runTimedCase(fixture: BackendFixture, each: CaseInMode, running: Set<Trial>): Promise<void> {
+  const { clock = systemClock } = fixture;
+  const startedAt = clock.now();
+  for (let leaseFactor = 1; ; leaseFactor *= 2) {
+    const trial = new LockTrial(fixture, each.mode, running, leaseFactor);
+    try {
+      return await trial.delays.recordPausesDuring(() => runCase(trial, each));
+    } catch (error) {
+      const wasDelayed = trial.delays.longestMs >= HARMFUL_DELAY * trial.leaseMs;
+      if (!wasDelayed || leaseFactor === MAX_LEASE_FACTOR || clock.now() - startedAt >= trial.limitMs) throw error;
+    }
+  }
 }
 
 /** Runs the case and its clean-up. If both fail, the error of the case is reported, because it says more. */

@@ -1,5 +1,6 @@
 import type { Answer, BackendClaim, ClaimRequest, ClaimStatus, LockBackend, QueueEntry } from '../core/backend.js';
 import { type Clock, systemClock } from '../core/clock.js';
+import type { DelayMeter } from './delay-meter.js';
 import { type FaultPlan, type FaultyCall, noFaults } from './fault-plan.js';
 
 /** Rejects a call whose outcome a {@link FaultyBackend} hides from the caller. */
@@ -8,6 +9,13 @@ export class InjectedFaultError extends Error {
     super(`injected fault: ${method} of key ${JSON.stringify(key)} was not answered`);
     this.name = 'InjectedFaultError';
   }
+}
+
+interface FaultyBackendOptions {
+  readonly plan?: FaultPlan;
+  readonly clock?: Clock;
+  /** Records how long the wrapped backend takes to answer. Injected delays do not count. */
+  readonly delays?: DelayMeter;
 }
 
 /**
@@ -23,14 +31,16 @@ export class FaultyBackend implements LockBackend {
   /** All calls and notifications so far, with and without a fault. */
   readonly calls: FaultyCall[] = [];
   private readonly clock: Clock;
+  private readonly delays: DelayMeter | undefined;
 
   constructor(
     private readonly backend: LockBackend,
-    { plan = noFaults, clock = systemClock }: { readonly plan?: FaultPlan; readonly clock?: Clock } = {},
+    { plan = noFaults, clock = systemClock, delays }: FaultyBackendOptions = {},
   ) {
     this.name = backend.name;
     this.plan = plan;
     this.clock = clock;
+    this.delays = delays;
   }
 
   /** Returns how many calls of the method there were. */
@@ -97,6 +107,7 @@ export class FaultyBackend implements LockBackend {
       sent();
       return fault === 'hang' ? never<T>() : Promise.reject(new InjectedFaultError(call));
     }
+    const sentAt = this.clock.now();
     let answers: Answer<T>[];
     try {
       answers = fault === 'duplicate' ? [execute(), execute()] : [execute()];
@@ -104,6 +115,7 @@ export class FaultyBackend implements LockBackend {
       sent();
     }
     const [answer] = await Promise.allSettled(answers);
+    this.delays?.recordSince(sentAt);
     if (typeof fault === 'object' && 'replyDelayMs' in fault) await this.sleep(fault.replyDelayMs);
     if (fault === 'no-reply') return never<T>();
     if (fault === 'lose-reply') throw new InjectedFaultError(call);

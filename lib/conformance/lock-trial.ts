@@ -22,20 +22,21 @@ export interface FaultyNode {
 export class LockTrial extends Trial {
   private readonly managers: LockManager[] = [];
 
-  /** Returns a new lock manager. Default: with a new client. */
+  /** Returns a new lock manager. Default: with a new client, and a lease that outlasts a pause of the process. */
   async manager(options: Partial<LockManagerOptions> = {}): Promise<LockManager> {
-    const backend = options.backend ?? (await this.open());
+    const { leaseMs = this.steadyMs } = options;
+    const backend = options.backend ?? (await this.open(leaseMs));
     const random = { id: () => this.newName('manager'), fraction: seededChance(this.managers.length) };
     const { patienceMs } = this;
-    const defaults = { leaseMs: 8 * this.leaseMs, waitMs: this.limitMs, drainMs: patienceMs };
+    const defaults = { leaseMs, waitMs: this.limitMs, drainMs: patienceMs };
     const manager = new LockManager({ ...defaults, ...options, backend }, { clock: this.clock, random });
     this.managers.push(manager);
     return manager;
   }
 
   async faultyNode(options: Partial<LockManagerOptions> = {}, plan: FaultPlan = noFaults): Promise<FaultyNode> {
-    const backend = await this.open();
-    const faults = new FaultyBackend(backend, { plan, clock: this.clock });
+    const backend = await this.open(options.leaseMs ?? this.steadyMs);
+    const faults = new FaultyBackend(backend, { plan, clock: this.clock, delays: this.delays });
     const manager = await this.manager({ ...options, backend: faults });
     const disconnect = async (): Promise<() => Promise<void>> => {
       const before = faults.plan;
@@ -51,7 +52,8 @@ export class LockTrial extends Trial {
 
   /** Calls `tryAcquire` in the mode of this run. Returns null if a key is held. */
   async tryAcquire(manager: LockManager, keys: Keys, options: AcquireOptions = {}): Promise<Lock | null> {
-    const { answer } = await this.untilAnswered(() => manager.tryAcquire(keys, { mode: this.mutex.mode, ...options }));
+    const defaults = { mode: this.mutex.mode, answerWithinMs: this.patienceMs };
+    const { answer } = await this.untilAnswered(() => manager.tryAcquire(keys, { ...defaults, ...options }));
     return answer;
   }
 
@@ -75,10 +77,14 @@ export class LockTrial extends Trial {
     assert.equal(lock, null, `${JSON.stringify(keys)} should be held, but is free`);
   }
 
-  /** Asserts that the call rejects with LockUnavailableError. */
-  async assertUnavailable(acquire: () => Promise<unknown>): Promise<void> {
+  /**
+   * Asserts that the call rejects with LockUnavailableError. It gets options that end the wait after `waitMs`, but give
+   * the backend time for its last answer.
+   */
+  async assertUnavailable(waitMs: number, acquire: (options: AcquireOptions) => Promise<unknown>): Promise<void> {
+    const options = { mode: this.mutex.mode, waitMs, answerWithinMs: this.patienceMs };
     for (;;) {
-      const error = await rejectionOf(acquire());
+      const error = await rejectionOf(acquire(options));
       if (this.fixture.mayReject === true && error instanceof LockBackendError) continue;
       return assertInstance(error, LockUnavailableError);
     }

@@ -8,10 +8,13 @@ import type { BackendFixture } from './backend-fixture.js';
 import { type CaseTimes, caseTimes } from './case-times.js';
 import { CheckedClaim } from './checked-claim.js';
 import type { MutexMode } from './conformance-case.js';
+import { DelayMeter } from './delay-meter.js';
 
 /** Makes the keys and ids of this process different from those of others that run the suite on the same store. */
 const PROCESS = randomUUID().slice(0, 8);
 let trials = 0;
+/** A call that rejects after so many milliseconds may have timed out, which the contract of `LockBackend` allows. */
+const TIMED_OUT_MS = 990;
 
 /**
  * One run of one case. Gives the case its keys, clients and claims. At the end, it cleans up and asserts that nothing
@@ -19,9 +22,11 @@ let trials = 0;
  */
 export class Trial implements CaseTimes {
   readonly leaseMs: number;
+  readonly steadyMs: number;
   readonly patienceMs: number;
   readonly limitMs: number;
   readonly longMs: number;
+  readonly delays: DelayMeter;
   protected readonly clock: Clock;
   private readonly name = `${PROCESS}-${(trials += 1)}`;
   private names = 0;
@@ -29,6 +34,8 @@ export class Trial implements CaseTimes {
   /** The keys of the case, with the ids of their bystanders. */
   private readonly keys = new Map<string, ReadonlySet<string>>();
   private readonly backends = new Set<LockBackend>();
+  /** Clients with a short session. Their calls reject if a pause of the process ends it. */
+  private readonly shortSessions = new Set<LockBackend>();
   private readonly claims: CheckedClaim[] = [];
   /** Functions that restore the connections of silent clients. */
   private readonly silent = new Set<() => Promise<void>>();
@@ -40,14 +47,18 @@ export class Trial implements CaseTimes {
     readonly mutex: MutexMode,
     /** All trials that use the store now. A test runner may run cases concurrently. */
     private readonly running: Set<Trial>,
+    /** Makes `leaseMs` so many times as long as the lease of the fixture. */
+    leaseFactor = 1,
   ) {
     running.add(this);
-    const { leaseMs, patienceMs, limitMs, longMs } = caseTimes(fixture);
-    this.leaseMs = leaseMs;
+    const { leaseMs, steadyMs, patienceMs, limitMs, longMs } = caseTimes(fixture);
+    this.leaseMs = leaseFactor * leaseMs;
+    this.steadyMs = steadyMs;
     this.patienceMs = patienceMs;
     this.limitMs = limitMs;
     this.longMs = longMs;
     this.clock = fixture.clock ?? systemClock;
+    this.delays = new DelayMeter(this.clock);
   }
 
   // Time
@@ -120,10 +131,11 @@ export class Trial implements CaseTimes {
 
   // Clients and claims
 
-  /** Returns a new client. */
-  async connect(): Promise<LockBackend> {
-    const backend = await this.open();
+  /** Returns a new client for claims with this lease. Default: for claims that do not expire during the case. */
+  async connect(leaseMs = this.longMs): Promise<LockBackend> {
+    const backend = await this.open(leaseMs);
     this.backends.add(backend);
+    if (this.fixture.silence !== undefined && leaseMs < this.steadyMs) this.shortSessions.add(backend);
     return backend;
   }
 
@@ -131,15 +143,13 @@ export class Trial implements CaseTimes {
     return [await this.connect(), await this.connect()];
   }
 
-  /** Returns two clients that have already held the key, so that no lease has to last while they connect. */
-  async connectTwoTo(key: string): Promise<[LockBackend, LockBackend]> {
-    const clients = await this.connectTwo();
-    for (const client of clients) {
-      const claim = this.claim(client, key);
-      await claim.holds();
-      await claim.withdraws();
-    }
-    return clients;
+  /** Returns a client that has already held the key, so that no lease has to last while it connects. */
+  async connectTo(key: string, leaseMs?: number): Promise<LockBackend> {
+    const client = await this.connect(leaseMs);
+    const claim = this.claim(client, key);
+    await claim.holds();
+    await claim.withdraws();
+    return client;
   }
 
   /** Creates a claim. Default: in the mode of this run, with a lease that does not end during the case. */
@@ -154,7 +164,7 @@ export class Trial implements CaseTimes {
     }: Partial<ClaimRequest> = {},
   ): CheckedClaim {
     const request = { ...options, key, id, maxHolders, leaseMs };
-    const claim = new CheckedClaim(this, request, backend.claim(request));
+    const claim = new CheckedClaim(this, request, backend.claim(request), this.shortSessions.has(backend));
     this.claims.push(claim);
     return claim;
   }
@@ -173,17 +183,25 @@ export class Trial implements CaseTimes {
   }
 
   /**
-   * Returns the answer of a call to the backend. A rejection fails the case, unless the fixture allows it. Then the
-   * call is repeated.
+   * Returns the answer of a call to the backend. A rejection fails the case, unless `mayReject` or the fixture
+   * allows it, or the call may have timed out. Then the call is repeated.
    */
-  async untilAnswered<T>(call: () => Answer<T>): Promise<{ readonly answer: T; readonly repeated: boolean }> {
+  async untilAnswered<T>(
+    call: () => Answer<T>,
+    mayReject = false,
+  ): Promise<{ readonly answer: T; readonly repeated: boolean }> {
+    let isRepeatable = mayReject || this.fixture.mayReject === true;
     for (let failures = 0; ; failures += 1) {
+      const sentAt = this.now();
       try {
         return { answer: await call(), repeated: failures > 0 };
       } catch (error) {
-        if (this.fixture.mayReject !== true || failures === 100 || isForced(error)) throw error;
-        await this.sleep(5);
+        isRepeatable ||= this.now() - sentAt >= TIMED_OUT_MS;
+        if (!isRepeatable || failures === 100 || isForced(error)) throw error;
+      } finally {
+        this.delays.recordSince(sentAt);
       }
+      await this.sleep(5);
     }
   }
 
@@ -199,9 +217,12 @@ export class Trial implements CaseTimes {
 
   /** Returns the keys that have a queue now. */
   async list(client: LockBackend, prefix?: string): Promise<ReadonlySet<string>> {
-    const keys = new Set<string>();
-    for await (const key of client.list(prefix === undefined ? {} : { prefix })) keys.add(key);
-    return keys;
+    const { answer } = await this.untilAnswered(async () => {
+      const keys = new Set<string>();
+      for await (const key of client.list(prefix === undefined ? {} : { prefix })) keys.add(key);
+      return keys;
+    });
+    return answer;
   }
 
   /** Waits until the queue has exactly these claims, in this order. */
@@ -250,8 +271,8 @@ export class Trial implements CaseTimes {
   }
 
   /** Returns a new client that the caller closes. */
-  protected async open(): Promise<LockBackend> {
-    return this.fixture.connect();
+  protected async open(leaseMs: number): Promise<LockBackend> {
+    return this.fixture.connect({ leaseMs });
   }
 
   /** Returns a name that no other key, claim or manager has, in any process. */

@@ -4,20 +4,9 @@ import { createServer } from 'node:http';
 import { type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { describe, expect, it } from '@jest/globals';
-import {
-  Controller,
-  type DynamicModule,
-  Get,
-  Inject,
-  type INestApplication,
-  Module,
-  type ModuleMetadata,
-} from '@nestjs/common';
-import { type Type } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
-import { Locked, LockLostError, LockModule, LockService } from 'nestjs-locked';
+import { describe, expect, it, jest } from '@jest/globals';
+import { Controller, type DynamicModule, Get, Inject, Module, type ModuleMetadata } from '@nestjs/common';
+import { type Lock, Locked, LockLostError, LockModule, LockService } from 'nestjs-locked';
 import { Balances } from '../../sample/00-readme/balances.js';
 import { Reports as DailyReports } from '../../sample/00-readme/cron.js';
 import { answeringModule, explain } from '../../sample/00-readme/errors.js';
@@ -29,23 +18,22 @@ import { Shop } from '../../sample/00-readme/locked.js';
 import { HealthModule, ObservedModule } from '../../sample/00-readme/observability.js';
 import { AppModule, Reports } from '../../sample/00-readme/modules.js';
 import { Imports } from '../../sample/00-readme/overlapping.js';
-import { StoredWalletModule } from '../../sample/00-readme/postgres.js';
 import { WalletModule, Wallets } from '../../sample/00-readme/quick-start.js';
-import { AppModule as OrderModule } from '../../sample/00-readme/redis.js';
 import { Transfers } from '../../sample/00-readme/service.js';
 import { freeOrder } from '../../sample/00-readme/stuck-lock.js';
 import { AccountTable, Transactional } from '../../sample/00-readme/transaction.js';
 import { Accounts } from '../../sample/00-readme/transactional.js';
 import { AppModule as StoreModule } from '../../sample/00-store/module.js';
-import { Telemetry } from '../support/telemetry.js';
-import { startPostgres } from '../support/postgres-server.js';
 import { LeaderController } from '../../sample/00-readme/who-leads.js';
-import { ConsensusWalletModule } from '../../sample/00-readme/zookeeper.js';
-import { startRedisServer } from '../support/redis-server.js';
+import { stopTime } from '../support/apps.js';
+import { within } from '../support/documentation.js';
+import { Telemetry } from '../support/telemetry.js';
 import { until } from '../support/until.js';
-import { startZooKeeperServer } from '../support/zookeeper-server.js';
 
-/** README and the pages in docs copy their code from these files, so the files must do what the text says. */
+/**
+ * README and the pages in docs copy their code from these files, so the files must do what the text says. The code that
+ * needs a server is tested in the folder of that server, under test/integration.
+ */
 describe('the code of the documentation', () => {
   it('quick start: no deposit is lost', async () => {
     await within(WalletModule, async (app) => {
@@ -53,29 +41,6 @@ describe('the code of the documentation', () => {
       await Promise.all(deposits);
       expect(await app.get(Balances).read('ann')).toBe(100);
     });
-  });
-
-  it('Redis: a request waits for the lock of another application, and gets 423 after waitMs', async () => {
-    const redis = await startRedisServer();
-    process.env['REDIS_URL'] = redis.url;
-    try {
-      await within(OrderModule, (app) =>
-        within(OrderModule, async (other) => {
-          const url = `${await app.getUrl()}/orders/7/ship`;
-          const lock = await other.get(LockService).acquire('order:7');
-          const first = fetch(url, { method: 'POST' });
-          while ((await other.get(LockService).inspect('order:7')).waiters.length === 0) await sleep(5);
-          await lock.release();
-          expect(await (await first).text()).toBe('order 7 shipped');
-
-          await other.get(LockService).acquire('order:7');
-          const second = await fetch(url, { method: 'POST' });
-          expect([second.status, second.headers.get('Retry-After')]).toEqual([423, expect.stringMatching(/^2[01]$/)]);
-        }),
-      );
-    } finally {
-      await redis.stop();
-    }
   });
 
   it('transactions: no deposit is lost with @Locked above @Transactional, but some are in reverse order', async () => {
@@ -99,18 +64,6 @@ describe('the code of the documentation', () => {
     });
   });
 
-  it('PostgreSQL: two applications exclude each other, and no lock stays in the table', async () => {
-    const postgres = await startPostgres();
-    process.env['DATABASE_URL'] = postgres.url;
-    try {
-      await expectExclusion(StoredWalletModule);
-      const { rows } = await postgres.admin.query('SELECT * FROM nestjs_locks');
-      expect(rows).toEqual([]);
-    } finally {
-      await postgres.stop();
-    }
-  });
-
   it('a store of your own: its module acquires locks', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-docs-'));
     process.env['LOCKS_FOLDER'] = folder;
@@ -118,18 +71,6 @@ describe('the code of the documentation', () => {
       expect(await app.get(LockService).run('a', () => 'done')).toBe('done');
     });
     rmSync(folder, { recursive: true });
-  });
-
-  describe('ZooKeeper', () => {
-    it('makes two applications exclude each other', async () => {
-      const server = await startZooKeeperServer();
-      process.env['ZOOKEEPER_CONNECT'] = server.connect;
-      try {
-        await expectExclusion(ConsensusWalletModule);
-      } finally {
-        await server.stop();
-      }
-    });
   });
 
   it('decorator: keys come from arguments, and one of two concurrent reports is skipped', async () => {
@@ -174,7 +115,7 @@ describe('the code of the documentation', () => {
 
   it('events: an alert is sent when a lock is lost', async () => {
     await within(withLocks({ providers: [Alerts] }), async (app) => {
-      const run = app.get(LockService).run('a', { maxHoldMs: 1 }, () => sleep(50));
+      const run = app.get(LockService).run('a', { maxHoldMs: 1 }, waitForLoss);
       await expect(run).rejects.toThrow(LockLostError);
       expect(app.get(Alerts).sent).toEqual(['Lock a was lost: max-hold']);
     });
@@ -184,9 +125,11 @@ describe('the code of the documentation', () => {
     await within(withLocks({ providers: [Transfers, Balances] }), async (app) => {
       const [transfers, balances] = [app.get(Transfers), app.get(Balances)];
       await balances.write('ann', 100);
-      const there = Array.from({ length: 10 }, () => transfers.transfer('ann', 'ben', 3));
-      const back = Array.from({ length: 10 }, () => transfers.transfer('ben', 'ann', 1));
-      await Promise.all([...there, ...back]);
+      await withStoppedTime(async () => {
+        const there = Array.from({ length: 10 }, () => transfers.transfer('ann', 'ben', 3));
+        const back = Array.from({ length: 10 }, () => transfers.transfer('ben', 'ann', 1));
+        await Promise.all([...there, ...back]);
+      });
       expect(await Promise.all([transfers.audit('ann'), transfers.audit('ben')])).toEqual([80, 20]);
 
       const audits = await Promise.all(Array.from({ length: 11 }, () => transfers.tryAudit('ann')));
@@ -199,8 +142,10 @@ describe('the code of the documentation', () => {
       const url = `${await app.getUrl()}/cart/items`;
       const add = async (): Promise<unknown> =>
         (await fetch(url, { method: 'POST', headers: { 'x-user': 'ann' } })).json();
-      const counts = await Promise.all([add(), add(), add(), add(), add()]);
-      expect(counts.toSorted()).toEqual([1, 2, 3, 4, 5]);
+      await withStoppedTime(async () => {
+        const counts = await Promise.all([add(), add(), add(), add(), add()]);
+        expect(counts.toSorted()).toEqual([1, 2, 3, 4, 5]);
+      });
     });
   });
 
@@ -259,7 +204,7 @@ describe('the code of the documentation', () => {
       const held = await locks.acquire('a');
       expect(explain(await failure(locks.run('a', { waitMs: 1 }, () => 1)))).toMatch(/^busy: 1 ahead after \d/);
       await held.release();
-      const lost = await failure(locks.run('a', { maxHoldMs: 1 }, () => sleep(50)));
+      const lost = await failure(locks.run('a', { maxHoldMs: 1 }, waitForLoss));
       expect(explain(lost)).toBe('the lock was lost while it ran: max-hold');
       await app.close();
       const closed = await failure(locks.run('a', () => 1));
@@ -285,33 +230,23 @@ describe('the code of the documentation', () => {
   });
 });
 
-/** Expects two applications to exclude each other, as two processes do. */
-async function expectExclusion(module: Type): Promise<void> {
-  await within(module, (app) =>
-    within(module, async (other) => {
-      const lock = await app.get(LockService).acquire('wallet:ann');
-      // A busy machine may need long for the first connection.
-      expect(await other.get(LockService).tryAcquire('wallet:ann', { answerWithinMs: 60_000 })).toBeNull();
-      await lock.release();
-      await Promise.all([app, other].map((each) => each.get(Wallets).deposit('ann', 5)));
-      // The application releases this lock before it closes its connections.
-      await other.get(LockService).acquire('wallet:ben');
-    }),
-  );
-}
-
 function withLocks(metadata: ModuleMetadata = {}): DynamicModule {
   class ReadmeModule {}
   return { module: ReadmeModule, ...metadata, imports: [LockModule.forRoot({ drainMs: 20 })] };
 }
 
-async function within(module: Type | DynamicModule, body: (app: INestApplication) => Promise<void>): Promise<void> {
-  const app = await NestFactory.create<INestApplication>(module, { logger: ['error'] });
+/** Resolves when the lock is lost. */
+async function waitForLoss({ signal }: Lock): Promise<void> {
+  if (!signal.aborted) await once(signal, 'abort');
+}
+
+/** Runs the body while the time of the locks stands still, so that the short `waitMs` of a sample cannot expire. */
+async function withStoppedTime(body: () => Promise<void>): Promise<void> {
+  stopTime();
   try {
-    await app.listen(0, '127.0.0.1');
-    await body(app);
+    await body();
   } finally {
-    await app.close();
+    jest.useRealTimers();
   }
 }
 

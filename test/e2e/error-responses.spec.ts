@@ -1,19 +1,45 @@
 import assert from 'node:assert';
-import { describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { type ArgumentsHost, Catch, ConflictException, Controller, type ExceptionFilter, Get } from '@nestjs/common';
 import { ExternalContextCreator } from '@nestjs/core';
 import { type BackendClaim, LockConfigError, Locked, LockError, LockErrorFilter } from 'nestjs-locked';
 import { LockLostError, LockModule, type LockModuleOptions, LockReentrancyError, LockService } from 'nestjs-locked';
 import { type LockErrorAnswer, LockUnavailableError } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { type Client, create, errorOf, Log, problemsOf, serve, until } from '../support/apps.js';
+import {
+  type Client,
+  close,
+  create,
+  errorOf,
+  Log,
+  pass,
+  problemsOf,
+  queueOf,
+  serve,
+  stopTime,
+  until,
+} from '../support/apps.js';
 
 /** A backend in memory that fails as if it had a server which cannot be reached. */
 class UnreachableBackend extends MemoryBackend {
+  private wasAsked = false;
+
   override claim(...args: Parameters<MemoryBackend['claim']>): BackendClaim {
-    return { ...super.claim(...args), attempt: () => Promise.reject(new Error('connect ECONNREFUSED 10.0.0.3:6379')) };
+    const attempt = async (): Promise<never> => {
+      this.wasAsked = true;
+      throw new Error('connect ECONNREFUSED 10.0.0.3:6379');
+    };
+    return { ...super.claim(...args), attempt };
+  }
+
+  /** Waits for the first attempt, and then lets time pass until the caller has given up. */
+  async exhaustRetries(): Promise<void> {
+    await until(() => this.wasAsked);
+    await pass(5);
   }
 }
+
+beforeEach(stopTime);
 
 @Controller()
 class Shop {
@@ -28,8 +54,7 @@ class Shop {
   @Get('lost')
   @Locked('other', { maxHoldMs: 20 })
   async lost(): Promise<void> {
-    const { signal } = LockService.current()!;
-    await until(() => signal.aborted);
+    await pass(1);
   }
 
   @Get('nested')
@@ -79,16 +104,18 @@ describe('an HTTP client', () => {
     const message = expect.stringContaining('locked by another request') as unknown;
     const busy = { statusCode: 423, code: 'LOCK_UNAVAILABLE', message };
     expect(await answerOf(send, '/busy')).toEqual([423, '1', busy]);
-    const [status, retryAfter] = await answerOf(send, '/patient');
-    expect(status).toBe(423);
-    expect(Number(retryAfter)).toBeGreaterThanOrEqual(2);
+    const patient = answerOf(send, '/patient');
+    await until(async () => (await queueOf(send.app.get(LockService), 'secret-key')).waiters === 1);
+    await pass(2);
+    expect(await patient).toEqual([423, '2', busy]);
     expect(log.errors).toEqual([]);
   });
 
   it('gets 503 without details of the server if the backend fails', async () => {
     const log = new Log();
-    const send = await shop({ backend: new UnreachableBackend(), leaseMs: 100 }, log);
-    const [status, retryAfter, body] = await answerOf(send, '/busy');
+    const backend = new UnreachableBackend();
+    const send = await shop({ backend, leaseMs: 100 }, log);
+    const [[status, retryAfter, body]] = await Promise.all([answerOf(send, '/busy'), backend.exhaustRetries()]);
     expect([status, retryAfter]).toEqual([503, '1']);
     expect(body).toMatchObject({ statusCode: 503, code: 'LOCK_BACKEND' });
     expect(JSON.stringify(body)).not.toMatch(/ECONNREFUSED|secret-key/);
@@ -110,9 +137,11 @@ describe('an HTTP client', () => {
       @Locked('account', { service: 'accounts', waitMs: 0 })
       async book(): Promise<void> {}
     }
-    const accounts = LockModule.forRoot({ name: 'accounts', backend: new UnreachableBackend(), leaseMs: 100 });
+    const backend = new UnreachableBackend();
+    const accounts = LockModule.forRoot({ name: 'accounts', backend, leaseMs: 100 });
     const send = await serve({ imports: [LockModule.forRoot(), accounts], controllers: [Payments] });
-    expect(await answerOf(send, '/')).toMatchObject([500, null, { statusCode: 500, code: 'LOCK_BACKEND' }]);
+    const [answer] = await Promise.all([answerOf(send, '/'), backend.exhaustRetries()]);
+    expect(answer).toMatchObject([500, null, { statusCode: 500, code: 'LOCK_BACKEND' }]);
   });
 
   it.each([
@@ -190,7 +219,7 @@ describe('a filter of the application', () => {
     await app.listen(0, '127.0.0.1');
     await app.get(LockService).acquire('secret-key');
     expect((await fetch(`${await app.getUrl()}/busy`)).status).toBe(418);
-    await app.close();
+    await close(app);
   });
 });
 

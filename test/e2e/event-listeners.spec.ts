@@ -1,5 +1,4 @@
 import { once } from 'node:events';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import {
@@ -23,7 +22,7 @@ import { type OnGatewayConnection, WebSocketGateway } from '@nestjs/websockets';
 import { map, type Observable } from 'rxjs';
 import { WebSocket } from 'ws';
 import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
-import { Log, start, until } from '../support/apps.js';
+import { aMoment, close, Log, start, until } from '../support/apps.js';
 
 const done: string[] = [];
 
@@ -34,7 +33,7 @@ class Orders {
   @Locked((id: string) => `order:${id}`)
   async pay(id: string): Promise<void> {
     this.events.emit('order.paid', id);
-    await sleep(20);
+    await aMoment();
     done.push('paid');
   }
 
@@ -72,7 +71,7 @@ class Payments {
   @Locked((id: string) => `order:${id}`)
   async pay(id: string): Promise<void> {
     this.events.publish(new Paid(id));
-    await sleep(20);
+    await aMoment();
     done.push('paid');
   }
 
@@ -196,7 +195,7 @@ it('a busy lock of a method that Nest does not await is logged, and does not end
   await lock.release();
   await connect();
   await until(() => done.length === 1);
-  await app.close();
+  await close(app);
 });
 
 it('a busy lock of a listener of BullMQ is logged, and an error of its own reaches the process', async () => {

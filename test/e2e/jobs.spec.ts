@@ -1,5 +1,4 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Module, type ModuleMetadata, type Provider, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { CronTime } from 'cron';
@@ -13,7 +12,8 @@ import {
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { giveLocks, UnlockedLockService } from 'nestjs-locked/testing';
-import { Log, start, until } from '../support/apps.js';
+import { Log, Room, start } from '../support/apps.js';
+import { cacheCronDates } from '../support/cron-cache.js';
 
 const DAY_MS = 86_400_000;
 
@@ -21,7 +21,11 @@ const DAY_MS = 86_400_000;
 let runs: string[] = [];
 beforeEach(() => {
   runs = [];
+  jest.useFakeTimers({ now: new Date('2026-12-24T06:00:00Z') });
 });
+cacheCronDates();
+
+const pass = (ms: number): Promise<void> => jest.advanceTimersByTimeAsync(ms);
 const key = (): string => LockService.current()!.key;
 
 /** Starts replicas of an application with these jobs, on one backend. */
@@ -112,19 +116,11 @@ describe('@OnOneInstance', () => {
         runs.push(key());
       }
     }
-    const startedAt = Date.now();
     await startReplicas(3, [JobAdmin, Jobs, Letters, Old, Renamed]);
     const jobs = ['Jobs.above', 'Jobs.below', 'Letters.above', 'Letters.below', 'in another time zone', 'report'];
-    await until(() => jobs.every((job) => runs.filter((run) => run.startsWith(`${job}@`)).length > 1));
-    const seconds = (Date.now() - startedAt) / 1_000;
-    expect(new Set(runs).size).toBe(runs.length);
-    const counts = new Map<string, number>();
-    for (const run of runs) {
-      const [, job] = /^(.+)@20\d\d-\d\d-\d\dT\d\d:\d\d:\d\dZ$/.exec(run)!;
-      counts.set(job!, (counts.get(job!) ?? 0) + 1);
-    }
-    expect([...counts.keys()].toSorted()).toEqual(jobs.toSorted());
-    for (const count of counts.values()) expect(count).toBeLessThanOrEqual(seconds + 1);
+    await pass(2_500);
+    const ticks = jobs.flatMap((job) => [`${job}@2026-12-24T06:00:01Z`, `${job}@2026-12-24T06:00:02Z`]);
+    expect(runs.toSorted()).toEqual(ticks.toSorted());
   });
 
   it('runs each tick of an interval once, and a timeout in one of the replicas that start together', async () => {
@@ -142,29 +138,26 @@ describe('@OnOneInstance', () => {
         runs.push(key());
       }
     }
-    await startReplicas(3, [Jobs]);
-    const startedAt = Date.now();
-    await sleep(2_000);
-    const ticks = 1 + (Date.now() - startedAt) / 300;
+    const backend = new MemoryBackend();
+    // The timers of the replicas ring at different times within the interval.
+    for (let replicas = 0; replicas < 3; replicas += 1) {
+      await startReplicas(1, [Jobs], new Log(), { backend });
+      await pass(40);
+    }
+    await pass(1_880);
     const often = runs.filter((run) => run.startsWith('Jobs.often@'));
     expect(runs.filter((run) => run === 'Jobs.once@start')).toHaveLength(1);
-    expect(new Set(often).size).toBe(often.length);
-    expect(often.length).toBeGreaterThanOrEqual(4);
-    expect(often.length).toBeLessThanOrEqual(ticks + 1);
+    expect([often.length, new Set(often).size]).toEqual([6, 6]);
   });
 
   it('lets a job that outlasts its period overlap with itself, and goes on after an error', async () => {
-    let running = 0;
-    let most = 0;
+    const room = new Room();
     @Injectable()
     class Jobs {
       @Interval(100)
       @OnOneInstance()
       async long(): Promise<void> {
-        running += 1;
-        most = Math.max(most, running);
-        await sleep(250);
-        running -= 1;
+        await room.stay();
       }
 
       @Interval(100)
@@ -176,8 +169,11 @@ describe('@OnOneInstance', () => {
     }
     const log = new Log();
     await startReplicas(2, [Jobs], log);
-    await until(() => most >= 2 && runs.length >= 3);
-    expect(log.errors.map((error) => (error as Error).message)).toContain('out of paper');
+    await pass(350);
+    const { inside } = room;
+    room.open();
+    expect([inside, runs.length]).toEqual([3, 3]);
+    expect(log.errors.map((error) => (error as Error).message)).toEqual(Array(3).fill('out of paper'));
   });
 
   it('runs a method that a test calls without a schedule', async () => {
@@ -216,7 +212,8 @@ describe('@OnOneInstance', () => {
     }
     const app = await start({ imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] });
     await startReplicas(2, [Jobs]);
-    await until(() => runs.includes('report') && calls >= 3);
+    await pass(1_000);
+    expect([runs.includes('report'), calls]).toEqual([true, 3]);
     const direct = await Promise.all(Array.from({ length: 5 }, () => app.get(Jobs).report()));
     expect(direct).toEqual(Array(5).fill('ran'));
     expect(runs.filter((run) => run === 'yearly')).toHaveLength(calls);
@@ -232,7 +229,6 @@ describe('@OnOneInstance', () => {
       }
     }
     const tick = 'Jobs.report@2026-12-24T06:00:00Z';
-    afterEach(() => void jest.useRealTimers());
 
     it('runs a job for a date once', async () => {
       @Injectable()
@@ -243,14 +239,14 @@ describe('@OnOneInstance', () => {
           runs.push(key());
         }
       }
-      jest.useFakeTimers({ now: new Date('2026-12-24T05:59:59Z') });
+      jest.setSystemTime(new Date('2026-12-24T05:59:59Z'));
       await startReplicas(2, [Christmas]);
-      await jest.advanceTimersByTimeAsync(10_000);
+      await pass(10_000);
       expect(runs).toEqual(['Christmas.greet@2026-12-24T06:00:00Z']);
     });
 
     it('runs the tick once, although replicas start at this moment', async () => {
-      jest.useFakeTimers({ now: new Date('2026-12-24T06:00:00.1Z') });
+      jest.setSystemTime(new Date('2026-12-24T06:00:00.1Z'));
       // Then `cron` calls the job at once, before it is registered.
       const timeouts = [-100, DAY_MS, -100, DAY_MS];
       const getTimeout = jest.spyOn(CronTime.prototype, 'getTimeout').mockImplementation(() => timeouts.shift()!);
@@ -272,20 +268,15 @@ describe('@OnOneInstance', () => {
       }
     }
     decorate(Jobs, 'report', [OnOneInstance(), schedule()]);
-    jest.useFakeTimers({ now: new Date('2026-12-24T06:00:00Z') });
-    try {
-      const log = new Log();
-      // Another replica may have run the tick, and its key is free again.
-      const backend = new WatchedBackend(() => jest.setSystemTime(Date.now() + 900_000));
-      await startReplicas(1, [Jobs], log, { backend });
-      await jest.advanceTimersByTimeAsync(60_000);
-      expect([runs, log.errors]).toEqual([
-        [],
-        expect.arrayContaining([expect.stringContaining('It is not known whether `Jobs.report` of')]),
-      ]);
-    } finally {
-      jest.useRealTimers();
-    }
+    const log = new Log();
+    // Another replica may have run the tick, and its key is free again.
+    const backend = new WatchedBackend(() => jest.setSystemTime(Date.now() + 900_000));
+    await startReplicas(1, [Jobs], log, { backend });
+    await pass(60_000);
+    expect([runs, log.errors]).toEqual([
+      [],
+      expect.arrayContaining([expect.stringContaining('It is not known whether `Jobs.report` of')]),
+    ]);
   });
 
   it('does not run a @Timeout if the replica was paused before its timer rang, but runs later calls', async () => {
@@ -295,25 +286,14 @@ describe('@OnOneInstance', () => {
       }
     }
     decorate(Jobs, 'report', [OnOneInstance(), Timeout(2_000)]);
-    jest.useFakeTimers({ now: new Date('2026-12-24T06:00:00Z') });
-    try {
-      const log = new Log();
-      const replica = await start(
-        { imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] },
-        log,
-      );
-      // Another replica has run the job meanwhile, and its key is free again.
-      jest.setSystemTime(Date.now() + 68_000);
-      await jest.advanceTimersByTimeAsync(2_000);
-      expect([runs, log.errors]).toEqual([
-        [],
-        [expect.stringContaining('not known whether `Jobs.report` of the start')],
-      ]);
-      await replica.get(Jobs).report();
-      expect(runs).toEqual(['Jobs.report@start']);
-    } finally {
-      jest.useRealTimers();
-    }
+    const log = new Log();
+    const replica = await start({ imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] }, log);
+    // Another replica has run the job meanwhile, and its key is free again.
+    jest.setSystemTime(Date.now() + 68_000);
+    await pass(2_000);
+    expect([runs, log.errors]).toEqual([[], [expect.stringContaining('not known whether `Jobs.report` of the start')]]);
+    await replica.get(Jobs).report();
+    expect(runs).toEqual(['Jobs.report@start']);
   });
 
   describe('if a job is registered twice', () => {
@@ -354,21 +334,17 @@ describe('@OnOneInstance', () => {
       { how: 'because two modules provide its class', more: inAnotherModule(() => ({ providers: [Orders, Users] })) },
       { how: 'because its class has an alias', aliases: [Orders, Users] },
     ])('runs each tick once for each class: $how', async ({ more, aliases = [] }) => {
-      jest.useFakeTimers({ now: new Date('2026-12-24T05:59:10Z') });
-      try {
-        const log = new Log();
-        const providers = aliases.map((useExisting) => ({ provide: `the ${useExisting.name}`, useExisting }));
-        await startReplicas(2, [Orders, Users, ...providers], log, more && { more });
-        await jest.advanceTimersByTimeAsync(190_000);
-        const expected = ['Orders', 'Users'].flatMap((name) => [
-          ...Array<string>(3).fill(`${name}.eachMinute`),
-          ...Array<string>(3).fill(`${name}.often`),
-          `${name}.once`,
-        ]);
-        expect([runs.toSorted(), log.warnings]).toEqual([expected, []]);
-      } finally {
-        jest.useRealTimers();
-      }
+      jest.setSystemTime(new Date('2026-12-24T05:59:10Z'));
+      const log = new Log();
+      const providers = aliases.map((useExisting) => ({ provide: `the ${useExisting.name}`, useExisting }));
+      await startReplicas(2, [Orders, Users, ...providers], log, more && { more });
+      await pass(190_000);
+      const expected = ['Orders', 'Users'].flatMap((name) => [
+        ...Array<string>(3).fill(`${name}.eachMinute`),
+        ...Array<string>(3).fill(`${name}.often`),
+        `${name}.once`,
+      ]);
+      expect([runs.toSorted(), log.warnings]).toEqual([expected, []]);
     });
   });
 
@@ -383,28 +359,36 @@ describe('@OnOneInstance', () => {
 
       @Timeout(60_000)
       @OnOneInstance()
-      async alone(): Promise<void> {
-        runs.push(key());
+      async alone(replica: string): Promise<void> {
+        runs.push(`${key()} on the replica that ${replica}`);
       }
     }
-    const backend = new MemoryBackend();
     const log = new Log();
-    const replica = () => start({ imports: [LockModule.forRoot({ backend })], providers: [Jobs] }, log);
-    const [leaving, staying] = [await replica(), await replica()];
+    const replica = (backend: MemoryBackend) =>
+      start({ imports: [LockModule.forRoot({ backend })], providers: [Jobs] }, log);
+    const backend = new MemoryBackend();
+    const [leaving, staying, closed] = [await replica(backend), await replica(backend), await replica(backend)];
     void leaving.get(LockService).drain();
+    await closed.get(LockService).close();
     const jobs = leaving.get(Jobs);
-    await Promise.all([jobs.shared('leaves'), jobs.alone(), staying.get(Jobs).shared('stays')]);
-    expect([runs, log.errors]).toEqual([['Jobs.shared@start on the replica that stays', 'Jobs.alone@start'], []]);
-    await leaving.get(LockService).close();
-    await jobs.alone();
-    expect([runs.length, log.errors]).toEqual([2, []]);
+    // The replicas that shut down wait for a real second. The other one needs no timer, so it is always first.
+    await Promise.all([
+      closed.get(Jobs).alone('has closed'),
+      jobs.shared('leaves'),
+      jobs.alone('leaves'),
+      staying.get(Jobs).shared('stays'),
+    ]);
+    expect([runs, log.errors]).toEqual([
+      ['Jobs.shared@start on the replica that stays', 'Jobs.alone@start on the replica that leaves'],
+      [],
+    ]);
   });
 
   it('runs a tick that it has won, although the application begins to shut down', async () => {
     let closing: Promise<void> | undefined;
     @Injectable()
     class Jobs {
-      @Interval(50)
+      @Interval(1_000)
       @OnOneInstance()
       @WithoutOverlapping()
       async report(): Promise<void> {
@@ -417,7 +401,7 @@ describe('@OnOneInstance', () => {
         const attempt: BackendClaim['attempt'] = async (options) => {
           const status = await claim.attempt(options);
           closing ??= app.get(LockService).drain();
-          await sleep(50);
+          await new Promise((resolve) => setTimeout(resolve, 50));
           return status;
         };
         return { ...claim, attempt };
@@ -426,7 +410,7 @@ describe('@OnOneInstance', () => {
     const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: new SlowBackend() })];
     const log = new Log();
     const app = await start({ imports, providers: [Jobs] }, log);
-    await until(() => closing !== undefined);
+    await pass(1_500);
     await closing;
     expect([runs, log.errors]).toEqual([['ran'], []]);
   });
@@ -457,20 +441,19 @@ describe('@WithoutOverlapping', () => {
     ['alone', () => []],
     ['with @OnOneInstance', () => [OnOneInstance()]],
   ])('skips ticks while an earlier run goes on in any replica: %s', async (_name, others) => {
-    let running = 0;
-    let most = 0;
+    const room = new Room();
     class Jobs {
       async long(): Promise<void> {
-        running += 1;
-        most = Math.max(most, running);
-        runs.push('ran');
-        await sleep(120);
-        running -= 1;
+        await room.stay();
       }
     }
     decorate(Jobs, 'long', [WithoutOverlapping(), ...others(), Interval(50)]);
     await startReplicas(2, [Jobs]);
-    await until(() => runs.length >= 4);
-    expect(most).toBe(1);
+    await pass(225);
+    const { visits } = room;
+    room.open();
+    expect(visits).toBe(1);
+    await pass(50);
+    expect([room.visits > 1, room.most]).toEqual([true, 1]);
   });
 });

@@ -1,10 +1,10 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import { once } from 'node:events';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable, type Type } from '@nestjs/common';
 import { LeaderElection, type Lock, LockModule, type OnLeadershipAcquired, type OnLeadershipLost } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { Log, start, until } from '../support/apps.js';
+import { aMoment, Log, start, until } from '../support/apps.js';
 
 let steps: string[] = [];
 beforeEach(() => {
@@ -21,11 +21,11 @@ describe('@LeaderElection', () => {
     class Leader implements OnLeadershipAcquired, OnLeadershipLost {
       async onLeadershipAcquired({ signal }: Lock): Promise<void> {
         steps.push('leads');
-        while (!signal.aborted) await sleep(5);
+        await once(signal, 'abort');
       }
 
       async onLeadershipLost(): Promise<void> {
-        await sleep(50);
+        await aMoment();
         steps.push('has stopped');
       }
     }
@@ -57,7 +57,7 @@ describe('@LeaderElection', () => {
     await start({ imports: [LockModule.forRoot({ backend })], providers: [Leader] });
     await until(() => steps.length === 1);
     await backend.lose('slow');
-    await sleep(50);
+    await aMoment();
     connect();
     await until(() => steps.length === 4);
     expect(steps).toEqual(['connects', 'is late', 'stops', 'connects']);

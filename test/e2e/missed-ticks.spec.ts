@@ -18,6 +18,7 @@ import { NightlyImport } from '../../sample/00-readme/nightly-import.js';
 import { OrderArchive } from '../../sample/00-readme/orders.js';
 import { Network } from '../support/world.js';
 import { create, Log } from '../support/apps.js';
+import { cacheCronDates } from '../support/cron-cache.js';
 
 const SECOND = 1_000;
 const MINUTE = 60_000;
@@ -67,14 +68,21 @@ class Shop {
     return Orders;
   }
 
+  /** Starts a replica, and lets a second pass. */
   async start(...providers: readonly Provider[]): Promise<INestApplication> {
+    const app = await this.add(...providers);
+    await pass(SECOND);
+    return app;
+  }
+
+  /** Starts a replica while the time stands still. */
+  async add(...providers: readonly Provider[]): Promise<INestApplication> {
     const network = new Network(this.memory);
     const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: network, leaseMs: this.leaseMs })];
     const app = await create({ imports, providers: [...providers] }, this.log);
     this.replicas.push({ app, network });
     app.get(LockService).subscribe((event) => event.type === 'tick' && this.events.push(event));
     await app.init();
-    await pass(SECOND);
     return app;
   }
 
@@ -98,6 +106,8 @@ const passUntil = (time: string): Promise<void> => pass(Date.parse(`2026-12-${ti
 const block = (ms: number): void => jest.setSystemTime(Date.now() + ms);
 
 let shop: Shop;
+
+cacheCronDates();
 
 describe('a job with @OnOneInstance', () => {
   beforeEach(() => {
@@ -202,7 +212,8 @@ describe('a job with @OnOneInstance', () => {
     await shop.start(...providers);
     await shop.stop('crash');
     await passUntil('26 14:00:00');
-    await Promise.all([shop.start(...providers), shop.start(...providers)]);
+    await shop.add(...providers);
+    await shop.start(...providers);
     await shop.stop();
     await shop.start(...providers);
     await pass(MINUTE);

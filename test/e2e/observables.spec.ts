@@ -15,7 +15,20 @@ import {
 import { Subject, throwError, toArray } from 'rxjs';
 import { LockConfigError, Locked, LockLostError, LockReentrancyError, LockService } from 'nestjs-locked';
 import { LockUnavailableError } from 'nestjs-locked';
-import { aMoment, emptyQueue, errorOf, held, lose, queueOf, Room, startWith, until } from '../support/apps.js';
+import {
+  aMoment,
+  emptyQueue,
+  errorOf,
+  held,
+  lose,
+  pass,
+  queueOf,
+  Room,
+  startWith,
+  stopTime,
+  until,
+} from '../support/apps.js';
+import { outcome } from '../support/world.js';
 
 let source: () => Observable<unknown> = () => EMPTY;
 let calls = 0;
@@ -234,12 +247,13 @@ describe('an Observable whose lock is lost', () => {
   });
 
   it('fails if it is subscribed to after the loss, and does not delay a shutdown', async () => {
+    stopTime();
     const { feed, locks } = await feedOf(() => of(1));
     const observable = await feed.open();
     await lose(locks, 'feed');
-    const closing = Date.now();
-    await locks.drain();
-    expect(Date.now() - closing).toBeLessThan(5_000);
+    const draining = outcome(locks.drain());
+    await pass(1);
+    expect(draining.state).toBe('fulfilled');
     expect(await errorOf(lastValueFrom(observable))).toBeInstanceOf(LockLostError);
   });
 });

@@ -1,4 +1,4 @@
-import { beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import {
   Controller,
   Inject,
@@ -15,7 +15,7 @@ import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Locked, type LockedOptions, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { ScheduledJob } from '../../lib/nest/jobs/decorators.js';
-import { errorOf, Log, problemsOf, start, until } from '../support/apps.js';
+import { errorOf, Log, pass, problemsOf, start, stopTime } from '../support/apps.js';
 
 const problems = (metadata: ModuleMetadata): Promise<string[]> => problemsOf(withLocks(metadata));
 
@@ -170,18 +170,22 @@ describe('a request-scoped LockModule', () => {
 
 describe('a backend that does not answer', () => {
   it('causes one warning with the reason, and does not delay the start', async () => {
+    stopTime();
     const log = new Log();
     const backend = Object.assign(new MemoryBackend(), {
       inspect: () => new Promise<never>((_, reject) => setTimeout(reject, 100, new Error('login refused'))),
     });
     await start({ imports: [LockModule.forRoot({ backend })] }, log);
     expect(log.warnings).toEqual([]);
-    await until(() => log.warnings.length > 0);
+    await pass(1);
     expect(log.warnings).toEqual([expect.stringMatching(/LockModule 'default'.* login refused/)]);
   });
 });
 
 describe('a locked method with a schedule', () => {
+  // No job is due at this time, in any time zone.
+  beforeEach(() => void jest.useFakeTimers({ now: new Date('2026-12-24T06:07:00Z') }));
+
   @Injectable()
   class Reports {
     @Cron('0 6 * * *')

@@ -217,6 +217,7 @@ describe('calls with enforce: false', () => {
       expect(await locks.run('', { enforce: false }, () => LockService.current())).toBe(outer);
     });
     expect(await locks.run('a', { enforce: false }, () => LockService.current()?.fencingToken)).toBe(0n);
+    await locks.close();
   });
 
   it('of a crowd are each compared with a hundred others at most', () => {
@@ -287,5 +288,6 @@ describe('calls with enforce: false', () => {
     await jest.advanceTimersByTimeAsync(30_000);
     jest.useRealTimers();
     expect(await text(stream)).toBe('all of it');
+    await locks.close();
   });
 });

@@ -56,8 +56,8 @@ class Reports {
 /** Calls a locked method that returns what `make` returns. From then on, only `pass` moves the time. */
 async function open(make: () => unknown): Promise<{ result: never; locks: LockService }> {
   room = new Room();
-  const [reports, locks] = await startWith(Reports);
   stopTime();
+  const [reports, locks] = await startWith(Reports);
   return { result: await reports.open(make), locks };
 }
 
@@ -201,6 +201,8 @@ describe('an event stream whose client leaves before the first event', () => {
   }
 
   it.each(['/declared', '/promised'])('releases the lock of its interceptor at once: %s', async (path) => {
+    // The limit for an unread result must not be what releases the lock.
+    stopTime();
     const get = await serve({ imports: [LockModule.forRoot()], controllers: [Feeds] });
     const locks = get.app.get(LockService);
     const client = new AbortController();

@@ -6,14 +6,8 @@ import { withoutStacks } from './quietly.js';
 import { simulate } from './simulate.js';
 import { Tally } from './tally.js';
 
-/** Seeds to simulate. They are always the same, so a failure comes from the change. `npm run simulate` looks for others. */
-interface Seeds {
-  readonly first: number;
-  readonly last: number;
-}
-
-const EVERYDAY: Seeds = { first: 1, last: 300 };
-const REST: Seeds = { first: 301, last: 1_000 };
+/** The seeds are always 1 to this number, so a failure comes from a change. `npm run simulate` tries other seeds. */
+const LAST_SEED = 1_000;
 /** Seeds per test. Jest reports an unhandled rejection with the name of its test, and not with the seed. */
 const PART = 250;
 /** Other seeds that once broke a promise, because of a mistake in the product or in the simulation. */
@@ -24,10 +18,17 @@ const FOUND: Readonly<Record<string, readonly number[]>> = {
   zookeeper: [12_453, 40_013_125, 70_045_038, 71_049_577, 82_035_776, 300_000_304],
 };
 
-/** Defines tests that simulate a few hundred seeds of a family. */
+/** Defines tests that simulate enough seeds of a family for every fault to occur. */
 export function describeSimulation(family: Family): void {
   describe(`simulation of ${family.name}`, () => {
-    testSeeds(family, EVERYDAY, new Tally());
+    const total = new Tally();
+    let restoreStacks: () => void;
+    beforeAll(() => void (restoreStacks = withoutStacks()));
+    afterAll(() => restoreStacks());
+
+    it.each(partsOf(1, LAST_SEED))('keeps every promise for seeds $first to $last', async (part) => {
+      for (let seed = part.first; seed <= part.last; seed += 1) await expectPromisesKept(seed, family, total);
+    });
 
     it('keeps every promise for seeds that once broke one', async () => {
       for (const seed of FOUND[family.name] ?? []) await expectPromisesKept(seed, family, new Tally());
@@ -42,14 +43,6 @@ export function describeSimulation(family: Family): void {
       }
       expect(hashes.size).toBe(20);
     });
-  });
-}
-
-/** Defines tests for the seeds that `describeSimulation` leaves out: enough for every fault to occur. */
-export function describeLongSimulation(family: Family): void {
-  describe(`long simulation of ${family.name}`, () => {
-    const total = new Tally();
-    testSeeds(family, REST, total);
 
     it('grants many locks, and injects every fault', () => {
       console.log(`${family.name}: ${total.summary()}`);
@@ -61,16 +54,6 @@ export function describeLongSimulation(family: Family): void {
       const missing = family.faults.filter((fault) => !total.faults.has(fault));
       expect(missing).toEqual([]);
     });
-  });
-}
-
-function testSeeds(family: Family, { first, last }: Seeds, total: Tally): void {
-  let restoreStacks: () => void;
-  beforeAll(() => void (restoreStacks = withoutStacks()));
-  afterAll(() => restoreStacks());
-
-  it.each(partsOf(first, last))('keeps every promise for seeds $first to $last', async (part) => {
-    for (let seed = part.first; seed <= part.last; seed += 1) await expectPromisesKept(seed, family, total);
   });
 }
 

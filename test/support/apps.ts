@@ -1,4 +1,6 @@
 import type { Server } from 'node:http';
+import { performance } from 'node:perf_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, jest } from '@jest/globals';
 import { type INestApplication, type Logger, type ModuleMetadata, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
@@ -32,9 +34,14 @@ afterEach(async () => {
   await Promise.all(all.map(close));
 });
 
-/** Closes an application, which would otherwise wait a moment for more requests of its clients. */
+/**
+ * Closes the server of an application with its connections, and then the application. Otherwise the shutdown would wait
+ * for more requests, up to a second for the spare connection that `fetch` opens after an abort.
+ */
 export function close(app: INestApplication): Promise<void> {
-  (app.getHttpServer() as Server).closeAllConnections();
+  const server = app.getHttpServer() as Server;
+  if (server.listening) server.close();
+  server.closeAllConnections();
   return app.close();
 }
 
@@ -73,6 +80,8 @@ export async function problemsOf(metadata: ModuleMetadata): Promise<string[]> {
 /** Starts an application that listens for HTTP. Returns a function that sends requests to it. */
 export async function serve(metadata: ModuleMetadata, log: Log = new Log()): Promise<Client> {
   const app = await start(metadata, log);
+  // Only the client closes an idle connection. The server could do it just when the next request is on its way.
+  (app.getHttpServer() as Server).keepAliveTimeout = 0;
   await app.listen(0, '127.0.0.1');
   const url = await app.getUrl();
   return Object.assign((path: string, init?: RequestInit) => fetch(`${url}${path}`, init), { app });
@@ -120,7 +129,7 @@ export class Room {
   }
 }
 
-/** Waits for five turns of the event loop, so that calls which may run at once do. */
+/** Waits for five turns of the event loop, so that calls which may run at once do. Use `until` to wait for I/O. */
 export async function aMoment(): Promise<void> {
   for (let turn = 0; turn < 5; turn += 1) await new Promise((resolve) => setImmediate(resolve));
 }
@@ -135,12 +144,12 @@ export async function pass(seconds: number): Promise<void> {
   await aMoment();
 }
 
-/** Polls until the condition is true. Rejects after 30 s, which a busy machine may need. */
+/** Polls until the condition is true, also while the time is stopped. Rejects after two minutes of real time. */
 export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  const deadline = Date.now() + 30_000;
+  const deadline = performance.now() + 120_000;
   while (!(await condition())) {
-    if (Date.now() > deadline) throw new Error(`not true within 30 s: ${String(condition)}`);
-    await new Promise((resolve) => setTimeout(resolve, 2));
+    if (performance.now() > deadline) throw new Error(`not true within two minutes: ${String(condition)}`);
+    await sleep(2);
   }
 }
 

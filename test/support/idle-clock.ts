@@ -45,6 +45,11 @@ export class IdleClock implements Clock {
     return new Promise((resolve) => void this.alarm(ms, resolve));
   }
 
+  /** Lets time pass without an alarm, as it does for a process that is paused. */
+  protected skip(ms: number): void {
+    this.time += ms;
+  }
+
   private run(): void {
     if (this.isRunning || this.alarms.length === 0) return;
     this.isRunning = true;

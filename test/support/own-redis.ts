@@ -1,11 +1,13 @@
-import { test } from '@jest/globals';
+import { jest, test } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { LockManager, type LockManagerOptions } from '../../lib/core/index.js';
 import { RedisBackend, type RedisBackendOptions, type RedisConnection } from '../../lib/redis/index.js';
+import { COMMAND_TIMEOUT_MS, useFakeTimeouts } from './fake-timeouts.js';
 import { freePort } from './free-port.js';
 import { CommandWatch } from './redis-commands.js';
 import { startRedisProxy } from './redis-proxy.js';
 import { type RedisConfig, type RedisServer, type RedisServerOptions, startRedisServer } from './redis-server.js';
+import { VirtualTime } from './redis-time.js';
 import { type TcpProxy } from './tcp-proxy.js';
 import { until } from './until.js';
 
@@ -13,7 +15,12 @@ interface ManagerOptions extends Partial<Omit<LockManagerOptions, 'backend'>> {
   /** How to connect: as for `RedisBackend`, or a port on this machine. Default: the server of the test. */
   readonly via?: RedisConnection | { readonly port: number };
   readonly commandTimeoutMs?: number;
+  /** Whether the manager runs on the `time` of the test instead of the real clock. */
+  readonly virtual?: boolean;
 }
+
+/** A privileged port on which nothing listens. A free port could be taken by the server of another test. */
+export const CLOSED_PORT = 1;
 
 /** Registers a test that has a server of its own, and so runs beside the other tests of its file. */
 export function it(name: string, run: (redis: OwnRedis) => Promise<void>): void {
@@ -23,9 +30,27 @@ export function it(name: string, run: (redis: OwnRedis) => Promise<void>): void 
   });
 }
 
+/**
+ * Registers a test that can let a command timeout expire with `jest.advanceTimersByTime`. Timers are global, so its file
+ * must have no concurrent test.
+ */
+export function itWithFakeTimeouts(name: string, run: (redis: OwnRedis) => Promise<void>): void {
+  test(name, async () => {
+    const redis = new OwnRedis(await startRedisServer());
+    useFakeTimeouts({ advanceTimers: true });
+    try {
+      await run(redis).finally(() => redis.closeAll());
+    } finally {
+      jest.useRealTimers();
+      await redis.server.stop();
+    }
+  });
+}
+
 /** A server, and all that a test opens on it. Each client has connections of its own, as a separate process has. */
 export class OwnRedis {
   readonly admin: Redis;
+  readonly time = new VirtualTime();
   /** Called when the test has ended, the latest first. */
   readonly stops: (() => unknown)[] = [];
 
@@ -33,17 +58,20 @@ export class OwnRedis {
     this.admin = server.admin;
   }
 
-  manager({ via = this.server, commandTimeoutMs, ...options }: ManagerOptions = {}): LockManager {
+  /** Returns a manager whose lease and timeouts are by default too long to expire on a busy machine. */
+  manager({ via = this.server, commandTimeoutMs, virtual = false, ...options }: ManagerOptions = {}): LockManager {
     const connection: RedisConnection = 'port' in via ? { url: `redis://127.0.0.1:${via.port}` } : via;
     const backend = this.backend({ ...connection, commandTimeoutMs });
-    const manager = new LockManager({ drainMs: 500, waitMs: 30_000, ...options, backend });
-    this.stops.push(() => manager.close());
+    if (virtual) this.time.observe(backend);
+    const defaults = { drainMs: 500, leaseMs: 60_000, waitMs: 120_000 };
+    const manager = new LockManager({ ...defaults, ...options, backend }, virtual ? { clock: this.time.clock } : {});
+    this.stops.push(() => (virtual ? this.time.passUntil(manager.close()) : manager.close()));
     return manager;
   }
 
-  /** By default, the backend is patient, because no core repeats a call that a busy machine has delayed. */
-  backend(options: RedisBackendOptions = { url: this.server.url, commandTimeoutMs: 30_000 }): RedisBackend {
-    const backend = new RedisBackend({ onWarning: () => undefined, ...options });
+  backend(options: RedisBackendOptions = { url: this.server.url }): RedisBackend {
+    const { commandTimeoutMs = COMMAND_TIMEOUT_MS } = options;
+    const backend = new RedisBackend({ onWarning: () => undefined, ...options, commandTimeoutMs });
     this.stops.push(() => backend.close());
     return backend;
   }

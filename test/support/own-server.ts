@@ -61,7 +61,7 @@ export abstract class OwnServer {
       } catch (error) {
         // After a failed first start, `started` tries another port. A restart needs the same port, which its new owner
         // or a child of the last run may still free.
-        if (before === undefined || attempt === 20) throw error;
+        if (before === undefined || attempt === 120) throw error;
         await sleep(250);
       }
     }

@@ -18,7 +18,7 @@ export class Pgbouncer extends OwnServer {
 
   constructor(
     readonly port: number,
-    server: PostgresServer,
+    private readonly server: PostgresServer,
     connections: number,
   ) {
     // PgBouncer refuses to run as root.
@@ -50,11 +50,13 @@ export class Pgbouncer extends OwnServer {
   }
 
   private async answers(): Promise<boolean> {
-    const client = new pg.Client(this.url);
+    const client = new pg.Client({ connectionString: this.url, connectionTimeoutMillis: 5_000 });
     client.on('error', () => undefined);
     await client.connect();
     try {
-      return (await client.query('SELECT 1')).rowCount === 1;
+      // Another PostgreSQL server may have taken the port.
+      const { rows } = await client.query<{ port: number }>('SELECT inet_server_port() AS port');
+      return rows[0]!.port === this.server.port;
     } finally {
       await client.end();
     }

@@ -28,7 +28,7 @@ export class PostgresServer extends OwnServer {
     // PostgreSQL refuses to run as root.
     super('postgres', process.getuid?.() === 0 ? accountOf('postgres') : undefined);
     this.url = `postgres://postgres@127.0.0.1:${port}/postgres`;
-    this.admin = this.pool({ application_name: 'admin', max: 3 });
+    this.admin = this.pool({ application_name: 'admin', max: 3, idleTimeoutMillis: 0 });
     const data = join(this.folder, 'data');
     const options = ['-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C', '--no-sync'];
     createData(data, this.program, () => {
@@ -42,6 +42,8 @@ export class PostgresServer extends OwnServer {
       // The data need not survive a crash of the machine. If the process is killed, the kernel keeps its writes.
       fsync: 'off',
       max_connections: 200,
+      // Some tests cause a deadlock. By default, the server looks for one only after a second.
+      deadlock_timeout: '50ms',
       shared_buffers: '32MB',
       max_wal_senders: 0,
       wal_level: 'minimal',
@@ -75,6 +77,9 @@ export class PostgresServer extends OwnServer {
 
   override async stop(): Promise<void> {
     await this.admin.end();
+    // After SIGKILL, the shared memory of the server would stay allocated. macOS has only 32 such segments.
+    this.resume();
+    await this.kill('SIGQUIT');
     await super.stop();
   }
 
@@ -82,7 +87,8 @@ export class PostgresServer extends OwnServer {
     const data = join(this.folder, 'data');
     // Uses a new connection, because those of the pool may still belong to a server that was killed.
     const answers = async (): Promise<boolean> => {
-      const fresh = this.pool({ max: 1 });
+      // Another program on the port may never answer.
+      const fresh = this.pool({ max: 1, connectionTimeoutMillis: 5_000 });
       try {
         const { rows } = await fresh.query<{ data_directory: string }>('SHOW data_directory');
         return rows[0]!.data_directory === data;
@@ -90,7 +96,8 @@ export class PostgresServer extends OwnServer {
         await fresh.end();
       }
     };
-    return { command: this.program, args: ['-D', data], answers };
+    // On macOS, the server does not start without a valid locale.
+    return { command: this.program, args: ['-D', data], env: { LC_ALL: 'C' }, answers };
   }
 }
 

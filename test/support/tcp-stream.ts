@@ -22,6 +22,11 @@ export class TcpDirection {
   drops: Matches = () => false;
   readonly streams = new Set<TcpStream>();
 
+  /** Whether a message or the end of a connection is delayed at the moment. */
+  get isDelaying(): boolean {
+    return [...this.streams].some(({ isDelaying }) => isDelaying);
+  }
+
   /** Delivers everything, held messages included. */
   pass(): void {
     this.turn({});
@@ -87,6 +92,10 @@ export class TcpStream {
     });
     from.on('end', () => this.push('end'));
     from.on('error', () => this.push('reset'));
+  }
+
+  get isDelaying(): boolean {
+    return this.inTransit.length > 0;
   }
 
   flow(): void {

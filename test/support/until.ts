@@ -1,3 +1,4 @@
+import { clearTimeout, setTimeout } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 /**
@@ -14,12 +15,16 @@ export async function until<T>(
   for (;;) {
     const left = deadline - performance.now();
     if (left <= 0) throw new Error(`not true after ${withinMs} ms: ${what}`, { cause });
+    let timer: NodeJS.Timeout | undefined;
+    const timeout = new Promise<undefined>((resolve) => (timer = setTimeout(() => resolve(undefined), left).unref()));
     try {
-      const seen = await Promise.race([look(), sleep(left, undefined, { ref: false })]);
+      const seen = await Promise.race([look(), timeout]);
       if (seen !== undefined && seen !== false) return seen as Exclude<T, false | undefined>;
     } catch (error) {
       if (error instanceof Hopeless) throw error;
       cause = error;
+    } finally {
+      clearTimeout(timer);
     }
     await sleep(20);
   }

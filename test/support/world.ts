@@ -1,6 +1,7 @@
 import { type LockEvent, LockManager, type LockManagerOptions } from '../../lib/core/index.js';
 import type { Answer, BackendClaim, ClaimRequest, LockBackend, QueueEntry } from '../../lib/core/backend.js';
 import { MemoryBackend } from '../../lib/memory/index.js';
+import { createSeededRandom } from './seeded-random.js';
 import { VirtualClock } from './virtual-clock.js';
 
 type Call = 'attempt' | 'renew' | 'withdraw';
@@ -63,11 +64,12 @@ export class Network implements LockBackend {
 /** A memory backend on a virtual clock. Each process has a lock manager behind a network of its own. */
 export class World {
   readonly clock = new VirtualClock();
+  readonly random = createSeededRandom();
   readonly memory = new MemoryBackend({ clock: this.clock, expires: true });
 
   process(options: Partial<LockManagerOptions> = {}): Process {
     const network = new Network(this.memory);
-    const locks = new LockManager({ backend: network, ...options }, { clock: this.clock });
+    const locks = new LockManager({ backend: network, ...options }, { clock: this.clock, random: this.random });
     const events: LockEvent[] = [];
     locks.subscribe((event) => events.push(event));
     return { locks, network, events };

@@ -4,6 +4,9 @@ import type { LockManager } from '../../core/lock-manager.js';
 import { mutexCase, singleCase } from '../conformance-case.js';
 import { GuardedCounter } from '../guarded-counter.js';
 
+/** For how many milliseconds after its grant a lock manager lets further readers join a claim. */
+const JOINABLE_MS = 50;
+
 /** No caller holds a lock together with more callers than its mode allows. */
 export const exclusionCases = [
   singleCase('the counter of the next cases loses updates without a lock', async (trial) => {
@@ -86,10 +89,16 @@ export const exclusionCases = [
       const key = trial.key();
       const [one, other] = [await trial.manager(), await trial.manager()];
       const read = (): Promise<Lock> => one.acquire(key, { mode: 'shared' });
+      // Connects first, so that the measured time is short.
+      await trial.release(await one.acquire(trial.key()));
+      const startedAt = trial.now();
       const readers = await Promise.all(Array.from({ length: 50 }, read));
-      await trial.queueHas(key, { holders: 1, waiters: 0 });
+      // If the process pauses while the readers join, the remaining ones need another claim.
+      const maxClaims = 1 + Math.floor((trial.now() - startedAt) / JOINABLE_MS);
+      const holders = (await trial.queue(key)).length;
+      assert.ok(holders >= 1 && holders <= maxClaims, `the readers have ${holders} claims`);
       const writing = trial.inBackground(other.acquire(key));
-      await trial.queueHas(key, { holders: 1, waiters: 1 });
+      await trial.queueHas(key, { holders, waiters: 1 });
       for (const reader of readers) await trial.release(reader);
       const { fencingToken } = await writing;
       for (const reader of readers)
@@ -128,7 +137,7 @@ export const exclusionCases = [
       const writing = trial.inBackground(other.acquire(key));
       await trial.queueHas(key, { holders: 1, waiters: 1 });
       await trial.becomesTrue('later readers are refused', async () => {
-        const lock = await one.tryAcquire(key, { mode: 'shared' });
+        const lock = await trial.tryAcquire(one, key, { mode: 'shared' });
         await lock?.release();
         return lock === null;
       });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { LockManager } from '../../core/lock-manager.js';
-import { mutexCase } from '../conformance-case.js';
+import { mutexCase, timedCase } from '../conformance-case.js';
 import { always, type Fault, first, noFaults, randomFaults } from '../fault-plan.js';
 import { GuardedCounter } from '../guarded-counter.js';
 import type { LockTrial } from '../lock-trial.js';
@@ -61,14 +61,14 @@ export const faultsCases = [
     const controller = new AbortController();
     const reason = new Error('aborted by the test');
     const waiting = trial.inBackground(node.manager.acquire(key, { mode, signal: controller.signal }));
-    await trial.sleep(20);
+    await trial.becomesTrue('the attempt is under way', () => node.faults.count('attempt') > 0);
     controller.abort(reason);
     await assert.rejects(waiting, (error) => error === reason);
     await trial.sleep(300);
     await other.run(key, { mode }, () => undefined);
   }),
 
-  mutexCase('a lock is kept if only its first renewals fail', async (trial) => {
+  timedCase('a lock is kept if only its first renewals fail', async (trial) => {
     const locks = (['fail', 'lose-reply'] as const).map(async (fault) => {
       const key = await trial.mutexKey();
       const leaseMs = 3 * trial.leaseMs;
@@ -76,7 +76,7 @@ export const faultsCases = [
       const other = await trial.manager();
       const events = eventsOf(node.manager);
       const lock = await trial.acquireFree(node.manager, key);
-      await trial.becomesTrue('a later renewal succeeds', () => events.has('renewed'));
+      await trial.becomesTrue('a later renewal succeeds', () => events.has('renewed') || events.has('lost'));
       await trial.assertRefused(other, key);
       assert.ok(lock.held && events.has('renewal-failed') && !events.has('lost'));
       await lock.release();
@@ -108,7 +108,9 @@ export const faultsCases = [
     const node = await trial.faultyNode({}, () => 'fail');
     let ran = false;
     const body = (): void => void (ran = true);
-    for (const waitMs of [0, 200]) await trial.assertBackendError(node.manager.run(key, { mode, waitMs }, body));
+    for (const waitMs of [0, 200]) {
+      await trial.assertBackendError(node.manager.run(key, { mode, waitMs, answerWithinMs: 100 }, body));
+    }
     await trial.assertBackendError(node.manager.inspect(key));
     assert.ok(!ran, 'the body ran without the lock');
     node.faults.plan = noFaults;
@@ -116,7 +118,7 @@ export const faultsCases = [
     assert.ok(ran);
   }),
 
-  mutexCase(
+  timedCase(
     'a wait that ends while the backend fails rejects with LockBackendError, and leaves no claim behind',
     async (trial) => {
       const { mode } = trial.mutex;
@@ -125,8 +127,12 @@ export const faultsCases = [
       // Connects first, so that connecting does not use up waitMs.
       await node.manager.run(key, { mode }, () => undefined);
       const lock = await holder.acquire(key, { mode });
-      const waiting = trial.inBackground(node.manager.acquire(key, { mode, waitMs: 4 * trial.leaseMs }));
-      await trial.queueHas(key, { holders: 1, waiters: 1 });
+      await trial.queueHas(key, { holders: 1, waiters: 0 });
+      const events = eventsOf(node.manager);
+      const options = { mode, waitMs: 2 * trial.leaseMs, answerWithinMs: 100 };
+      const waiting = trial.inBackground(node.manager.acquire(key, options));
+      await trial.becomesTrue('the caller waits', () => events.has('queued') || events.has('timed-out'));
+      assert.equal((await trial.queue(key)).length, 2, 'number of claims in the queue');
       node.faults.plan = always(['attempt', 'withdraw'], 'fail');
       await trial.assertBackendError(waiting);
       node.faults.plan = noFaults;
@@ -135,13 +141,13 @@ export const faultsCases = [
     },
   ),
 
-  mutexCase('a contended counter loses no update while calls fail, are delayed and arrive twice', async (trial) => {
+  timedCase('a contended counter loses no update while calls fail, are delayed and arrive twice', async (trial) => {
     const key = await trial.mutexKey();
     const rates = { fail: 0.1, loseReply: 0.1, duplicate: 0.1, delay: 0.2, drop: 0.3 };
     const managers: LockManager[] = [];
     for (const localHandOffs of [0, 2, 16]) {
-      // Long enough for several renewals, because a lock may be lost if all of them fail.
-      const options = { localHandOffs, leaseMs: 8 * trial.leaseMs };
+      // The lease is short, because a waiter whose notification is dropped may ask again only after a whole lease.
+      const options = { localHandOffs, leaseMs: 2 * trial.leaseMs };
       managers.push((await trial.faultyNode(options, randomFaults(localHandOffs, rates))).manager);
     }
     await countTogether(trial, key, managers);

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { LockLostError, LockUnavailableError } from '../../core/errors.js';
 import type { LockManager } from '../../core/lock-manager.js';
-import { mutexCase } from '../conformance-case.js';
+import { timedCase } from '../conformance-case.js';
 import { type LockTrial, rejectionOf } from '../lock-trial.js';
 
 /** `forceRelease` takes a lock from its holder, or ends the wait of a caller. */
 export const forcingCases = [
-  mutexCase('forceRelease of a held lock aborts its signal, and the next fencing token is larger', async (trial) => {
+  timedCase('forceRelease of a held lock aborts its signal, and the next fencing token is larger', async (trial) => {
     const { mode } = trial.mutex;
     const key = await trial.mutexKey();
     const [holder, next, other] = await managers(trial);
@@ -26,7 +26,7 @@ export const forcingCases = [
     await trial.acquireFree(holder, key);
   }),
 
-  mutexCase('forceRelease of a waiting claim rejects its caller, and keeps the claims behind it', async (trial) => {
+  timedCase('forceRelease of a waiting claim rejects its caller, and keeps the claims behind it', async (trial) => {
     const { mode } = trial.mutex;
     const key = await trial.mutexKey();
     const [holder, second, third] = await managers(trial);
@@ -46,9 +46,10 @@ export const forcingCases = [
   }),
 ];
 
+/** Returns three managers with a short lease, because they may learn of an eviction only when they renew it. */
 async function managers(trial: LockTrial) {
   const leaseMs = 3 * trial.leaseMs;
-  const make = () => trial.manager({ leaseMs });
+  const make = async () => (await trial.faultyNode({ leaseMs })).manager;
   return [await make(), await make(), await make()] as const;
 }
 

@@ -2,16 +2,16 @@ import assert from 'node:assert/strict';
 import { LockLostError, type LossReason } from '../../core/errors.js';
 import type { Lock } from '../../core/lock.js';
 import type { LockManager } from '../../core/lock-manager.js';
-import { mutexCase, singleCase } from '../conformance-case.js';
+import { mutexCase, singleCase, timedCase } from '../conformance-case.js';
 import { always, noFaults } from '../fault-plan.js';
 import type { FaultyNode, LockTrial } from '../lock-trial.js';
 
 /** A lock is held until its release or its loss, and neither affects the next holder. */
 export const holdingCases = [
-  mutexCase('a lock is renewed for longer than its lease, and keeps its fencing token', async (trial) => {
+  timedCase('a lock is renewed for longer than its lease, and keeps its fencing token', async (trial) => {
     const key = await trial.mutexKey();
     const leaseMs = 3 * trial.leaseMs;
-    const [manager, other] = [await trial.manager({ leaseMs }), await trial.manager()];
+    const [{ manager }, other] = [await trial.faultyNode({ leaseMs }), await trial.manager()];
     const lock = await trial.acquireFree(manager, key);
     const { fencingToken } = lock;
     const until = trial.now() + 1.4 * leaseMs;
@@ -44,7 +44,7 @@ export const holdingCases = [
     await trial.queueHas(key, { holders: 1, waiters: 0 });
     await trial.assertRefused(old.manager, key);
     await trial.release(next.lock);
-    const regained = await trial.acquireFree(old.manager, key);
+    const regained = await old.manager.acquire(key, { mode: trial.mutex.mode });
     assert.ok(regained.fencingToken > next.lock.fencingToken, 'the fencing token of the third holder is larger');
   }),
 
@@ -69,7 +69,7 @@ export const holdingCases = [
     assert.equal(await lock.release(), false, 'whether the lock was held until its release');
   }),
 
-  mutexCase('a lock whose claim was removed is lost at the next renewal', async (trial) => {
+  timedCase('a lock whose claim was removed is lost at the next renewal', async (trial) => {
     const { key, node, lock } = await heldByNode(trial, 2 * trial.leaseMs);
     const [entry] = await trial.queue(key);
     await trial.claim(node.backend, key, { id: entry!.id }).withdraws();
@@ -136,7 +136,7 @@ async function takenOver(trial: LockTrial): Promise<TakenOver> {
   const key = await trial.mutexKey();
   const { manager, disconnect } = await trial.faultyNode({ leaseMs: trial.leaseMs });
   const other = await trial.manager();
-  const lock = await trial.acquireFree(manager, key);
+  const lock = await manager.acquire(key, { mode });
   const waiting = trial.inBackground(other.acquire(key, { mode }).then((next) => ({ next, stillHeld: lock.held })));
   const reconnect = await disconnect();
   const { next, stillHeld } = await waiting;
@@ -147,7 +147,7 @@ async function takenOver(trial: LockTrial): Promise<TakenOver> {
 async function heldByNode(trial: LockTrial, leaseMs: number): Promise<{ key: string; node: FaultyNode; lock: Lock }> {
   const key = await trial.mutexKey();
   const node = await trial.faultyNode({ leaseMs });
-  const lock = await trial.acquireFree(node.manager, key);
+  const lock = await node.manager.acquire(key, { mode: trial.mutex.mode });
   return { key, node, lock };
 }
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mutexCase, singleCase } from '../conformance-case.js';
+import { mutexCase, singleCase, timedCase } from '../conformance-case.js';
 
 /** Claims join the queue. */
 export const joiningCases = [
@@ -155,11 +155,11 @@ export const joiningCases = [
     }
   }),
 
-  mutexCase('a waiter gets a time after which to retry, and stays in the queue until then', async (trial) => {
+  timedCase('a waiter gets a time after which to retry, and stays in the queue until then', async (trial) => {
     const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
+    const [here, there] = [await trial.connect(), await trial.connect(trial.leaseMs)];
     // The lease that the backend grants if a claim asks for that of the waiters.
-    const { leaseMs } = await trial.claim(here, trial.key(), { leaseMs: trial.leaseMs }).holds();
+    const { leaseMs } = await trial.claim(there, trial.key(), { leaseMs: trial.leaseMs }).holds();
     await trial.claim(here, key).holds();
     for (const ahead of [1, 2]) {
       const waiter = trial.claim(there, key, { leaseMs: trial.leaseMs });
@@ -176,7 +176,7 @@ export const joiningCases = [
         `the waiter is no longer in the queue after ${retryAfterMs} ms`,
       );
       await waiter.withdraws();
-      await trial.claim(there, key, { leaseMs: trial.leaseMs }).waits(ahead);
+      await trial.claim(here, key).waits(ahead);
     }
   }),
 

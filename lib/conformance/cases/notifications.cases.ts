@@ -97,17 +97,20 @@ export const notificationsCases = [
     const queue = Array.from({ length: 4 }, (_, n) => trial.claim(clients[n % 2]!, key));
     const notifications = queue.map(listen);
     for (const claim of queue) await claim.attempts();
-    await settle(trial);
-    for (const received of notifications) received.length = 0;
-    for (let times = 0; times < 10; times += 1) {
-      // Not the holder, because a backend may have to write to restart its lease.
-      for (const claim of queue.slice(1)) await claim.attempts();
-      await trial.claim(clients[times % 2]!, key).isRefused();
-    }
-    await settle(trial);
-    // There were 40 attempts. A few notifications may have been under way, but not one for each attempt.
-    const notified = notifications.reduce((sum, received) => sum + received.length, 0);
-    assert.ok(notified <= queue.length, `${notified} notifications`);
+    const isQuiet = async (): Promise<boolean> => {
+      await settle(trial);
+      for (const received of notifications) received.length = 0;
+      for (let times = 0; times < 10; times += 1) {
+        // Not the holder, because a backend may have to write to restart its lease.
+        for (const claim of queue.slice(1)) await claim.attempts();
+        await trial.claim(clients[times % 2]!, key).isRefused();
+      }
+      await settle(trial);
+      // There were 40 attempts. A few notifications may have been under way, but not one for each attempt.
+      return notifications.flat().length <= queue.length;
+    };
+    // The notifications about the claims that joined may be late, but they come to an end.
+    await trial.becomesTrue('40 attempts cause hardly any notifications', isQuiet);
   }),
 ];
 

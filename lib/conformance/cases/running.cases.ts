@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { LockLostError } from '../../core/errors.js';
 import type { Lock } from '../../core/lock.js';
-import { mutexCase, singleCase } from '../conformance-case.js';
+import { mutexCase, singleCase, timedCase } from '../conformance-case.js';
 import { first, noFaults } from '../fault-plan.js';
 
 /** `run` calls a body under a lock, and a lock can have several keys. */
@@ -40,17 +40,16 @@ export const runningCases = [
   ),
 
   mutexCase('run does not call the body if the lock is unavailable', async (trial) => {
-    const { mode } = trial.mutex;
     const key = await trial.mutexKey();
     const [manager, other] = [await trial.manager(), await trial.manager()];
     await trial.acquireFree(manager, key);
     let ran = false;
     const body = (): void => void (ran = true);
-    await trial.assertUnavailable(() => other.run(key, { mode, waitMs: trial.leaseMs }, body));
+    await trial.assertUnavailable(200, (options) => other.run(key, options, body));
     assert.ok(!ran);
   }),
 
-  mutexCase(
+  timedCase(
     'run rejects with LockLostError if the lock was lost while the body ran, unless onLost is ignore',
     async (trial) => {
       const { mode } = trial.mutex;
@@ -86,13 +85,12 @@ export const runningCases = [
   }),
 
   mutexCase('several keys are acquired together or not at all', async (trial) => {
-    const { mode } = trial.mutex;
     const [one, two, three] = [await trial.mutexKey(), await trial.mutexKey(), await trial.mutexKey()];
     const [manager, other] = [await trial.manager({ leaseMs: trial.longMs }), await trial.manager()];
     for (const taken of [one, two, three]) {
       const lockOfOther = await trial.acquireFree(other, taken);
       await trial.assertRefused(manager, [three, one, two]);
-      await trial.assertUnavailable(() => manager.acquire([one, two, three], { mode, waitMs: 50 }));
+      await trial.assertUnavailable(50, (options) => manager.acquire([one, two, three], options));
       for (const key of [one, two, three]) await trial.queueHas(key, { holders: key === taken ? 1 : 0, waiters: 0 });
       await lockOfOther.release();
     }

@@ -30,10 +30,10 @@ export const sequencesCases = [
 
   singleCase('sequences rise over a lease that has ended', async (trial) => {
     const key = trial.key();
-    const [client, other] = await trial.connectTwo();
+    const [client, other] = [await trial.connect(trial.leaseMs), await trial.connect()];
     const sequences = new RisingSequences();
     const silent = trial.claim(client, key, { leaseMs: trial.leaseMs });
-    sequences.add(await silent.holds());
+    sequences.add(await silent.acquires());
     await trial.silence(client);
     const next = trial.claim(other, key);
     sequences.add(await next.acquires());

@@ -43,7 +43,7 @@ export const waitingCases = [
     async (trial) => {
       const { key, lock, other } = await held(trial);
       const startedAt = trial.now();
-      await trial.assertUnavailable(() => other.acquire(key, { mode: trial.mutex.mode, waitMs: 200 }));
+      await trial.assertUnavailable(200, (options) => other.acquire(key, options));
       const waitedMs = trial.now() - startedAt;
       assert.ok(waitedMs >= 199, `the wait ended after ${waitedMs} ms instead of 200 ms`);
       await trial.queueHas(key, { holders: 1, waiters: 0 });
@@ -136,8 +136,9 @@ export const waitingCases = [
     const nodes = [await trial.faultyNode({ leaseMs }), await trial.faultyNode({ leaseMs, localHandOffs: 0 })];
     for (const { faults } of nodes) faults.plan = always('notify', 'fail');
     let served = 0;
+    // The lease is short so that the waiter asks again soon. A pause of the process may end it while a body runs.
     const callers = nodes.map(({ manager }) =>
-      manager.run(key, { mode }, async () => {
+      manager.run(key, { mode, onLost: 'ignore' }, async () => {
         await trial.sleep(20);
         served += 1;
       }),

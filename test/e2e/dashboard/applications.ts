@@ -3,7 +3,7 @@ import type { INestApplication, ModuleMetadata } from '@nestjs/common';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
-import { Log } from '../../support/apps.js';
+import { close, Log } from '../../support/apps.js';
 
 const open = new Set<INestApplication>();
 
@@ -14,7 +14,7 @@ afterAll(closeAll);
 async function closeAll(): Promise<void> {
   const all = [...open];
   open.clear();
-  await Promise.all(all.map((app) => app.close()));
+  await Promise.all(all.map(close));
 }
 
 export const PLATFORMS = {

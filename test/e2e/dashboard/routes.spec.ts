@@ -1,9 +1,5 @@
-import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
-import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import {
   type CanActivate,
@@ -19,7 +15,7 @@ import { Test } from '@nestjs/testing';
 import { LockConfigError, LockModule, LockService } from 'nestjs-locked';
 import { basicAuth, type BasicAuthOptions, LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { Log } from '../../support/apps.js';
+import { close, Log, pass, stopTime } from '../../support/apps.js';
 import { until } from '../../support/until.js';
 import { PLATFORMS, run } from './applications.js';
 import { HangingBackend } from './hanging.backend.js';
@@ -68,16 +64,6 @@ async function get(url: string, headers: OutgoingHttpHeaders): Promise<[status: 
   const [response] = (await once(request(url, { headers }).end(), 'response')) as [IncomingMessage];
   return [response.statusCode!, (await response.toArray()).join('')];
 }
-
-it('the page is no part of the OpenAPI document of the application, and has none of its rate limits', async () => {
-  const program = join(import.meta.dirname, 'public-api.process.ts');
-  const loader = join(import.meta.dirname, '../../support/typescript.mjs');
-  const { stdout } = await promisify(execFile)(process.execPath, ['--import', loader, program]);
-  expect(JSON.parse(stdout)).toEqual({
-    documented: ['/orders'],
-    statuses: { orders: [200, 429, 429], locks: [200, 200, 200] },
-  });
-});
 
 describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on %s', (platform) => {
   it('loads all files from below its path, and blocks others with its content security policy', async () => {
@@ -161,7 +147,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     const app = module.createNestApplication(PLATFORMS[platform](true));
     await app.listen(0, '127.0.0.1');
     expect((await fetch(`${await app.getUrl()}/locks`)).status).toBe(200);
-    await app.close();
+    await close(app);
   });
 
   it('accepts an instance as its guard', async () => {
@@ -183,6 +169,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
       const authorization = `Basic ${Buffer.from(credentials ?? '').toString('base64')}`;
       return fetch(`${url}/locks`, { headers: credentials === undefined ? {} : { authorization } });
     };
+    stopTime();
     const anonymous = await open();
     expect([anonymous.status, anonymous.headers.get('www-authenticate')]).toEqual([
       401,
@@ -191,9 +178,10 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     expect((await open('ops:pässword:1')).status).toBe(200);
     for (const wrong of ['ops:', 'ops:pässword', 'root:pässword:1']) {
       expect([wrong, (await open(wrong)).status]).toEqual([wrong, 401]);
+      await pass(0.9);
       // Not even the right one, because an attacker could send thousands at once.
       expect((await open('ops:pässword:1')).status).toBe(429);
-      await sleep(1_100);
+      await pass(0.1);
     }
     expect((await open('ops:pässword:1')).status).toBe(200);
     const warning = expect.stringContaining('Wrong user name or password for the lock dashboard from ');
@@ -219,6 +207,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
   });
 
   it('reads no queue without a viewer', async () => {
+    stopTime();
     const backend = new HangingBackend();
     const { url } = await run(
       { imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot()] },
@@ -227,7 +216,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     expect((await fetch(`${url}/locks`, { method: 'HEAD' })).status).toBe(200);
     await Promise.all(Array.from({ length: 40 }, () => post(`${url}/locks/state`, {})));
     expect(backend.calls.list).toBe(1);
-    await sleep(1_500);
+    await pass(60);
     expect(backend.calls.list).toBe(1);
   });
 

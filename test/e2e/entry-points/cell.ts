@@ -46,7 +46,7 @@ export class Cell {
 export interface Site {
   readonly workshop: Workshop;
   readonly log: Log;
-  /** URL of a Redis server. Empty if none is installed. */
+  /** URL of a Redis server. Empty if the entry point needs none. */
   readonly redis: string;
   /** Options of the LockModule. */
   readonly locks?: LockModuleOptions;
@@ -76,7 +76,6 @@ export interface EntryPoint {
   readonly scopes?: readonly ScopeName[];
   /** How many instances two calls use, if that differs from the default of the scope. */
   readonly workers?: Partial<Record<ScopeName, number>>;
-  readonly needsRedis?: boolean;
   open(cell: Cell, site: Site): Promise<Door>;
 }
 

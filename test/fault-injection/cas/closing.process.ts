@@ -1,6 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { type LockError, LockManager } from '../../../lib/index.js';
 import { type Address, openBackend } from '../../support/backend-address.js';
+import { until } from '../../support/until.js';
 
 /** What the process tells its parent: how its lock went, and what keeps it alive although it has no work. */
 export type Report = 'was held' | LockError['code'] | readonly string[];
@@ -12,13 +12,15 @@ export interface Arguments {
 
 /** How long the process may live after its last lock is released, in milliseconds. */
 const GRACE_MS = 5_000;
-const LEASE_MS = 1_500;
+const LEASE_MS = 6_000;
 
 const { address, waitMs } = JSON.parse(process.argv[2]!) as Arguments;
-const locks = new LockManager({ backend: await openBackend(address) });
+const locks = new LockManager({ backend: await openBackend(address, 30_000) });
+let isRenewed = false;
+locks.subscribe(({ type }) => void (isRenewed ||= type === 'renewed'));
 const report = await locks
   .run('key', { leaseMs: LEASE_MS, waitMs }, async (lock): Promise<Report> => {
-    await sleep(2 * LEASE_MS);
+    await until('the lock is renewed, or lost', () => isRenewed || !lock.held);
     lock.assertHeld();
     return 'was held';
   })

@@ -38,7 +38,7 @@ describe.each([
   afterAll(() => server.stop());
 
   it('a manager closes at once if its requests were never sent, because no server listens', async () => {
-    const locks = new LockManager({ backend: await openBackend(addressOf(await freePort())) });
+    const locks = new LockManager({ backend: await openBackend(addressOf(await freePort()), 30_000) });
     await expect(locks.acquire('a', { waitMs: 0 })).rejects.toThrow(/ECONNREFUSED/);
     const startedAt = performance.now();
     await locks.close();
@@ -53,9 +53,9 @@ describe.each([
   });
 
   it('a process waits for its lock, keeps it, and then ends although its manager is open', async () => {
-    const locks = new LockManager({ backend: await openBackend(addressOf(server.port)) });
+    const locks = new LockManager({ backend: await openBackend(addressOf(server.port), 30_000) });
     const held = await locks.acquire('key');
-    const ended = run({ address: addressOf(server.port), waitMs: 20_000 });
+    const ended = run({ address: addressOf(server.port), waitMs: 60_000 });
     await until('the process waits for the lock', async () => (await locks.inspect('key')).waiters.length === 1);
     await held.release();
     expect(await ended).toEqual({ code: 0, reports: ['was held'] });
@@ -86,7 +86,7 @@ async function run(options: Arguments): Promise<{ code: number | null; reports: 
   const child = forked('closing', options);
   const reports: Report[] = [];
   child.on('message', (report) => reports.push(report as Report));
-  const hung = setTimeout(() => child.kill('SIGKILL'), 40_000);
+  const hung = setTimeout(() => child.kill('SIGKILL'), 120_000);
   const [code] = (await once(child, 'exit')) as [number | null];
   clearTimeout(hung);
   return { code, reports };

@@ -5,7 +5,7 @@ import { until } from '../../support/until.js';
 import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
 
 const HOUR_S = 3_600;
-const LEASE_MS = 2_000;
+const LEASE_MS = 4_000;
 
 describe('locks on Redis when the clock of the server is set', () => {
   it('forward: a waiter acquires the lock with a larger token, and the holder learns that its lock is lost', async (redis) => {
@@ -35,7 +35,9 @@ describe('locks on Redis when the clock of the server is set', () => {
     await setClock(-HOUR_S);
     const since = performance.now();
     const third = open();
-    while (performance.now() - since < 2.5 * LEASE_MS) expect(await third.tryAcquire('a')).toBeNull();
+    while (performance.now() - since < 1.5 * LEASE_MS) {
+      expect(await third.tryAcquire('a', { answerWithinMs: 60_000 })).toBeNull();
+    }
     expect(lock.held).toBe(true);
     expect(await lock.release()).toBe(true);
     const next = await waiting;

@@ -22,6 +22,7 @@ export interface Scenario {
 }
 
 const DRAIN_MS = 3_000;
+const STEP_MS = 100;
 const { state, graceMs = 1_000, connection } = JSON.parse(process.argv[2]!) as Scenario;
 const borrowed = 'nodes' in connection ? new Cluster(connection.nodes) : undefined;
 borrowed?.on('error', () => undefined);
@@ -45,11 +46,15 @@ if (state !== 'unclosed') await manager.close();
 // docs/operations.md promises 3 s after `drainMs`. A busy machine needs more.
 if (performance.now() - closedAt > DRAIN_MS + 6_000) throw new Error('closing took too long');
 borrowed?.disconnect();
-// This timer does not keep the process alive. If it fires, something else does, and the parent gets a list of it.
-setTimeout(() => {
+// This timer does not keep the process alive. If it runs out, something else does, and the parent gets a list of it.
+// It counts in steps, so that a stall of the machine uses up only one of them.
+let leftMs = graceMs;
+setInterval(() => {
+  leftMs -= STEP_MS;
+  if (leftMs > 0) return;
   process.send!(process.getActiveResourcesInfo());
   process.exit(1);
-}, graceMs).unref();
+}, STEP_MS).unref();
 
 function connectionOf(): RedisConnection {
   if ('nodeRedis' in connection) return { client: createClient({ url: connection.nodeRedis }) };

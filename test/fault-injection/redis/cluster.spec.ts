@@ -12,6 +12,10 @@ import { clusterNode, OwnRedis, untilWaiting } from '../../support/own-redis.js'
 
 const CLIENTS = ['ioredis', 'node-redis'];
 const LEASE = 20_000;
+/** A waiter that is not notified waits for most of the lease, so this one tells that apart from a slow hand-over. */
+const LONG_LEASE = 120_000;
+/** The timeout of steps that must succeed. */
+const PATIENT_MS = 30_000;
 /** The tests of a Cluster run one after the other, because they move its hash slots. */
 let setUp: ClusterSetUp;
 let redis: OwnRedis;
@@ -42,24 +46,24 @@ describe('clients of a Cluster', () => {
   });
 
   it.each(CLIENTS)('of %s are notified although their subscriptions were cut', async (client) => {
-    const both = openTwo(client);
+    const both = openTwo(client, { leaseMs: LONG_LEASE });
     await handOver(both);
     const cut = () => Promise.all(setUp.nodes.map(({ admin }) => admin.call('CLIENT', 'KILL', 'TYPE', 'pubsub')));
-    expect(await handOver(both, { meanwhile: cut })).toBeLessThan(LEASE / 4);
+    expect(await handOver(both, { meanwhile: cut })).toBeLessThan(LONG_LEASE / 4);
   });
 
   it.each(CLIENTS)('of %s are notified after the hash slot has moved', async (client) => {
-    const both = openTwo(client);
+    const both = openTwo(client, { leaseMs: LONG_LEASE });
     await handOver(both);
     await handOver(both.toReversed());
     const move = async () => (await beginMove('a')).end();
-    expect(await handOver(both, { meanwhile: move })).toBeLessThan(LEASE / 4);
+    expect(await handOver(both, { meanwhile: move })).toBeLessThan(LONG_LEASE / 4);
   });
 
   it.each(CLIENTS)(
     'of %s renew and acquire locks while the hash slot moves: MOVED, ASK and TRYAGAIN',
     async (client) => {
-      const [one, other] = openTwo(client);
+      const [one, other] = openTwo(client, { commandTimeoutMs: PATIENT_MS });
       const before = one!.backend.claim({ key: 'before', id: 'before', maxHolders: 1, leaseMs: 60_000 });
       await before.attempt({ enqueue: true });
       await Promise.all(setUp.nodes.map(({ admin }) => admin.config('RESETSTAT')));
@@ -77,15 +81,15 @@ describe('clients of a Cluster', () => {
   );
 
   it('find a held key busy also while its hash slot moves, and are served when it is released', async () => {
-    const [holder, other] = openTwo('ioredis');
+    const [holder, other] = openTwo('ioredis', { commandTimeoutMs: PATIENT_MS });
     const lock = await holder!.acquire('a');
     // Connects, and subscribes.
-    expect(await other!.tryAcquire('a')).toBeNull();
+    expect(await other!.tryAcquire('a', { answerWithinMs: PATIENT_MS })).toBeNull();
     await lock.release();
     const again = await holder!.acquire('a');
     const { end } = await beginMove('a');
-    expect(await other!.tryAcquire('a')).toBeNull();
-    const next = other!.acquire('a', { waitMs: 10_000 });
+    expect(await other!.tryAcquire('a', { answerWithinMs: PATIENT_MS })).toBeNull();
+    const next = other!.acquire('a', { waitMs: LEASE });
     await untilWaiting(holder!);
     expect(await again.release()).toBe(true);
     await (await next).release();
@@ -110,8 +114,11 @@ describe('a primary of a Cluster that is killed, and replaced by its replica', (
   });
 });
 
-function openTwo(client: string): readonly LockManager[] {
-  return [1, 2].map(() => redis.manager({ via: connectionOf(client), leaseMs: LEASE, waitMs: 3 * LEASE }));
+function openTwo(
+  client: string,
+  options: { leaseMs?: number; commandTimeoutMs?: number } = {},
+): readonly LockManager[] {
+  return [1, 2].map(() => redis.manager({ via: connectionOf(client), leaseMs: LEASE, waitMs: 3 * LEASE, ...options }));
 }
 
 function connectionOf(client: string): RedisConnection {

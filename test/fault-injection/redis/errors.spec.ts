@@ -181,11 +181,11 @@ describe('the Redis backend, during a temporary error', () => {
   }
 
   it('acquires a lock at the first attempt in spite of NOSCRIPT', async (redis) => {
-    const manager = managerOf(redis);
+    const manager = managerOf(redis, { url: redis.server.url, commandTimeoutMs: 30_000 });
     await (await manager.acquire('a')).release();
     for (let flush = 0; flush < 5; flush += 1) {
       await redis.admin.script('FLUSH');
-      await (await manager.acquire('a', { waitMs: 0 })).release();
+      await (await manager.acquire('a', { waitMs: 0, answerWithinMs: 30_000 })).release();
     }
   });
 });
@@ -218,7 +218,7 @@ describe('the Redis backend, after a permanent error', () => {
   it('warns of missing channels before the first lock', async (redis) => {
     const server = await redis.other(user('+@all', '~*'));
     const manager = managerOf(redis, { url: `redis://locks:${PASSWORD}@127.0.0.1:${server.port}` });
-    await manager.inspect('a');
+    await until('the backend has connected', () => manager.inspect('a'));
     const warning = /every lock that may wait fails.*permission denied.*NOPERM/;
     await until('the backend warns', () => manager.backend.warnings?.some((text) => warning.test(text)) === true);
   });

@@ -15,7 +15,7 @@ describe('locks when a process is stopped (SIGSTOP)', () => {
   ]) {
     it(`Redis, and ${who}: it soon gets a LockBackendError, and leaves no claim behind`, async (redis) => {
       const manager = redis.manager({ commandTimeoutMs: 300, leaseMs: 60_000 });
-      if (who.includes('first')) await manager.inspect('a');
+      if (who.includes('first')) await until('the client has connected', () => manager.inspect('a'));
       else await (await manager.acquire('a')).release();
       redis.server.pause();
       const startedAt = performance.now();
@@ -28,7 +28,7 @@ describe('locks when a process is stopped (SIGSTOP)', () => {
       redis.server.resume();
 
       // A claim that was left behind would block the key for its lease of a minute.
-      const lock = await redis.manager().acquire('a', { waitMs: 10_000 });
+      const lock = await redis.manager().acquire('a', { waitMs: 30_000 });
       expect(await lock.release()).toBe(true);
       await until('the queue is gone', async () => (await redis.admin.keys('*:queue:a')).length === 0);
     });

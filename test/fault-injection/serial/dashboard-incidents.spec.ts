@@ -7,6 +7,7 @@ import { startRedisProxy } from '../../support/redis-proxy.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { type OpenPage, withBrowser } from '../../integration/dashboard/browser.js';
 import { compileReplica, Replica } from '../../integration/dashboard/replicas.js';
+import { until } from '../../support/until.js';
 
 /** 10 seconds are wanted. On a quiet machine, the page needs 3 to 9. */
 const WITHIN_MS = 1_000 * Number(process.env['WITHIN_SECONDS'] ?? 20);
@@ -62,16 +63,16 @@ describe('the page of one of three replicas', () => {
     }
   }
 
-  incident('names a holder that hangs', async ({ replicas, says }) => {
+  incident('names a holder that hangs', async ({ replicas, says, server }) => {
     replicas[1]!.does({ type: 'nest', site: 'Payments.capture', keys: ['payment:1'] });
-    await sleep(200);
+    await untilLocked(server, 'payment:1');
     replicas[2]!.does({ type: 'nest', site: 'Orders.cancel', keys: ['payment:1'] });
     await says('`Payments.capture` on', replicas[1]!.name, 'has held payment:1 for', 'while 1 caller waits');
   });
 
-  incident('names a lock that is never released', async ({ replicas, says }) => {
+  incident('names a lock that is never released', async ({ replicas, says, server }) => {
     replicas[1]!.does({ type: 'leak', site: 'Payments.capture', keys: ['payment:1'] });
-    await sleep(200);
+    await untilLocked(server, 'payment:1');
     replicas[2]!.does({ type: 'nest', site: 'Orders.cancel', keys: ['payment:1'] });
     await says('has not released it', '`Payments.capture` on', replicas[1]!.name, 'acquired payment:1');
   });
@@ -159,6 +160,10 @@ describe('the page of one of three replicas', () => {
     expect([...alarms]).toEqual([]);
   }
 });
+
+async function untilLocked({ admin }: RedisServer, key: string): Promise<void> {
+  await until(`${key} is locked`, async () => (await admin.keys(`*:queue:${key}`)).length > 0);
+}
 
 async function expectFirstFinding(page: Page, parts: readonly string[]): Promise<void> {
   const first = page.locator('.finding').first();

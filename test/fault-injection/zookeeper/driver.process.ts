@@ -11,10 +11,13 @@ import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
 import { openDriver } from '../../../lib/zookeeper/native-driver.js';
 import { ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
 
+/** The longest session that the server grants. It is for clients that never have to wait for a timeout. */
+const LONG_SESSION_MS = 10_000;
+
 /** Situations that have once ended the process or its session. Each resolves to what it has observed. */
 const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> = {
   async 'a second thread'(server) {
-    const manager = open(server);
+    const manager = open(server, LONG_SESSION_MS);
     const lock = await manager.acquire('a');
     const inThread = await new Promise((resolve, reject) => {
       const typescript = new URL('../../support/typescript.mjs', import.meta.url).href;
@@ -28,10 +31,10 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
   },
 
   async 'closing while watches are delivered'(server) {
-    const holder = open(server);
+    const holder = open(server, LONG_SESSION_MS);
     const keys = ['k', 'l', 'm', 'n'];
     const locks = await holder.acquire(keys);
-    const backend = new ZooKeeperBackend({ connect: server, sessionTimeoutMs: 3_000 });
+    const backend = new ZooKeeperBackend({ connect: server, sessionTimeoutMs: LONG_SESSION_MS });
     const notified: Promise<void>[] = [];
     for (const key of keys) {
       const claim = backend.claim({ key, id: `of ${key}`, maxHolders: 1, leaseMs: 1_000 });
@@ -46,7 +49,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
   },
 
   async 'closing when the connection is lost, while several claims wait'(server) {
-    const holder = open(server);
+    const holder = open(server, LONG_SESSION_MS);
     const keys = ['e', 'f', 'g'];
     await holder.acquire(keys);
     const through = await startProxy(server);
@@ -75,7 +78,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
       through.toServer.blackHole();
       const claim = backend.claim({ key: 'lost', id: `of ${n}`, maxHolders: 1, leaseMs: 1_000 });
       const attempt = Promise.resolve(claim.attempt({ enqueue: true })).catch(async () => {
-        const other = new ZooKeeperBackend({ connect: server, sessionTimeoutMs: 3_000 });
+        const other = new ZooKeeperBackend({ connect: server, sessionTimeoutMs: LONG_SESSION_MS });
         others.push(other, backend);
         return other.inspect('lost');
       });
@@ -207,7 +210,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
   },
 
   async 'requests after closing, and closing again'(server) {
-    const backend = new ZooKeeperBackend({ connect: server, sessionTimeoutMs: 3_000 });
+    const backend = new ZooKeeperBackend({ connect: server, sessionTimeoutMs: LONG_SESSION_MS });
     const claim = backend.claim({ key: 'h', id: 'x', maxHolders: 1, leaseMs: 1_000 });
     await claim.attempt({ enqueue: true });
     const pending = Promise.allSettled([claim.renew(1_000), backend.inspect('h')]);

@@ -8,6 +8,9 @@ import { until } from '../../support/until.js';
 import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
 import { OwnZooKeeper } from '../../support/own-zookeeper.js';
 
+/** A single attempt may have to connect first, which takes long on a busy machine. */
+const PATIENT = { answerWithinMs: 60_000 };
+
 describe('sessions on ZooKeeper with many paths', () => {
   const zooKeeper = new OwnZooKeeper();
 
@@ -62,7 +65,7 @@ describe('sessions on ZooKeeper', () => {
     const manager = zooKeeper.manager({ sessionTimeoutMs: 60_000 });
     await (await manager.acquire('idle')).release();
     await sleep(3_900);
-    const lock = await manager.tryAcquire('idle');
+    const lock = await manager.tryAcquire('idle', PATIENT);
     await sleep(3_900);
     expect(lock?.held).toBe(true);
     expect(await lock!.release()).toBe(true);
@@ -99,14 +102,14 @@ describe('sessions on ZooKeeper', () => {
       for (const auth of [undefined, { user: 'locks', password: 'wrong' }]) {
         const stranger = zooKeeper.manager({ root, ...(auth && { auth }) });
         for (const key of ['a', 'b']) {
-          const error = await stranger.tryAcquire(key).catch((each: unknown) => each);
+          const error = await stranger.tryAcquire(key, PATIENT).catch((each: unknown) => each);
           expect(error).toBeInstanceOf(LockConfigError);
           expect(String(error)).toMatch(/does not permit access below \/guarded\/locks/);
           expect(String(error)).not.toMatch(/secret|wrong/);
         }
       }
       const friend = zooKeeper.manager({ root, auth: { user: 'locks', password: 'secret' } });
-      expect(await friend.tryAcquire('a')).toBeNull();
+      expect(await friend.tryAcquire('a', PATIENT)).toBeNull();
       expect(await lock.release()).toBe(true);
       await (await friend.acquire('a')).release();
     },
@@ -114,11 +117,13 @@ describe('sessions on ZooKeeper', () => {
 
   it.concurrent('last as long as the lock that a closing process leaves to its lease', async () => {
     const manager = zooKeeper.manager({ drainMs: 0 });
+    // The other client connects first, because the session of the closed one lasts only for a few seconds.
+    const other = zooKeeper.manager();
+    await other.run('connects', () => undefined);
     await manager.run('held for long', { minHoldMs: 60_000 }, () => undefined);
     const closedAt = performance.now();
     await manager.close();
-    const other = zooKeeper.manager();
-    expect(await other.tryAcquire('held for long')).toBeNull();
+    expect(await other.tryAcquire('held for long', PATIENT)).toBeNull();
     await (await other.acquire('held for long')).release();
     expect(performance.now() - closedAt).toBeGreaterThan(1_500);
   });

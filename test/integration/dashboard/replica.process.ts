@@ -1,5 +1,6 @@
 // One replica of a shop with the lock dashboard. The parent makes incidents in it.
 import 'reflect-metadata';
+import type { Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
@@ -10,7 +11,7 @@ import { RedisBackend } from '../../../lib/redis/index.js';
 
 /** An order to a replica. All work goes on until the process ends. */
 export type Order =
-  /** Locks the keys one inside the other, with a pause between them. */
+  /** Locks the keys one inside the other. Asks for an inner key when another replica holds it, to cause a deadlock. */
   | { readonly type: 'nest'; readonly site: string; readonly keys: readonly string[] }
   /** Locks the keys and never releases them. */
   | { readonly type: 'leak'; readonly site: string; readonly keys: readonly string[] }
@@ -50,6 +51,8 @@ class Reports {
 class AppModule {}
 
 const app = await NestFactory.create(AppModule, { logger: ['error'] });
+// Idle connections stay open, because a viewer may reuse one just when the server would close it.
+(app.getHttpServer() as Server).keepAliveTimeout = 0;
 await app.listen(0, '127.0.0.1');
 const locks = app.get(LockService);
 process.on('message', (order) => void obey(order as Order));
@@ -85,10 +88,18 @@ async function leak(site: string, keys: readonly string[]): Promise<void> {
   }
 }
 
+function isLocked(key: string): Promise<boolean> {
+  return locks.inspect(key).then(
+    ({ holders }) => holders.length > 0,
+    () => false,
+  );
+}
+
 async function nest(site: string, [key, ...others]: readonly string[]): Promise<void> {
   if (key === undefined) return sleep(3_600_000);
   await locks.run(key, { site }, async () => {
-    await sleep(500);
+    const [next] = others;
+    if (next !== undefined) while (!(await isLocked(next))) await sleep(20);
     await nest(site, others);
   });
 }

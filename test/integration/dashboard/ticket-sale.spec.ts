@@ -22,7 +22,7 @@ it('the page of npm start -- --serve shows how holders and waiters change', asyn
     code = await sale.interrupt();
   }
   expect(code).toBe(0);
-}, 300_000);
+});
 
 /** Waits until the page has shown more than three lists of keys and more than one number of waiters. */
 async function changesUnderLoad(page: Page): Promise<void> {

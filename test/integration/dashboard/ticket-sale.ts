@@ -29,7 +29,7 @@ export class TicketSale {
       return sale.url !== undefined;
     };
     try {
-      await until('the ticket sale serves', isUp, 240_000);
+      await until('the ticket sale serves', isUp, 480_000);
       return sale;
     } catch (error) {
       sale.child.kill('SIGKILL');
@@ -45,7 +45,7 @@ export class TicketSale {
   async interrupt(): Promise<number | null> {
     const ended = this.child.exitCode === null ? once(this.child, 'exit') : undefined;
     this.child.kill('SIGINT');
-    const timer = setTimeout(() => this.child.kill('SIGKILL'), 20_000);
+    const timer = setTimeout(() => this.child.kill('SIGKILL'), 60_000);
     await ended;
     clearTimeout(timer);
     return this.child.exitCode;

@@ -3,7 +3,6 @@ import { EtcdStore } from '../../../lib/cas/etcd/index.js';
 import { CasBackend } from '../../../lib/cas/index.js';
 import { describeBackendConformance } from '../../../lib/conformance/index.js';
 import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
-import { paced } from '../../support/paced.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 
 describe('etcd', () => {
@@ -22,7 +21,6 @@ describe('etcd', () => {
         const { count = 0 } = await server.ask<{ count?: string }>('/v3/kv/range', everything);
         return Number(count);
       },
-      leaseMs: paced(500),
     },
     { it: it.concurrent, only: ONE_MODE },
   );

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { type AddressInfo } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { EtcdStore, type EtcdStoreOptions } from '../../../lib/cas/etcd/index.js';
 import { CasBackend } from '../../../lib/cas/index.js';
@@ -35,7 +36,7 @@ beforeAll(async () => {
 afterAll(() => server.stop());
 
 function open(options: Partial<EtcdStoreOptions> = {}): EtcdStore {
-  return opened(new EtcdStore({ url: server.url, ...options }));
+  return opened(new EtcdStore({ url: server.url, commandTimeoutMs: 30_000, ...options }));
 }
 
 function newPrefix(): string {
@@ -60,24 +61,27 @@ describe('a value in etcd', () => {
       new CasBackend({ store: open({ prefix }) }).claim({ key, id, maxHolders: 1, leaseMs: 2_000 });
     const [living, crashed, waiter] = [claim('living', 'a'), claim('crashed', 'b'), claim('crashed', 'c')];
     await living.attempt({ enqueue: true });
+    const diedAt = performance.now();
     await crashed.attempt({ enqueue: true });
     // When it leaves, the others are notified, so there is a mark, too.
     await waiter.attempt({ enqueue: true });
     await waiter.withdraw();
-    const diedAt = performance.now();
     // The character after a slash is a 0.
     const [key, range_end] = [prefix, prefix.replace('/', '0')].map((text) => Buffer.from(text).toString('base64'));
-    const renewing = setInterval(() => void living.renew(2_000), 500);
-    try {
-      await until('etcd has deleted the queue and its mark', async () => {
-        const { count } = await server.ask<{ count?: string }>('/v3/kv/range', { key, range_end, count_only: true });
-        return count === '1';
-      });
-      expect(performance.now() - diedAt).toBeGreaterThan(2_000);
-      expect(await living.renew(2_000)).toBe('kept');
-    } finally {
-      clearInterval(renewing);
-    }
+    let isDeleted = false;
+    const keepRenewing = async (): Promise<void> => {
+      for (let renewals = 0; renewals < 600; renewals += 1) {
+        expect(await living.renew(2_000)).toBe('kept');
+        if (isDeleted) return;
+        await sleep(250);
+      }
+    };
+    const deletion = until('etcd has deleted the queue and its mark', async () => {
+      const { count } = await server.ask<{ count?: string }>('/v3/kv/range', { key, range_end, count_only: true });
+      return (isDeleted = count === '1');
+    });
+    await Promise.all([deletion, keepRenewing()]);
+    expect(performance.now() - diedAt).toBeGreaterThan(2_000);
   });
 
   it('is written with another lease when the present one would end too soon, also after the machine slept', async () => {
@@ -85,7 +89,7 @@ describe('a value in etcd', () => {
       endpoints: [new URL(server.url)],
       user: undefined,
       tls: undefined,
-      timeoutMs: 3_000,
+      timeoutMs: 30_000,
     });
     opened(gateway);
     const clock = new VirtualClock();
@@ -135,7 +139,7 @@ describe('a connection to etcd', () => {
   it('costs one call if it dies in silence, together with all others', async () => {
     const proxy = await proxied(server.port);
     const store = open({ url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 1_000 });
-    await Promise.all(Array.from({ length: 5 }, () => store.read('key')));
+    await until('the store has connected', () => Promise.all(Array.from({ length: 5 }, () => store.read('key'))));
     silence(proxy);
     const error = await rejection(store.read('key'));
     expect(error.message).toBe('etcd did not answer within 1000 ms');

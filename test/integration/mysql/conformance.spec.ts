@@ -4,7 +4,6 @@ import { CasBackend } from '../../../lib/cas/index.js';
 import { MysqlStore } from '../../../lib/cas/mysql/index.js';
 import { describeBackendConformance } from '../../../lib/conformance/index.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
-import { paced } from '../../support/paced.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 
 describe('MariaDB', () => {
@@ -29,7 +28,6 @@ describe('MariaDB', () => {
         );
         return Number(rows[0]!['count']);
       },
-      leaseMs: paced(500),
       skip: [{ test: /is notified/, reason: 'the server cannot notify its clients' }],
     },
     { it: it.concurrent, only: ONE_MODE },

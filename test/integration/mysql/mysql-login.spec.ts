@@ -28,6 +28,6 @@ it.each([
 ])('if the server wants a login with %s, the error names the option of a pool', async (plugin, option) => {
   const server = await startServer(plugin);
   afterTest(server.stop);
-  const reading = opened(new MysqlStore({ url: server.url })).read('a');
+  const reading = opened(new MysqlStore({ url: server.url, commandTimeoutMs: 30_000 })).read('a');
   for (const part of ['mysql: login refused. Set a pool of yours', option, plugin]) await expectAdvice(reading, part);
 });

@@ -21,6 +21,7 @@ import {
   silence,
   versionOf,
 } from '../../support/store-set-up.js';
+import { until } from '../../support/until.js';
 
 let server: MariaDbServer;
 let admin: Connection;
@@ -36,7 +37,7 @@ afterAll(async () => {
 
 function open(options: Partial<MysqlStoreOptions> = {}): MysqlStore {
   const connection = options.pool ? {} : { url: server.url };
-  return opened(new MysqlStore({ ...connection, createTable: true, ...options }));
+  return opened(new MysqlStore({ ...connection, createTable: true, commandTimeoutMs: 30_000, ...options }));
 }
 
 /** Returns a pool of the application. */
@@ -72,17 +73,21 @@ describe('a value in MariaDB', () => {
       keys.map((key, index) => store.write(key, null, versions[index]! - (index ? 0n : 1n))),
     );
     expect(deleted.map(({ ok }) => ok)).toEqual(keys.map((_, index) => index > 0));
-    const [connections] = await admin.query<RowDataPacket[]>(
-      'SELECT id FROM information_schema.processlist WHERE host LIKE ? AND id <> CONNECTION_ID()',
-      ['127.0.0.1:%'],
-    );
-    expect(connections).toHaveLength(1);
+    // The server may still list the connections that earlier tests have closed.
+    await until('the store has one connection', async () => {
+      const [connections] = await admin.query<RowDataPacket[]>(
+        'SELECT id FROM information_schema.processlist WHERE host LIKE ? AND id <> CONNECTION_ID()',
+        ['127.0.0.1:%'],
+      );
+      return connections.length === 1;
+    });
   });
 
   it('is written in time with the others of its turn, although the server takes 150 ms for each', async () => {
     const table = newTable();
-    const store = open({ table });
-    await store.read('a');
+    // The default timeout is shorter than the time that the server takes for all writes.
+    const store = open({ table, commandTimeoutMs: undefined });
+    await until('the table is created', () => store.read('a'));
     // Stands for a disk that is slow to confirm a transaction.
     await admin.query(`CREATE TRIGGER slow BEFORE INSERT ON ${table} FOR EACH ROW SET @slept = SLEEP(0.15)`);
     await Promise.all(Array.from({ length: 32 }, (_, index) => store.write(`key ${index}`, A, null)));
@@ -118,7 +123,7 @@ describe('the table in MariaDB', () => {
     await admin.query(mysqlTableSql(table));
     await admin.query(`INSERT INTO ${table} (lock_key, version) VALUES ('deleted by a process that crashed', 5)`);
     const store = open({ table });
-    const locks = new LockManager({ backend: new CasBackend({ store }) });
+    const locks = new LockManager({ backend: new CasBackend({ store }), leaseMs: 60_000, waitMs: 120_000 });
     for (let round = 0; round < 3; round += 1) {
       await Promise.all(Array.from({ length: 500 }, (_, n) => locks.run(`key ${round} ${n}`, () => undefined)));
     }
@@ -318,7 +323,8 @@ describe('a pool of mysql2', () => {
     const next = pool.promise().query('SELECT SLEEP(0.2) AS slept');
     busy.release();
     expect((await next)[0]).toEqual([{ slept: 0 }]);
-    expect(await store.read('key')).toBeNull();
+    // This call creates the table, which may take longer than the short timeout of the store.
+    expect(await until('the store works again', () => store.read('key'))).toBeNull();
   });
 
   it('costs one call if all its connections die in silence, whoever has used them', async () => {

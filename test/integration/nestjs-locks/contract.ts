@@ -112,7 +112,9 @@ export function describeStore(address: () => Address): void {
     beforeAll(async () => {
       stores = await Promise.all([open(), open()]);
       // The first call connects, and may create the table.
-      for (const store of stores) await store.acquire(randomUUID(), 'a', LONG);
+      for (const store of stores) {
+        await until('the store has connected', async () => (await store.acquire(randomUUID(), 'a', LONG)).acquired);
+      }
     });
     it.concurrent.each(Object.keys(RULES))('%s', (rule) => RULES[rule]!(...stores, randomUUID()));
   });
@@ -139,7 +141,7 @@ export function describeStore(address: () => Address): void {
       const locks = new LockManager({ backend: await openBackend(address(), 5_000) });
       ends.push(() => locks.close());
       const token = await tokenOf(store.acquire(key, 'a', LONG));
-      expect(await locks.tryAcquire(key, { answerWithinMs: 10_000 })).toBeNull();
+      expect(await locks.tryAcquire(key, { answerWithinMs: 60_000 })).toBeNull();
       const [holder] = (await locks.inspect(key)).holders;
       expect(holder).toMatchObject({
         fencingToken: BigInt(token) << 10n,

@@ -4,7 +4,6 @@ import { CasBackend } from '../../../lib/cas/index.js';
 import { PostgresStore } from '../../../lib/cas/postgres/index.js';
 import { describeBackendConformance } from '../../../lib/conformance/index.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { paced } from '../../support/paced.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 
 describe('PostgreSQL', () => {
@@ -22,12 +21,12 @@ describe('PostgreSQL', () => {
   describeBackendConformance(
     {
       name: 'compare-and-swap on PostgreSQL',
-      connect: () => new CasBackend({ store: new PostgresStore({ pool, createTable: true }) }),
+      connect: () =>
+        new CasBackend({ store: new PostgresStore({ pool, createTable: true, commandTimeoutMs: 30_000 }) }),
       residue: async () => {
         const { rows } = await server.admin.query<{ count: number }>('SELECT count(*)::int AS count FROM nestjs_locks');
         return rows[0]!.count;
       },
-      leaseMs: paced(500),
     },
     { it: it.concurrent, only: ONE_MODE },
   );

@@ -3,6 +3,7 @@ import { LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
 import { expectOneAfterTheOther } from '../../../sample/00-readme/one-after-the-other.js';
 import { startPostgres } from '../../support/postgres-server.js';
+import { until } from '../../support/until.js';
 
 it('the test of docs/find-races.md finds a lock that ends before the commit', async () => {
   const postgres = await startPostgres();
@@ -11,11 +12,16 @@ it('the test of docs/find-races.md finds a lock that ends before the commit', as
   try {
     await admin.query('CREATE TABLE wallet (balance int); INSERT INTO wallet VALUES (0)');
 
+    /** How many transactions have begun, and have not yet read the balance. */
+    let unread = 0;
     const inTransaction = async (body: (query: typeof admin.query) => Promise<void>): Promise<void> => {
+      unread += 1;
       const client = await admin.connect();
       try {
         await client.query('BEGIN');
         await body(client.query.bind(client));
+        // The commit is slow, so that chance does not decide whether the race occurs.
+        await until('all open transactions have read the balance', () => unread === 0);
         await client.query('COMMIT');
       } finally {
         client.release();
@@ -23,6 +29,7 @@ it('the test of docs/find-races.md finds a lock that ends before the commit', as
     };
     const deposit = async (query: typeof admin.query): Promise<void> => {
       const { rows } = await query<{ balance: number }>('SELECT balance FROM wallet');
+      unread -= 1;
       await query('UPDATE wallet SET balance = $1', [rows[0]!.balance + 5]);
     };
     const compare = (call: () => Promise<void>): Promise<void> =>

@@ -1,13 +1,13 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { beforeAll, describe, expect, it } from '@jest/globals';
+import { beforeAll, describe, expect, it, jest } from '@jest/globals';
 import pg from 'pg';
 import { PostgresStore } from '../../../lib/cas/postgres/index.js';
 import { isLockError, LockConfigError } from '../../../lib/core/index.js';
+import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
 import { until } from '../../support/until.js';
 import { settledCalls, testChanges } from '../../support/suites/every-store.js';
-import { inOpenTransaction, open, pool, server } from '../../support/postgres-set-up.js';
+import { inOpenTransaction, open, pool, server, stopTimers, waitForBlocked } from '../../support/postgres-set-up.js';
 import {
   A,
   afterTest,
@@ -18,6 +18,7 @@ import {
   versionOf,
   watched,
 } from '../../support/store-set-up.js';
+import { settled } from '../../support/virtual-clock.js';
 
 beforeAll(() =>
   server.admin.query(`CREATE ROLE "needs a password" LOGIN PASSWORD 'secret'; CREATE ROLE "not welcome" LOGIN`),
@@ -27,6 +28,19 @@ beforeAll(() =>
 async function useAtOnce(shared: pg.Pool, connections: number): Promise<number[]> {
   const idOfOne = async (): Promise<number> => (await shared.query('SELECT pg_backend_pid() AS id')).rows[0].id;
   return Promise.all(Array.from({ length: connections }, idOfOne));
+}
+
+/** Lets the timeouts of all calls expire that have begun. It needs `stopTimers`. */
+async function expireTimeouts(): Promise<void> {
+  await settled();
+  jest.advanceTimersByTime(COMMAND_TIMEOUT_MS);
+}
+
+/** Lets the timeout of a call expire that gets no response, and returns its error. */
+async function timeOut(call: Promise<unknown>): Promise<Error> {
+  const error = rejection(call);
+  await expireTimeouts();
+  return error;
 }
 
 describe('a pool of PostgreSQL', () => {
@@ -39,7 +53,7 @@ describe('a pool of PostgreSQL', () => {
   });
 
   it('is created for a url, and ended with the store', async () => {
-    const store = new PostgresStore({ url: `${server.url}?application_name=own`, createTable: true });
+    const store = open({ url: `${server.url}?application_name=own` });
     const notified = new Promise<void>((resolve) => store.watch!('own', resolve));
     expect(await store.write('own', A, null)).toMatchObject({ ok: true });
     await notified;
@@ -86,22 +100,30 @@ describe('a pool of PostgreSQL', () => {
     expect(await others.read('in a transaction')).toMatchObject({ value: A });
   });
 
-  it('causes a LockConfigError if its version of pg is too old, and keeps its connections', async () => {
+  it.each([
+    ['before the store has used it', false],
+    ['after the store has used it', true],
+  ])('loses no write with pg before 8.21, if a connection was left in a transaction %s', async (key, isUsed) => {
     class OldClient extends pg.Client {
       override getTransactionStatus = undefined as unknown as pg.Client['getTransactionStatus'];
     }
     const old = pool({ Client: OldClient, max: 1 });
     const store = open({ pool: old, listen: false });
-    await expectAdvice(store.read('old'), 'update pg to 8.21 or later');
-    await expectAdvice(store.write('old', A, null), 'update pg to 8.21 or later');
+    await (isUsed ? store : open()).read(key);
+    await old.query('BEGIN');
+    expect(await store.write(key, A, null)).toMatchObject({ ok: true });
+    expect(await open().read(key)).toMatchObject({ value: A });
     expect([old.totalCount, old.idleCount]).toEqual([1, 1]);
   });
 
   it('causes an error after commandTimeoutMs if it has no free connection', async () => {
+    stopTimers();
     const one = pool({ max: 1 });
-    const store = open({ pool: one, commandTimeoutMs: 1_000 });
+    const store = open({ pool: one });
     const held = await one.connect();
-    const errors = await Promise.all([rejection(store.read('busy')), rejection(store.write('busy', A, null))]);
+    const calls = Promise.all([rejection(store.read('busy')), rejection(store.write('busy', A, null))]);
+    await expireTimeouts();
+    const errors = await calls;
     for (const error of errors) expect(error.message).toContain('the pool provided no free or new connection');
     expect(errors.some(isLockError)).toBe(false);
     held.release();
@@ -113,46 +135,57 @@ describe('a pool of PostgreSQL', () => {
   it('gets every connection back while the server ends half of them again and again', async () => {
     const shared = pool({ max: 4, application_name: 'ended' });
     const store = open({ pool: shared, listen: false });
-    const over = new AbortController();
-    const callers = Array.from({ length: 8 }, async () => {
-      while (!over.signal.aborted) await store.read('never written').catch(() => sleep(5));
-    });
+    const end = `SELECT pid, pg_terminate_backend(pid) FROM pg_stat_activity
+      WHERE application_name = 'ended' AND random() < 0.5`;
+    const ended: number[] = [];
+    const readThrice = async (): Promise<void> => {
+      for (let read = 0; read < 3; read += 1) await rejection(store.read('never written'));
+    };
     for (let round = 0; round < 50; round += 1) {
-      const end = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'ended' AND random() < 0.5`;
-      await server.admin.query(end);
-      await sleep(20);
+      const callers = Array.from({ length: 8 }, readThrice);
+      const { rows } = await server.admin.query<{ pid: number }>(end);
+      ended.push(...rows.map(({ pid }) => pid));
+      await Promise.all(callers);
     }
-    over.abort();
-    await Promise.all(callers);
+    expect(ended.length).toBeGreaterThan(0);
+    const ending = 'SELECT FROM pg_stat_activity WHERE pid = ANY ($1)';
+    await until('the connections have ended', async () => (await server.admin.query(ending, [ended])).rowCount === 0);
+    await settled();
     expect([shared.waitingCount, shared.totalCount - shared.idleCount]).toEqual([0, 0]);
     expect(await store.read('never written')).toBeNull();
   });
 
   it('costs one call if all its connections die in silence, whoever has used them', async () => {
+    stopTimers();
     const proxy = await proxied(server.port);
     const through = pool({ port: proxy.port, max: 5 });
     await useAtOnce(through, 5);
-    const store = open({ pool: through, commandTimeoutMs: 1_000, listen: false });
+    const store = open({ pool: through, listen: false });
     silence(proxy);
-    expect((await rejection(store.read('never written'))).message).toContain('the server did not answer');
+    expect((await timeOut(store.read('never written'))).message).toContain('the server did not answer');
     // More than the pool has connections.
     const reads = Array.from({ length: 20 }, () => store.read('never written'));
     expect(await Promise.all(reads)).toEqual(reads.map(() => null));
   });
 
   it('uses no dead connection after an outage in which it could open no new one', async () => {
+    stopTimers();
     const proxy = await proxied(server.port);
     const sockets = new Set<Socket>();
     const silent = createServer((socket) => void sockets.add(socket.on('error', () => undefined)));
     await once(silent.listen(0, '127.0.0.1'), 'listening');
     const through = pool({ port: proxy.port });
     await useAtOnce(through, 5);
-    const store = open({ pool: through, commandTimeoutMs: 1_000, listen: false });
+    const store = open({ pool: through, listen: false });
     silence(proxy);
     const { target } = proxy;
     proxy.target = (silent.address() as AddressInfo).port;
-    await rejection(store.read('never written'));
-    await Promise.all([1, 2, 3].map(() => rejection(store.read('never written'))));
+    await timeOut(store.read('never written'));
+    const reads = Promise.all([1, 2, 3].map(() => rejection(store.read('never written'))));
+    await until('each call tries to open a connection', () => sockets.size === 3);
+    // Each call waits for its new connection first, and then for a response on an old one.
+    await expireTimeouts();
+    await timeOut(reads);
     proxy.target = target;
     try {
       expect(await store.read('never written')).toBeNull();
@@ -163,13 +196,16 @@ describe('a pool of PostgreSQL', () => {
   });
 
   it('keeps the connections that have worked since a call without an answer was sent', async () => {
+    stopTimers();
     const shared = pool();
-    const store = open({ pool: shared, commandTimeoutMs: 1_000, listen: false });
+    const store = open({ pool: shared, listen: false });
     await store.read('never written');
     const old = await useAtOnce(shared, 4);
     const blocker = await inOpenTransaction('LOCK TABLE nestjs_locks');
     const unanswered = rejection(store.read('never written'));
+    await waitForBlocked(1);
     const working = await useAtOnce(shared, 2);
+    await expireTimeouts();
     expect((await unanswered).message).toContain('the server did not answer');
     await blocker.query('ROLLBACK');
     await Promise.all(Array.from({ length: 3 }, () => store.read('never written')));
@@ -179,13 +215,14 @@ describe('a pool of PostgreSQL', () => {
   });
 
   it('keeps its last connection if the server accepts no new one', async () => {
+    stopTimers();
     const proxy = await proxied(server.port);
     const shared = pool({ port: proxy.port });
-    const store = open({ pool: shared, commandTimeoutMs: 1_000, listen: false });
+    const store = open({ pool: shared, listen: false });
     await store.read('never written');
     await useAtOnce(shared, 3);
     const blocker = await inOpenTransaction('LOCK TABLE nestjs_locks');
-    expect((await rejection(store.read('never written'))).message).toContain('the server did not answer');
+    expect((await timeOut(store.read('never written'))).message).toContain('the server did not answer');
     await blocker.query('ROLLBACK');
     proxy.refuse();
     expect(await store.read('never written')).toBeNull();
@@ -193,17 +230,20 @@ describe('a pool of PostgreSQL', () => {
   });
 
   it('is not exhausted by connections that were started while the server did not answer', async () => {
+    stopTimers();
     const proxy = await proxied(server.port);
     proxy.toClient.blackHole();
     const url = `postgres://postgres@127.0.0.1:${proxy.port}/postgres`;
-    const store = open({ url, commandTimeoutMs: 1_000 });
+    const store = open({ url });
     // More calls than the pool has connections.
-    for (let round = 0; round < 2; round += 1) {
-      await Promise.all(Array.from({ length: 10 }, () => rejection(store.read('never written'))));
+    for (const connections of [10, 20]) {
+      const reads = Promise.all(Array.from({ length: 10 }, () => rejection(store.read('never written'))));
+      await until('each call has started a connection', () => proxy.accepted === connections);
+      await timeOut(reads);
     }
     // The old connections have lost data and stay dead. New ones work.
     proxy.toClient.pass();
-    await until('the store works again', async () => (await store.read('never written')) === null);
+    expect(await store.read('never written')).toBeNull();
   });
 
   it('keeps a connection whose statement has failed', async () => {
@@ -248,16 +288,18 @@ describe('changes in PostgreSQL', () => {
   });
 
   it.each([1, 2])('are polled on a pool of %i, until the watch ends, and no connection is kept', async (max) => {
+    stopTimers();
     const small = pool({ max });
     const store = open({ pool: small });
     const seen = { calls: 0 };
     const unwatch = store.watch!('key', () => (seen.calls += 1));
-    await until('the watcher is called several times', () => seen.calls > 3);
+    await settled();
+    jest.advanceTimersByTime(400);
+    expect(seen.calls).toBe(4);
     expect(small.totalCount - small.idleCount).toBe(0);
     unwatch();
-    const { calls } = seen;
-    await sleep(400);
-    expect(seen.calls).toBe(calls);
+    jest.advanceTimersByTime(400);
+    expect(seen.calls).toBe(4);
   });
 
   it('leave two connections to the application and the locks if several stores share a pool', async () => {
@@ -277,10 +319,14 @@ describe('changes in PostgreSQL', () => {
   it('are neither sent nor received with listen: false', async () => {
     const silent = open({ listen: false });
     expect(silent.watch).toBeUndefined();
-    const seen = watched(open(), 'unreported key');
+    const store = open();
+    const [seen, last] = [watched(store, 'unreported key'), watched(store, 'reported key')];
     const calls = await settledCalls(seen);
+    const lastCalls = last.calls;
     await versionOf(silent.write('unreported key', A, await versionOf(silent.write('unreported key', A, null))));
-    await sleep(300);
+    // Changes arrive in order, so no other one follows this one.
+    await versionOf(store.write('reported key', A, await versionOf(store.write('reported key', A, null))));
+    await until('the last change is reported', () => last.calls > lastCalls);
     expect(seen.calls).toBe(calls);
   });
 });

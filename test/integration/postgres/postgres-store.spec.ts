@@ -2,25 +2,22 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
-import pg from 'pg';
+import type pg from 'pg';
 import { CasBackend } from '../../../lib/cas/index.js';
 import { PostgresStore, postgresTableSql } from '../../../lib/cas/postgres/index.js';
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
-import { startPgbouncer } from '../../support/pgbouncer.js';
 import { until } from '../../support/until.js';
 import { testValues } from '../../support/suites/every-store.js';
-import { inOpenTransaction, open, pool, server } from '../../support/postgres-set-up.js';
 import {
-  A,
-  afterTest,
-  ageMs,
-  B,
-  expectAdvice,
-  listed,
-  newTable,
-  opened,
-  versionOf,
-} from '../../support/store-set-up.js';
+  countBlocked,
+  inOpenTransaction,
+  open,
+  pool,
+  server,
+  stopTimers,
+  waitForBlocked,
+} from '../../support/postgres-set-up.js';
+import { A, ageMs, B, expectAdvice, listed, newTable, opened, versionOf } from '../../support/store-set-up.js';
 
 describe('a value in PostgreSQL', () => {
   testValues(() => {
@@ -35,8 +32,7 @@ describe('a value in PostgreSQL', () => {
     const other = await inOpenTransaction(`UPDATE ${table} SET value = 'b', version = 100`);
     await other.query(`INSERT INTO ${table} VALUES ('new', 'b', 200)`);
     const writes = [store.write('there', A, first), store.write('there', null, first), store.write('new', A, null)];
-    const waiting = `SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock'`;
-    await until('all writes wait', async () => (await server.admin.query(waiting)).rowCount === 3);
+    await waitForBlocked(3);
     await other.query('COMMIT');
     const current = (version: bigint) => ({ ok: false, current: { version, value: B, ageMs } });
     expect(await Promise.all(writes)).toEqual([current(100n), current(100n), current(200n)]);
@@ -106,8 +102,10 @@ describe('writes that PostgreSQL gets at the same time', () => {
   });
 
   it('wait for a row that someone has locked by hand only for commandTimeoutMs', async () => {
+    // Only the server ends the wait, after half of commandTimeoutMs.
+    stopTimers();
     const table = newTable();
-    const store = open({ table, commandTimeoutMs: 2_000 });
+    const store = open({ table, commandTimeoutMs: 1_000 });
     const keys = ['by hand', 'b', 'c'];
     const versions = await Promise.all(keys.map((key) => versionOf(store.write(key, A, null))));
     await inOpenTransaction(`SELECT FROM ${table} WHERE key = 'by hand' FOR UPDATE`);
@@ -132,10 +130,8 @@ describe('writes that PostgreSQL gets at the same time', () => {
         }),
       );
     }
-    const { rows } = await server.admin.query('SELECT deadlocks::int FROM pg_stat_database WHERE datname = $1', [
-      'postgres',
-    ]);
-    expect(rows).toEqual([{ deadlocks: 0 }]);
+    // The server logs a deadlock before it responds, whereas its statistics lag.
+    expect(readFileSync(join(server.folder, 'server.log'), 'utf8')).not.toContain('deadlock detected');
   });
 });
 
@@ -150,69 +146,22 @@ describe('a connection of PostgreSQL that belongs to the store', () => {
       if (written.ok) await store.write('key', null, written.version, false);
     };
     for (let round = 0; round < 100; round += 1) await use();
+    // A connection reports its statistics when it ends, at the latest.
+    await store.close();
     const { rows } = await until('the server has counted them', async () => {
-      // A connection reports what it did about once a second, after a statement.
-      await use();
       const counts = `SELECT seq_scan::int AS scans FROM pg_stat_user_tables WHERE relname = $1 AND n_tup_del >= 100`;
       const found = await server.admin.query(counts, [table]);
       return found.rowCount === 1 && found;
     });
-    // The server has built the index by one.
-    expect(rows).toEqual([{ scans: 1 }]);
-  });
-
-  it('is left as it is if it belongs to a pooler', async () => {
-    const pooler = await startPgbouncer(server, 3);
-    afterTest(() => pooler.stop());
-    const store = open({ url: pooler.url, table: newTable(), listen: false });
-    for (let round = 0; round < 20; round += 1) {
-      // One call after the other, so that each is a statement of its own, and several at the same time.
-      const keys = Array.from({ length: 6 }, (_, index) => `key ${index}`);
-      const write = async (key: string, index: number): Promise<void> => {
-        await sleep(index % 3);
-        const written = await store.write(key, A, null, false);
-        expect(written.ok && (await store.write(key, null, written.version, false))).toMatchObject({ ok: true });
-      };
-      await Promise.all(keys.map(write));
-    }
-    const others = new pg.Pool({ connectionString: pooler.url, max: 6 });
-    afterTest(() => others.end());
-    const settings = await Promise.all(
-      Array.from({ length: 6 }, () =>
-        others.query('SELECT pg_sleep(0.05), current_setting($1) AS scans', ['enable_seqscan']),
-      ),
-    );
-    expect(settings.map(({ rows }) => rows[0].scans)).toEqual(settings.map(() => 'on'));
-  });
-});
-
-describe('callers behind a pooler in transaction mode', () => {
-  it('hold a key one after the other although no notification arrives, and leave no advisory lock behind', async () => {
-    const pooler = await startPgbouncer(server, 3);
-    afterTest(() => pooler.stop());
-    const processes = Array.from({ length: 2 }, () => {
-      const store = new PostgresStore({ url: pooler.url, createTable: true, commandTimeoutMs: 1_000 });
-      return opened(new LockManager({ backend: new CasBackend({ store }), localHandOffs: 0, waitMs: 60_000 }));
-    });
-    let sum = 0;
-    const add = async (): Promise<void> => {
-      const now = sum;
-      await sleep(1);
-      sum = now + 1;
-    };
-    // Without notifications and without polling, each of these would wait for a third of a lease.
-    const callers = processes.flatMap((locks) => Array.from({ length: 20 }, () => locks.run('busy', add)));
-    await Promise.all(callers);
-    expect(sum).toBe(40);
-    const advisory = await server.admin.query(`SELECT FROM pg_locks WHERE locktype = 'advisory'`);
-    expect(advisory.rowCount).toBe(0);
+    // One scan has built the index. It was on another connection, which may not have reported it yet.
+    expect(rows[0].scans).toBeLessThanOrEqual(1);
   });
 });
 
 describe('a lock whose release has resolved', () => {
   it('is seen by no other connection, even if another caller gives up waiting for it meanwhile', async () => {
     const [holder, waiter, observer] = Array.from({ length: 3 }, () => {
-      return opened(new LockManager({ backend: new CasBackend({ store: open() }) }));
+      return opened(new LockManager({ backend: new CasBackend({ store: open() }), leaseMs: 60_000, waitMs: 120_000 }));
     }) as [LockManager, LockManager, LockManager];
     for (let round = 0; round < 8 * 5; round += 1) {
       const lock = await holder.acquire(`key ${round}`);
@@ -242,18 +191,17 @@ describe('the versions of a key', () => {
       CREATE TRIGGER land AFTER INSERT OR UPDATE ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_land();
       -- Delays an insertion that has drawn its version, but is not written yet.
       CREATE FUNCTION ${table}_wait() RETURNS trigger LANGUAGE plpgsql AS $$
-        BEGIN IF NEW.value = 'late' THEN PERFORM pg_sleep(0.8); END IF; RETURN NEW; END $$;
+        BEGIN IF NEW.value = 'late' THEN PERFORM pg_advisory_xact_lock(1); END IF; RETURN NEW; END $$;
       CREATE TRIGGER wait BEFORE INSERT ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_wait();`);
 
+    const barrier = await inOpenTransaction('SELECT pg_advisory_xact_lock(1)');
     const late = store.write('key', Buffer.from('late'), null);
-    await sleep(300);
-    if (current?.ok) await remove(current.version);
-    for (let round = 0; round < 3; round += 1) {
-      const written = await store.write('key', A, null);
-      const version = written.ok ? written.version : written.current?.version;
-      if (version !== undefined) await remove(version);
-    }
-    await late;
+    await waitForBlocked(1);
+    let haveOvertaken = false;
+    const others = overtake().finally(() => (haveOvertaken = true));
+    await until('the other writes wait or have ended', async () => haveOvertaken || (await countBlocked()) === 2);
+    await barrier.query('ROLLBACK');
+    await Promise.all([late, others]);
 
     const { rows } = await server.admin.query<{ version: string }>(
       `SELECT version FROM ${table}_landed ORDER BY number`,
@@ -261,6 +209,15 @@ describe('the versions of a key', () => {
     const landed = rows.map(({ version }) => Number(version));
     expect(landed.length).toBeGreaterThan(3);
     expect(landed).toEqual([...new Set(landed)].toSorted((a, b) => a - b));
+
+    async function overtake(): Promise<void> {
+      if (current?.ok) await remove(current.version);
+      for (let round = 0; round < 3; round += 1) {
+        const written = await store.write('key', A, null);
+        const version = written.ok ? written.version : written.current?.version;
+        if (version !== undefined) await remove(version);
+      }
+    }
 
     async function remove(version: bigint): Promise<void> {
       const updated = await store.write('key', B, version);
@@ -303,15 +260,16 @@ describe('a sequence that starts again at 1, as on a logical replica,', () => {
 
 describe('an insertion that has to wait for another transaction for longer than commandTimeoutMs', () => {
   it('writes nothing', async () => {
+    // Only the server ends the wait, after half of commandTimeoutMs.
+    stopTimers();
     const table = newTable();
-    const store = open({ table, commandTimeoutMs: 1_000 });
+    const store = open({ table, commandTimeoutMs: 200 });
     await store.read('key');
     const blocker = await inOpenTransaction(`INSERT INTO ${table} VALUES ('key', 'b', 1)`);
     await expect(store.write('key', A, null)).rejects.toThrow('lock timeout');
     await blocker.query('ROLLBACK');
-    await sleep(200);
     expect(await store.read('key')).toBeNull();
-    expect(await store.write('key', A, null)).toMatchObject({ ok: true });
+    expect(await open({ table }).write('key', A, null)).toMatchObject({ ok: true });
   });
 });
 

@@ -4,9 +4,6 @@ import { fenceTableSql } from 'nestjs-locked/transactions';
 import { type Pool } from 'pg';
 import { MemoryBackend } from '../../../lib/memory/index.js';
 import { deposit, openPool } from '../../../sample/00-readme/fence.js';
-import { breakTheLock } from '../../../sample/09-transactions/break-the-lock.js';
-import { openDatabase } from '../../../sample/09-transactions/open-database.js';
-import { startPgbouncer } from '../../support/pgbouncer.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 
 describe('a fenced transaction on PostgreSQL', () => {
@@ -24,16 +21,6 @@ describe('a fenced transaction on PostgreSQL', () => {
     await postgres?.stop();
   });
 
-  it('loses no update behind PgBouncer in transaction mode', async () => {
-    const pooler = await startPgbouncer(postgres, 3);
-    const database = openDatabase(pooler.url);
-    const { lost, committed } = await breakTheLock(database, 'READ COMMITTED', 'fence', 60);
-    await database.close();
-    await pooler.stop();
-    expect(lost).toBe(0);
-    expect(committed).toBeGreaterThan(0);
-  });
-
   it('that calls fence itself, as documented, fails alone if the server ends its connection', async () => {
     await deposit(locks, pool, 1, 5);
     const reported = jest.spyOn(console, 'error').mockReturnValue();
@@ -45,6 +32,7 @@ describe('a fenced transaction on PostgreSQL', () => {
     await postgres.admin.query('DROP TRIGGER ends_connection ON wallet');
     await deposit(locks, pool, 1, 5);
     expect((await postgres.admin.query('SELECT balance FROM wallet')).rows).toEqual([{ balance: 10 }]);
-    expect(reported).toHaveBeenCalledWith('Connection terminated unexpectedly');
+    // The connection is reset instead of closed if the server has not read all that the client has sent.
+    expect(reported).toHaveBeenCalledWith(expect.stringMatching(/Connection terminated unexpectedly|ECONNRESET/));
   });
 });

@@ -82,11 +82,12 @@ describe('the alert rules', () => {
 
     const tries = async (): Promise<unknown> =>
       Promise.all(Array.from({ length: 20 }, () => locks.tryAcquire('hangs', { site: 'Orders.look' })));
-    // A rate needs two measurements.
-    await tries();
-    await sleep(3_000);
-    await tries();
-    await fires('LocksBusy');
+    // The calls go on until the alert fires, because a rate needs two measurements that differ.
+    await until('LocksBusy fires', async () => {
+      await tries();
+      await sleep(250);
+      return (await prometheus.alerts()).includes('LocksBusy');
+    });
     expect(await prometheus.alerts()).not.toContain('LocksLost');
 
     await redis.admin.flushall();

@@ -1,9 +1,13 @@
 import { setMaxListeners } from 'node:events';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect } from '@jest/globals';
-import { type LockManager, type LockManagerOptions } from '../../../lib/index.js';
+import { type LockManager } from '../../../lib/index.js';
 import { type SeenCommand } from '../../support/redis-commands.js';
 import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+
+/** No renewal is due while a test runs on the real clock. */
+const LEASE_MS = 600_000;
+/** The lease of the tests in virtual time. */
+const VIRTUAL = { virtual: true, leaseMs: 60_000, waitMs: Infinity };
 
 /** The commands are counted on the server. */
 describe('a lock manager on Redis', () => {
@@ -45,9 +49,8 @@ describe('a lock manager on Redis', () => {
   });
 
   it('sends 1 attempt per lease for a hundred waiting callers', async (redis) => {
-    const leaseMs = 4_000;
-    const holder = await connected(redis, { leaseMs });
-    const waiting = await connected(redis, { leaseMs });
+    const holder = await connected(redis, VIRTUAL);
+    const waiting = await connected(redis, VIRTUAL);
     const watch = await redis.watch();
     await holder.acquire('long');
     const aborting = new AbortController();
@@ -59,7 +62,7 @@ describe('a lock manager on Redis', () => {
     const joined = await watch.take();
     expect(joined.sent.flatMap(callsOf).filter((verb) => verb === 'attempt')).toHaveLength(2);
 
-    await sleep(2 * leaseMs);
+    await redis.time.pass(2 * VIRTUAL.leaseMs);
     const idle = await watch.take();
     const calls = idle.sent.flatMap(callsOf);
     const count = (verb: string): number => calls.filter((call) => call === verb).length;
@@ -71,26 +74,25 @@ describe('a lock manager on Redis', () => {
   });
 
   it('sends nothing but renewals for locks that were waited for', async (redis) => {
-    const leaseMs = 6_000;
-    const [first, manager] = [await connected(redis, { leaseMs }), await connected(redis, { leaseMs })];
+    const [first, manager] = [await connected(redis, VIRTUAL), await connected(redis, VIRTUAL)];
     const keys = Array.from({ length: 100 }, (_, index) => `waited for ${index}`);
     const before = await Promise.all(keys.map((key) => first.acquire(key)));
     const waiting = Promise.all(keys.map((key) => manager.acquire(key)));
+    await redis.time.waitForResponses();
     await untilWaiting(first, 1, keys.at(-1));
     await Promise.all(before.map((lock) => lock.release()));
     await waiting;
     const watch = await redis.watch();
-    await sleep(leaseMs / 2);
+    await redis.time.pass(VIRTUAL.leaseMs / 2);
     const { sent } = await watch.take();
     expect(new Set(sent.flatMap(callsOf))).toEqual(new Set(['renew']));
   });
 
   it('sends at most 8 commands to renew a thousand locks', async (redis) => {
-    const leaseMs = 6_000;
-    const manager = await connected(redis, { leaseMs });
+    const manager = await connected(redis, VIRTUAL);
     const locks = await Promise.all(Array.from({ length: 1_000 }, (_, index) => manager.acquire(`held ${index}`)));
     const watch = await redis.watch();
-    await sleep(leaseMs);
+    await redis.time.pass(VIRTUAL.leaseMs);
     const { sent } = await watch.take();
     const calls = sent.flatMap(callsOf);
     expect(new Set(calls)).toEqual(new Set(['renew']));
@@ -102,8 +104,8 @@ describe('a lock manager on Redis', () => {
 });
 
 /** Resolves when a new manager is connected and the server has the script. It has no owner, so it writes no reports. */
-async function connected(redis: OwnRedis, options: Partial<LockManagerOptions> = {}): Promise<LockManager> {
-  const manager = redis.manager({ leaseMs: 20_000, owner: false, commandTimeoutMs: 30_000, drainMs: 0, ...options });
+async function connected(redis: OwnRedis, options: Parameters<OwnRedis['manager']>[0] = {}): Promise<LockManager> {
+  const manager = redis.manager({ leaseMs: LEASE_MS, owner: false, drainMs: 0, ...options });
   // An attempt that may wait also opens the connection for notifications.
   await (await manager.acquire('warm-up')).release();
   return manager;

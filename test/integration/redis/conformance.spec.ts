@@ -1,4 +1,5 @@
 import { startRedisServer } from '../../support/redis-server.js';
+import { ONE_MODE } from '../../support/suites/one-mode.js';
 import { conformanceOnRedis, leastPermissions, type Started } from '../../support/suites/redis-conformance.js';
 
 const start = async (): Promise<Started> => {
@@ -8,5 +9,5 @@ const start = async (): Promise<Started> => {
   return { connection: () => ({ url }), primaries: () => [server.admin], stop: () => server.stop() };
 };
 
-// All modes, because only this spec runs the scripts of all modes in the Lua of Redis itself.
-conformanceOnRedis('one server, with the least permissions', start, { only: /./ });
+// The other modes run in redis-topologies/conformance.spec.ts.
+conformanceOnRedis('one server, with the least permissions', start, { only: ONE_MODE });

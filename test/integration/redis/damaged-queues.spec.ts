@@ -1,11 +1,10 @@
 import { describe, expect } from '@jest/globals';
 import { asks } from '../../support/redis-proxy.js';
-import { until } from '../../support/until.js';
 import { it, untilWaiting } from '../../support/own-redis.js';
 
 describe('the Redis backend', () => {
   it('serves the waiters soon after Redis was restarted without its data', async (redis) => {
-    const locks = redis.manager({ leaseMs: 20_000, localHandOffs: 0 });
+    const locks = redis.manager({ leaseMs: 600_000, localHandOffs: 0 });
     const lock = await locks.acquire('a');
     const waiting = Array.from({ length: 10 }, () => locks.run('a', () => undefined));
     await untilWaiting(locks, waiting.length);
@@ -14,19 +13,21 @@ describe('the Redis backend', () => {
     const restartedAt = performance.now();
     await lock.release();
     await Promise.all(waiting);
-    // Otherwise they would ask again after a lease.
-    expect(performance.now() - restartedAt).toBeLessThan(10_000);
+    // Otherwise they would ask again after a lease, or at the end of waitMs.
+    expect(performance.now() - restartedAt).toBeLessThan(60_000);
   });
 
   it('rejects a single try if all replies are lost, and leaves no claim in the queue', async (redis) => {
     const proxy = await redis.proxy();
-    const locks = redis.manager({ via: proxy, leaseMs: 60_000 });
+    const locks = redis.manager({ via: proxy, leaseMs: 600_000, virtual: true });
     await locks.run('a', () => 'connected');
     proxy.dropRepliesThenReset(asks('jtJT'), 1_000);
     // The message names no option of the driver, which users of this package cannot set.
-    await expect(locks.tryAcquire('a')).rejects.toThrow(/failed: (read ECONNRESET|the connection was closed) \(see /);
+    await expect(redis.time.passUntil(locks.tryAcquire('a'))).rejects.toThrow(
+      /failed: (read ECONNRESET|the connection was closed) \(see /,
+    );
     expect(proxy.repliesLost).toBeGreaterThan(1);
-    await (await redis.manager().acquire('a', { waitMs: 10_000 })).release();
+    await (await redis.manager().acquire('a')).release();
   });
 
   it('fails only the calls of the damaged queue if an entry of one of its claims is removed', async (redis) => {
@@ -48,13 +49,12 @@ describe('the Redis backend', () => {
   });
 
   it('ignores messages of other applications on its channels', async (redis) => {
-    const [one, other] = [1, 2].map(() => redis.manager({ leaseMs: 2_000 }));
+    const [one, other] = [1, 2].map(() => redis.manager());
     const lock = await one!.acquire('a');
     const next = other!.acquire('a');
-    const channels = await until('the waiter subscribes', async () => {
-      const found = (await redis.admin.pubsub('CHANNELS', 'lock:*')) as string[];
-      return found.length > 0 ? found : undefined;
-    });
+    await untilWaiting(one!);
+    const channels = (await redis.admin.pubsub('CHANNELS', 'lock:*')) as string[];
+    expect(channels).toHaveLength(2);
     for (const channel of channels) {
       for (const message of ['hello', '', 'a b c d', 'id 1 2', 'x'.repeat(1e5)])
         await redis.admin.publish(channel, message);

@@ -1,11 +1,9 @@
 import { describe, expect } from '@jest/globals';
-import { freePort } from '../../support/free-port.js';
-import { until } from '../../support/until.js';
-import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+import { CLOSED_PORT, it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
 
 describe('a claim on Redis when a server becomes the primary', () => {
   it('gets a new sequence, above all that were given before, because those may have been granted', async (redis) => {
-    const [first, second, third] = [1, 2, 3].map(() => redis.manager({ leaseMs: 10_000 }));
+    const [first, second, third] = [1, 2, 3].map(() => redis.manager());
     const holder = await first!.acquire('a');
     const waiting = [second!.acquire('a')];
     await untilWaiting(first!);
@@ -57,12 +55,13 @@ describe('a claim on Redis when a server becomes the primary', () => {
   });
 
   it('loses the lock and leaves the queue if the server has it with another sequence', async (redis) => {
-    const lock = await redis.manager({ leaseMs: 4_500 }).acquire('d');
+    const lock = await redis.manager({ leaseMs: 60_000, virtual: true }).acquire('d');
     const queue = 'lock:{0}:queue:d';
     const [sequence, ...claim] = (await redis.admin.get(queue))!.split(' ');
     // Simulates a grant by another server, after which this one took over with an older copy of the queue.
     await redis.admin.set(queue, [BigInt(sequence!) - 1n, ...claim].join(' '), 'KEEPTTL');
-    await until('the holder learns of its loss', () => lock.signal.aborted);
+    // The holder learns of its loss from its next renewal.
+    await redis.time.pass(30_000);
     expect(lock.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'claim-gone' });
     expect(await redis.backend().inspect('d')).toEqual([]);
     expect(await lock.release()).toBe(false);
@@ -70,6 +69,6 @@ describe('a claim on Redis when a server becomes the primary', () => {
 });
 
 async function beginEpoch({ admin }: OwnRedis): Promise<void> {
-  await admin.replicaof('127.0.0.1', await freePort());
+  await admin.replicaof('127.0.0.1', CLOSED_PORT);
   await admin.replicaof('NO', 'ONE');
 }

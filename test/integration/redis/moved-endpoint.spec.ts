@@ -11,7 +11,7 @@ describe('a primary that is replaced behind its address', () => {
     await before.admin.config('SET', 'repl-diskless-sync', 'no');
     const after = await redis.other({ 'repl-diskless-sync': 'no', replicaof: `127.0.0.1 ${before.port}` });
     const address = await redis.proxy();
-    const options = { leaseMs: 5_000, localHandOffs: 0 };
+    const options = { localHandOffs: 0 };
     const mover = redis.manager({ via: address, ...options });
     // An attempt that may wait subscribes.
     await (await mover.acquire('warm')).release();
@@ -28,6 +28,7 @@ describe('a primary that is replaced behind its address', () => {
     const visit = async (name: string, manager: typeof first): Promise<void> => {
       await manager.run('a', async (lock) => {
         order.push(`${name} acquires`);
+        // This gives the other client time to acquire the lock by mistake.
         await sleep(300);
         expect(lock.held).toBe(true);
         order.push(`${name} releases`);

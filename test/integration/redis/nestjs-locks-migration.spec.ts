@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { type LockBackend, LockModule } from 'nestjs-locked';
+import { type LockBackend, LockModule, LockService } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { converted, LocksStorage, lockStoreAt, Stock } from '../../../sample/00-readme/nestjs-locks.js';
 import { Network } from '../../support/world.js';
-import { serve } from '../../support/apps.js';
+import { errorOf, pass, queueOf, serve, stopTime } from '../../support/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
 
@@ -15,6 +15,8 @@ beforeAll(async () => void (redis = await startRedisServer()));
 afterAll(() => redis.stop());
 
 it('the store of docs/moving/nestjs-locks.md registers itself, shows on the dashboard, and keeps a moved method waiting', async () => {
+  // The method waits for two seconds, and the dashboard as long. Neither may run out because Redis is slow.
+  stopTime();
   const imports = [
     LockModule.forRoot({ backend: new RedisBackend({ url: redis.url }) }),
     LockDashboardModule.forRoot(),
@@ -22,7 +24,13 @@ it('the store of docs/moving/nestjs-locks.md registers itself, shows on the dash
   const request = await serve({ imports, providers: [LocksStorage, lockStoreAt(redis.url), Stock] });
   const store = request.app.get(LocksStorage).source!;
   const { fencingToken } = (await store.acquire('stock:7', 'a', 60_000)) as { fencingToken: number };
-  await expect(request.app.get(Stock).count('7')).rejects.toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  const locks = request.app.get(LockService);
+  const queued = new Promise<void>((resolve) => locks.subscribe(({ type }) => type === 'queued' && resolve()));
+  const refused = errorOf(request.app.get(Stock).count('7'));
+  await Promise.race([queued, refused]);
+  await pass(2);
+  expect(await refused).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  await until('the method has left the queue', async () => (await queueOf(locks, 'stock:7')).waiters === 0);
   const headers = { 'content-type': 'application/json', 'sec-fetch-site': 'same-origin' };
   const page = await request('/locks/state', { method: 'POST', headers, body: '{"prefix":"","key":"stock:7"}' });
   expect(await page.json()).toMatchObject({ state: { queue: { holder: { site: '@nestjs/locks' } } } });
@@ -33,20 +41,27 @@ it('the store of docs/moving/nestjs-locks.md registers itself, shows on the dash
 
 it('tokens rise after Redis has lost its data', async () => {
   const store = new NestLocksStore(new RedisBackend({ url: redis.url }));
-  const before = (await store.acquire('k', 'a', 60_000)) as { fencingToken: number };
+  const acquire = (owner: string): Promise<number> =>
+    until('Redis grants the lock', async () => {
+      const result = await store.acquire('k', owner, 600_000);
+      return result.acquired && result.fencingToken;
+    });
+  const before = await acquire('a');
   await redis.restart();
-  const after = (await until('Redis answers', () => store.acquire('k', 'b', 60_000))) as typeof before;
-  expect([after.fencingToken > before.fencingToken, await store.renew('k', 'a', 60_000)]).toEqual([true, false]);
+  const after = await acquire('b');
+  expect([after > before, await store.renew('k', 'a', 60_000)]).toEqual([true, false]);
   await store.onApplicationShutdown();
 });
 
 it('a lock whose release has failed is withdrawn soon', async () => {
+  stopTime();
   const network = new Network(new MemoryBackend());
   const store = new NestLocksStore(network);
   await store.acquire('k', 'a', 600_000);
   network.fate = () => (network.count('withdraw') < 3 ? 'not sent' : 'answered');
   await expect(store.release('k', 'a')).rejects.toMatchObject({ code: 'LOCK_BACKEND' });
-  await until('the key is free', async () => (await network.inspect('k')).length === 0, 30_000);
+  await pass(5);
+  expect(await network.inspect('k')).toEqual([]);
 });
 
 it('the store refuses ZooKeeper', () => {

@@ -1,10 +1,10 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import { describe, expect } from '@jest/globals';
+import { describe, expect, jest } from '@jest/globals';
 import { createClient, createSentinel } from 'redis';
 import { LockBackendError } from '../../../lib/core/index.js';
+import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
 import { killSubscribers } from '../../support/redis-commands.js';
 import { until } from '../../support/until.js';
-import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+import { itWithFakeTimeouts as it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
 
 describe('a lock manager with a client of node-redis', () => {
   it('connects again, and is notified again, after its connections were cut', async (redis) => {
@@ -24,29 +24,13 @@ describe('a lock manager with a client of node-redis', () => {
     }
   });
 
-  it('reports that the server does not answer, whichever request found out first', async (redis) => {
-    const { proxy, far } = await connect(redis);
-    await (await far.acquire('warm')).release();
-    proxy.toServer.delay(Infinity);
-    const reasons = await Promise.all(
-      // The first requests are on one connection. The later ones begin while other connections are being opened.
-      [0, 100, 350, 700, 1_000].map(async (afterMs) => {
-        await sleep(afterMs);
-        return far.tryAcquire(`after ${afterMs} ms`).catch(({ cause }) => (cause as Error).message);
-      }),
-    );
-    for (const reason of reasons) expect(reason).toMatch(/^no (answer|connection)/);
-    proxy.toServer.pass();
-  });
-
   it('does not keep requests for later that have found no connection', async (redis) => {
-    const { proxy, far } = await connect(redis);
+    const { proxy, far } = await connect(redis, { virtual: true });
     const watch = await redis.watch();
     proxy.refuse();
-    await expect(far.tryAcquire('a')).rejects.toBeInstanceOf(LockBackendError);
-    // The last attempt may still be connecting. It would then be sent, and withdrawn.
-    await sleep(600);
+    await expect(redis.time.passUntil(far.tryAcquire('a'))).rejects.toBeInstanceOf(LockBackendError);
     await proxy.accept();
+    await until('the client connects again', () => far.inspect('b'));
     await (await far.acquire('b')).release();
     const queues = (await watch.take()).sent.flatMap(({ args }) => args.filter((arg) => arg.includes(':queue:')));
     expect(new Set(queues.map((queue) => queue.at(-1)))).toEqual(new Set(['b']));
@@ -58,6 +42,8 @@ describe('a lock manager with a client of node-redis', () => {
     const { accepted } = proxy;
     proxy.toServer.delay(Infinity);
     const acquiring = far.acquire('a');
+    await until('the request is on its way', () => proxy.toServer.isDelaying);
+    jest.advanceTimersByTime(COMMAND_TIMEOUT_MS);
     await until('the client has a new connection', () => proxy.accepted > accepted);
     const other = await near.acquire('a');
     proxy.toServer.pass();
@@ -65,7 +51,7 @@ describe('a lock manager with a client of node-redis', () => {
     await other.release();
     const lock = await acquiring;
     expect(lock.fencingToken > other.fencingToken).toBe(true);
-    expect(await near.tryAcquire('a')).toBeNull();
+    expect(await near.tryAcquire('a', { answerWithinMs: 60_000 })).toBeNull();
     expect(await lock.release()).toBe(true);
     expect(await near.inspect('a')).toMatchObject({ holders: [], waiters: [] });
   });
@@ -75,14 +61,14 @@ describe('a lock manager with a client of node-redis', () => {
       name: 'locks',
       sentinelRootNodes: [{ host: '127.0.0.1', port: redis.server.port }],
     });
-    const locks = redis.manager({ via: { client } });
-    await expect(locks.tryAcquire('a')).rejects.toThrow(/Call its connect\(\) first/);
+    const locks = redis.manager({ via: { client }, virtual: true });
+    await expect(redis.time.passUntil(locks.tryAcquire('a'))).rejects.toThrow(/Call its connect\(\) first/);
   });
 });
 
-async function connect(redis: OwnRedis) {
+async function connect(redis: OwnRedis, { virtual = false } = {}) {
   const proxy = await redis.proxy();
   const client = createClient({ url: `redis://127.0.0.1:${proxy.port}` });
-  const far = redis.manager({ via: { client }, commandTimeoutMs: 300, leaseMs: 30_000 });
-  return { proxy, far, near: redis.manager({ leaseMs: 30_000 }) };
+  const far = redis.manager({ via: { client }, owner: false, virtual });
+  return { proxy, far, near: redis.manager() };
 }

@@ -1,25 +1,24 @@
 import { describe, expect } from '@jest/globals';
 import { LockBackendError } from '../../../lib/core/index.js';
-import { until } from '../../support/until.js';
 import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
 
 describe('Redis that is out of memory, and must not evict keys,', () => {
   it('refuses to grant a held lock, which is still renewed and released', async (redis) => {
-    const [first, second] = [redis.manager({ leaseMs: 4_500 }), redis.manager({ leaseMs: 4_500 })];
+    const [first, second] = [redis.manager({ leaseMs: 60_000, virtual: true }), redis.manager({ virtual: true })];
     const lock = await first.acquire('a');
     await runOutOfMemory(redis);
     expect(await second.tryAcquire('a')).toBeNull();
-    await until('the lock is renewed', () => lock.remainingMs < 3_500);
-    await until('the lock is renewed', () => lock.remainingMs > 3_500);
+    await redis.time.pass(90_000);
+    expect(lock.held).toBe(true);
     expect(await lock.release()).toBe(true);
   });
 
   it('hands a lock to the next waiter, and then to the one after it', async (redis) => {
-    const [first, second] = [redis.manager({ leaseMs: 30_000 }), redis.manager({ leaseMs: 30_000 })];
+    const [first, second] = [redis.manager(), redis.manager()];
     const lock = await first.acquire('a');
     const waiting = second.acquire('a');
     await untilWaiting(first);
-    const third = redis.manager({ leaseMs: 30_000 });
+    const third = redis.manager();
     const last = third.acquire('a');
     await untilWaiting(first, 2);
     await runOutOfMemory(redis);
@@ -32,30 +31,31 @@ describe('Redis that is out of memory, and must not evict keys,', () => {
   });
 
   it('grants the lock of a dead process to the next waiter', async (redis) => {
-    const proxy = await redis.proxy();
-    const second = redis.manager({ leaseMs: 3_000 });
-    const dead = await redis.manager({ via: proxy, leaseMs: 2_000 }).acquire('a');
+    const second = redis.manager();
+    const dead = redis.backend().claim({ key: 'a', id: 'dead', maxHolders: 1, leaseMs: 60_000 });
+    await dead.attempt({ enqueue: true });
     const waiting = second.acquire('a');
     await untilWaiting(second);
     await runOutOfMemory(redis);
-    proxy.toServer.blackHole();
+    // The lease becomes short only now, so it cannot expire before the memory is full.
+    expect(await dead.renew(200)).toBe('kept');
     const lock = await waiting;
-    expect(dead.held).toBe(false);
-    proxy.toServer.pass();
+    expect(await dead.renew(200)).toBe('gone');
     expect(await lock.release()).toBe(true);
   });
 
   it('rejects a new claim at once with the reason, and accepts claims when memory is free again', async (redis) => {
-    const [first, second] = [redis.manager(), redis.manager()];
+    const { time } = redis;
+    const [first, second] = [redis.manager({ virtual: true }), redis.manager()];
     await (await second.acquire('b')).release();
     await runOutOfMemory(redis);
     for (const acquire of [() => first.acquire('a'), () => first.tryAcquire('a')]) {
-      const startedAt = performance.now();
-      const error = await acquire().catch((error: unknown) => error);
+      const startedAt = time.clock.now();
+      const error = await time.passUntil(acquire()).catch((error: unknown) => error);
       expect(error).toBeInstanceOf(LockBackendError);
       expect((error as Error).message).toMatch(/"a": .*out of memory/);
-      // It would repeat an attempt that may succeed for 5 s.
-      expect(performance.now() - startedAt).toBeLessThan(4_900);
+      // It would repeat an attempt that may succeed.
+      expect(time.clock.now() - startedAt).toBe(0);
     }
     await redis.admin.config('SET', 'maxmemory', 0);
     expect(await (await first.acquire('a')).release()).toBe(true);

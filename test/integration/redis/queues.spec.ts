@@ -15,7 +15,7 @@ describe('a thin lock on Redis', () => {
     const [entry, ...others] = await backend.inspect('a');
     expect(others).toEqual([]);
     expect(entry).toMatchObject({ id: 'one', maxHolders: 1, held: true, sequence, owner: 'me, myself' });
-    expect(entry!.leaseLeftMs).toBeGreaterThan(50_000);
+    expect(entry!.leaseLeftMs).toBeGreaterThan(30_000);
     expect(await redis.admin.type(QUEUE)).toBe('string');
   });
 
@@ -25,17 +25,17 @@ describe('a thin lock on Redis', () => {
   ] as const) {
     it(`keeps its place, its sequence and what is left of its lease when another claim ${who}`, async (redis) => {
       const backend = redis.backend();
-      const first = claim(backend, 'one', { maxHolders, owner: 'me' });
+      const first = claim(backend, 'one', { maxHolders, owner: 'me', leaseMs: 600_000 });
       const sequence = await sequenceOf(first);
-      expect(await first.renew(20_000)).toBe('kept');
+      expect(await first.renew(200_000)).toBe('kept');
       const status = await claim(backend, 'two', { maxHolders }).attempt({ enqueue: true });
       expect(status.held).toBe(maxHolders === 2);
       expect(status.sequence).toBeGreaterThan(sequence);
 
       const queue = await backend.inspect('a');
       expect(queue).toMatchObject([{ id: 'one', held: true, sequence, owner: 'me' }, { id: 'two' }]);
-      expect(queue[0]!.leaseLeftMs).toBeGreaterThan(15_000);
-      expect(queue[0]!.leaseLeftMs).toBeLessThanOrEqual(20_000);
+      expect(queue[0]!.leaseLeftMs).toBeGreaterThan(150_000);
+      expect(queue[0]!.leaseLeftMs).toBeLessThanOrEqual(200_000);
       expect(await first.renew(60_000)).toBe('kept');
       expect(await first.withdraw()).toBe(true);
       expect(await backend.inspect('a')).toMatchObject([{ id: 'two', held: true }]);

@@ -1,4 +1,4 @@
-import { Agent, request } from 'node:http';
+import { Agent, request, type Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import {
@@ -22,7 +22,8 @@ import { until } from '../../support/until.js';
 import { Log } from '../../support/apps.js';
 
 const CLIENTS = 50;
-const DRAIN_MS = 5_000;
+/** No limit is reached on a slow machine. A shutdown that waits for `drainMs` still fails the test. */
+const LIMITS = { drainMs: 120_000, waitMs: 120_000, leaseMs: 120_000 };
 const ADAPTERS = { Express: () => new ExpressAdapter(), Fastify: () => new FastifyAdapter() };
 
 describe('a replica that is closed while 50 clients keep their connections busy', () => {
@@ -41,7 +42,7 @@ describe('a replica that is closed while 50 clients keep their connections busy'
     private isOpen = true;
 
     async query<T>(statement: () => T): Promise<T> {
-      await sleep(2);
+      await sleep(1);
       if (!this.isOpen) throw new Error('the database is closed');
       return statement();
     }
@@ -64,17 +65,17 @@ describe('a replica that is closed while 50 clients keep their connections busy'
     @Locked((id: string) => `room:${id}`)
     async book(@Param('id') id: string): Promise<void> {
       const bookings = await this.database.query(() => rooms.get(id) ?? 0);
-      await sleep(5);
       await this.database.query(() => rooms.set(id, bookings + 1));
     }
   }
 
   async function replica(adapter: keyof typeof ADAPTERS, forceCloseConnections: boolean): Promise<INestApplication> {
     const backend = new RedisBackend({ url: redis.url, onWarning: () => undefined });
-    const imports = [LockModule.forRoot({ backend, drainMs: DRAIN_MS }), DatabaseModule];
+    const imports = [LockModule.forRoot({ backend, ...LIMITS }), DatabaseModule];
     const metadata = { imports, controllers: [Rooms] };
     const module = await Test.createTestingModule(metadata).setLogger(new Log()).compile();
     const app = module.createNestApplication(ADAPTERS[adapter](), { forceCloseConnections });
+    (app.getHttpServer() as Server).keepAliveTimeout = 0;
     await app.listen(0, '127.0.0.1');
     return app;
   }
@@ -89,13 +90,15 @@ describe('a replica that is closed while 50 clients keep their connections busy'
     async ({ adapter, forceCloseConnections }) => {
       rooms.clear();
       const [leaving, staying] = await Promise.all([1, 2].map(() => replica(adapter, forceCloseConnections)));
-      const proxy = new Proxy([await leaving!.getUrl(), await staying!.getUrl()]);
+      const urls = [await leaving!.getUrl(), await staying!.getUrl()];
+      const proxies = Array.from({ length: CLIENTS }, (_, n) => new Proxy(urls, n));
       const statuses: number[] = [];
       const end = new AbortController();
-      const clients = Array.from({ length: CLIENTS }, async (_, n) => {
+      const clients = proxies.map(async (proxy, n) => {
         while (!end.signal.aborted) statuses.push(await proxy.post(`/rooms/${n % 4}`));
       });
-      await until('the clients are busy', () => statuses.length > 2 * CLIENTS);
+      // The system resets a connection that opens just when the server stops listening, which no server can prevent.
+      await until('each client has a connection to each replica', () => proxies.every(({ answered }) => answered >= 2));
 
       const closedAt = performance.now();
       await leaving!.close();
@@ -104,29 +107,38 @@ describe('a replica that is closed while 50 clients keep their connections busy'
       await until('the other replica serves all clients', () => statuses.length > before + CLIENTS);
       end.abort();
       await Promise.all(clients);
+      for (const proxy of proxies) proxy.close();
       await staying!.close();
-      proxy.close();
 
       expect(statuses.filter((status) => status !== 201)).toEqual([]);
       expect([...rooms.values()].reduce((sum, bookings) => sum + bookings)).toBe(statuses.length);
-      expect(tookMs).toBeLessThan(DRAIN_MS + 3_000);
+      expect(tookMs).toBeLessThan(LIMITS.drainMs / 2);
     },
   );
 });
 
-/** Sends requests to several servers in turn, on connections that it keeps. Skips a server that has not taken a request. */
+/** Sends requests to several servers in turn, on kept connections. Drops a server that has not taken a request. */
 class Proxy {
-  private readonly agent = new Agent({ keepAlive: true });
-  private sent = 0;
+  answered = 0;
+  private readonly agent = new Agent({ keepAlive: true, maxSockets: 1 });
 
-  constructor(private readonly urls: readonly string[]) {}
+  constructor(
+    private urls: readonly string[],
+    private turn: number,
+  ) {}
 
   async post(path: string): Promise<number> {
-    for (;;) {
-      const url = this.urls[(this.sent += 1) % this.urls.length]!;
+    while (this.urls.length > 0) {
+      const url = this.urls[(this.turn += 1) % this.urls.length]!;
       const status = await this.ask(url + path);
-      if (status !== undefined) return status;
+      if (status !== undefined) {
+        this.answered += 1;
+        return status;
+      }
+      // Another process may get the port of that server.
+      this.urls = this.urls.filter((each) => each !== url);
     }
+    throw new Error('no server has taken the request');
   }
 
   close(): void {

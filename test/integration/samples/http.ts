@@ -4,7 +4,17 @@ export interface Answer {
   readonly headers: Headers;
 }
 
-/** Sends a request with an optional JSON body, and returns the JSON response. Rejects after 30 s. */
+/**
+ * Sends a request on a connection of its own, because a server may close an idle one just when it is reused. Rejects
+ * after two minutes.
+ */
+export function fetchOnce(url: string, init: RequestInit = {}): Promise<Response> {
+  const headers = new Headers(init.headers);
+  headers.set('connection', 'close');
+  return fetch(url, { ...init, headers, signal: AbortSignal.timeout(120_000) });
+}
+
+/** Sends a request with an optional JSON body, and returns the JSON response. */
 export async function send(
   method: string,
   url: string,
@@ -15,7 +25,7 @@ export async function send(
     body: JSON.stringify(content),
     headers: { 'content-type': 'application/json', ...headers },
   };
-  const response = await fetch(url, { method, signal: AbortSignal.timeout(30_000), headers, ...json });
+  const response = await fetchOnce(url, { method, headers, ...json });
   const text = await response.text();
   return { status: response.status, body: text === '' ? undefined : JSON.parse(text), headers: response.headers };
 }

@@ -9,6 +9,8 @@ export abstract class LocalServer {
   protected abstract handle(request: IncomingMessage, response: ServerResponse): void | Promise<void>;
 
   async start(): Promise<this> {
+    // Idle connections stay open, because a sample may reuse one just when the server would close it.
+    this.server.keepAliveTimeout = 0;
     await once(this.server.listen(0, '127.0.0.1'), 'listening');
     return this;
   }

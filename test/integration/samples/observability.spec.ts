@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
-import { type Answer, send } from './http.js';
+import { type Answer, fetchOnce, send } from './http.js';
 import { SampleProcess } from './sample-process.js';
 
 const DASHBOARD = join(import.meta.dirname, '../../../sample/08-observability/grafana-dashboard.json');
@@ -22,6 +22,8 @@ describe('sample 08-observability', () => {
   beforeAll(async () => {
     redis = await startRedisServer();
     sample = await SampleProcess.start('08-observability', { REDIS_URL: redis.url });
+    // The sample waits only 100 ms for a lock, which is too short for its first connection.
+    await until('the sample has connected', async () => String(await redis.admin.client('LIST')).includes(' cmd=eval'));
   });
   afterAll(async () => {
     await sample?.stop();
@@ -29,18 +31,20 @@ describe('sample 08-observability', () => {
   });
 
   it('exports metrics that match the responses and the events', async () => {
-    const shipments = ['1', '2', '3', '3', '3'].map((id) => send('POST', `${sample.url}/orders/${id}/shipment`));
-    const statuses = (await Promise.all(shipments)).map(({ status }) => status);
+    const first = await slowShipment('3', 3_000);
+    const others = ['3', '3', '1', '2'].map((id) => send('POST', `${sample.url}/orders/${id}/shipment`));
+    const statuses = (await Promise.all([first.answer, ...others])).map(({ status }) => status);
     expect(statuses.toSorted()).toEqual([201, 201, 201, 423, 423]);
 
     const site = { lock_site: 'Orders.ship', lock_service: 'default', lock_system: 'redis' };
     const busy = { ...site, error_type: 'busy' };
+    await until('all locks are released', async () => (await happened('lock_held')) === 0);
     const series = await scrape();
     expect(total(series, 'lock_wait_duration_count', site)).toBe(5);
     expect(total(series, 'lock_wait_duration_count', busy)).toBe(2);
     expect(total(series, 'lock_unavailable_total', busy)).toBe(2);
     expect(total(series, 'lock_hold_duration_count', site)).toBe(3);
-    expect(total(series, 'lock_hold_duration_sum', site)).toBeGreaterThan(1.4);
+    expect(total(series, 'lock_hold_duration_sum', site)).toBeGreaterThan(3.9);
     await agreesWithEvents();
   });
 
@@ -109,7 +113,7 @@ describe('sample 08-observability', () => {
   }
 
   async function scrape(): Promise<readonly Series[]> {
-    const response = await fetch(`${sample.url}/metrics`, { signal: AbortSignal.timeout(30_000) });
+    const response = await fetchOnce(`${sample.url}/metrics`);
     const lines = (await response.text()).split('\n').filter((line) => line.startsWith('lock_'));
     return lines.map((line) => {
       const [, name, labels, value] = /^(\w+)\{(.*)\} (\S+)/.exec(line)!;

@@ -121,7 +121,8 @@ describe('sample 10-leader with two replicas', () => {
     const [other] = replicas.filter((replica) => replica !== leader);
     expect(other!.lines).toEqual(['ready']);
     await leader.stop();
-    expect(leader.lines.at(-1)).toBe('no longer leads');
+    // The output of a process may arrive after its end.
+    await until('the leader has stepped down', () => leader.lines.at(-1) === 'no longer leads');
     await until('the other one sends', () => sends(other!));
   });
 });

@@ -12,7 +12,7 @@ export class SampleProcess extends OwnProcess {
   ) {
     // No colours, and a free port.
     const common = { NO_COLOR: '1', PORT: '0' };
-    super(join(import.meta.dirname, `../../sample/${name}/main.ts`), [], { env: { ...common, ...env }, imports });
+    super(join(import.meta.dirname, `../../../sample/${name}/main.ts`), [], { env: { ...common, ...env }, imports });
   }
 
   /** Starts a sample. Resolves when it has printed that it is ready. */

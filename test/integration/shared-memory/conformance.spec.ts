@@ -2,7 +2,6 @@ import { CasBackend } from '../../../lib/cas/index.js';
 import { SharedMemoryStore } from '../../../lib/cas/shared-memory/index.js';
 import { describeBackendConformance } from '../../../lib/conformance/index.js';
 import { keysOf } from '../../support/memory.fixture.js';
-import { paced } from '../../support/paced.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 
 // Runs in real time, because threads can notify each other only there. Each client has a store of its own on the shared
@@ -13,7 +12,7 @@ describeBackendConformance(
     name: 'compare-and-swap in shared memory',
     connect: () => new CasBackend({ store: new SharedMemoryStore({ buffer }) }),
     residue: () => keysOf({ list: () => new SharedMemoryStore({ buffer }).list('') }),
-    leaseMs: paced(200),
+    leaseMs: 200,
   },
   { only: ONE_MODE },
 );

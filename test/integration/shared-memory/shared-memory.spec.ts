@@ -28,7 +28,7 @@ describe('worker threads', () => {
   }
 
   it('go through a hundred thousand critical sections each, and lose no update', async () => {
-    const plan = { callers: 64, localHandOffs: 1_023, leaseMs: 10_000, forMs: 110_000, sections: 100_000 };
+    const plan = { callers: 64, localHandOffs: 1_023, leaseMs: 10_000, forMs: Infinity, sections: 100_000 };
     const { counter, done } = await run(plan);
     expect(done).toEqual(Array.from({ length: THREADS }, () => 100_000));
     expect(counter).toBe(800_000);
@@ -36,7 +36,7 @@ describe('worker threads', () => {
   });
 
   it('all get their share if the queue orders all callers of all threads', async () => {
-    const { done } = await run({ callers: 1, localHandOffs: 0, leaseMs: 10_000, forMs: 12_000, sections: 100_000 });
+    const { done } = await run({ callers: 1, localHandOffs: 0, leaseMs: 10_000, forMs: 10_000, sections: 100_000 });
     const fair = done.reduce((sum, each) => sum + each) / THREADS;
     expect(fair).toBeGreaterThan(10);
     expect(Math.min(...done)).toBeGreaterThan(fair / 4);
@@ -57,7 +57,7 @@ describe('worker threads', () => {
   });
 
   it('acquire the lock of a terminated thread when its lease has ended', async () => {
-    const plan = { callers: 2, localHandOffs: 16, leaseMs: 1_000, forMs: 6_000, sections: 50, afterDeath: true };
+    const plan = { callers: 2, localHandOffs: 16, leaseMs: 10_000, forMs: Infinity, sections: 50, deadLeaseMs: 1_000 };
     const { done, tookMs } = await run(plan);
     expect(done).toEqual(Array.from({ length: THREADS }, () => 50));
     expect(tookMs).toBeGreaterThan(990);

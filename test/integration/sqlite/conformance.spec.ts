@@ -6,7 +6,6 @@ import { CasBackend } from '../../../lib/cas/index.js';
 import { SqliteStore } from '../../../lib/cas/sqlite/index.js';
 import { describeBackendConformance } from '../../../lib/conformance/index.js';
 import { keysOf } from '../../support/memory.fixture.js';
-import { paced } from '../../support/paced.js';
 import { describeWithSqlite } from '../../support/sqlite-node.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 
@@ -24,7 +23,7 @@ describeWithSqlite(import.meta.filename, 'SQLite', () => {
       name: 'compare-and-swap on SQLite',
       connect: () => new CasBackend({ store: new SqliteStore({ file }) }),
       residue: () => keysOf({ list: () => observer.list('') }),
-      leaseMs: paced(800),
+      leaseMs: 800,
     },
     { it: it.concurrent, only: ONE_MODE },
   );

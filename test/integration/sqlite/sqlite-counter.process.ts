@@ -11,11 +11,12 @@ export interface Counting {
   /** File of the number. */
   readonly counter: string;
   readonly times: number;
+  readonly leaseMs: number;
 }
 
-const { file, counter, times } = JSON.parse(process.argv[2]!) as Counting;
+const { file, counter, times, leaseMs } = JSON.parse(process.argv[2]!) as Counting;
 const backend = new CasBackend({ store: new SqliteStore({ file }) });
-const manager = new LockManager({ backend, waitMs: 30_000, leaseMs: 1_000, localHandOffs: 0 });
+const manager = new LockManager({ backend, waitMs: 120_000, leaseMs, localHandOffs: 0 });
 
 process.on('disconnect', () => process.exit());
 for (let added = 0; added < times; added += 1) {

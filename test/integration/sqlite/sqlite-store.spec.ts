@@ -111,21 +111,22 @@ describeWithSqlite(import.meta.filename, 'SqliteStore', () => {
     it('lose no update of a counter, even if one of them is killed', async () => {
       const [file, counter] = [newFile(), join(folder, 'counter')];
       writeFileSync(counter, '0');
-      const start = (times: number): ChildProcess => {
-        const counting: Counting = { file, counter, times };
+      const start = (times: number, leaseMs = 30_000): ChildProcess => {
+        const counting: Counting = { file, counter, times, leaseMs };
         const execArgv = ['--import', join(import.meta.dirname, '../../support/typescript.mjs')];
         return fork(join(import.meta.dirname, 'sqlite-counter.process.ts'), [JSON.stringify(counting)], { execArgv });
       };
       const seen: number[] = [];
-      const victim = start(1_000);
+      // Only its lease is short, because the others have to wait until it expires.
+      const victim = start(1_000, 3_000);
       const others = [start(60), start(60), start(60)];
       for (const child of [victim, ...others]) child.on('message', (count) => seen.push(Number(count)));
-      const ends = others.map((child) => once(child, 'exit'));
+      // Unlike `exit`, `close` comes after the last message.
+      const ends = [victim, ...others].map((child) => once(child, 'close'));
       let killedAfter = 0;
       victim.on('message', () => (killedAfter += 1) === 20 && victim.kill('SIGKILL'));
       try {
-        expect(await Promise.all(ends)).toEqual(others.map(() => [0, null]));
-        expect(victim.signalCode).toBe('SIGKILL');
+        expect(await Promise.all(ends)).toEqual([[null, 'SIGKILL'], ...others.map(() => [0, null])]);
         // The victim may have added once more without reporting it.
         const count = Number(readFileSync(counter, 'utf8'));
         expect(new Set(seen).size).toBe(seen.length);

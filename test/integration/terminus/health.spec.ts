@@ -171,7 +171,7 @@ describe('LockHealthIndicator on Redis', () => {
 
   it('reports down if Redis answers reads and rejects writes', async () => {
     redis = await startRedisServer();
-    const app = await start(application(new RedisBackend({ url: redis.url })));
+    const app = await start(application(new RedisBackend({ url: redis.url, commandTimeoutMs: 30_000 })));
     const { locks: up } = await app.get(LockHealthIndicator).pingCheck('locks', { timeoutMs: 60_000 });
     expect(up.status).toBe('up');
     await redis.admin.config('SET', 'maxmemory', '1');

@@ -89,7 +89,7 @@ beforeAll(() => {
     installed.write(name, transformFileSync(file, { jsc }).code);
   }
   installed.copy(join(import.meta.dirname, 'orms.mjs'), 'orms.mjs');
-}, 300_000);
+});
 afterAll(() => installed.remove());
 
 it('each ORM on PostgreSQL loses no deposit, and a lock inside an open transaction is rejected', async () => {
@@ -102,7 +102,7 @@ it('each ORM on PostgreSQL loses no deposit, and a lock inside an open transacti
   } finally {
     await server.stop();
   }
-}, 180_000);
+});
 
 it('each ORM on MariaDB loses no deposit, and a lock inside an open transaction is rejected', async () => {
   const server = await startMariaDb();
@@ -114,4 +114,4 @@ it('each ORM on MariaDB loses no deposit, and a lock inside an open transaction 
   } finally {
     await server.stop();
   }
-}, 180_000);
+});

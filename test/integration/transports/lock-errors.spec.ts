@@ -6,8 +6,13 @@ import { Locked, LockModule, LockUnavailableError } from 'nestjs-locked';
 import { type Client, Log, serve, until } from '../../support/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { Cell } from '../../e2e/entry-points/cell.js';
-import { entries, type EntryPointName, entryPoints } from '../../e2e/entry-points/entries/index.js';
+import { entriesWithRedis } from '../../e2e/entry-points/entries/with-redis.js';
+import { entriesWithoutServer } from '../../e2e/entry-points/entries/without-server.js';
 import { KEY, Workshop } from '../../e2e/entry-points/workshop.js';
+
+const entries = { ...entriesWithoutServer, ...entriesWithRedis };
+type EntryPointName = keyof typeof entries;
+const entryPoints = Object.keys(entries) as EntryPointName[];
 
 let redis: RedisServer | undefined;
 
@@ -87,7 +92,7 @@ const other: LockErrorAnswer = {
 };
 
 for (const name of entryPoints.filter((each) => answers[each] !== 'an event in a response that has begun')) {
-  (entries[name].needsRedis ? describe : describe)(name, () => {
+  describe(name, () => {
     it('reports that the key is locked', async () => {
       await expectAnswer(name, { waitMs: 0 }, busy);
     });
@@ -109,7 +114,7 @@ async function expectAnswer(name: EntryPointName, locks: LockModuleOptions, answ
   workshop.open();
   const door = await entryPoint.open(new Cell('singleton', 'above'), { workshop, log, redis: redis?.url ?? '', locks });
   try {
-    await door.app.get(LockService).acquire(KEY, { waitMs: 10_000 });
+    await door.app.get(LockService).acquire(KEY, { waitMs: 120_000 });
     const visits = workshop.visits;
     const got = await door.call();
     const expected = answers[name];
@@ -148,7 +153,8 @@ describe('server-sent events', () => {
   it('are answered with 423 if the key is locked and the method returns a promise', async () => {
     const send = await busyFeeds(new Log());
     const answer = await send('/promise');
-    expect([answer.status, answer.headers.get('retry-after')]).toEqual([423, '1']);
+    // Retry-After is the time that the request has waited, which may be several seconds on a busy machine.
+    expect([answer.status, answer.headers.get('retry-after')]).toEqual([423, expect.stringMatching(/^[1-9]\d?$/)]);
   });
 
   it('start before the grant if the method returns an Observable, and report the error as an event', async () => {

@@ -1,9 +1,9 @@
 import { startZooKeeperEnsemble } from '../../support/zookeeper-ensemble.js';
-import { conformanceOnZooKeeper, DELETES_QUEUES_OFTEN } from '../../support/suites/zookeeper-conformance.js';
+import { CONFORMANCE_SERVER, conformanceOnZooKeeper } from '../../support/suites/zookeeper-conformance.js';
 
 conformanceOnZooKeeper('an ensemble', async () => {
   // A busy machine must not cause an election.
-  const config = { syncLimit: 50 };
-  const ensemble = await startZooKeeperEnsemble({ config, properties: DELETES_QUEUES_OFTEN });
+  const config = { ...CONFORMANCE_SERVER.config, syncLimit: 50 };
+  const ensemble = await startZooKeeperEnsemble({ ...CONFORMANCE_SERVER, config });
   return { servers: ensemble.servers, stop: () => ensemble.stop() };
 });

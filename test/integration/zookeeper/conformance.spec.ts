@@ -1,7 +1,7 @@
 import { startZooKeeperServer } from '../../support/zookeeper-server.js';
-import { conformanceOnZooKeeper, DELETES_QUEUES_OFTEN } from '../../support/suites/zookeeper-conformance.js';
+import { CONFORMANCE_SERVER, conformanceOnZooKeeper } from '../../support/suites/zookeeper-conformance.js';
 
 conformanceOnZooKeeper('one server', async () => {
-  const server = await startZooKeeperServer({ properties: DELETES_QUEUES_OFTEN });
+  const server = await startZooKeeperServer(CONFORMANCE_SERVER);
   return { servers: [server], stop: () => server.stop() };
 });

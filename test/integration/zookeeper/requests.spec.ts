@@ -9,10 +9,16 @@ import { OwnZooKeeper } from '../../support/own-zookeeper.js';
 
 /** Long, so that there are few heartbeats. */
 const SESSION_MS = 600_000;
-/** Its timers are late, so that the checks for unused queues are not counted on a busy machine. */
+const SLOWDOWN = 100;
+/**
+ * This clock runs slowly, so that a test is over before the backend checks for unused queues or replaces an idle
+ * connection. Both would send requests that the test counts.
+ */
 const clock: SessionClock = {
   ...systemTime.clock,
-  alarm: (delayMs, ring) => systemTime.clock.alarm(10 * delayMs, ring),
+  now: () => systemTime.clock.now() / SLOWDOWN,
+  uptime: () => systemTime.clock.uptime() / SLOWDOWN,
+  alarm: (delayMs, ring) => systemTime.clock.alarm(SLOWDOWN * delayMs, ring),
 };
 
 /** A client whose requests are counted. */
@@ -26,7 +32,11 @@ interface Counted {
 
 describe('the ZooKeeper backend', () => {
   const clients: Counted[] = [];
-  const zooKeeper = new OwnZooKeeper();
+  const zooKeeper = new OwnZooKeeper({
+    config: { maxSessionTimeout: SESSION_MS },
+    // The server must not delete an empty queue that a test has prepared.
+    properties: { 'znode.container.checkIntervalMs': 3_600_000 },
+  });
   afterEach(async () => {
     for (const { backend, proxy } of clients.splice(0)) await backend.close!().finally(() => proxy.close());
   });
@@ -83,6 +93,8 @@ describe('the ZooKeeper backend', () => {
     // Each has read the queue once, and watches its own node and one ahead of it.
     const reads = ({ requests }: Counted): number => requests.filter((name) => name === 'getChildren2').length;
     await until('all waiters watch', () => others.every((each) => reads(each) >= 3));
+    // The proxy counts a request before the server executes it. The answer to a later one shows that the watch is set.
+    for (const { backend } of others) await backend.inspect('nothing');
     const readsAtHandOff: number[] = [];
     let holding = first;
     for (const [n, claim] of claims.entries()) {

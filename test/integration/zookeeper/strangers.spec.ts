@@ -1,10 +1,14 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockConfigError } from '../../../lib/core/index.js';
+import { type OwnedLock } from '../../../lib/core/lock.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { until } from '../../support/until.js';
 import { ZooKeeperStranger } from '../../support/zookeeper-stranger.js';
 import { OwnZooKeeper } from '../../support/own-zookeeper.js';
+
+/** Gives a call that does not wait for a lock enough time for the answer of a slow server. */
+const PATIENT = { answerWithinMs: 60_000 };
 
 describe('another client on the same ZooKeeper', () => {
   const zooKeeper = new OwnZooKeeper();
@@ -35,10 +39,12 @@ describe('another client on the same ZooKeeper', () => {
   it('removes the node of a holder that has no connection: the holder learns of its loss when it has one again', async () => {
     const proxy = await TcpProxy.start(zooKeeper.server.port);
     try {
-      const holder = zooKeeper.manager({ connect: `127.0.0.1:${proxy.port}`, sessionTimeoutMs: 12_000 });
+      const holder = zooKeeper.manager({ connect: `127.0.0.1:${proxy.port}`, sessionTimeoutMs: 20_000 });
       const lock = await holder.acquire('cut off');
       let renewals = 0;
       holder.subscribe(({ type }) => void (renewals += Number(type === 'renewed')));
+      // This renews the lock now, so that the test need not wait for a part of the long lease.
+      await (lock as OwnedLock).confirmed();
       await until('the node is watched instead of read', () => renewals >= 1);
       proxy.close();
       const queue = '/nestjs-locked/cut%20off';
@@ -61,7 +67,7 @@ describe('another client on the same ZooKeeper', () => {
     await first.release();
     const lock = await manager.acquire('foreign');
     expect(await manager.inspect('foreign')).toMatchObject({ holders: [{}], waiters: [] });
-    expect(await manager.tryAcquire('foreign')).toBeNull();
+    expect(await manager.tryAcquire('foreign', PATIENT)).toBeNull();
     expect(await lock.release()).toBe(true);
   });
 
@@ -75,7 +81,7 @@ describe('another client on the same ZooKeeper', () => {
       await expect(stranger.make('/app/its/locks/b')).rejects.toThrow('(-102)');
 
       const outside = zooKeeper.manager({ root: '/elsewhere' });
-      const error = await outside.tryAcquire('a').catch((each: unknown) => each);
+      const error = await outside.tryAcquire('a', PATIENT).catch((each: unknown) => each);
       expect(error).toBeInstanceOf(LockConfigError);
       expect(String(error)).toMatch(/does not permit access below \/elsewhere/);
     } finally {

@@ -50,7 +50,7 @@ describe('a rolling deploy', () => {
     cpSync(join(import.meta.dirname, 'code'), installed.folder, { recursive: true });
     installed.write('tsconfig.json', JSON.stringify({ compilerOptions: COMPILER_OPTIONS, exclude: ['dist'] }));
     installed.run('node_modules/typescript/bin/tsc');
-  }, 300_000);
+  });
   afterAll(() => installed.remove());
 
   it.concurrent.each([

@@ -25,8 +25,7 @@ export interface Changes extends Partial<Pick<LockBackend, 'list' | 'evict' | 'p
 export type Mistake = (store: MemoryBackend, clock: IdleClock) => Changes;
 
 /** Creates a correct backend with one mistake, in virtual time. */
-export function brokenFixture(name: string, mistake: Mistake): BackendFixture {
-  const clock = new IdleClock();
+export function brokenFixture(name: string, mistake: Mistake, clock = new IdleClock()): BackendFixture {
   const store = new MemoryBackend({ clock, expires: true });
   const { request = (same) => same, claim, status, inspect, ...methods } = mistake(store, clock);
   const keyOf = (key: string): string => request({ key, id: '', maxHolders: 1, leaseMs: 1 }).key;

@@ -1,6 +1,6 @@
-import jestRunner from 'jest-runner';
+import TestRunner from 'jest-runner';
 
 /** Runs the test files of its project one at a time. Jest starts one runner after the other, so no other file runs. */
-export default class SerialRunner extends jestRunner.default {
+export default class SerialRunner extends TestRunner {
   isSerial = true;
 }

@@ -47,7 +47,8 @@ export function testValues(open: () => readonly [CasStore, CasStore]): void {
 
 /** Waits until the store receives changes, and so no longer calls the watcher without one. Returns the calls so far. */
 export async function settledCalls(seen: { readonly calls: number }): Promise<number> {
-  for (let before = -1; before !== seen.calls || before === 0; await sleep(300)) before = seen.calls;
+  // A store that polls does so every 100 ms. Its timer is due before this one, however late both of them run.
+  for (let before = -1; before !== seen.calls || before === 0; await sleep(150)) before = seen.calls;
   return seen.calls;
 }
 
@@ -63,17 +64,20 @@ export function testChanges(open: () => Promise<Watching>): void {
   it('are reported once to the watchers of their key only, on one connection that is replaced when it is lost', async () => {
     const { store, writer, cut } = await open();
     let version = await versionOf(writer.write('watched', A, null));
-    const [seen, other] = [watched(store, 'watched'), watched(store, 'other')];
+    let lastVersion = await versionOf(writer.write('last', A, null));
+    const [seen, other, last] = [watched(store, 'watched'), watched(store, 'other'), watched(store, 'last')];
     for (let index = 0; index < 50; index += 1) watched(store, `key ${index}`);
     for (let round = 0; round < 2; round += 1) {
       const before = await settledCalls(other);
-      const { calls } = seen;
+      const [calls, lastCalls] = [seen.calls, last.calls];
       // A write with a conflict changes nothing, so it is not reported.
       await writer.write('watched', A, version - 1n);
       await writer.write(`else ${round}`, B, await versionOf(writer.write(`else ${round}`, A, null)));
       for (const next of [A, B, A]) version = await versionOf(writer.write('watched', next, version));
-      await until('the watcher is called', () => seen.calls >= calls + 3);
-      expect([await settledCalls(seen), other.calls]).toEqual([calls + 3, before]);
+      // Changes arrive in order, so no other one follows this one.
+      lastVersion = await versionOf(writer.write('last', B, lastVersion));
+      await until('the last change is reported', () => last.calls > lastCalls);
+      expect([seen.calls, other.calls]).toEqual([calls + 3, before]);
       await cut();
       // All watchers are called, because changes may have been missed meanwhile.
       await until('the other watcher is called', () => other.calls > before);

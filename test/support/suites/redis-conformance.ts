@@ -4,7 +4,6 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { RedisBackend, type RedisConnection } from '../../../lib/redis/index.js';
 import { describeBackendConformance } from '../../../lib/conformance/index.js';
-import { paced } from '../paced.js';
 import { lanes } from '../lanes.js';
 
 /** The servers of one topology, and how a client connects to them. */
@@ -35,13 +34,12 @@ export function conformanceOnRedis(
       {
         name: `redis, ${name}`,
         connect: () =>
-          // A new client of a Cluster connects to all nodes. A busy machine can need more than the default for that.
-          new RedisBackend({ ...started.connection(), commandTimeoutMs: 5_000, onWarning: () => undefined }),
+          // No case wants a command to time out, and a busy machine can need more than the default.
+          new RedisBackend({ ...started.connection(), commandTimeoutMs: 30_000, onWarning: () => undefined }),
         residue: async () => {
           const keys = await Promise.all(started.primaries().map((primary) => primary.keys('*')));
           return keys.flat().filter((key) => !key.endsWith('}:last')).length;
         },
-        leaseMs: paced(600),
       },
       { it: (title, run) => it.concurrent(title, () => inLane(run)), only },
     );

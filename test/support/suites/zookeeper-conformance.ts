@@ -2,17 +2,25 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type LockBackend } from '../../../lib/core/backend.js';
 import { describeBackendConformance } from '../../../lib/conformance/index.js';
 import { ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
+import { until } from '../until.js';
 import { ZooKeeperProxies } from '../zookeeper-proxies.js';
-import { type ZooKeeperServer } from '../zookeeper-server.js';
-import { paced } from '../paced.js';
+import { type ZooKeeperServer, type ZooKeeperServerOptions } from '../zookeeper-server.js';
 import { ONE_MODE } from './one-mode.js';
 
-const SESSION_MS = paced(1_600);
+/** The session timeout of a client is the lease that its case needs, within these limits. */
+const SESSION_MS = { shortest: 1_600, longest: 20_000 };
 
-/**
- * A server with this property deletes empty queues every 200 ms, so that claims often join one that is being deleted.
- */
-export const DELETES_QUEUES_OFTEN = { 'znode.container.checkIntervalMs': 200 };
+/** The options of the servers for the suite. */
+export const CONFORMANCE_SERVER = {
+  // No case restarts a server, so a write need not wait for the disk.
+  config: { maxSessionTimeout: SESSION_MS.longest, forceSync: 'no' },
+  properties: {
+    // The server deletes empty queues every 200 ms, so that claims often join one that is being deleted.
+    'znode.container.checkIntervalMs': 200,
+    // A session may end after it has created a queue and before it has joined it.
+    'znode.container.maxNeverUsedIntervalMs': 5_000,
+  },
+} satisfies ZooKeeperServerOptions;
 
 interface Started {
   readonly servers: readonly ZooKeeperServer[];
@@ -26,12 +34,16 @@ export function conformanceOnZooKeeper(name: string, start: () => Promise<Starte
     let proxies: ZooKeeperProxies;
     let started: Started;
     let empty: number;
+    const countNodes = (): Promise<number> =>
+      until('the server answers', () => started.servers[0]!.fact('zk_znode_count'));
     beforeAll(async () => {
       proxies = new ZooKeeperProxies();
       started = await start();
-      empty = await started.servers[0]!.fact('zk_znode_count');
+      empty = await countNodes();
     });
     afterAll(async () => {
+      // A lock manager stops waiting for its backend after a while, so a session may still be closing.
+      await Promise.all([...ports.keys()].map((backend) => backend.close!()));
       await proxies.stop();
       await started.stop();
     });
@@ -39,10 +51,15 @@ export function conformanceOnZooKeeper(name: string, start: () => Promise<Starte
     describeBackendConformance(
       {
         name: `zookeeper, ${name}`,
-        connect: async () => {
-          const own = await Promise.all(started.servers.map(({ port }) => proxies.open(port)));
+        connect: async ({ leaseMs }) => {
+          const sessionTimeoutMs = Math.min(Math.max(leaseMs, SESSION_MS.shortest), SESSION_MS.longest);
+          // The suite silences only clients whose session is to expire, so the others need no proxy.
+          const needsProxy = sessionTimeoutMs === SESSION_MS.shortest;
+          const own = await Promise.all(
+            started.servers.map(async ({ port }) => (needsProxy ? proxies.open(port) : port)),
+          );
           const connect = own.map((port) => `127.0.0.1:${port}`).join(',');
-          const backend = new ZooKeeperBackend({ connect, sessionTimeoutMs: SESSION_MS });
+          const backend = new ZooKeeperBackend({ connect, sessionTimeoutMs });
           ports.set(backend, own);
           return backend;
         },
@@ -52,8 +69,7 @@ export function conformanceOnZooKeeper(name: string, start: () => Promise<Starte
           return async () => void (await Promise.all(own.map((port) => proxies.turn(port, 'pass'))));
         },
         // The root node is created once and stays.
-        residue: async () => Math.max(0, (await started.servers[0]!.fact('zk_znode_count')) - empty - 1),
-        leaseMs: paced(500),
+        residue: async () => Math.max(0, (await countNodes()) - empty - 1),
       },
       { it: it.concurrent, only: ONE_MODE },
     );

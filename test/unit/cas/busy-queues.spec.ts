@@ -1,22 +1,31 @@
-import { describe, expect, it } from '@jest/globals';
+import { beforeEach, describe, expect, it } from '@jest/globals';
 import { EtcdStore, type EtcdStoreOptions } from '../../../lib/cas/etcd/index.js';
 import { CasBackend, type CasBackendOptions, type CasStore, MemoryStore } from '../../../lib/cas/index.js';
 import { PostgresStore, type PostgresStoreOptions } from '../../../lib/cas/postgres/index.js';
 import { SharedMemoryStore, type SharedMemoryStoreOptions } from '../../../lib/cas/shared-memory/index.js';
-import { type BackendClaim, type Clock, LockManager } from '../../../lib/core/index.js';
+import { type BackendClaim, type Clock, LockManager, type Random } from '../../../lib/core/index.js';
 import { systemClock } from '../../../lib/core/clock.js';
 import { NotSentError } from '../../../lib/core/errors.js';
+import { createSeededRandom } from '../../support/seeded-random.js';
 import { settled, VirtualClock } from '../../support/virtual-clock.js';
-import { GatedStore } from './gated-store.js';
+import { createAgelessStore, GatedStore } from './gated-store.js';
 
 const enqueue = { enqueue: true };
+
+let random: Random;
+beforeEach(() => {
+  random = createSeededRandom();
+});
 
 describe('a hundred processes that wait for one key', () => {
   it('need a few calls each while it is held, and are all served', async () => {
     const clock = new VirtualClock();
-    const store = new GatedStore(new MemoryStore());
+    const store = new GatedStore();
     const managers = Array.from({ length: 100 }, () => {
-      return new LockManager({ backend: new CasBackend({ store }, { clock }), waitMs: 60_000 }, { clock });
+      return new LockManager(
+        { backend: new CasBackend({ store }, { clock, random }), waitMs: 60_000 },
+        { clock, random },
+      );
     });
     const first = await managers[0]!.acquire('k');
     let served = 0;
@@ -38,13 +47,13 @@ describe('a store without notifications', () => {
   function manager(clock: VirtualClock, store: CasStore): LockManager {
     const { read, write } = store;
     const silent: CasStore = { name: 'silent', read: read.bind(store), write: write.bind(store) };
-    const backend = new CasBackend({ store: silent }, { clock });
-    return new LockManager({ backend, localHandOffs: 0, waitMs: 60_000 }, { clock });
+    const backend = new CasBackend({ store: silent }, { clock, random });
+    return new LockManager({ backend, localHandOffs: 0, waitMs: 60_000 }, { clock, random });
   }
 
   it('delays no waiter whose turn comes with a release of its own process', async () => {
     const clock = new VirtualClock();
-    const locks = manager(clock, new MemoryStore());
+    const locks = manager(clock, createAgelessStore());
     let served = 0;
     const callers = Array.from({ length: 50 }, () => locks.run('k', () => void (served += 1)));
     await clock.pass(100);
@@ -54,7 +63,7 @@ describe('a store without notifications', () => {
 
   it.each([10, 100, 1_000])('leaves a key that is held for %s ms free for a short part of that', async (heldMs) => {
     const clock = new VirtualClock();
-    const store = new GatedStore(new MemoryStore());
+    const store = new GatedStore();
     let served = 0;
     const replicas = Array.from({ length: 3 }, async () => {
       const locks = manager(clock, store);
@@ -81,7 +90,7 @@ describe('a free lock', () => {
       watched.push(key);
       return store.watch(key, changed);
     };
-    const locks = new LockManager({ backend: new CasBackend({ store: behind }) });
+    const locks = new LockManager({ backend: new CasBackend({ store: behind }), leaseMs: 200_000 });
     for (let round = 0; round < 5; round += 1) await locks.run('k', async () => undefined);
     await settled();
     expect([changes, watched]).toEqual([[], []]);
@@ -91,9 +100,9 @@ describe('a free lock', () => {
 
 describe('a holder that others wait for', () => {
   it('notifies them of no renewal, unless its lease will end earlier', async () => {
-    const store = new MemoryStore();
+    const store = createAgelessStore();
     const claim = (id: string): BackendClaim =>
-      new CasBackend({ store }).claim({ key: 'k', id, maxHolders: 1, leaseMs: 10_000 });
+      new CasBackend({ store }, { clock: new VirtualClock() }).claim({ key: 'k', id, maxHolders: 1, leaseMs: 10_000 });
     const [holder, waiter] = [claim('holder'), claim('waiter')];
     await holder.attempt(enqueue);
     await waiter.attempt(enqueue);
@@ -117,7 +126,7 @@ describe('the claims of a process', () => {
       return set;
     };
     const clock = { ...systemClock, alarm };
-    const backend = new CasBackend({ store: new MemoryStore() }, { clock });
+    const backend = new CasBackend({ store: new MemoryStore() }, { clock, random });
     const locks = new LockManager({ backend, leaseMs: 200_000 });
     const run = (): Promise<void> => locks.run('k', { mode: { limit: 2 } }, async () => undefined);
     for (let round = 0; round < 10; round += 1) await Promise.all([run(), run(), run()]);
@@ -129,8 +138,11 @@ describe('the claims of a process', () => {
 describe('the locks of a process on one key', () => {
   it('need one write each third of a lease, whenever they were acquired', async () => {
     const clock = new VirtualClock();
-    const store = new GatedStore(new MemoryStore());
-    const locks = new LockManager({ backend: new CasBackend({ store }, { clock }), leaseMs: 3_000 }, { clock });
+    const store = new GatedStore();
+    const locks = new LockManager(
+      { backend: new CasBackend({ store }, { clock, random }), leaseMs: 3_000 },
+      { clock, random },
+    );
     for (let n = 0; n < 12; n += 1) {
       await locks.acquire('k', { mode: { limit: 12 } });
       await clock.pass(150);
@@ -147,7 +159,12 @@ describe('a claim whose write was not sent', () => {
   it('is withdrawn at once, because nothing can arrive later', async () => {
     const store = new GatedStore();
     store.write = () => Promise.reject(new NotSentError(new Error('no connection')));
-    const claim = new CasBackend({ store }).claim({ key: 'k', id: 'unsent', maxHolders: 1, leaseMs: 1_000 });
+    const claim = new CasBackend({ store }, { clock: new VirtualClock() }).claim({
+      key: 'k',
+      id: 'unsent',
+      maxHolders: 1,
+      leaseMs: 1_000,
+    });
     await expect(claim.attempt(enqueue)).rejects.toThrow('no connection');
     expect(await claim.withdraw()).toBe(false);
   });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { CasBackend, type CasBackendOptions, MemoryStore } from '../../../lib/cas/index.js';
 import { type ClaimStatus } from '../../../lib/core/index.js';
+import { createSeededRandom } from '../../support/seeded-random.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 import { keysOf } from '../../support/memory.fixture.js';
 
@@ -124,7 +125,10 @@ it('the report of a process that has crashed is deleted by the first one that re
 
 it('the queue of a key that no process asks for again is deleted by a process that has locks', async () => {
   const { clock, store } = new World();
-  const [crashed, living] = [new CasBackend({ store }, { clock }), new CasBackend({ store }, { clock })];
+  const [crashed, living] = [
+    new CasBackend({ store }, { clock, random: createSeededRandom() }),
+    new CasBackend({ store }, { clock, random: createSeededRandom() }),
+  ];
   await crashed.claim({ key: 'dead', id: '1', maxHolders: 1, leaseMs: LEASE }).attempt({ enqueue: false });
   await crashed.claim({ key: 'kept', id: '2', maxHolders: 1, leaseMs: 600 * LEASE }).attempt({ enqueue: false });
   await clock.pass(60_000);

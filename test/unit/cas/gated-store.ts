@@ -16,7 +16,7 @@ export class GatedStore implements CasStore {
   readonly calls: Call[] = [];
   private readonly fates: { readonly call: Call; readonly fate: Fate }[] = [];
 
-  constructor(private readonly behind: CasStore = new MemoryStore()) {}
+  constructor(private readonly behind: CasStore = createAgelessStore()) {}
 
   /** Sets the fate of the next call of this kind that has none yet. */
   next(call: Call, fate: Fate): void {
@@ -49,4 +49,12 @@ export class GatedStore implements CasStore {
     await fate.answeredAfter;
     return answer;
   }
+}
+
+/**
+ * Returns a store whose values do not age, so that only the virtual clocks of a test end leases. By default, a store
+ * reads the real clock, and a stall of the machine would end them.
+ */
+export function createAgelessStore(): MemoryStore {
+  return new MemoryStore(() => 0);
 }

@@ -1,16 +1,17 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend, MemoryStore } from '../../../lib/cas/index.js';
+import { CasBackend } from '../../../lib/cas/index.js';
 import { type BackendClaim, LockManager } from '../../../lib/core/index.js';
+import { createSeededRandom } from '../../support/seeded-random.js';
 import { settled, VirtualClock } from '../../support/virtual-clock.js';
 import { outcome } from '../../support/world.js';
-import { GatedStore } from './gated-store.js';
+import { createAgelessStore, GatedStore } from './gated-store.js';
 
 const LEASE = 1_000;
 
 /** Processes on one store, each with a GatedStore of its own in between. */
 class World {
   readonly clock = new VirtualClock();
-  readonly store = new MemoryStore();
+  readonly store = createAgelessStore();
 
   process(driftRatio = 0.01): {
     gate: GatedStore;
@@ -40,11 +41,14 @@ const enqueue = { enqueue: true };
 
 describe('a process whose machine slept while it waited', () => {
   it('acquires the lock with a whole lease or not at all, whichever heartbeat other processes saw', async () => {
-    const store = new MemoryStore();
+    const store = createAgelessStore();
     const process = (): { clock: VirtualClock; locks: LockManager } => {
       const clock = new VirtualClock();
-      const backend = new CasBackend({ store }, { clock });
-      return { clock, locks: new LockManager({ backend, leaseMs: 10_000, waitMs: 100_000 }, { clock }) };
+      const backend = new CasBackend({ store }, { clock, random: createSeededRandom() });
+      return {
+        clock,
+        locks: new LockManager({ backend, leaseMs: 10_000, waitMs: 100_000 }, { clock, random: createSeededRandom() }),
+      };
     };
     const [sleeper, observer, holder] = [process(), process(), process()];
     const pass = async (ms: number, ...processes: readonly { clock: VirtualClock }[]): Promise<void> => {

@@ -2,12 +2,14 @@ import { CasBackend, MemoryStore } from '../../../lib/cas/index.js';
 import { describeBackendConformance } from '../../../lib/conformance/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
 import { keysOf } from '../../support/memory.fixture.js';
+import { createSeededRandom } from '../../support/seeded-random.js';
 
 const clock = new IdleClock();
+const random = createSeededRandom();
 const store = new MemoryStore(() => clock.now());
 describeBackendConformance({
   name: 'compare-and-swap in memory, in virtual time',
-  connect: () => new CasBackend({ store }, { clock }),
+  connect: () => new CasBackend({ store }, { clock, random }),
   residue: () => keysOf({ list: () => store.list('') }),
   clock,
 });

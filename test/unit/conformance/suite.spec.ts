@@ -28,8 +28,8 @@ describe('the conformance suite', () => {
 
   it('ends within the time limit of a case if the backend does not answer', async () => {
     const clock = new IdleClock();
-    const connect = async (): Promise<FaultyBackend> =>
-      new FaultyBackend(await memoryFixture('hanging', { clock }).connect(), { plan: () => 'hang', clock });
+    const connect = async (client: { leaseMs: number }): Promise<FaultyBackend> =>
+      new FaultyBackend(await memoryFixture('hanging', { clock }).connect(client), { plan: () => 'hang', clock });
     const [hanging] = casesOf({ name: 'hanging', connect, clock }, { only: SHARED });
     const startedAt = clock.now();
     await expect(hanging!.run()).rejects.toThrow('did not end within');

@@ -11,7 +11,7 @@ const RETRY_MS = 5_000;
 function managerOfTwo(): { readonly world: World; readonly network: Network; readonly locks: LockManager } {
   const world = new World();
   const network = Object.assign(new Network(world.memory), { maxAttempts: 2 });
-  return { world, network, locks: new LockManager({ backend: network }, { clock: world.clock }) };
+  return { world, network, locks: new LockManager({ backend: network }, { clock: world.clock, random: world.random }) };
 }
 
 /** Delays the answers to attempts from now on. Returns the number of attempts under way, and the most there were. */

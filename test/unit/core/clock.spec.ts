@@ -15,19 +15,24 @@ function open(leaseMs: number): LockManager {
   return new LockManager({ backend: new MemoryBackend({ expires: true }), leaseMs });
 }
 
+/** This date is far from the real one, so a lock that read it would be in doubt at once. */
+const FROZEN_AT = 1_000_000_000_000;
 const others = ['hrtime', 'nextTick', 'performance', 'queueMicrotask', 'setImmediate', 'setInterval', 'setTimeout'];
 
 it.each<[string, () => void]>([
   [
     'jest.useFakeTimers for Date alone',
-    () => jest.useFakeTimers({ doNotFake: [...others, 'clearImmediate', 'clearInterval', 'clearTimeout'] as never }),
+    () =>
+      jest.useFakeTimers({
+        now: FROZEN_AT,
+        doNotFake: [...others, 'clearImmediate', 'clearInterval', 'clearTimeout'] as never,
+      }),
   ],
-  ['jest.spyOn', () => jest.spyOn(Date, 'now').mockReturnValue(1_700_000_000_000)],
+  ['jest.spyOn', () => jest.spyOn(Date, 'now').mockReturnValue(FROZEN_AT)],
 ])('a lock stays held while a test freezes the date with %s', async (_way, freeze) => {
-  const locks = open(1_000);
+  const locks = open(600_000);
   const lock = await locks.acquire('a');
   freeze();
-  await new Promise((resolve) => setTimeout(resolve, 60));
   expect(() => lock.assertHeld()).not.toThrow();
   await lock.release();
   await locks.close();
@@ -67,7 +72,7 @@ function asNode(clock: VirtualClock): Clock {
 describe('the alarm that all callers of a manager share', () => {
   it('does not carry the lock of one call chain into another', async () => {
     const world = new World();
-    const locks = new LockManager({ backend: world.memory }, { clock: asNode(world.clock) });
+    const locks = new LockManager({ backend: world.memory }, { clock: asNode(world.clock), random: world.random });
     let inside = 0;
     let most = 0;
     const work = async (ms: number): Promise<void> => {
@@ -95,7 +100,10 @@ describe('the alarm that all callers of a manager share', () => {
     const requests = new AsyncLocalStorage<string>();
     const world = new World();
     const { network } = world.process();
-    const locks = new LockManager({ backend: network, leaseMs: 1_000 }, { clock: asNode(world.clock) });
+    const locks = new LockManager(
+      { backend: network, leaseMs: 1_000 },
+      { clock: asNode(world.clock), random: world.random },
+    );
     const seen: [string, string | undefined][] = [];
     network.fate = (call) => {
       if (call === 'renew') seen.push(['request', requests.getStore()]);

@@ -1,7 +1,28 @@
-import { describe, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { LockManager } from '../../../lib/core/index.js';
+import { SharingSet } from '../../../lib/core/sharing-rule.js';
 import { MemoryBackend } from '../../../lib/memory/index.js';
 import { endLoops, NOTHING, outcome, type Process, remains, World } from '../../support/world.js';
+
+afterEach(() => void jest.restoreAllMocks());
+
+/** Counts from now on how many callers and claims the loops of all lock managers visit. */
+function countVisits(): { readonly count: number } {
+  const visits = { count: 0 };
+  type Member = { readonly maxHolders: number };
+  const prototype: Iterable<Member> = SharingSet.prototype;
+  const iterate = prototype[Symbol.iterator];
+  jest.spyOn(prototype, Symbol.iterator).mockImplementation(function (this: Iterable<Member>) {
+    const members = iterate.call(this);
+    return {
+      next: () => {
+        visits.count += 1;
+        return members.next();
+      },
+    };
+  });
+  return visits;
+}
 
 describe('a crowd', () => {
   it('of readers of one process is granted the key together, not one round trip after the other', async () => {
@@ -38,7 +59,7 @@ describe('a crowd', () => {
   it.each([{ mode: 'shared' as const }, { mode: { limit: 5_000 } }, { mode: 'exclusive' as const }])(
     'of 3,000 callers behind a writer is served, with $mode',
     async ({ mode }) => {
-      const locks = new LockManager({ backend: new MemoryBackend() });
+      const locks = new LockManager({ backend: new MemoryBackend(), waitMs: 600_000 });
       const writer = await locks.acquire('a');
       let served = 0;
       const all = Array.from({ length: 3_000 }, () => locks.run('a', { mode }, () => void (served += 1)));
@@ -66,30 +87,28 @@ describe('a crowd', () => {
     },
   );
 
-  it('of 20,000 waiters times out without a search of the whole queue for each of them', async () => {
+  it('of 2,000 waiters times out without a search of the whole queue for each of them', async () => {
     const world = new World();
-    const { locks } = world.process({ maxWaiters: 20_000 });
+    const { locks } = world.process({ maxWaiters: 2_000 });
     await locks.acquire('a');
-    const crowd = Array.from({ length: 20_000 }, () => outcome(locks.acquire('a', { waitMs: 1_000 })));
+    const crowd = Array.from({ length: 2_000 }, () => outcome(locks.acquire('a', { waitMs: 1_000 })));
     await world.clock.pass(900);
-    const before = process.cpuUsage();
+    const visits = countVisits();
     await world.clock.pass(100);
-    const cpuMs = process.cpuUsage(before).user / 1_000;
     expect(crowd.every(({ state }) => state === 'rejected')).toBe(true);
-    // It takes 1,300 ms, and would take 9,000 ms with such searches.
-    expect(cpuMs).toBeLessThan(5_000);
+    // Such searches would make two million visits.
+    expect(visits.count).toBeLessThan(20_000);
   });
 
-  it('of 20,000 calls of tryAcquire is refused without a search of all callers for each of them', async () => {
+  it('of 2,000 calls of tryAcquire is refused without a search of all callers for each of them', async () => {
     const world = new World();
     const [one, two] = [world.process(), world.process()];
     await one.locks.acquire('a');
-    const before = process.cpuUsage();
-    const crowd = await Promise.all(Array.from({ length: 20_000 }, () => two.locks.tryAcquire('a')));
-    const cpuMs = process.cpuUsage(before).user / 1_000;
+    const visits = countVisits();
+    const crowd = await Promise.all(Array.from({ length: 2_000 }, () => two.locks.tryAcquire('a')));
     expect(crowd.every((lock) => lock === null)).toBe(true);
-    // It takes 1,800 ms, and would take 13,000 ms with such searches.
-    expect(cpuMs).toBeLessThan(5_000);
+    // Such searches would make two million visits.
+    expect(visits.count).toBeLessThan(20_000);
   });
 
   it('of readers that keep coming does not keep a writer of another process out', async () => {

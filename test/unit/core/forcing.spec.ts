@@ -160,7 +160,9 @@ describe('the owner of a claim', () => {
 
   it('names the application, the host, the process and the site', async () => {
     const owner = await ownerOf({ owner: { application: 'shop' } }, 'Orders.ship');
-    expect(owner).toEqual({ application: 'shop', host: hostname(), pid: process.pid, site: 'Orders.ship' });
+    // A long host name is cut.
+    const host = hostname().length > 50 ? expect.stringContaining(hostname().slice(0, 50)) : hostname();
+    expect(owner).toEqual({ application: 'shop', host, pid: process.pid, site: 'Orders.ship' });
   });
 
   it('is not stored if the option owner is false', async () => {

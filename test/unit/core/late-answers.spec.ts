@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { ClaimStatus } from '../../../lib/core/backend.js';
-import { type Lock, LockBackendError, LockManager, LockUnavailableError } from '../../../lib/core/index.js';
+import { type Clock, type Lock, LockBackendError, LockManager, LockUnavailableError } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/memory/index.js';
 import { withoutStacks } from '../../simulation/quietly.js';
 import { settled } from '../../support/virtual-clock.js';
@@ -357,10 +357,40 @@ describe('a backend that fails to make a claim', () => {
 });
 
 it('a process closes while more callers share a key than a function can have arguments', async () => {
+  // With an empty stack, that would take 150,000 callers and several seconds. So the alarms ring on a nearly full one.
+  const callers = 20_000;
+  const { clock } = new World();
+  const cramped: Clock = {
+    now: () => clock.now(),
+    wall: () => clock.wall(),
+    alarm: (delayMs, ring) => clock.alarm(delayMs, () => callWithRoomFor(0.8 * callers, ring)),
+  };
   // Its time stands still, so all of them share one claim.
-  const locks = new LockManager({ backend: new MemoryBackend() }, { clock: new World().clock });
-  for (let callers = 0; callers < 150_000; callers += 1) await locks.acquire('k', { mode: 'shared' });
+  const locks = new LockManager({ backend: new MemoryBackend(), drainMs: 100 }, { clock: cramped });
+  const held: Lock[] = [];
+  while (held.length < callers) held.push(await locks.acquire('k', { mode: 'shared' }));
+  expect(() => callWithRoomFor(0.8 * callers, () => Math.max(...held.map(() => 0)))).toThrow('call stack');
+  // A body that never ends makes the shutdown take all locks in an alarm.
+  void outcome(locks.run('other', () => new Promise(() => undefined)));
   // Each caller gets an error.
   const restoreStacks = withoutStacks();
-  await expect(locks.close().finally(restoreStacks)).resolves.toBeUndefined();
+  const closing = outcome(locks.close());
+  await clock.pass(5_000).finally(restoreStacks);
+  expect([closing.state, held.some((lock) => lock.held)]).toEqual(['fulfilled', false]);
 });
+
+/** Calls `work` with so little room on the stack that a function can have only about `room` arguments. */
+function callWithRoomFor(room: number, work: () => unknown): void {
+  const callWith = (count: number, callee: () => unknown): void =>
+    void Reflect.apply(callee, undefined, { length: count });
+  let most = 0;
+  for (let step = 2 ** 20; step >= 2 ** 8; step /= 2) {
+    try {
+      callWith(most + step, () => undefined);
+      most += step;
+    } catch {
+      // So many arguments do not fit on the stack.
+    }
+  }
+  callWith(most - room, work);
+}

@@ -67,12 +67,12 @@ describe('a held lock', () => {
   });
 
   it('in memory outlasts a busy event loop, because it has no lease', async () => {
-    const locks = new LockManager({ backend: new MemoryBackend(), leaseMs: 100 });
+    const { clock } = new World();
+    const locks = new LockManager({ backend: new MemoryBackend({ clock }), leaseMs: 100 }, { clock });
     const lock = await locks.acquire('a');
     const next = locks.acquire('a');
-    const busyUntil = performance.now() + 300;
-    while (performance.now() < busyUntil);
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    clock.stall(300);
+    await clock.pass(50);
     expect([lock.held, lock.remainingMs]).toEqual([true, Infinity]);
     expect(await lock.release()).toBe(true);
     expect((await next).held).toBe(true);

@@ -141,7 +141,9 @@ it.each(['later', 'at once'])(
   async (when) => {
     const world = new World();
     const locks =
-      when === 'later' ? world.process().locks : new LockManager({ backend: world.memory }, { clock: world.clock });
+      when === 'later'
+        ? world.process().locks
+        : new LockManager({ backend: world.memory }, { clock: world.clock, random: world.random });
     const stop = new AbortController();
     const lock = await locks.acquire('k');
     stop.signal.addEventListener('abort', () => void lock.release());

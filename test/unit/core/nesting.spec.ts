@@ -140,8 +140,8 @@ describe('a call chain that holds a key', () => {
 
   it('gets LockReentrancyError from another manager on the same backend, too', async () => {
     const world = new World();
-    const one = new LockManager({ backend: world.memory }, { clock: world.clock });
-    const two = new LockManager({ backend: world.memory }, { clock: world.clock });
+    const one = new LockManager({ backend: world.memory }, { clock: world.clock, random: world.random });
+    const two = new LockManager({ backend: world.memory }, { clock: world.clock, random: world.random });
     await one.run('a', () => expect(two.run('a', () => 1)).rejects.toBeInstanceOf(LockReentrancyError));
   });
 });

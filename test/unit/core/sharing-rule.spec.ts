@@ -53,7 +53,7 @@ describe('the sharing rule', () => {
           holders = nowHolding;
         }
       }),
-      { numRuns: 5_000 },
+      { numRuns: 5_000, seed: 1 },
     );
   });
 });

@@ -100,7 +100,7 @@ describe('a process whose clocks are unreliable', () => {
       wall: () => 0.99 * world.clock.wall(),
       alarm: (delayMs, ring) => world.clock.alarm(delayMs, ring),
     };
-    const sleeper = new LockManager({ backend: world.memory, leaseMs }, { clock: slow });
+    const sleeper = new LockManager({ backend: world.memory, leaseMs }, { clock: slow, random: world.random });
     const { locks } = world.process({ leaseMs });
     const lock = await sleeper.acquire('a');
     sleptMs = marginMs - 2;
@@ -197,7 +197,10 @@ describe('a lease that ends between two statements', () => {
         };
         return { ...behind, attempt };
       };
-      const locks = new LockManager({ backend: world.memory, leaseMs: LEASE, waitMs: 0 }, { clock });
+      const locks = new LockManager(
+        { backend: world.memory, leaseMs: LEASE, waitMs: 0 },
+        { clock, random: world.random },
+      );
       const running = locks
         .run('a', { minHoldMs: LEASE / 2 }, async (lock) => lock.held)
         .catch((error: unknown) => error);

@@ -1,27 +1,43 @@
-import { subscribe } from 'node:diagnostics_channel';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { expect, it } from '@jest/globals';
-import { LockModule, LockService } from 'nestjs-locked';
+import { Test } from '@nestjs/testing';
+import { LockModule, LockService, LockUnavailableError } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
-import { Log } from '../../support/apps.js';
-import { until } from '../../support/until.js';
-import { run } from '../../e2e/dashboard/applications.js';
+import { Polling } from '../../../lib/dashboard/polling.js';
+import { Log, pass, stopTime } from '../../support/apps.js';
+import { outcome } from '../../support/world.js';
+import { look } from '../reports/look.js';
 
 it('the log and a channel say once why callers have waited in vain', async () => {
+  stopTime();
   const log = new Log();
   const found: unknown[] = [];
-  subscribe('nestjs-locked:finding', (finding) => found.push(finding));
-  const { app } = await run(
-    { imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()] },
-    { prepare: (application) => application.useLogger(log) },
-  );
-  const locks = app.get(LockService);
-  void locks.run('order:7', { site: 'Orders.ship' }, () => new Promise(() => undefined)).catch(() => undefined);
-  const wait = (waitMs: number): Promise<unknown> => locks.acquire('order:7', { site: 'Orders.look', waitMs });
-  void wait(60_000).catch(() => undefined);
-  await Promise.all([5_500, 6_500].map((waitMs) => expect(wait(waitMs)).rejects.toThrow('Could not acquire')));
-  await until('the log says why', () => log.warnings.length > 0);
-  expect(log.warnings).toEqual([
-    expect.stringMatching(/`Orders\.ship` on .+ has held order:7 for \d+ s, while .+ free the key/),
-  ]);
-  expect(found).toMatchObject([{ service: 'default', keys: ['order:7'], isHanging: true }]);
-}, 60_000);
+  const collect = (finding: unknown): void => void found.push(finding);
+  subscribe('nestjs-locked:finding', collect);
+  const imports = [LockModule.forRoot({ drainMs: 0 }), LockDashboardModule.forRoot()];
+  const module = await Test.createTestingModule({ imports }).setLogger(log).compile();
+  await module.init();
+  const locks = module.get(LockService);
+  try {
+    void outcome(locks.run('order:7', { site: 'Orders.ship' }, () => new Promise(() => undefined)));
+    const waits = [5_500, 6_500, 60_000].map((waitMs) =>
+      outcome(locks.acquire('order:7', { site: 'Orders.look', waitMs })),
+    );
+    for (let seconds = 0; seconds < 8; seconds += 0.5) {
+      await pass(0.5);
+      look(locks);
+    }
+    const refused = expect.any(LockUnavailableError);
+    expect(waits.map(({ error }) => error)).toEqual([refused, refused, undefined]);
+    expect(log.warnings).toEqual([
+      expect.stringMatching(/`Orders\.ship` on .+ has held order:7 for \d+ s, while .+ free the key/),
+    ]);
+    // A later round has the same finding, and does not repeat it.
+    await module.get(Polling).surveys[0]!.refresh();
+    expect(log.warnings).toHaveLength(1);
+    expect(found).toMatchObject([{ service: 'default', keys: ['order:7'], isHanging: true }]);
+  } finally {
+    unsubscribe('nestjs-locked:finding', collect);
+    await Promise.all([module.close(), pass(5)]);
+  }
+});

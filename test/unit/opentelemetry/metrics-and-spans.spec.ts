@@ -10,8 +10,8 @@ import { TestingBackend } from 'nestjs-locked/testing';
 import { always } from '../../../lib/conformance/fault-plan.js';
 import { FaultyBackend } from '../../../lib/conformance/faulty-backend.js';
 import { pass, stopTime } from '../../support/apps.js';
-import { until } from '../../support/until.js';
 import { Telemetry } from '../../support/telemetry.js';
+import { World } from '../../support/world.js';
 
 const SITE = { site: 'Orders.ship' };
 const SUBJECT = { 'lock.system': 'memory', 'lock.service': 'orders', 'lock.site': 'Orders.ship' };
@@ -95,10 +95,12 @@ describe('the metrics of locks', () => {
   });
 
   it('tell that the process let a lease end', async () => {
-    const paused = new LockManager({ backend: new MemoryBackend({ expires: true }), leaseMs: 300 });
+    const world = new World();
+    const { locks: paused } = world.process({ leaseMs: 300 });
     const lock = await paused.acquire('a');
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_000);
-    await until('the lock is lost', () => lock.signal.aborted);
+    world.clock.stall(1_000);
+    await world.clock.pass(0);
+    expect(lock.signal.aborted).toBe(true);
     expect(await telemetry.total('lock.losses', { 'lock.loss.cause': 'process' })).toBe(1);
     await paused.close();
   });
@@ -241,7 +243,8 @@ describe('the spans of a lock', () => {
     for (const name of ['lock.wait.duration', 'lock.hold.duration']) {
       const longest = Math.max(...(await telemetry.points(name)).map(({ sum }) => sum!));
       expect(longest).toBeGreaterThan(0.19);
-      expect(longest).toBeLessThan(30);
+      // In milliseconds, it would be more than 190.
+      expect(longest).toBeLessThan(150);
     }
   });
 

@@ -1,8 +1,11 @@
-import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { LockModule, LockService } from 'nestjs-locked';
+import { describe, expect, it, jest } from '@jest/globals';
+import { Test, type TestingModule } from '@nestjs/testing';
+import { LockModule, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { create, start } from '../../support/apps.js';
+import { Log, pass, stopTime } from '../../support/apps.js';
 import { until } from '../../support/until.js';
+import { outcome } from '../../support/world.js';
+import { look } from './look.js';
 
 /** Remembers what it was asked, and answers reports only while it is not silent. */
 class WatchedBackend extends MemoryBackend {
@@ -20,13 +23,21 @@ class WatchedBackend extends MemoryBackend {
   }
 }
 
-describe('a lock service', () => {
-  afterEach(() => void jest.useRealTimers());
+/** Starts an application without an HTTP server. */
+async function start(options: LockModuleOptions = {}): Promise<TestingModule> {
+  const module = await Test.createTestingModule({ imports: [LockModule.forRoot(options)] })
+    .setLogger(new Log())
+    .compile();
+  return module.init();
+}
 
+describe('a lock service', () => {
   it('reports while it has locks, and deletes its report before the backend is closed', async () => {
     const backend = new WatchedBackend();
-    const app = await start({ imports: [LockModule.forRoot({ backend, drainMs: 0 })] });
+    const app = await start({ backend, drainMs: 0 });
     await app.get(LockService).acquire('a');
+    // The last look before the report is left to the timer of the service.
+    look(app.get(LockService), 5);
     await until('there is a report', async () => (await backend.reports()).length === 1);
     await app.close();
     expect(await backend.reports()).toEqual([]);
@@ -34,22 +45,22 @@ describe('a lock service', () => {
   });
 
   it('closes in time if the backend does not answer', async () => {
+    stopTime();
     const backend = new WatchedBackend();
-    const app = await create({ imports: [LockModule.forRoot({ backend, drainMs: 0 })] });
-    await app.init();
+    const app = await start({ backend, drainMs: 0 });
     await app.get(LockService).acquire('a');
-    await until('there is a report', async () => (await backend.reports()).length === 1);
+    look(app.get(LockService), 6);
+    expect(await backend.reports()).toHaveLength(1);
     backend.isSilent = true;
-    const startedAt = performance.now();
-    await app.close();
-    expect(performance.now() - startedAt).toBeLessThan(4_000);
+    const closing = outcome(app.close());
+    await pass(4);
+    expect(closing.state).toBe('fulfilled');
     expect(backend.calls).toContain('close');
   });
 
   it('lets a test run all its timers', async () => {
     jest.useFakeTimers();
-    const app = await create({ imports: [LockModule.forRoot()] });
-    await app.init();
+    const app = await start();
     jest.runAllTimers();
     expect(jest.getTimerCount()).toBe(0);
     await app.close();

@@ -3,6 +3,7 @@ import { LockManager } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/memory/index.js';
 import { type ProcessReport, readReport, VERSION, writeReport } from '../../../lib/reports/process-report.js';
 import { LOOK_MS, Reporter } from '../../../lib/reports/reporter.js';
+import { createSeededRandom } from '../../support/seeded-random.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 import { packageJson } from '../../support/source.js';
 
@@ -41,7 +42,10 @@ beforeEach(() => {
 const never = new Promise<never>(() => undefined);
 
 function open(): ReportingManager {
-  const locks = new ReportingManager({ backend: memory, waitMs: 60_000, drainMs: 0 }, { clock });
+  const locks = new ReportingManager(
+    { backend: memory, waitMs: 60_000, drainMs: 0 },
+    { clock, random: createSeededRandom() },
+  );
   locks.lookRegularly();
   return locks;
 }

@@ -22,7 +22,7 @@ describe('the report of a process', () => {
 
   /** A manager that has reported, and has been idle since. `look`: looks until the next report is due. */
   async function idle(world: World) {
-    const locks = new ReportingManager({ backend: world.memory }, { clock: world.clock });
+    const locks = new ReportingManager({ backend: world.memory }, { clock: world.clock, random: world.random });
     const look = async (): Promise<void> => {
       for (let looks = 0; looks < 6; looks += 1) {
         await world.clock.pass(500);
@@ -66,17 +66,18 @@ describe('the report of a process', () => {
 it('a lock that is lost while its service closes is logged like any other', async () => {
   const world = new World();
   const warn = jest.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
-  const locks = new LockService({ backend: world.memory, leaseMs: LEASE }, { clock: world.clock });
+  const locks = new LockService(
+    { backend: world.memory, leaseMs: LEASE },
+    { clock: world.clock, random: world.random },
+  );
   const call = outcome(locks.run('k', () => world.after(5 * LEASE)));
   await settled();
   const closing = locks.close();
   await world.vanish('k');
   await world.clock.pass(5 * LEASE);
-  // The reporter looks twice a second, by the clock of Node.
-  await new Promise((resolve) => setTimeout(resolve, 1_100));
+  await Promise.all([closing, world.clock.pass(20 * LEASE)]);
   const lines = warn.mock.calls.map(([line]) => String(line));
   warn.mockRestore();
-  await Promise.all([closing, world.clock.pass(20 * LEASE)]);
   expect(call.error).toMatchObject({ code: 'LOCK_LOST' });
   expect(lines).toEqual([expect.stringContaining('was lost')]);
 });

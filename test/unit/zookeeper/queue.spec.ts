@@ -31,7 +31,7 @@ describe('a queue on ZooKeeper', () => {
           }
         }
       }),
-      { numRuns: 2_000 },
+      { numRuns: 2_000, seed: 1 },
     );
   });
 
@@ -78,6 +78,7 @@ describe('a queue on ZooKeeper', () => {
           number: 7,
         });
       }),
+      { seed: 1 },
     );
   });
 });

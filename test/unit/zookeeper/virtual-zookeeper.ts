@@ -1,9 +1,9 @@
-import { systemRandom } from '../../../lib/core/clock.js';
 import { type ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
 import { Dice } from '../../simulation/kernel/dice.js';
 import { simulatedBackend } from '../../simulation/zookeeper/backend.js';
 import { Ensemble, type Timeline } from '../../simulation/zookeeper/ensemble.js';
 import { IdleClock } from '../../support/idle-clock.js';
+import { createSeededRandom } from '../../support/seeded-random.js';
 
 const SESSION_MS = 4_000;
 
@@ -12,6 +12,7 @@ export class VirtualZooKeeper {
   /** Whether messages between clients and servers are lost. */
   isCut = false;
   private readonly clock = new IdleClock();
+  private readonly random = createSeededRandom();
   private readonly timeline = timelineOf(this.clock);
   private readonly ensemble = new Ensemble({
     timeline: this.timeline,
@@ -44,7 +45,7 @@ export class VirtualZooKeeper {
       reaches: () => !this.isCut,
       whenAwake: (work: () => void) => work(),
     };
-    return simulatedBackend(this.ensemble, way, { sessionMs: SESSION_MS, random: systemRandom });
+    return simulatedBackend(this.ensemble, way, { sessionMs: SESSION_MS, random: this.random });
   }
 
   /** Passes virtual time. */

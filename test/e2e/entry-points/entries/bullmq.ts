@@ -27,7 +27,6 @@ function processorOf(cell: Cell): Type {
 
 export const bullmqEntryPoints: { 'BullMQ processor': EntryPoint } = {
   'BullMQ processor': {
-    needsRedis: true,
     open: async (cell, site) => {
       const processor = processorOf(cell);
       const { hostname: host, port } = new URL(site.redis);
@@ -38,7 +37,8 @@ export const bullmqEntryPoints: { 'BullMQ processor': EntryPoint } = {
       });
       const app = await module.createNestApplication().init();
       const queue = app.get<Queue>(getQueueToken(QUEUE));
-      const events = new QueueEvents(QUEUE, { connection });
+      // It reads the events from the beginning, so that it misses none if it starts to read late.
+      const events = new QueueEvents(QUEUE, { connection, lastEventId: '0-0' });
       await events.waitUntilReady();
       return {
         app,

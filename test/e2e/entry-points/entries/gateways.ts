@@ -7,6 +7,7 @@ import { MessageBody, SubscribeMessage, WebSocketGateway, WsException } from '@n
 import { io } from 'socket.io-client';
 import { WebSocket } from 'ws';
 import { LockErrorFilter } from 'nestjs-locked';
+import { close } from '../../../support/apps.js';
 import { type Cell, type EntryPoint, FriendsOnly, STRANGER } from '../cell.js';
 import { type made, Worker } from '../workshop.js';
 import { compile } from './application.js';
@@ -49,7 +50,7 @@ function entryPoint(adapterOf: (app: INestApplication) => WebSocketAdapter, send
         handler: [gateway, 'handle'],
         call: () => send(port, { item: 7, by: 'friend' }),
         callAsStranger: () => send(port, { item: 7, by: STRANGER }),
-        close: () => app.close(),
+        close: () => close(app),
       };
     },
   };

@@ -32,7 +32,6 @@ type Client = ClientTCP | ClientRedis;
 
 /** A transport: the options of a service, and a client for it. */
 interface Wire {
-  readonly needsRedis: boolean;
   service(site: Site): MicroserviceOptions;
   client(site: Site, port: () => number): Client;
 }
@@ -40,13 +39,11 @@ interface Wire {
 const host = '127.0.0.1';
 
 const tcp: Wire = {
-  needsRedis: false,
   service: () => ({ transport: Transport.TCP, options: { host, port: 0 } }),
   client: (_site, port) => new ClientTCP({ host, port: port() }),
 };
 
 const redis: Wire = {
-  needsRedis: true,
   service: (site) => ({ transport: Transport.REDIS, options: addressOf(site) }),
   client: (site) => new ClientRedis(addressOf(site)),
 };
@@ -74,7 +71,6 @@ const failure = (): Error => new RpcException('mine');
 function messages(wire: Wire): EntryPoint {
   return {
     failure,
-    needsRedis: wire.needsRedis,
     open: async (cell, site) => {
       const { client, ...door } = await open(controllerOf(cell, MessagePattern), wire, site);
       const send = (payload: Order): Promise<unknown> =>
@@ -87,7 +83,6 @@ function messages(wire: Wire): EntryPoint {
 function events(wire: Wire): EntryPoint {
   return {
     failure,
-    needsRedis: wire.needsRedis,
     open: async (cell, site) => {
       const { client, ...door } = await open(
         controllerOf(cell, EventPattern as (pattern: string) => MethodDecorator),
@@ -111,9 +106,12 @@ function events(wire: Wire): EntryPoint {
   };
 }
 
-export const microserviceEntryPoints = {
+export const tcpEntryPoints = {
   'message over TCP': messages(tcp),
   'event over TCP': events(tcp),
+};
+
+export const redisEntryPoints = {
   'message over Redis': messages(redis),
   'event over Redis': events(redis),
 };

@@ -1,5 +1,5 @@
 import { Injectable, type Type } from '@nestjs/common';
-import { Cron, CronExpression, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
+import { Cron, CronExpression, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { type Cell, type EntryPoint } from '../cell.js';
 import { KEY, Worker } from '../workshop.js';
 import { compile } from './application.js';
@@ -29,20 +29,26 @@ function entryPoint(scheduled: () => MethodDecorator): EntryPoint {
       const jobs = jobsOf(cell, scheduled);
       const module = await compile(site, { imports: [ScheduleModule.forRoot()], providers: [jobs] });
       const app = await module.createNestApplication().init();
+      const registry = app.get(SchedulerRegistry);
+      const cronJobs = [...registry.getCronJobs().values()];
       return {
         app,
         handler: [jobs, 'handle'],
-        // The schedule calls the method.
-        call: async () => undefined,
-        close: () => app.close(),
+        // Each call triggers one cron job. Intervals and timeouts fire by themselves.
+        call: async () => void cronJobs.shift()?.fireOnTick(),
+        close: () => {
+          // A tick during the shutdown could find the lock service closed, and would log an error.
+          for (const name of registry.getIntervals()) registry.deleteInterval(name);
+          return app.close();
+        },
       };
     },
   };
 }
 
 export const scheduleEntryPoints = {
-  // On a busy machine, a tick may be late. By default, such a tick is skipped.
-  '@Cron': entryPoint(() => Cron(CronExpression.EVERY_SECOND, { threshold: 60_000 })),
+  // The test triggers the ticks, because it would wait up to a second for each real one.
+  '@Cron': entryPoint(() => Cron(CronExpression.EVERY_SECOND, { disabled: true })),
   '@Interval': entryPoint(() => Interval(50)),
   '@Timeout': entryPoint(() => Timeout(1)),
 };

@@ -11,19 +11,19 @@ export interface Job {
   readonly callers: number;
   readonly localHandOffs: number;
   readonly leaseMs: number;
-  /** When to stop, in milliseconds since 1970. */
-  readonly untilMs: number;
+  /** How many threads begin together. */
+  readonly threads: number;
+  /** When to stop, in milliseconds after all threads have started. */
+  readonly forMs: number;
   /** The maximum number of critical sections for all callers of the thread. */
   readonly sections: number;
   /** Acquires the lock and never releases it. */
   readonly die?: boolean;
 }
 
-export interface Plan extends Pick<Job, 'callers' | 'localHandOffs' | 'leaseMs' | 'sections'> {
-  readonly threads: number;
-  readonly forMs: number;
-  /** Before the threads start, another one acquires the lock and is terminated. */
-  readonly afterDeath?: boolean;
+export interface Plan extends Pick<Job, 'callers' | 'localHandOffs' | 'leaseMs' | 'sections' | 'threads' | 'forMs'> {
+  /** Before the threads start, another one acquires the lock with this lease and is terminated. */
+  readonly deadLeaseMs?: number;
 }
 
 export interface Rush {
@@ -31,32 +31,34 @@ export interface Rush {
   /** How many critical sections each thread went through. */
   readonly done: readonly number[];
   readonly disorder: number;
+  /** The time from the first request for the lock until the end of all threads. */
   readonly tookMs: number;
   readonly keysLeft: readonly string[];
 }
 
 /** Runs threads that go through as many critical sections under one lock as they can. */
-export async function rush(script: string, { threads, forMs, afterDeath = false, ...rest }: Plan): Promise<Rush> {
+export async function rush(script: string, { deadLeaseMs, ...plan }: Plan): Promise<Rush> {
   const buffer = SharedMemoryStore.allocate({ keys: 16 });
-  const results = new SharedArrayBuffer(16);
-  const start = (thread: number, die: boolean): Worker => {
-    const job: Job = { ...rest, buffer, results, thread, untilMs: Date.now() + forMs, die };
+  const results = new SharedArrayBuffer(24);
+  const start = (thread: number, changes: Partial<Job> = {}): Worker => {
+    const job: Job = { ...plan, buffer, results, thread, ...changes };
     return new Worker(script, { workerData: job });
   };
-  if (afterDeath) {
-    const dead = start(-1, true);
-    await once(dead, 'message');
+  let startedAt = process.hrtime.bigint();
+  if (deadLeaseMs !== undefined) {
+    const dead = start(-1, { die: true, leaseMs: deadLeaseMs });
+    [startedAt] = (await once(dead, 'message')) as [bigint];
     await dead.terminate();
   }
-  const startedAt = performance.now();
+
   const reports = await Promise.all(
-    Array.from({ length: threads }, async (_, thread) => {
-      const worker = start(thread, false);
+    Array.from({ length: plan.threads }, async (_, thread) => {
+      const worker = start(thread);
       const [[report]] = await Promise.all([once(worker, 'message'), once(worker, 'exit')]);
       return report as { done: number; disorder: number };
     }),
   );
-  const tookMs = performance.now() - startedAt;
+  const tookMs = Number(process.hrtime.bigint() - startedAt) / 1e6;
   const keysLeft: string[] = [];
   for await (const key of new SharedMemoryStore({ buffer }).list('')) keysLeft.push(key);
   const disorder = reports.reduce((sum, report) => sum + report.disorder, 0);

@@ -1,12 +1,16 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { CasBackend } from '../../../../lib/cas/index.js';
 import { SharedMemoryStore } from '../../../../lib/cas/shared-memory/index.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import type { Job } from './rush.js';
 
-const { buffer, results, thread, callers, localHandOffs, leaseMs, untilMs, sections, die } = workerData as Job;
+const { buffer, results, thread, threads, callers, localHandOffs, leaseMs, forMs, sections, die } = workerData as Job;
 
-/** Shared by all threads: a counter that only a lock keeps right, and the token of the latest holder. */
+/**
+ * Shared by all threads: a counter that only a lock keeps right, the token of the latest holder, and the number of
+ * threads that have started.
+ */
 const shared = new BigInt64Array(results);
 const backend = new CasBackend({ store: new SharedMemoryStore({ buffer }) });
 const locks = new LockManager({ backend, localHandOffs, leaseMs, waitMs: Infinity });
@@ -15,8 +19,8 @@ let done = 0;
 let begun = 0;
 let disorder = 0;
 
-async function call(): Promise<void> {
-  while (begun < sections && Date.now() < untilMs) {
+async function call(untilMs: number): Promise<void> {
+  while (begun < sections && performance.now() < untilMs) {
     begun += 1;
     const lock = await locks.acquire('counter');
     // Reads and writes the counter in two steps, so that updates are lost without a lock.
@@ -30,16 +34,21 @@ async function call(): Promise<void> {
   }
 }
 
-function report(message: object): void {
+function report(message: unknown): void {
   // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a thread has no origin
   (parentPort as MessagePort).postMessage(message);
 }
 
 if (die === true) {
+  const askedAt = process.hrtime.bigint();
   await locks.acquire('counter');
-  report({ thread, holds: true });
+  report(askedAt);
 } else {
-  await Promise.all(Array.from({ length: callers }, call));
+  // Waits for the other threads, because one that starts early would have the lock to itself.
+  Atomics.add(shared, 2, 1n);
+  while (Atomics.load(shared, 2) < threads) await sleep(1);
+  const untilMs = performance.now() + forMs;
+  await Promise.all(Array.from({ length: callers }, () => call(untilMs)));
   report({ thread, done, disorder });
   await locks.close();
 }

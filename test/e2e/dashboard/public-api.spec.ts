@@ -1,0 +1,19 @@
+import { execFile } from 'node:child_process';
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { expect, it } from '@jest/globals';
+import { Compiled } from '../../support/compiled.js';
+import { ROOT } from '../../support/source.js';
+
+it('the page is no part of the OpenAPI document of the application, and has none of its rate limits', async () => {
+  // The process starts faster without the hooks of typescript.mjs, which see every import of Nest and Swagger.
+  using compiled = new Compiled('lib', 'test/e2e/dashboard');
+  cpSync(join(ROOT, 'lib/dashboard/page'), compiled.pathOf('lib/dashboard/page'), { recursive: true });
+  const program = compiled.pathOf('test/e2e/dashboard/public-api.process.ts');
+  const { stdout } = await promisify(execFile)(process.execPath, [program]);
+  expect(JSON.parse(stdout)).toEqual({
+    documented: ['/orders'],
+    statuses: { orders: [200, 429, 429], locks: [200, 200, 200] },
+  });
+});

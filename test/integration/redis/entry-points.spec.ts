@@ -1,0 +1,14 @@
+import { afterAll, beforeAll } from '@jest/globals';
+import { describeEntryPoints } from '../../e2e/entry-points/describe-entry-points.js';
+import { entriesWithRedis } from '../../e2e/entry-points/entries/with-redis.js';
+import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+
+let redis: RedisServer | undefined;
+
+beforeAll(async () => {
+  redis = await startRedisServer();
+});
+
+afterAll(() => redis?.stop());
+
+describeEntryPoints(entriesWithRedis, () => redis!.url);

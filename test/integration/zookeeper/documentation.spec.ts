@@ -1,0 +1,16 @@
+import { describe, it } from '@jest/globals';
+import { ConsensusWalletModule } from '../../../sample/00-readme/zookeeper.js';
+import { expectExclusion } from '../../support/documentation.js';
+import { startZooKeeperServer } from '../../support/zookeeper-server.js';
+
+describe('the code of the documentation', () => {
+  it('ZooKeeper: two applications exclude each other', async () => {
+    const server = await startZooKeeperServer();
+    process.env['ZOOKEEPER_CONNECT'] = server.connect;
+    try {
+      await expectExclusion(ConsensusWalletModule);
+    } finally {
+      await server.stop();
+    }
+  });
+});

@@ -1,0 +1,72 @@
+import { describe, expect, it } from '@jest/globals';
+import { CasBackend, MemoryStore } from '../../../lib/cas/index.js';
+import { seededChance } from '../../../lib/conformance/fault-plan.js';
+import { FaultyBackend } from '../../../lib/conformance/faulty-backend.js';
+import { type BackendFixture } from '../../../lib/conformance/index.js';
+import { type LockBackend } from '../../../lib/core/backend.js';
+import { MemoryBackend } from '../../../lib/memory/index.js';
+import { IdleClock } from '../../support/idle-clock.js';
+import { casesOf } from '../../support/suites/cases-of.js';
+import { ONE_MODE } from '../../support/suites/one-mode.js';
+import { brokenFixture } from './broken-backend.js';
+
+/** The duration of each pause, which is three times the lease of the fixtures. */
+const PAUSE_MS = 1_500;
+const SEEDS = Array.from({ length: 10 }, (_, n) => n + 1);
+
+/** The clock of a process that pauses at random alarms, and then runs for at least as long as it has paused. */
+class PausingClock extends IdleClock {
+  private nextPauseAt = 0;
+
+  constructor(private readonly chance: () => number) {
+    super();
+  }
+
+  override alarm(delayMs: number, ring: () => void): ReturnType<IdleClock['alarm']> {
+    return super.alarm(delayMs, () => {
+      if (this.now() >= this.nextPauseAt && this.chance() < 0.1) this.pause();
+      ring();
+    });
+  }
+
+  private pause(): void {
+    this.skip(PAUSE_MS);
+    this.nextPauseAt = this.now() + PAUSE_MS;
+  }
+}
+
+const BACKENDS: Readonly<Record<string, (clock: IdleClock) => () => LockBackend>> = {
+  memory: (clock) => {
+    const store = new MemoryBackend({ clock, expires: true });
+    return () => store;
+  },
+  'compare-and-swap': (clock) => {
+    const store = new MemoryStore(() => clock.now());
+    return () => new CasBackend({ store }, { clock });
+  },
+};
+
+describe('the conformance suite in a process that pauses for longer than a lease', () => {
+  describe.each(Object.entries(BACKENDS))('passes the correct backend %s', (name, createStore) => {
+    it.each(SEEDS)('with seed %i', async (seed) => {
+      const chance = seededChance(seed);
+      const clock = new PausingClock(chance);
+      const connect = createStore(clock);
+      // Each call takes a millisecond, so that the process can pause before or after it takes effect.
+      const plan = () => (chance() < 0.5 ? { delayMs: 1 } : { replyDelayMs: 1 });
+      const fixture: BackendFixture = { name, clock, connect: () => new FaultyBackend(connect(), { plan, clock }) };
+      const failures: string[] = [];
+      for (const { name: title, run } of casesOf(fixture, { only: ONE_MODE })) {
+        await run().catch((error: unknown) => failures.push(`${title}: ${String(error)}`));
+      }
+      expect(failures).toEqual([]);
+    });
+  });
+
+  it('fails a backend whose renewals do not restart the lease', async () => {
+    const clock = new PausingClock(seededChance(1));
+    const fixture = brokenFixture('broken', () => ({ claim: () => ({ renew: () => 'kept' }) }), clock);
+    const [renewals] = casesOf(fixture, { only: 'renewals keep a claim held for longer than its lease' });
+    await expect(renewals!.run()).rejects.toThrow('was granted, and should have been refused');
+  });
+});

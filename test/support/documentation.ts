@@ -1,0 +1,38 @@
+import type { Server } from 'node:http';
+import { expect } from '@jest/globals';
+import type { DynamicModule, INestApplication, Type } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { LockService } from 'nestjs-locked';
+import { Wallets } from '../../sample/00-readme/quick-start.js';
+
+/** Starts an application from a module of the documentation, runs the body, and closes the application. */
+export async function within(
+  module: Type | DynamicModule,
+  body: (app: INestApplication) => Promise<void>,
+): Promise<void> {
+  const app = await NestFactory.create<INestApplication>(module, { logger: ['error'] });
+  try {
+    await app.listen(0, '127.0.0.1');
+    await body(app);
+  } finally {
+    // The application would otherwise wait a moment for more requests of its clients.
+    (app.getHttpServer() as Server).closeAllConnections();
+    await app.close();
+  }
+}
+
+/** Expects two applications to exclude each other, as two processes do. The module must provide `Wallets`. */
+export async function expectExclusion(module: Type): Promise<void> {
+  // A busy machine may need long for the first connection.
+  const patient = { waitMs: 120_000 };
+  await within(module, (app) =>
+    within(module, async (other) => {
+      const lock = await app.get(LockService).acquire('wallet:ann', patient);
+      expect(await other.get(LockService).tryAcquire('wallet:ann', { answerWithinMs: 120_000 })).toBeNull();
+      await lock.release();
+      await Promise.all([app, other].map((each) => each.get(Wallets).deposit('ann', 5)));
+      // The application releases this lock before it closes its connections.
+      await other.get(LockService).acquire('wallet:ben', patient);
+    }),
+  );
+}
