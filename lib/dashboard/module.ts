@@ -14,7 +14,8 @@ import { LockDashboardController } from './routes.js';
 import { ACCESS, AccessGuard, readAccess } from './who-may-ask.js';
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } =
-  new ConfigurableModuleBuilder<LockDashboardOptions>({ moduleName: 'LockDashboard' })
+  // Without `alwaysTransient`, Nest 10 would merge two pages that differ only in their paths or guards.
+  new ConfigurableModuleBuilder<LockDashboardOptions>({ moduleName: 'LockDashboard', alwaysTransient: true })
     .setClassMethodName('forRoot')
     .setExtras<LockDashboardExtras>({ path: '/locks', imports: [] }, withPage)
     .build();

@@ -56,8 +56,8 @@ export class LockDashboardController implements OnModuleInit {
    * From `…/locks` they are `locks/files/…`, and from `…/locks/` they are `files/…`.
    */
   @Get()
-  show(@Req() { originalUrl }: FrameworkRequest, @Res() response: FrameworkResponse): void {
-    const last = originalUrl.split('?')[0]!.split('/').at(-1)!;
+  show(@Req() { originalUrl, url = '' }: FrameworkRequest, @Res() response: FrameworkResponse): void {
+    const last = (originalUrl ?? url).split('?')[0]!.split('/').at(-1)!;
     const here = last === '' ? '' : `${encodeURIComponent(decodeURIComponent(last))}/`;
     send(response, 200, 'text/html; charset=utf-8', PAGE_SOURCE['page.html']!.replaceAll('{{here}}', here));
   }

@@ -6,7 +6,8 @@ import { checkOptions, type LockDashboardOptions } from './options.js';
 
 /** A request of Express or Fastify. */
 export type FrameworkRequest = IncomingMessage & {
-  readonly originalUrl: string;
+  /** The Fastify of the first releases of Nest 10 has only `url`. */
+  readonly originalUrl?: string;
   readonly body?: unknown;
   /** Address of the client. It is that of the user if the application trusts its proxy. */
   readonly ip?: string;

@@ -22,14 +22,23 @@ const HOUR = 60 * MINUTE;
 /** Clocks change only at such times. */
 const QUARTER = 15 * MINUTE;
 
+/** The time zone of the process. Reading it takes long. */
+let systemZone: string | undefined;
+
+/** Returns the time zone of a job, or its offset in minutes. `cron` 3 does not store the default, the zone of the process. */
+export function zoneOf({ timeZone, utcOffset }: Pick<CronTime, 'timeZone' | 'utcOffset'>): string | number {
+  return timeZone ?? utcOffset ?? (systemZone ??= Intl.DateTimeFormat().resolvedOptions().timeZone);
+}
+
 /**
  * When daylight saving time ends, an hour is repeated. `cron` runs a job of 02:30 once in that night, but a second time in a
  * process that starts in between. So within that hour, the timetable answers as for a process that was running before.
  */
 export function timetableOf(cronTime: CronTime): Timetable {
   // `cron` takes an offset of 0 for none.
-  const zoneName = cronTime.timeZone ?? (cronTime.utcOffset || 'UTC');
-  const nextDate = (time: number) => cronTime.getNextDateFrom(new Date(time), zoneName);
+  const zoneName = zoneOf(cronTime) || 'UTC';
+  // The time is rounded down, because `cron` 3 rounds it up, and then misses a tick at the start of daylight saving time.
+  const nextDate = (time: number) => cronTime.getNextDateFrom(new Date(time - (time % SECOND)), zoneName);
   const after = (time: number): number => {
     const date = nextDate(time);
     const { zone } = date;

@@ -117,11 +117,14 @@ export class LockErrorFilter extends BaseExceptionFilter {
   }
 }
 
+/** `HttpStatus` of Nest 10 does not have this status. */
+const LOCKED = 423;
+
 const INTERNAL = { status: HttpStatus.INTERNAL_SERVER_ERROR, message: 'Internal server error' };
 
 const ANSWERS: Record<LockErrorCode, Pick<LockErrorAnswer, 'status' | 'message'>> = {
   LOCK_UNAVAILABLE: {
-    status: HttpStatus.LOCKED,
+    status: LOCKED,
     message: 'This resource is locked by another request. Try again later.',
   },
   LOCK_BACKEND: {

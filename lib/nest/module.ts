@@ -1,8 +1,9 @@
-import { ConfigurableModuleBuilder, type DynamicModule, Global, Module } from '@nestjs/common';
-import { APP_FILTER } from '@nestjs/core';
+import { ConfigurableModuleBuilder, type DynamicModule, Global, Inject, Module, type Provider } from '@nestjs/common';
+import { APP_FILTER, ModulesContainer } from '@nestjs/core';
 import { LockErrorFilter } from './error-responses.js';
 import { LockClosing, LockDraining } from './shutdown.js';
 import { LockStartupCheck } from './startup/errors-and-warnings.js';
+import { ScheduleVersionCheck } from './startup/schedule-version.js';
 import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './imported-modules.js';
 import { type LockModuleExtras, type LockModuleOptions, managerOptions } from './module-options.js';
 import { DEFAULT_NAME, getLockServiceToken, LockService } from './service.js';
@@ -11,11 +12,22 @@ import { DEFAULT_NAME, getLockServiceToken, LockService } from './service.js';
 const { ConfigurableModuleClass, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } = new ConfigurableModuleBuilder<LockModuleOptions>({
   moduleName: 'Lock',
   optionsInjectionToken: LOCK_MODULE_OPTIONS,
+  // Nest 10 would merge two modules whose options look the same as JSON, although they have different backends.
+  alwaysTransient: true,
 })
   .setClassMethodName('forRoot')
   .setFactoryMethodName('createLockOptions')
   .setExtras<LockModuleExtras>({ name: DEFAULT_NAME, isGlobal: true }, withLockService)
   .build();
+
+/**
+ * Provides the options with a factory. Nest 10 serializes the values of a dynamic module to identify it. That is slow for a
+ * backend with its client, and fails for a bigint, after which Nest takes all such modules for one.
+ */
+function hideOptions(provider: Provider): Provider {
+  if (!('useValue' in provider) || provider.provide !== LOCK_MODULE_OPTIONS) return provider;
+  return { provide: LOCK_MODULE_OPTIONS, useFactory: (): unknown => provider.useValue };
+}
 
 function withLockService(definition: DynamicModule, { name, isGlobal = true }: LockModuleExtras): DynamicModule {
   const token = getLockServiceToken(name);
@@ -23,7 +35,7 @@ function withLockService(definition: DynamicModule, { name, isGlobal = true }: L
     ...definition,
     global: isGlobal,
     providers: [
-      ...(definition.providers ?? []),
+      ...(definition.providers ?? []).map(hideOptions),
       { provide: LOCK_MODULE_NAME, useValue: name ?? DEFAULT_NAME },
       {
         provide: token,
@@ -40,7 +52,7 @@ function withLockService(definition: DynamicModule, { name, isGlobal = true }: L
  * locks. The locks are closed sooner, by LockApplicationModule, because a global module may provide their connections.
  */
 @Global()
-@Module({ providers: [LockDraining] })
+@Module({ providers: [LockDraining, ScheduleVersionCheck] })
 class LockDrainingModule {}
 
 /** Providers that an application has once, even if it imports several LockModules. */
@@ -48,7 +60,23 @@ class LockDrainingModule {}
   imports: [LockDrainingModule],
   providers: [LockStartupCheck, LockClosing, { provide: APP_FILTER, useClass: LockErrorFilter }],
 })
-class LockApplicationModule {}
+class LockApplicationModule {
+  /**
+   * Sets the order of the shutdown hooks on Nest 10. That version calls them in the order of the start, from the greatest
+   * `distance` to the smallest, and has no rule for global modules. The locks would drain before the hooks of the
+   * application that need them, and might close after their connections.
+   */
+  constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
+    const all = [...modules.values()];
+    const [draining, closing] = [LockDrainingModule, LockApplicationModule].map((type) =>
+      all.find(({ metatype }) => metatype === type),
+    );
+    // Since Nest 11, a global module has a greater distance than any chain of imports.
+    if (draining === undefined || closing === undefined || draining.distance > all.length) return;
+    draining.distance = -1;
+    closing.distance = Number.MAX_VALUE;
+  }
+}
 
 /**
  * Provides the locks of `@Locked`, `LockInterceptor` and `LockService`. Import it once, in the root module. Each

@@ -9,7 +9,7 @@ import {
 import { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { HttpLeave } from './http-shutdown.js';
 import { lockServicesOf } from './imported-modules.js';
-import { findProvided } from './startup/find-providers.js';
+import { findProvided, providedBy } from './startup/find-providers.js';
 
 /**
  * How long kept connections wait for their next request after a signal. Most clients send one in this time, and learn from
@@ -18,6 +18,14 @@ import { findProvided } from './startup/find-providers.js';
 const NEXT_REQUEST_MS = 1_250;
 /** How long the answers of callers that were rejected after `drainMs` may take. */
 const LAST_ANSWERS_MS = 400;
+
+/** The metadata of `@Processor` of `@nestjs/bullmq`. */
+const BULLMQ_PROCESSOR = 'bullmq:processor_metadata';
+
+/** The base class of such a processor. */
+interface WorkerHost {
+  readonly _worker?: { close(): Promise<void> };
+}
 
 /**
  * Lets everything that needs locks end: requests, jobs of BullMQ, leaders and locked methods. Drains all lock services of
@@ -65,4 +73,11 @@ export class LockClosing implements OnApplicationShutdown {
 async function closeWorkers(modules: ModulesContainer): Promise<void> {
   const explorers = findProvided(modules, 'registerWorkers', 'onApplicationShutdown');
   await Promise.all(explorers.map(({ instance }) => (instance as OnApplicationShutdown).onApplicationShutdown()));
+  if (explorers.length > 0) return;
+  // In the first releases of `@nestjs/bullmq` 10, the explorer has no such hook, and each processor closes its own worker.
+  const processors = providedBy(modules).filter(
+    ({ wrapper: { metatype } }) => typeof metatype === 'function' && Reflect.hasMetadata(BULLMQ_PROCESSOR, metatype),
+  );
+  // oxlint-disable-next-line no-underscore-dangle -- the name in WorkerHost
+  await Promise.all(processors.map(({ wrapper }) => (wrapper.instance as WorkerHost | undefined)?._worker?.close()));
 }

@@ -1,5 +1,6 @@
 import { channel } from 'node:diagnostics_channel';
-import { type Attributes, type Meter, metrics, type ObservableResult } from '@opentelemetry/api';
+import type { Attributes, Meter, ObservableResult } from '@opentelemetry/api';
+import { getMetricsApi } from './metrics-api.js';
 import { wasPaused } from '../core/errors.js';
 import type { LockEvent, Verdict } from '../core/events.js';
 import type { LockManager } from '../core/lock-manager.js';
@@ -102,7 +103,7 @@ function withError(attributes: Attributes, errorType: string | undefined): Attri
  */
 export function observeContendedHolds(services: readonly LockManager[]): () => void {
   const attributesOf = attributesWith();
-  const gauge = metrics.getMeter(NAME).createObservableGauge('lock.hold.contended', {
+  const gauge = getMetricsApi().metrics.getMeter(NAME).createObservableGauge('lock.hold.contended', {
     unit: 's',
     description: 'How long a key has been held for which other callers wait',
   });

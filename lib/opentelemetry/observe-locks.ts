@@ -1,6 +1,7 @@
-import { createNoopMeter, diag, metrics, ProxyTracerProvider, trace as tracing } from '@opentelemetry/api';
+import { diag, ProxyTracerProvider, trace as tracing } from '@opentelemetry/api';
 import { LockConfigError } from '../core/errors.js';
 import { observeMetrics } from './metrics.js';
+import { getMetricsApi } from './metrics-api.js';
 import { observeSpans } from './spans.js';
 import { attributesWith, NAME } from './attributes.js';
 
@@ -51,6 +52,7 @@ export function observeLocks(options: LockTelemetryOptions = {}): () => void {
 
 /** Subscribes only for metrics or traces that have an SDK, so that locks cost nothing more without one. */
 function observe({ keyTemplate }: LockTelemetryOptions): AbortController {
+  const { createNoopMeter, metrics } = getMetricsApi();
   const end = new AbortController();
   const attributesOf = attributesWith(keyTemplate);
   const meter = metrics.getMeter(NAME);

@@ -6,7 +6,10 @@ import { isLockError, LockBackendError, LockConfigError } from '../core/errors.j
  */
 const CONFIG = [
   [/NOAUTH|WRONGPASS|invalid password|invalid username-password/i, 'login refused. Check user name and password'],
-  [/NOPERM|The user executing the script/i, 'permission denied. See "ACL permissions" in docs/backends/redis.md'],
+  [
+    /NOPERM|The user executing the script|ACL failure in script/i,
+    'permission denied. See "ACL permissions" in docs/backends/redis.md',
+  ],
   [
     /DENIED .*protected mode/s,
     'the server is in protected mode and accepts only local clients. Set a password, or turn protected mode off',

@@ -4,7 +4,7 @@ import type { IoredisConnection } from './options.js';
 import { addressOf, type Client, type ClientListeners, type Driver, type Server, serverOf } from './driver-contract.js';
 
 /** Kept, because jest refuses an import between two tests. */
-let loaded: Promise<Pick<typeof import('ioredis'), 'Redis'>> | undefined;
+let loaded: Promise<typeof Redis> | undefined;
 
 /**
  * What locks use of ioredis. The package is loaded with the first backend, because applications with another client do
@@ -24,10 +24,14 @@ export function ioredisDriver(connection: IoredisConnection, timeoutMs: number):
   };
 }
 
-async function load(): Promise<Pick<typeof import('ioredis'), 'Redis'>> {
+async function load(): Promise<typeof Redis> {
   // In a `try` block, because esbuild does not demand the package then.
   try {
-    return await import(/* webpackMode: "eager" */ 'ioredis');
+    const exported: { readonly Redis?: unknown; readonly default?: unknown } = await import(
+      /* webpackMode: "eager" */ 'ioredis'
+    );
+    // Versions before 5.3 have only the default export.
+    return (exported.Redis ?? exported.default) as typeof Redis;
   } catch (cause) {
     const { message } = cause as Error;
     throw new LockConfigError(`ioredis cannot be loaded. Run npm install ioredis. (${message})`, undefined, { cause });
@@ -36,10 +40,16 @@ async function load(): Promise<Pick<typeof import('ioredis'), 'Redis'>> {
 
 async function duplicate(connection: IoredisConnection, own: object): Promise<Redis> {
   if ('client' in connection) return (connection.client as Redis).duplicate(own);
-  const { Redis } = await loaded!;
+  const Redis = await loaded!;
   // Through the parsed options, because ioredis prefers those in the query of a URL to ours.
-  const options = 'url' in connection ? new Redis(connection.url, { lazyConnect: true }).options : connection.options;
+  const options = 'url' in connection ? parseUrl(Redis, connection.url) : connection.options;
   return new Redis({ ...options, ...own } as RedisOptions & { replyMapping: 'legacy' });
+}
+
+function parseUrl(Client: typeof Redis, url: string): RedisOptions {
+  // The user is also passed as an option, because ioredis 4 ignores the one in a URL.
+  const username = decodeURIComponent(new URL(url).username);
+  return new Client(url, { lazyConnect: true, ...(username !== '' && { username }) }).options;
 }
 
 function clusterDriver(client: Cluster, timeoutMs: number): Driver {

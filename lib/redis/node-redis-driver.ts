@@ -1,5 +1,6 @@
 import type { EventEmitter } from 'node:events';
 import type { RedisClientType, RedisClusterType, RedisSentinelType } from 'redis';
+import { LockConfigError } from '../core/errors.js';
 import type { NodeRedisClient } from './options.js';
 import { addressOf, type Client, type ClientListeners, type Driver, serverOf } from './driver-contract.js';
 
@@ -63,6 +64,11 @@ function sentinelDriver(sentinel: RedisSentinelType, timeoutMs: number): Found {
 }
 
 function clusterDriver(cluster: ClusterClient, timeoutMs: number): Found {
+  if (!('_options' in (cluster as object))) {
+    throw new LockConfigError(
+      'RedisBackend: a Cluster client of redis before 5.1.1 does not expose its login. Update redis to 5.1.1 or later',
+    );
+  }
   const duplicate = (socket?: object): ClusterClient => {
     // oxlint-disable-next-line no-underscore-dangle -- the client's name
     const { defaults = {} } = cluster._options;

@@ -83,9 +83,15 @@ function readConnection(options: Partial<Record<'url' | 'options' | 'client', un
   if (way === 'options' && (typeof given !== 'object' || given === null)) {
     throw new LockConfigError('RedisBackend: options must be an object, as for new Redis(options)');
   }
+  if (way === 'client' && isNodeRedis4(given ?? {})) {
+    throw new LockConfigError(
+      'RedisBackend: client is one of redis 4 or older. Update redis to 5 or later, or install ioredis and set url in place ' +
+        'of client',
+    );
+  }
   if (way === 'client' && !isIoredis(given ?? {}) && !isNodeRedis(given ?? {})) {
     throw new LockConfigError(
-      'RedisBackend: client must be a Redis or a Cluster of ioredis, or a client of redis 5, and no pool',
+      'RedisBackend: client must be a Redis or a Cluster of ioredis, or a client of redis 5 or later, and no pool',
     );
   }
   return { [way]: given } as unknown as RedisConnection;
@@ -103,11 +109,17 @@ export function isIoredis(client: object): client is Redis | Cluster {
   return typeof duplicate === 'function' && typeof defineCommand === 'function';
 }
 
-/** Whether the value is a client of redis 5. A pool is none, because it cannot be duplicated. */
+/** Whether the value is a client of redis 5 or later. A pool is none, because it cannot be duplicated. */
 function isNodeRedis(value: object): value is NodeRedisClient {
   const { connect, destroy, sendCommand, duplicate } = value as Partial<Record<string, unknown>>;
   const isClient = [connect, destroy, sendCommand].every((method) => typeof method === 'function');
   return isClient && (typeof duplicate === 'function' || 'getMasterNode' in value);
+}
+
+/** Returns whether the value is a client of redis 4 or older, which cannot be ended with `destroy`. */
+function isNodeRedis4(value: object): boolean {
+  const { duplicate, sendCommand, destroy } = value as Partial<Record<string, unknown>>;
+  return typeof duplicate === 'function' && typeof sendCommand === 'function' && !destroy && !isIoredis(value);
 }
 
 /**

@@ -1,6 +1,6 @@
 import { Inject, Injectable, Logger, type OnModuleDestroy } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
-import { type HealthIndicatorResult, HealthIndicatorService } from '@nestjs/terminus';
+import * as terminus from '@nestjs/terminus';
 import { isLockError, LockConfigError } from '../core/errors.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { whenAborted } from '../core/runtime.js';
@@ -13,6 +13,9 @@ export interface LockPing {
   /** How long to wait for the lock, in milliseconds. After that, the result is `down`. Default: 1 000. */
   readonly timeoutMs?: number | undefined;
 }
+
+/** The same as `HealthIndicatorResult` of Terminus, which has no type parameter in Terminus 10. */
+type HealthResult<Key extends string> = Record<Key, { status: 'up' | 'down'; [detail: string]: unknown }>;
 
 /** One key for the probes of all processes, so that a process which crashes leaves no key of its own behind. */
 const PROBE_KEY = 'nestjs-locked:health';
@@ -36,10 +39,7 @@ export class LockHealthIndicator implements OnModuleDestroy {
   private readonly logger = new Logger(LockHealthIndicator.name);
   private isClosing = false;
 
-  constructor(
-    @Inject(HealthIndicatorService) private readonly indicator: HealthIndicatorService,
-    @Inject(ModuleRef) private readonly modules: ModuleRef,
-  ) {}
+  constructor(@Inject(ModuleRef) private readonly modules: ModuleRef) {}
 
   onModuleDestroy(): void {
     this.isClosing = true;
@@ -53,31 +53,32 @@ export class LockHealthIndicator implements OnModuleDestroy {
    * because it may name servers. Also returns `down` as soon as the application begins to close, although it still serves
    * requests then, so that no new ones are sent to it.
    *
+   * With Terminus 10, it throws a `HealthCheckError` with the result in place of returning `down`.
+   *
    * @param key the name of this check in the result.
    * @throws LockConfigError if there is no such LockModule, or if `timeoutMs` is not a number of milliseconds above 0.
    */
   async pingCheck<const Key extends string>(
     key: Key,
     { service = DEFAULT_NAME, timeoutMs = 1_000 }: LockPing = {},
-  ): Promise<HealthIndicatorResult<Key>> {
+  ): Promise<HealthResult<Key>> {
     if (typeof timeoutMs !== 'number' || !(timeoutMs > 0 && timeoutMs <= 2 ** 31 - 1)) {
       throw new LockConfigError(`timeoutMs must be a number of milliseconds above 0, not ${String(timeoutMs)}`);
     }
     const locks = this.serviceOf(service);
     const { name: backend } = locks.backend;
-    const session = this.indicator.check(key);
-    if (this.isClosing) return session.down({ backend, message: 'the application is closing' });
+    if (this.isClosing) return reportDown(key, { backend, message: 'the application is closing' });
     const late = AbortSignal.timeout(timeoutMs);
     const timeUp = new Promise<never>((_, reject) => whenAborted(late, reject));
     try {
       const latencyMs = await Promise.race([probe(locks, late), timeUp]);
       const { warnings = [] } = locks.backend;
-      return session.up({ backend, latencyMs, ...(warnings.length > 0 && { warnings }) });
+      return createResult(key, 'up', { backend, latencyMs, ...(warnings.length > 0 && { warnings }) });
     } catch (error) {
       const tooLate = error === late.reason ? `no answer within ${timeoutMs} ms` : undefined;
       const known = tooLate ?? (isLockError(error) ? error.message : undefined);
       this.logger.warn(known === undefined ? error : `Health check '${key}' failed: ${known}`);
-      return session.down({ backend, message: tooLate ?? 'the backend failed. The log has the error.' });
+      return reportDown(key, { backend, message: tooLate ?? 'the backend failed. The log has the error.' });
     }
   }
 
@@ -93,6 +94,22 @@ export class LockHealthIndicator implements OnModuleDestroy {
       );
     }
   }
+}
+
+function createResult<Key extends string>(key: Key, status: 'up' | 'down', details: object): HealthResult<Key> {
+  return { [key]: { ...details, status } } as HealthResult<Key>;
+}
+
+/** Returns the result `down`. Throws it for Terminus 10, which counts every returned result as healthy. */
+function reportDown<Key extends string>(key: Key, details: object): HealthResult<Key> {
+  const result = createResult(key, 'down', details);
+  // A copy, because bundlers reject the name of an export that the installed version does not have.
+  const { HealthIndicatorService, HealthCheckError } = { ...terminus } as {
+    readonly HealthIndicatorService?: unknown;
+    readonly HealthCheckError?: new (message: string, causes: unknown) => Error;
+  };
+  if (HealthIndicatorService !== undefined || HealthCheckError === undefined) return result;
+  throw new HealthCheckError(`Health check '${key}' failed`, result);
 }
 
 /** Acquires and releases a lock. Returns how long the acquisition took, in milliseconds. */

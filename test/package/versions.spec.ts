@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { chmodSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
@@ -15,10 +15,10 @@ import { installFromCondaForge } from '../support/conda-forge.js';
 import { lanes } from '../support/lanes.js';
 import { leastPermissions } from '../support/suites/redis-conformance.js';
 import { startMySql } from '../support/mysql-server.js';
-import { paced } from '../support/paced.js';
 import { startPostgres } from '../support/postgres-server.js';
 import { startRedisServer } from '../support/redis-server.js';
-import { packageJson, ROOT } from '../support/source.js';
+import { packageJson } from '../support/source.js';
+import { PEER_APPLICATIONS } from './peer-applications.js';
 import { versionsOf } from './versions-page.js';
 
 const COLUMN = process.env['VERSIONS'] === 'by-hand' ? 'by hand' : 'short check';
@@ -59,7 +59,7 @@ describe.each(BUILDS)('$name $version', ({ name, from, start, version }) => {
   // MySQL cannot notify its clients.
   const cases = CASES.filter((title) => name !== 'MySQL' || !title.includes('is notified'));
   describeBackendConformance(
-    { name, connect: () => server.connect(), leaseMs: paced(1_000) },
+    { name, connect: () => server.connect(), leaseMs: 1_000 },
     {
       it: (title, run) => it.concurrent(title, () => inLane(run)),
       only: new RegExp(`^(?!.*\\[limit).*(${cases.join('|')})`),
@@ -70,15 +70,23 @@ describe.each(BUILDS)('$name $version', ({ name, from, start, version }) => {
 describe('docs/versions.md', () => {
   const { devDependencies } = packageJson();
 
-  it.each(['ioredis', 'redis', 'pg', 'mysql2', 'zookeeper'])('has the version of %s that the tests use', (name) => {
+  const peers = ['ioredis', 'redis', 'pg', 'mysql2', '@nestjs/schedule', '@nestjs/terminus', '@opentelemetry/api'];
+
+  it.each([...peers, 'zookeeper'])('has the version of %s that the tests use', (name) => {
     expectVersion(devDependencies[name]!, versionsOf(name, 'all tests'));
   });
 
-  it('has the versions of Nest, and the older one of ioredis', () => {
-    const applications = readFileSync(join(ROOT, 'test/package/artefact.spec.ts'), 'utf8');
+  it('has the version of Nest that the tests use', () => {
     expectVersion(devDependencies['@nestjs/core']!, versionsOf('Nest', 'all tests'));
-    expectVersion(/nest: '(.+)'/.exec(applications)![1]!, versionsOf('Nest', 'short check'));
-    expectVersion(devDependencies['ioredis5']!, versionsOf('ioredis', 'short check'));
+  });
+
+  it.each(['Nest', ...peers, 'better-sqlite3'])('has the versions of %s that the short check runs', (name) => {
+    const installed = PEER_APPLICATIONS.map(({ nest, dependencies }) => (name === 'Nest' ? nest : dependencies[name]!));
+    // These versions are only installed: redis 4 is refused, and the others would have to be compiled.
+    const run = installed.filter((version) => !/^(redis@4|better-sqlite3@(9|11|12))\./.test(`${name}@${version}`));
+    const minors = run.map((version) => version.replace(/\.\d+$/, ''));
+    const ofAllTests = versionsOf(name, 'all tests');
+    expect(versionsOf(name, 'short check')).toEqual(minors.filter((minor) => !ofAllTests.includes(minor)));
   });
 
   // The page speaks of CI. The machine of a developer may have other versions.

@@ -1,5 +1,6 @@
+import type { EventEmitter } from 'node:events';
 import pg, { type ClientBase, type Pool, type PoolClient, type QueryConfig } from 'pg';
-import { LockConfigError } from '../../core/errors.js';
+import { LockConfigError, notSent } from '../../core/errors.js';
 import { type FinalErrors, NO_TLS } from '../stores/final-errors.js';
 import { type Done, noteAnswer, type PoolSettings, SqlPool, type Statement } from '../sql/pool.js';
 
@@ -32,6 +33,9 @@ const FINAL_ERRORS: FinalErrors = {
 
 /** Connections for which the server keeps the plans of statements. */
 const planned = new WeakSet<ClientBase>();
+
+/** The transaction status of the connections of `pg` before 8.21, which have no `getTransactionStatus`. */
+const transactionStatuses = new WeakMap<ClientBase, string>();
 
 /** Runs statements on PostgreSQL. */
 export class PostgresConnections extends SqlPool<Pool, PoolClient> {
@@ -71,14 +75,34 @@ export class PostgresConnections extends SqlPool<Pool, PoolClient> {
     });
   }
 
-  protected isFree(client: PoolClient): boolean {
-    if ((client as Partial<PoolClient>).getTransactionStatus === undefined) {
+  protected isFree(client: PoolClient): boolean | Promise<boolean> {
+    if ((client as Partial<PoolClient>).getTransactionStatus !== undefined)
+      return isIdle(client.getTransactionStatus());
+    const status = transactionStatuses.get(client);
+    return status === undefined ? this.trackTransactionStatus(client).then(isIdle) : isIdle(status);
+  }
+
+  /**
+   * Stores the transaction status with which the server ends each of its responses on a connection. Returns the present one,
+   * for which it sends an empty statement. Gives the connection back if it rejects.
+   */
+  private async trackTransactionStatus(client: PoolClient): Promise<string | undefined> {
+    const { connection } = client as { readonly connection?: EventEmitter };
+    if (connection === undefined) {
       this.giveBack(client, true);
       throw new LockConfigError(
-        'postgres: update pg to 8.21 or later. Older versions do not tell of open transactions',
+        'postgres: pg.native before pg 8.21 does not report open transactions. Update pg to 8.21 or later, or set url ' +
+          'in place of pool',
       );
     }
-    return !['T', 'E'].includes(String(client.getTransactionStatus()));
+    // The listener is the first one, because that of the client continues the caller of the statement.
+    connection.prependListener('readyForQuery', ({ status }: { readonly status: string }) => {
+      transactionStatuses.set(client, status);
+    });
+    await this.ask(client, { text: ';', values: [] }).catch((error: Error) => {
+      throw notSent(error);
+    });
+    return transactionStatuses.get(client);
   }
 
   /** A standby refuses to write (25006), and a new connection to the same name may reach the primary. */
@@ -102,13 +126,20 @@ function createPool(connectionString: string, connectionTimeoutMillis: number): 
     const { rowCount } = await client.query(SESSION, [processID]);
     if (rowCount === 1) planned.add(client);
   };
-  return new pg.Pool({ connectionString, connectionTimeoutMillis, allowExitOnIdle: true, onConnect });
+  // The pool calls `unref` for this option, which pg before 8.7 does not have.
+  const allowExitOnIdle = 'unref' in pg.Client.prototype;
+  return new pg.Pool({ connectionString, connectionTimeoutMillis, allowExitOnIdle, onConnect });
+}
+
+/** Returns whether a transaction status is neither that of an open transaction nor that of a failed one. */
+function isIdle(status: unknown): boolean {
+  return status !== 'T' && status !== 'E';
 }
 
 /** Lets the process end although the connection is open. A waiting caller has a timer that keeps it alive. */
 function letProcessEnd(client: PoolClient): void {
-  // The types of pg lack this method.
-  (client as PoolClient & { unref(): void }).unref();
+  // The types of pg lack this method, and so does pg before 8.7.
+  (client as PoolClient & { unref?(): void }).unref?.();
 }
 
 /** Notes that a connection works if the store or the application returns it to the pool without an error. */

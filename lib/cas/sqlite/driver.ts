@@ -43,10 +43,12 @@ async function installedDriver(): Promise<OpenSqlite> {
     const exported = (await import(/* webpackIgnore: true */ 'better-sqlite3')) as { readonly default?: unknown };
     // Compilers to CommonJS may pass on what the package exports, without a namespace around it.
     const Database = (exported.default ?? exported) as Driver;
+    checkNodeApi(Database);
     // The native code of the package is loaded with the first database.
     new Database(':memory:').close();
     return (path) => new Database(path);
   } catch (cause) {
+    if (cause instanceof LockConfigError) throw cause;
     const [problem] = (cause as Error).message.split('\n');
     throw new LockConfigError(
       `SqliteStore: use Node 22.13 or later, or install and build the package better-sqlite3. (${problem})`,
@@ -54,4 +56,19 @@ async function installedDriver(): Promise<OpenSqlite> {
       { cause },
     );
   }
+}
+
+/**
+ * Refuses `better-sqlite3` 13, the first version with `explain`, on a Node without Node-API 10. Its native code would crash the
+ * process there.
+ */
+export function checkNodeApi(
+  Database: { readonly prototype: object },
+  nodeApi = Number(process.versions['napi']),
+): void {
+  if (nodeApi >= 10 || !('explain' in Database.prototype)) return;
+  throw new LockConfigError(
+    `SqliteStore: better-sqlite3 13 needs Node 22.14 or later, and this is Node ${process.versions.node}. Update Node, or ` +
+      'run npm install better-sqlite3@12.',
+  );
 }

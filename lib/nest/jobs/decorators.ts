@@ -192,7 +192,8 @@ export class ScheduledJob {
     const { key, service = DEFAULT_NAME } = options;
     const site = this.siteOf(target);
     const problem = problemOf(site, () => checkOptions(rule, options));
-    declareLocked(target, { name: this.name, site, method, service, isNamedByClass: key === undefined, problem });
+    const job = { isNamedByClass: key === undefined, needsTicks: rule === 'oneInstance' };
+    declareLocked(target, { name: this.name, site, method, service, problem, ...job });
     const locksOf = onStart(target, service, site, (instance) => {
       if (rule === 'withoutOverlapping' || problem !== undefined) return;
       this.warnIfNotScheduled(site, [target, instance], (instance as Scheduled)[MODULES]);

@@ -1,7 +1,7 @@
 import type { ModulesContainer } from '@nestjs/core';
 import type { MissedTicks } from '../../jobs/missed-ticks.js';
 import { LATE_MS, type Tick } from '../../jobs/tick-runner.js';
-import { type CronTime, nameOfTick, type Timetable, timetableOf } from '../../jobs/timetable.js';
+import { type CronTime, nameOfTick, type Timetable, timetableOf, zoneOf } from '../../jobs/timetable.js';
 import { findProvided } from '../startup/find-providers.js';
 
 /** What is used here of `SchedulerRegistry` of `@nestjs/schedule`, and of the package `cron`. */
@@ -13,8 +13,12 @@ interface CronJob {
   readonly cronTime: CronTime;
   /** Whether its timer runs. */
   readonly isActive?: boolean;
+  /** The name of `isActive` in `cron` 3, which `@nestjs/schedule` 4 and 5 use. */
+  readonly running?: boolean;
   /** Whether it calls its method now. */
-  readonly isCallbackRunning?: boolean;
+  isCallbackRunning?: boolean;
+  /** Calls the method. */
+  fireOnTick(): unknown;
   /** When it ran last. The job sets it just before it calls the method. */
   lastDate(): Date | null;
 }
@@ -39,9 +43,6 @@ const KINDS = [undefined, 'CRON', 'TIMEOUT', 'INTERVAL'] as const;
 const SECOND = 1_000;
 /** Longer intervals are rare, and longer leases are not possible. */
 const MAX_KEPT_MS = 2 ** 30;
-
-/** The time zone of a job without one. Reading it takes long. */
-let systemZone: string | undefined;
 
 /** Names the ticks of a scheduled method of one instance. */
 export class ScheduleTicks {
@@ -119,7 +120,7 @@ export function activeTimetable(method: object, modules: ModulesContainer): Time
   const { cron } = scheduleOf(method);
   // A job without a name cannot be told from another one with the same times.
   if (cron === undefined || (cron.disabled && cron.name === undefined)) return undefined;
-  const job = jobsOf(cron, modules).find(({ isActive }) => isActive);
+  const job = jobsOf(cron, modules).find((each) => each.isActive ?? each.running);
   return job === undefined || job.cronTime.realDate ? undefined : timetableOf(job.cronTime);
 }
 
@@ -163,13 +164,42 @@ function isCalling({ isCallbackRunning = false, waitForCompletion = false }: Cro
 
 /** Returns the registered jobs that may be that of a method: those with its name, or else those with its times. */
 function jobsOf(cron: NonNullable<Schedule['cron']>, modules: ModulesContainer): readonly CronJob[] {
-  const { cronTime, name, timeZone, utcOffset } = cron;
-  const ownZone = timeZone ?? utcOffset ?? (systemZone ??= Intl.DateTimeFormat().resolvedOptions().timeZone);
-  const hasSameTimes = ({ source, ...zone }: CronTime): boolean =>
-    (source === cronTime || Number(source) === Number(cronTime)) &&
-    (zone.timeZone ?? zone.utcOffset ?? ownZone) === ownZone;
+  const { cronTime, name } = cron;
+  const hasSameTimes = (other: CronTime): boolean =>
+    (other.source === cronTime || Number(other.source) === Number(cronTime)) &&
+    (isOfCron2(other) || zoneOf(other) === zoneOf(cron));
   return schedulerRegistriesIn(modules)
     .flatMap((registry) => [...registry.getCronJobs()])
     .filter(([each, job]) => (name === undefined ? hasSameTimes(job.cronTime) : each === name))
-    .map(([, job]) => job);
+    .map(([, job]) => trackCallback(job));
+}
+
+/**
+ * Adds `isCallbackRunning` to a job of `@nestjs/schedule` 4, which lacks it. Without it, a second call for one tick would
+ * look like a call of the application, and run without the lock. That happens if a job is registered twice, or if the system
+ * clock is set back.
+ */
+function trackCallback(job: CronJob): CronJob {
+  if (job.isCallbackRunning !== undefined) return job;
+  const { fireOnTick } = job;
+  job.isCallbackRunning = false;
+  job.fireOnTick = () => {
+    job.isCallbackRunning = true;
+    try {
+      return fireOnTick.call(job);
+    } finally {
+      job.isCallbackRunning = false;
+    }
+  };
+  return job;
+}
+
+/** Returns whether the job of a method is one of `@nestjs/schedule` 3 or older, which stores time zones in another way. */
+export function hasOutdatedJob(method: object, modules: ModulesContainer): boolean {
+  const { cron } = scheduleOf(method);
+  return cron !== undefined && jobsOf(cron, modules).some(({ cronTime }) => isOfCron2(cronTime));
+}
+
+function isOfCron2(cronTime: CronTime): boolean {
+  return '_getNextDateFrom' in cronTime;
 }

@@ -69,6 +69,8 @@ export interface LockedDeclaration {
   readonly transaction?: boolean;
   /** Whether it is a job that has the name of its class and method, because it has no `key`. */
   readonly isNamedByClass?: boolean;
+  /** Whether it is `@OnOneInstance`, which reads the ticks from the jobs of `@nestjs/schedule`. */
+  readonly needsTicks?: boolean;
   /** The mistake in its key or its options, if there is one. */
   readonly problem: LockConfigError | undefined;
 }

@@ -1,0 +1,255 @@
+// node peers.mjs <scenario> <argument>: runs a scenario with the installed versions, and prints its result as JSON.
+// The decorators are applied by hand, so that the application needs no compiler.
+import 'reflect-metadata';
+import { mock } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Controller, Get, Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
+import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
+import { currentTick, getLockServiceToken, Locked, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
+import { CasBackend } from 'nestjs-locked/cas';
+import { MysqlStore } from 'nestjs-locked/cas/mysql';
+import { PostgresStore } from 'nestjs-locked/cas/postgres';
+import { SqliteStore } from 'nestjs-locked/cas/sqlite';
+import { LockDashboardModule } from 'nestjs-locked/dashboard';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { LockHealthIndicator } from 'nestjs-locked/terminus';
+import pg from 'pg';
+import { createClient } from 'redis';
+
+process.env.TZ = 'Europe/Berlin';
+
+const HOUR = 3_600_000;
+/** A timeout that a busy machine does not reach. */
+const commandTimeoutMs = 60_000;
+
+function decorate(type, name, ...decorators) {
+  const descriptor = Object.getOwnPropertyDescriptor(type.prototype, name);
+  Object.defineProperty(type.prototype, name, Reflect.decorate(decorators, type.prototype, name, descriptor));
+}
+
+async function start(metadata) {
+  class AppModule {
+    name = 'app';
+  }
+  Module(metadata)(AppModule);
+  const app = await NestFactory.create(AppModule, { logger: false, abortOnError: false });
+  return app.init();
+}
+
+async function until(condition) {
+  const deadline = performance.now() + 60_000;
+  while (!(await condition())) {
+    if (performance.now() > deadline) throw new Error(`Not true within a minute: ${condition}`);
+    await sleep(10);
+  }
+}
+
+/** Starts an application with a locked endpoint, a health check and two dashboards, and returns their responses. */
+async function http() {
+  class Orders {
+    async ship() {
+      return 'shipped';
+    }
+  }
+  decorate(Orders, 'ship', Get(), Locked('order', { waitMs: 0 }));
+  Controller('orders')(Orders);
+  const dashboards = ['/one', '/two'].map((path) => LockDashboardModule.forRoot({ path }));
+  const app = await start({
+    imports: [LockModule.forRoot(), LockTelemetryModule.forRoot(), TerminusModule, ...dashboards],
+    controllers: [Orders],
+    providers: [LockHealthIndicator],
+  });
+  await app.listen(0, '127.0.0.1');
+  const url = await app.getUrl();
+  const get = async (path) => {
+    const response = await fetch(url + path);
+    return { status: response.status, retryAfter: response.headers.get('retry-after'), body: await response.text() };
+  };
+  const indicator = app.get(LockHealthIndicator);
+  const checkHealth = () =>
+    app
+      .get(HealthCheckService)
+      .check([() => indicator.pingCheck('locks', { timeoutMs: commandTimeoutMs })])
+      .catch((error) => error.getResponse());
+
+  const free = await get('/orders');
+  const locked = await app.get(LockService).run('order', () => get('/orders'));
+  const pages = [(await get('/one')).status, (await get('/two/files/page.js')).status];
+  const healthy = await checkHealth();
+  indicator.onModuleDestroy();
+  const closing = await checkHealth();
+  await app.close();
+  return { free, locked, pages, healthy, closing };
+}
+
+/** Returns the state of the locks in the shutdown hooks of the application, and of a global module deep in its imports. */
+async function shutdown() {
+  const seen = {};
+  class Connections {
+    onApplicationShutdown() {
+      seen.isClosedBeforeConnections = locks.isClosed;
+    }
+  }
+  class Reports {
+    beforeApplicationShutdown() {
+      seen.isDrainingBeforeHooks = locks.isClosing;
+    }
+  }
+  class Database {
+    name = 'database';
+  }
+  const database = { module: Database, imports: [{ module: Connections, global: true }] };
+  const app = await start({ imports: [database, LockModule.forRoot()], providers: [Reports] });
+  const locks = app.get(LockService);
+  await app.close();
+  return seen;
+}
+
+/** Returns whether each of two LockModules has its own backend, although a bigint in it cannot be serialized. */
+async function twoModules() {
+  const backends = { first: new MemoryBackend(), second: new MemoryBackend() };
+  const imports = Object.entries(backends).map(([name, backend]) =>
+    LockModule.forRoot({ name, backend: Object.assign(backend, { id: 1n }) }),
+  );
+  const app = await start({ imports });
+  const own = Object.entries(backends).map(([name, backend]) => app.get(getLockServiceToken(name)).backend === backend);
+  await app.close();
+  return own;
+}
+
+/** Starts a replica with one job, which adds its ticks to `ticks`. */
+function startReplica(schedule, options, backend, ticks) {
+  class Jobs {
+    async report() {
+      ticks.push(currentTick()?.toISOString() ?? 'no tick');
+    }
+  }
+  decorate(Jobs, 'report', schedule, OnOneInstance(options));
+  return start({ imports: [LockModule.forRoot({ backend }), ScheduleModule.forRoot()], providers: [Jobs] });
+}
+
+/** Returns the ticks of several jobs. It needs frozen-date.mjs, so that a slow start cannot miss a tick. */
+async function jobs(url) {
+  const prefix = `jobs-${process.pid}`;
+  const connect = () => new RedisBackend({ url, prefix, commandTimeoutMs, onWarning: () => undefined });
+
+  const runTick = async (key, schedule, due) => {
+    const ticks = [];
+    mock.timers.setTime(Date.parse(due) - 1_000);
+    const app = await startReplica(schedule, { key }, connect(), ticks);
+    mock.timers.setTime(Date.parse(due) + 5);
+    await until(() => ticks.length > 0);
+    // A job calls its method again for the same tick if the system clock is set back.
+    for (const job of app.get(SchedulerRegistry).getCronJobs().values()) await job.fireOnTick();
+    await app.close();
+    return ticks;
+  };
+
+  const catchUp = async (key, due) => {
+    const ticks = [];
+    const startAt = (time) => {
+      mock.timers.setTime(time);
+      return startReplica(Cron('0 7 * * *'), { key, catchUpMs: 12 * HOUR }, connect(), ticks);
+    };
+    const before = await startAt(Date.parse(due) - HOUR);
+    const listSchedules = () => before.get(LockService).list({ prefix: `${key}@schedule` });
+    await until(async () => !(await listSchedules().next()).done);
+    await before.close();
+    const after = await startAt(Date.parse(due) + HOUR);
+    await until(() => ticks.length > 0);
+    await after.close();
+    return ticks;
+  };
+
+  const runTimer = async (key, schedule, now) => {
+    const ticks = [];
+    mock.timers.setTime(Date.parse(now));
+    const app = await startReplica(schedule, { key }, connect(), ticks);
+    await until(() => ticks.length > 0);
+    await app.close();
+    return ticks;
+  };
+
+  return {
+    local: await runTick('local', Cron('0 7 * * *'), '2030-01-15T06:00:00Z'),
+    offset: await runTick('offset', Cron('0 7 * * *', { utcOffset: 90 }), '2030-01-15T05:30:00Z'),
+    skippedHour: await runTick('skipped', Cron('30 2 * * *'), '2030-03-31T01:00:00Z'),
+    caughtUp: await catchUp('missed', '2030-07-15T05:00:00Z'),
+    interval: await runTimer('interval', Interval(100), '2030-08-01T00:00:00Z'),
+    timeout: await runTimer('timeout', Timeout(0), '2030-08-01T00:00:00Z'),
+  };
+}
+
+/** Starts an application with a cron job, and returns the error of the start. */
+async function startJob() {
+  const started = startReplica(Cron('0 7 * * *'), {}, new MemoryBackend(), []);
+  return started.then(() => 'started', describeError);
+}
+
+function describeError({ name, message }) {
+  return `${name}: ${message}`;
+}
+
+/** Returns whether a lock of one application excludes another one, which gets it after the release. */
+async function contend(connect) {
+  const apps = [];
+  try {
+    for (const backend of [connect(), connect()])
+      apps.push(await start({ imports: [LockModule.forRoot({ backend })] }));
+    const [first, second] = apps.map((app) => app.get(LockService));
+    const key = `key-${process.pid}`;
+    const options = { leaseMs: 60_000, waitMs: 60_000 };
+    const lock = await first.acquire(key, options);
+    if ((await second.tryAcquire(key)) !== null) return 'does not exclude';
+    const waiting = second.run(key, () => 'excludes', options);
+    await lock.release();
+    return await waiting;
+  } catch (error) {
+    return describeError(error);
+  } finally {
+    await Promise.all(apps.map((app) => app.close()));
+  }
+}
+
+/** Returns whether a write is committed although the pool has a connection with an open transaction. */
+async function writeBesideTransaction(connectionString) {
+  const pool = new pg.Pool({ connectionString, max: 1 });
+  await pool.query('BEGIN');
+  const options = { commandTimeoutMs, createTable: true, listen: false };
+  const writer = new PostgresStore({ pool, ...options });
+  const reader = new PostgresStore({ url: connectionString, ...options });
+  await writer.write(`written-${process.pid}`, Buffer.from('value'), null);
+  const isCommitted = (await reader.read(`written-${process.pid}`)) !== null;
+  await Promise.all([writer.close(), reader.close()]);
+  await pool.end();
+  return isCommitted;
+}
+
+async function clients(urls) {
+  const { redis, postgres, mysql } = JSON.parse(urls);
+  const onRedis = { commandTimeoutMs, onWarning: () => undefined };
+  const onSql = { commandTimeoutMs, createTable: true };
+  return {
+    ioredis: await contend(() => new RedisBackend({ url: redis, ...onRedis })),
+    redis: await contend(() => new RedisBackend({ client: createClient({ url: redis }), ...onRedis })),
+    pg: await contend(() => new CasBackend({ store: new PostgresStore({ url: postgres, ...onSql }) })),
+    mysql2: await contend(() => new CasBackend({ store: new MysqlStore({ url: mysql, ...onSql }) })),
+    isCommitted: await writeBesideTransaction(postgres),
+  };
+}
+
+/** Hides `node:sqlite`, so that the store loads better-sqlite3. */
+function sqlite() {
+  const { getBuiltinModule } = process;
+  process.getBuiltinModule = (name) => (name === 'node:sqlite' ? undefined : getBuiltinModule(name));
+  return contend(() => new CasBackend({ store: new SqliteStore({ file: 'locks.sqlite' }) }));
+}
+
+const [scenario, argument] = process.argv.slice(2);
+const result = await { http, shutdown, twoModules, jobs, startJob, clients, sqlite }[scenario](argument);
+// The process exits by itself only if its start has succeeded: a failed start leaves the timers of its jobs.
+process.stdout.write(JSON.stringify(result), () => scenario === 'startJob' && process.exit());

@@ -1,0 +1,113 @@
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { requireNodeWithSqlite } from '../../tools/requirements.mjs';
+import { type MariaDbServer, startMariaDb } from '../support/mariadb-server.js';
+import { type PostgresServer, startPostgres } from '../support/postgres-server.js';
+import { type RedisServer, startRedisServer } from '../support/redis-server.js';
+import { packageJson } from '../support/source.js';
+import { Installation, pack } from './installation.js';
+import { PEER_APPLICATIONS } from './peer-applications.js';
+
+const packed = new Installation();
+let tarball: string;
+let redis: RedisServer;
+let postgres: PostgresServer;
+let mariaDb: MariaDbServer;
+
+beforeAll(async () => {
+  tarball = pack(packed.folder);
+  redis = await startRedisServer();
+  postgres = await startPostgres();
+  mariaDb = await startMariaDb();
+});
+
+afterAll(async () => {
+  await Promise.all([redis?.stop(), postgres?.stop(), mariaDb?.stop()]);
+  packed.remove();
+});
+
+it('accepts every version of each optional peer, and each application has all of them', () => {
+  const { peerDependencies, peerDependenciesMeta = {} } = packageJson();
+  const optional = Object.keys(peerDependenciesMeta);
+  expect(optional.filter((name) => peerDependencies[name] !== '*')).toEqual([]);
+  for (const { dependencies } of PEER_APPLICATIONS) expect(optional.filter((name) => !dependencies[name])).toEqual([]);
+});
+
+describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, dependencies }) => {
+  const installation = new Installation();
+  const hasMajor = (name: string, major: number): boolean => dependencies[name]!.startsWith(`${major}.`);
+
+  /** Runs a scenario of application/peers.mjs, and returns its result. */
+  function run(scenario: string, argument = '', node = process.execPath): unknown {
+    const options = { cwd: installation.folder, encoding: 'utf8', timeout: 540_000, stdio: 'pipe' } as const;
+    const preload = scenario === 'jobs' ? ['--import', './frozen-date.mjs'] : [];
+    return JSON.parse(execFileSync(node, [...preload, 'peers.mjs', scenario, argument], options));
+  }
+
+  beforeAll(() => {
+    const ofNest = ['common', 'core', 'platform-express'].map((name) => [`@nestjs/${name}`, nest]);
+    installation.install({ ...Object.fromEntries(ofNest), ...dependencies, 'nestjs-locked': `file:${tarball}` });
+    for (const file of ['peers.mjs', 'frozen-date.mjs']) {
+      installation.copy(join(import.meta.dirname, 'application', file), file);
+    }
+  });
+  afterAll(() => installation.remove());
+
+  it('serves a locked endpoint, a 423 with Retry-After, the dashboard and the health check', () => {
+    expect(run('http')).toMatchObject({
+      free: { status: 200, body: 'shipped' },
+      locked: { status: 423, retryAfter: '1', body: expect.stringContaining('"statusCode":423') },
+      pages: [200, 200],
+      healthy: { status: 'ok', info: { locks: { status: 'up' } } },
+      closing: { status: 'error', error: { locks: { status: 'down' } } },
+    });
+  });
+
+  it('drains the locks after the hooks of the application, and closes them before global modules', () => {
+    expect(run('shutdown')).toEqual({ isDrainingBeforeHooks: false, isClosedBeforeConnections: true });
+  });
+
+  it('keeps two LockModules apart', () => {
+    expect(run('twoModules')).toEqual([true, true]);
+  });
+
+  it(`runs each tick once and knows its time in Berlin, with @nestjs/schedule ${dependencies['@nestjs/schedule']}`, () => {
+    expect(run('jobs', redis.url)).toEqual({
+      local: ['2030-01-15T06:00:00.000Z'],
+      offset: ['2030-01-15T05:30:00.000Z'],
+      skippedHour: ['2030-03-31T01:00:00.000Z'],
+      caughtUp: ['2030-07-15T05:00:00.000Z'],
+      interval: ['2030-08-01T00:00:00.000Z'],
+      timeout: ['2030-08-01T00:00:00.000Z'],
+    });
+  });
+
+  it('locks through its clients of Redis, PostgreSQL and MySQL, or says which one to update', () => {
+    const refusal = expect.stringMatching(/^LockConfigError: .*redis 4 or older\. Update redis to 5/);
+    expect(run('clients', JSON.stringify({ redis: redis.url, postgres: postgres.url, mysql: mariaDb.url }))).toEqual({
+      ioredis: 'excludes',
+      redis: hasMajor('redis', 4) ? refusal : 'excludes',
+      pg: 'excludes',
+      mysql2: 'excludes',
+      isCommitted: true,
+    });
+  });
+
+  // Older versions have to be compiled, which takes minutes.
+  if (hasMajor('better-sqlite3', 13)) {
+    it('locks with better-sqlite3 13, and refuses it on a Node that it would crash', () => {
+      const refusal = expect.stringMatching(/^LockConfigError: .*better-sqlite3 13 needs Node 22\.14/);
+      expect(run('sqlite', '', requireNodeWithSqlite())).toBe('excludes');
+      expect(run('sqlite')).toEqual(Number(process.versions['napi']) < 10 ? refusal : 'excludes');
+    });
+  }
+
+  // This test is the last one, because it changes the installation.
+  if (hasMajor('@nestjs/schedule', 4)) {
+    it('does not start with @OnOneInstance and @nestjs/schedule 3', () => {
+      installation.add('@nestjs/schedule@3.0.4');
+      expect(run('startJob')).toMatch(/^LockConfigError: Jobs\.report: .* Update @nestjs\/schedule to 4 or later/);
+    });
+  }
+});
