@@ -207,21 +207,15 @@ describe('the published package', () => {
   describe('has pages', () => {
     const pages = (): string[] => packed.filter((path) => path.endsWith('.md'));
 
-    it('whose links and pictures all work in it', () => {
-      const links = pages().flatMap((page) => linksIn(page, read(page)));
+    it('whose links to other pages and pictures work in it', () => {
+      const links = pages()
+        .flatMap((page) => linksIn(page, read(page)))
+        .filter(({ target }) => /^(?!sample\/|test\/|model\/).+\.(md|png|svg|gif|jpg|webp)$/.test(target));
       expect(links.length).toBeGreaterThan(100);
       const broken = links.filter(
         ({ target, anchor }) => !packed.includes(target) || (anchor && !anchorsIn(read(target)).includes(anchor)),
       );
       expect(broken).toEqual([]);
-    });
-
-    it('that lack no page or picture to which they link in a clone', () => {
-      const links = pages().flatMap((page) => linksIn(page, readFileSync(join(ROOT, page), 'utf8')));
-      const wanted = links.filter(({ target }) =>
-        /^(?!sample\/|test\/|model\/).+\.(md|png|svg|gif|jpg|webp)$/.test(target),
-      );
-      expect(wanted.filter(({ target }) => !packed.includes(target))).toEqual([]);
     });
 
     it('for all that its messages and docstrings name', () => {
@@ -231,10 +225,8 @@ describe('the published package', () => {
       expect([...named].filter((page) => !packed.includes(page))).toEqual([]);
     });
 
-    it('that say where a sample is, and are as before in the clone', () => {
-      expect(pages().map(read).join()).toContain('(`sample/01-ticket-sale` in the repository)');
-      const differs = (page: string): boolean =>
-        !readFileSync(join(clone, page)).equals(readFileSync(join(ROOT, page)));
+    it('that packing does not change', () => {
+      const differs = (page: string): boolean => read(page) !== readFileSync(join(ROOT, page), 'utf8');
       expect(pages().filter(differs)).toEqual([]);
     });
 

@@ -58,7 +58,7 @@ describe('README', () => {
   it('names only commands that exist', () => {
     const blocks = Array.from(readme.matchAll(/^```sh\n([\s\S]*?)^```$/gm), ([, block]) => block!.trim().split('\n'));
     const names = blocks.flat().map((command) => /^npm (?:run )?([\w:]+)/.exec(command)?.[1] ?? command);
-    expect(names).toEqual(expect.arrayContaining(['install', 'start']));
+    expect(names).toEqual(expect.arrayContaining(['install', 'start', 'test']));
     for (const name of names) expect(['install', ...Object.keys(packageJson().scripts)]).toContain(name);
   });
 });

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 // @ts-expect-error a JavaScript file without types
-import config from '../../jest.config.js';
+import { defineProject, globalOptions } from '../../jest.config.js';
 import { Installation, pack } from './installation.js';
 import { ROOT } from '../support/source.js';
 import { versionsOf } from './versions-page.js';
@@ -15,10 +15,9 @@ const TESTED = [SUPPORTED[0]!, SUPPORTED.at(-1)!].filter(
 );
 const TOO_OLD = '18';
 
-const { projects, ...settings } = config;
 const UNIT_TESTS_AND_REDIS = {
-  ...settings,
-  ...projects[0],
+  ...globalOptions,
+  ...defineProject('node', '.'),
   rootDir: ROOT,
   testMatch: ['<rootDir>/test/package/unit-tests.ts', '<rootDir>/test/integration/redis/conformance.spec.ts'],
   // One computes, the other one waits for leases to end.

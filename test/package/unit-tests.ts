@@ -1,11 +1,11 @@
-// All unit tests as one file. Jest loads Nest again for each file, which takes most of the time of the unit tests. Here
-// the files share everything, so a test must not leave anything running.
+// Runs the tests of the core and of the Nest integration as one file, which saves the time to load Nest for each of
+// them. The tests share all modules here, so a test must not leave anything running.
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 
-const UNIT_TEST = /^(core|memory|nest|overlaps|testing|types)\/.+(?<!\.slow)\.spec\.ts$/;
-
-const names = readdirSync(join(import.meta.dirname, '..'), { recursive: true, encoding: 'utf8' });
-for (const name of names.map((each) => each.replaceAll('\\', '/')).toSorted()) {
-  if (UNIT_TEST.test(name)) await import(`../${name}`);
+for (const folder of ['unit/core', 'unit/memory', 'unit/testing', 'e2e']) {
+  for (const name of readdirSync(join(import.meta.dirname, '..', folder)).toSorted()) {
+    // That one spec has to load the package itself, after it has replaced `Date.now`.
+    if (name.endsWith('.spec.ts') && name !== 'replaced-date.spec.ts') await import(`../${folder}/${name}`);
+  }
 }

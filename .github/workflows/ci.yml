@@ -1,0 +1,42 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  # The release workflow runs this one before it publishes.
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  all:
+    name: All checks and tests
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # The tests run as root on Debian 12, so they install the server versions that docs/versions.md lists.
+    container:
+      image: node:20-bookworm
+      options: --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+      - run: bash .ci/run
+
+  without-servers:
+    name: npm test without servers (${{ matrix.os }}, Node.js ${{ matrix.node }})
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-latest, macos-latest]
+        node: [22, 24]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: ${{ matrix.node }}
+      # This is the first run of a new contributor, in which a missing server is not a failure.
+      - run: CI=false npm test
