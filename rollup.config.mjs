@@ -7,7 +7,7 @@ import { transformSync } from '@swc/core';
 /** The `outDir` of tsconfig.build.json. */
 const COMPILED = 'dist-tsc';
 /** The folders of lib that the main entry loads. Each of them becomes one chunk that the entry points share. */
-const MAIN_FOLDERS = ['core', 'jobs', 'memory', 'nest', 'overlaps', 'reports'];
+const MAIN_FOLDERS = ['core', 'jobs', 'memory', 'nest', 'reports'];
 
 /** The modules that `exports` in package.json names, such as `redis/index`. */
 const entries = Object.values(JSON.parse(readFileSync('package.json', 'utf8')).exports).flatMap(

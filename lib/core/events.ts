@@ -34,18 +34,7 @@ export type Happening =
   /** `forceRelease` of this manager removed a claim. */
   | (Subject<'forced'> & Claimed & { readonly owner: LockOwner | undefined })
   /** A tick of a job has come to its outcome. One replica reports it. Several may report `'unknown'`. */
-  | (Subject<'tick'> & TickFacts)
-  /** A call with `enforce: false` has ended some seconds ago, after `ranMs`. One event for each of its keys. */
-  | (Subject<'unenforced'> & Verdict & { readonly ranMs: number });
-
-/** What the lock would have done to a call, and beside which calls it ran without the lock. Durations are in milliseconds. */
-export interface Verdict {
-  /** The calls of all processes that the lock would have kept apart from it, up to 100, with the time that both ran. */
-  readonly overlaps: readonly { readonly site: string | undefined; readonly ms: number }[];
-  readonly wouldWaitMs: number;
-  /** Whether its `waitMs` would have been over before its turn. */
-  readonly wouldBeRefused: boolean;
-}
+  | (Subject<'tick'> & TickFacts);
 
 /**
  * What became of a tick of a job:

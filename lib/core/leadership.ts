@@ -25,7 +25,7 @@ export async function lead(
   const stop = new AbortController();
   const abort = (reason: unknown): void => stop.abort(reason);
   const stopListening = [runtime.closing, options.signal].map((signal) => signal && whenAborted(signal, abort));
-  const untilReleased = { ...options, signal: stop.signal, waitMs: Infinity, onLost: 'ignore', enforce: true } as const;
+  const untilReleased = { ...options, signal: stop.signal, waitMs: Infinity, onLost: 'ignore' } as const;
   let failures = 0;
   try {
     while (!stop.signal.aborted) {
@@ -33,9 +33,7 @@ export async function lead(
       try {
         // The inner lock can end before the outer one. So the leader is told to stop, and leads until it has stopped.
         end = await locks.run(key, untilReleased, () =>
-          locks.run(key, { reentrant: true, onLost: 'ignore', enforce: true }, (lock) =>
-            serve(lock as OwnedLock, body, stop.signal),
-          ),
+          locks.run(key, { reentrant: true, onLost: 'ignore' }, (lock) => serve(lock as OwnedLock, body, stop.signal)),
         );
       } catch (error) {
         if (stop.signal.aborted) return;

@@ -29,13 +29,6 @@ const NO_OPTIONS: RunOptions = Object.freeze({});
 
 type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
-/** Runs the calls with `enforce: false`. */
-export interface Unenforced {
-  run<T>(keys: Keys, request: LockRequest, body: Body<T>): Promise<T>;
-  /** Logs, once for each site, what will make its calls fail when the lock is enforced. */
-  warn(site: string | undefined, problem: string): void;
-}
-
 /**
  * Acquires, renews and releases locks on one backend. Works without Nest. In Nest, `LockService` is a lock manager.
  *
@@ -50,8 +43,6 @@ export class LockManager {
   private readonly origin: EventOrigin;
   protected readonly runtime: Runtime;
   private readonly lifecycle: Lifecycle;
-  /** Only a LockService has it. */
-  protected readonly unenforced: Unenforced | undefined = undefined;
   /** A queue enters and leaves it by itself. */
   protected readonly queues = new Map<string, KeyQueue>();
 
@@ -84,17 +75,10 @@ export class LockManager {
     this.lifecycle = new Lifecycle(this.runtime, this.defaults.drainMs, this.queues, drainStart);
   }
 
-  /**
-   * The innermost lock that the running code holds: that of a `run` body or of a `@Locked` method. If it holds none, the stand-in
-   * of a call with `enforce: false`, or undefined.
-   */
+  /** The innermost lock that the running code holds: that of a `run` body or of a `@Locked` method. undefined: none. */
   static current(): Lock | undefined {
-    let standIn: Lock | undefined;
-    for (const { lock } of callChains.getStore()?.links() ?? []) {
-      if (lock?.isEnforced) return lock;
-      standIn ??= lock;
-    }
-    return standIn;
+    for (const { lock } of callChains.getStore()?.links() ?? []) if (lock !== undefined) return lock;
+    return undefined;
   }
 
   /** Name of this manager in events. For a lock service its name, `'default'` unless it was given another. */
@@ -161,7 +145,6 @@ export class LockManager {
     const options = typeof first === 'function' || first === undefined ? NO_OPTIONS : first;
     if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
     const request = this.runRequests.get(options) ?? this.readRunOptions(options);
-    if (!request.enforce) return this.runUnenforced(keys, request, body);
     const checkedKeys = readKeys(keys);
     const { lifecycle } = this;
     // A shutdown does not wait for a call that may wait for ever, until it has its lock.
@@ -300,17 +283,6 @@ export class LockManager {
     return request;
   }
 
-  private runUnenforced<T>(keys: Keys, request: LockRequest, body: Body<T>): Promise<T> {
-    const { transactions } = this.defaults;
-    if (this.unenforced === undefined)
-      throw new LockConfigError('enforce: false needs the LockService of a LockModule');
-    return this.unenforced.run(
-      keys,
-      request,
-      request.transaction && transactions ? inTransaction(transactions, body) : body,
-    );
-  }
-
   private async hold<T>(lock: OwnedLock, request: LockRequest, body: Body<T>): Promise<T> {
     const { backend } = this.runtime;
     while (lock.leftMs === 0) await confirmHeld(this.runtime, lock, request);
@@ -406,12 +378,6 @@ export class LockManager {
 /** Returns the inside of a lock manager, for the parts of this package that are built on it. */
 export function runtimeOf(locks: LockManager): Runtime {
   return locks['runtime'];
-}
-
-/** Returns what runs a call with these options. undefined: the call takes its lock. */
-export function unenforcedOf(locks: LockManager, { enforce }: RunOptions): Unenforced | undefined {
-  const unenforced = locks['unenforced'];
-  return unenforced && !(enforce ?? locks['defaults'].enforce) ? unenforced : undefined;
 }
 
 function turnsFor({ maxAttempts }: LockBackend): Turns | undefined {

@@ -95,11 +95,6 @@ export abstract class OwnedLock implements Lock {
   /** Gives the lock back, after a loss, too, and calls `givenBack`. */
   protected abstract giveBack(): void;
 
-  /** false: it only stands in for a lock, in a call with `enforce: false`. */
-  get isEnforced(): boolean {
-    return true;
-  }
-
   get key(): string {
     return this.keys.length === 1 ? this.keys[0]! : this.keys.join(' + ');
   }

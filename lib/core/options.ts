@@ -67,11 +67,6 @@ export interface RunOptions extends AcquireOptions {
    * LockLostError, whatever `onLost` is. Needs the option `transactions` of the module. Default: false.
    */
   readonly transaction?: boolean | undefined;
-  /**
-   * With false, the code runs at once **without the lock**, and never waits or fails because of it. Events, metrics and the
-   * dashboard tell which calls overlapped, and how long they would have waited. Default: `enforce` of the module, true.
-   */
-  readonly enforce?: boolean | undefined;
 }
 
 /** Runs code under a lock in a database transaction. `FencedTransactions` of `nestjs-locked/transactions` is one. */
@@ -132,11 +127,6 @@ export interface LockManagerOptions {
    * transaction: `new FencedTransactions({ … })` of `nestjs-locked/transactions`. Default: none.
    */
   readonly transactions?: LockTransactions | undefined;
-  /**
-   * With false, `@Locked`, `LockInterceptor` and `run` take no locks, and only count the calls that overlap, unless they set
-   * `enforce: true`. Jobs, leaders and `acquire` always take their locks. Default: true.
-   */
-  readonly enforce?: boolean | undefined;
   /** Name of this lock manager in events. Default: `'default'`. LockModule sets the name of its service. */
   readonly name?: string | undefined;
 }
@@ -168,7 +158,6 @@ const MAX_LEASE_MS = 2 ** 31 - 1;
 type Rule = readonly [expected: string, isValid: (value: unknown) => boolean];
 
 const DURATION: Rule = ['a number of milliseconds, 0 or more', (value) => isFrom(value, 0)];
-const FLAG: Rule = ['true or false', (value) => typeof value === 'boolean'];
 const LEASE: Rule = [
   `from ${MIN_LEASE_MS} to ${MAX_LEASE_MS} milliseconds`,
   (value) => isFrom(value, MIN_LEASE_MS, MAX_LEASE_MS),
@@ -188,8 +177,7 @@ const RUN_OPTIONS: Record<keyof RunOptions, Rule> = {
   minHoldMs: [`from 0 to ${MAX_LEASE_MS} milliseconds`, (value) => isFrom(value, 0, MAX_LEASE_MS)],
   onLost: [`'throw' or 'ignore'`, (value) => value === 'throw' || value === 'ignore'],
   reentrant: [`true, false or 'wait'`, (value) => typeof value === 'boolean' || value === 'wait'],
-  transaction: FLAG,
-  enforce: FLAG,
+  transaction: ['true or false', (value) => typeof value === 'boolean'],
 };
 const MANAGER_OPTIONS: Record<keyof LockManagerOptions, Rule> = {
   backend: ['a LockBackend, such as new MemoryBackend()', (value) => has(value, 'claim')],
@@ -200,7 +188,6 @@ const MANAGER_OPTIONS: Record<keyof LockManagerOptions, Rule> = {
   drainMs: DURATION,
   owner: ['false, or an object with the name of the application', isOwner],
   transactions: ['an object such as new FencedTransactions({ … })', (value) => has(value, 'run')],
-  enforce: FLAG,
   name: ['a string that is not empty', (value) => typeof value === 'string' && value !== ''],
 };
 
@@ -208,9 +195,9 @@ export function readDefaults(options: LockManagerOptions): Defaults {
   // Unlike the other options, `backend` has no default.
   checkOptions({ ...options, backend: options?.backend ?? null }, MANAGER_OPTIONS);
   const { leaseMs = 10_000, waitMs = 20_000, drainMs = 10_000, localHandOffs = 16, maxWaiters = 10_000 } = options;
-  const { owner = {}, transactions, enforce = true, name = 'default' } = options;
+  const { owner = {}, transactions, name = 'default' } = options;
   const ownerAt = owner === false ? () => undefined : ownerOf(owner.application);
-  return { leaseMs, waitMs, localHandOffs, maxWaiters, drainMs, ownerAt, transactions, enforce, name };
+  return { leaseMs, waitMs, localHandOffs, maxWaiters, drainMs, ownerAt, transactions, name };
 }
 
 /**
@@ -220,7 +207,7 @@ export function readDefaults(options: LockManagerOptions): Defaults {
  */
 export function readRequest(
   options: RunOptions,
-  defaults: Pick<Defaults, 'leaseMs' | 'waitMs' | 'ownerAt' | 'enforce'>,
+  defaults: Pick<Defaults, 'leaseMs' | 'waitMs' | 'ownerAt'>,
   hasBody: boolean,
 ): LockRequest {
   if (typeof options !== 'object' || options === null)
@@ -228,7 +215,7 @@ export function readRequest(
   checkOptions(options, hasBody ? RUN_OPTIONS : ACQUIRE_OPTIONS);
   const { leaseMs = defaults.leaseMs, waitMs = defaults.waitMs, answerWithinMs = 1_000 } = options;
   const { minHoldMs = 0, maxHoldMs = Infinity, mode = 'exclusive', signal, site } = options;
-  const { onLost = 'throw', reentrant = false, transaction = false, enforce = defaults.enforce } = options;
+  const { onLost = 'throw', reentrant = false, transaction = false } = options;
   if (minHoldMs > maxHoldMs) throw bad('minHoldMs', minHoldMs, `at most maxHoldMs, which is ${maxHoldMs}`);
   return {
     maxHolders: maxHoldersOf(mode),
@@ -242,7 +229,6 @@ export function readRequest(
     onLost,
     reentrant,
     transaction,
-    enforce,
     hasBody,
     owner: defaults.ownerAt(site),
   };

@@ -1,7 +1,6 @@
 import type { ClaimReport } from '../core/inspection.js';
 import { holderOf, isLed, lengthOf, nameOf } from './diagnosis.js';
 import { timeOf } from './job-runs.js';
-import { overlapSentences } from './overlap-sentences.js';
 import type { Survey } from './survey.js';
 
 const MAX_ROWS = 50;
@@ -24,7 +23,6 @@ export function pageState(
     services: surveys.map(({ name }) => name),
     findings: surveys.flatMap(({ findings, name }) => findings.map((finding) => ({ ...finding, service: name }))),
     processes: surveys.flatMap(processRows),
-    overlaps: surveys.flatMap(({ situation }) => overlapSentences(situation.processes)),
     runs: surveys.flatMap(runRows),
     keys: {
       // How many keys begin with the prefix, how many all are, and how many of them have been read so far.

@@ -125,7 +125,6 @@ export class TickRunner {
       minHoldMs: keptMs,
       leaseMs: keptMs * 1.25,
       onLost: 'ignore',
-      enforce: true,
     } as const;
     for (let failures = 1; runtime.clock.wall() <= knownUntil; failures += 1) {
       const now = runtime.clock.wall();

@@ -3,7 +3,6 @@ import { Inject, Injectable, Logger, type OnApplicationBootstrap, Optional, SetM
 import { LockConfigError } from '../core/errors.js';
 import { readOwner } from '../core/inspection.js';
 import { LockManager } from '../core/lock-manager.js';
-import { UnenforcedCalls } from '../overlaps/unenforced-calls.js';
 import { Reporter } from '../reports/reporter.js';
 
 const logger = new Logger('LockService');
@@ -28,20 +27,15 @@ const LOCK_SERVICE = 'nestjs-locked:LockService';
 @SetMetadata(LOCK_SERVICE, true)
 @Injectable()
 export class LockService extends LockManager {
-  protected override readonly unenforced = new UnenforcedCalls(this.runtime, this.defaults.transactions, (text) =>
-    logger.warn(text),
-  );
   private readonly reporter = new Reporter({
     runtime: this.runtime,
     queues: this.queues,
-    unenforced: this.unenforced.counter.totals,
     owner: readOwner(this.defaults.ownerAt(undefined)),
     warn: (text) => logger.warn(text),
   }).start();
 
   override async close(): Promise<void> {
     await this.drain();
-    this.unenforced.counter.end();
     this.reporter.end();
     await super.close();
   }

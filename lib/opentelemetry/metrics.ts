@@ -2,7 +2,7 @@ import { channel } from 'node:diagnostics_channel';
 import type { Attributes, Meter, ObservableResult } from '@opentelemetry/api';
 import { getMetricsApi } from './metrics-api.js';
 import { wasPaused } from '../core/errors.js';
-import type { LockEvent, Verdict } from '../core/events.js';
+import type { LockEvent } from '../core/events.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { acquiring, type LockTrace } from '../core/tracing.js';
 import { sitesOfJobs } from '../nest/jobs/decorators.js';
@@ -47,13 +47,6 @@ export function observeMetrics(meter: Meter, attributesOf: AttributesOf, stopped
     instruments.held.add(-1, attributes);
     instruments.holdDuration.record(event.heldMs / 1_000, withError(attributes, lossReason));
   };
-  const judged = ({ overlaps, wouldBeRefused, wouldWaitMs }: Verdict, attributes: Attributes): void => {
-    const outcome = wouldBeRefused ? 'refused' : wouldWaitMs > 0 ? 'waited' : 'free';
-    instruments.unenforcedCalls.add(1, { ...attributes, 'lock.unenforced.outcome': outcome });
-    if (outcome === 'waited') instruments.unenforcedWaits.record(wouldWaitMs / 1_000, attributes);
-    for (const { ms, site = '' } of overlaps)
-      instruments.overlaps.record(ms / 1_000, { ...attributes, 'lock.other.site': site });
-  };
   const happened = (event: LockEvent): void => {
     const attributes = (): Attributes => attributesOf(event, [event.key]);
     switch (event.type) {
@@ -76,8 +69,6 @@ export function observeMetrics(meter: Meter, attributesOf: AttributesOf, stopped
           'lock.job': event.job,
           'lock.job.outcome': event.outcome,
         });
-      case 'unenforced':
-        return judged(event, attributes());
       default:
     }
   };
@@ -145,9 +136,6 @@ function createMetrics(meter: Meter) {
     held: present('held', '{lock}', 'Keys that are held now'),
     unavailable: count('unavailable', '{caller}', 'Calls that failed to acquire their lock'),
     losses: count('losses', '{lock}', 'Locks that were lost while they were held'),
-    unenforcedCalls: count('unenforced.calls', '{call}', 'Calls with enforce: false, by what the lock would have done'),
-    unenforcedWaits: duration('unenforced.wait', 'Time that a call with enforce: false would have waited for its lock'),
-    overlaps: duration('unenforced.overlap', 'Time that a call with enforce: false ran beside another one of its key'),
     ticks: count('job.ticks', '{tick}', 'Ticks of jobs, by what became of them'),
     renewalFailures: count(
       'renewal.failures',

@@ -23,8 +23,6 @@ export interface ProcessReport {
   readonly holding: readonly HoldingCaller[];
   /** The locks that the process has lost in the last five minutes, the latest first. */
   readonly losses: readonly ReportedLoss[];
-  /** The sites with `enforce: false`, those with most overlaps first. */
-  readonly unenforced: readonly OverlapTotals[];
   /** How many locks were lost in that time because a lease ended, or the backend no longer knew them. */
   readonly lossCount: number;
   /**
@@ -64,33 +62,12 @@ export interface ReportedLoss extends Loss {
   readonly agoMs: number;
 }
 
-/** What became of the calls of one site with `enforce: false`, since the start of the process. */
-export interface OverlapTotals {
-  readonly site?: string | undefined;
-  readonly waitMs: number;
-  readonly calls: number;
-  /** Further calls, of which too many came at once. */
-  readonly unobserved: number;
-  readonly overlapped: number;
-  /** How many of them overlapped with each site. */
-  readonly partners: Readonly<Record<string, number>>;
-  /** With the lock: how many would have got it after a wait, the longest of these waits, and how many would not have got it. */
-  readonly waited: number;
-  readonly longestWaitMs: number;
-  readonly refused: number;
-}
-
-const LISTS = ['waiting', 'holding', 'losses', 'unenforced'] as const;
+const LISTS = ['waiting', 'holding', 'losses'] as const;
 type Lists = Pick<ProcessReport, (typeof LISTS)[number]>;
 
 /** Returns the report as text. Leaves out the end of each list if the text would be too long. */
 export function writeReport(report: ProcessReport): string {
-  const lists: { [Name in keyof Lists]: Lists[Name][number][] } = {
-    waiting: [],
-    holding: [],
-    losses: [],
-    unenforced: [],
-  };
+  const lists: { [Name in keyof Lists]: Lists[Name][number][] } = { waiting: [], holding: [], losses: [] };
   const text = (): string => JSON.stringify({ format: FORMAT, ...report, ...lists });
   const longest = Math.max(...LISTS.map((name) => report[name].length));
   let bytes = Buffer.byteLength(text());

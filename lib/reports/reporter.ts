@@ -5,14 +5,7 @@ import { LockLostError, wasPaused, whyLeaseEnded } from '../core/errors.js';
 import type { LockOwner } from '../core/events.js';
 import type { KeyQueue } from '../core/key-queue.js';
 import type { Loss, Runtime } from '../core/runtime.js';
-import {
-  type HoldingCaller,
-  type OverlapTotals,
-  type ProcessReport,
-  VERSION,
-  type WaitingCaller,
-  writeReport,
-} from './process-report.js';
+import { type HoldingCaller, type ProcessReport, VERSION, type WaitingCaller, writeReport } from './process-report.js';
 
 /** Often enough to notice how long the event loop was blocked. */
 export const LOOK_MS = 500;
@@ -31,7 +24,6 @@ const MAX_ENTRIES = 40;
 interface Subject {
   readonly runtime: Runtime;
   readonly queues: ReadonlyMap<string, KeyQueue>;
-  readonly unenforced: ReadonlyMap<unknown, OverlapTotals>;
   /** undefined: the process says nothing of itself. */
   readonly owner: LockOwner | undefined;
   /** Writes a line to the log. */
@@ -115,10 +107,10 @@ export class Reporter {
     this.looksLeft = LOOKS_PER_REPORT;
     if (owner === undefined || runtime.backend.publish === undefined) return;
     const report = this.report(now, owner);
-    const { losses, pauses, unenforced } = report;
+    const { losses, pauses } = report;
     const isActive = queues.size > 0 || runtime.answers !== this.answers;
     this.answers = runtime.answers;
-    if (isActive || losses.length + pauses.count + unenforced.length > 0) void this.publish(writeReport(report));
+    if (isActive || losses.length + pauses.count > 0) void this.publish(writeReport(report));
     else if (this.id !== undefined) void this.publish(undefined);
   }
 
@@ -157,7 +149,6 @@ export class Reporter {
       owner,
       ...this.callers(now),
       losses: recent.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
-      unenforced: [...this.subject.unenforced.values()].toSorted((a, b) => b.overlapped - a.overlapped),
       lossCount: recent.filter(({ reason }) => reason === 'lease-ended' || reason === 'claim-gone').length,
       pauses: { count: this.pauses.length, longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))) },
       latencyMs: this.latencyMs,

@@ -42,8 +42,7 @@ export class UnlockedLockService extends LockService {
   override async run<T>(keys: Keys, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   override async run<T>(keys: Keys, options: RunOptions, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   override async run(...args: unknown[]): Promise<unknown> {
-    const [keys, options, body] = args.length > 2 ? args : [args[0], {}, args[1]];
-    return alone().run(keys as Keys, { ...(options as RunOptions), enforce: true }, body as () => unknown);
+    return alone().run(...(args as Parameters<LockManager['run']>));
   }
 }
 

@@ -76,7 +76,7 @@ export class Fence {
     this.sql = fenceSql(dialect, table);
     // Sorted so that two transactions never wait for each other.
     const tokens = (isExclusive: boolean): Tokens =>
-      [...((lock as OwnedLock).isEnforced ? lock.fencingTokens : [])]
+      [...lock.fencingTokens]
         .filter(([key]) => ((lock as OwnedLock).maxHoldersOf(key) === 1) === isExclusive)
         .map(([key, token]) => [storedKey(key), token] as const)
         .toSorted(([a], [b]) => (a < b ? -1 : 1));

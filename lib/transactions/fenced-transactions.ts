@@ -104,7 +104,6 @@ export class FencedTransactions implements LockTransactions {
   async run<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
     if (this.isCovered(lock)) return body();
     if (this.options.isActive()) {
-      if (!(lock as OwnedLock).isEnforced) return body();
       throw new LockConfigError(
         `Lock ${quote(lock.key)} with transaction: true was requested inside an open transaction that does not begin with its ` +
           'fencing token, so the database could not refuse a late writer. Lock this key in the method that opens the ' +

@@ -16,12 +16,11 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   memory: ['core'],
   jobs: ['core'],
   'nestjs-locks': ['core'],
-  overlaps: ['core', 'reports'],
   redis: ['core', 'ioredis'],
   zookeeper: ['core', 'reports', 'zookeeper'],
   cas: ['core', 'reports', 'better-sqlite3', 'mysql2', 'pg'],
   // The backend in memory is the default, and the only one that nest imports.
-  nest: ['core', 'jobs', 'memory', 'overlaps', 'reports', ...nest],
+  nest: ['core', 'jobs', 'memory', 'reports', ...nest],
   dashboard: ['core', 'jobs', 'nest', 'reports', ...nest],
   opentelemetry: ['core', 'nest', 'reports', '@nestjs/common', '@nestjs/core', '@opentelemetry/api'],
   terminus: ['core', 'nest', '@nestjs/common', '@nestjs/core', '@nestjs/terminus'],

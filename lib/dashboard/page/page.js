@@ -102,9 +102,6 @@ function showState() {
   document.title = length === 0 ? 'Locks' : `(${length}) Locks`;
   show('diagnosis', ...diagnosis(state));
   show('keys', ...keys(state.keys));
-  byId('overlaps').hidden = state.overlaps.length === 0;
-  const overlaps = state.overlaps.map((sentence) => make('p', {}, visible(sentence)));
-  show('overlaps', make('h2', {}, 'Locks that are not enforced'), ...overlaps);
   byId('jobs').hidden = state.runs.length === 0;
   show('jobs', make('h2', {}, 'Jobs'), runs(state.runs));
   show('processes', processes(state.processes));

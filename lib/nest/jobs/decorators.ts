@@ -297,10 +297,7 @@ export class ScheduledJob {
     sitesOfJobs.add(site);
     // The run that has died may still hold the key.
     const waitMs = run?.isRepetition ? Infinity : 0;
-    return runLocked(
-      { locks, keys: [job], options: { site, waitMs, answerWithinMs: LATE_MS, enforce: true }, onBusy: skip },
-      body,
-    );
+    return runLocked({ locks, keys: [job], options: { site, waitMs, answerWithinMs: LATE_MS }, onBusy: skip }, body);
   }
 
   /** Jobs that a class inherits are its own, so the name comes from the class of the instance. */

@@ -1,5 +1,5 @@
 import { LockConfigError, quote } from '../../core/errors.js';
-import { type LockManager, unenforcedOf } from '../../core/lock-manager.js';
+import type { LockManager } from '../../core/lock-manager.js';
 import { readKeys, readRequest, type RunOptions } from '../../core/options.js';
 import { DEFAULT_NAME, getLockServiceToken } from '../service.js';
 import type { Client } from './abandoned-requests.js';
@@ -51,7 +51,7 @@ export interface LockTerms {
 }
 
 /** Any valid defaults. The check of the options does not depend on them. */
-const VALID_DEFAULTS = { leaseMs: 1_000, waitMs: 0, ownerAt: () => undefined, enforce: true };
+const VALID_DEFAULTS = { leaseMs: 1_000, waitMs: 0, ownerAt: () => undefined };
 
 /**
  * Checks the key and the options. `site` is the locked method, such as `'Orders.ship'`. Messages begin with it, and it is the
@@ -99,22 +99,14 @@ export function callOf({ terms, site, instance, locksOf, args, input = args }: C
   const { options, onBusy, keys, signalOf } = terms;
   if (terms.problem !== undefined) throw terms.problem;
   const call = { locks: locksOf(instance), keys: keys as readonly string[], options, onBusy };
-  try {
-    const made = typeof keys === 'function' ? keys.apply(instance, args) : undefined;
-    if (signalOf) call.options = { ...options, signal: signalOf.apply(instance, args) as AbortSignal | undefined };
-    const problem = problemOf(site, () => {
-      if (typeof keys === 'function') call.keys = readKeysOfCall(made, input);
-      if (signalOf) readRequest(call.options, VALID_DEFAULTS, true);
-    });
-    if (problem !== undefined) throw problem;
-    return call;
-  } catch (error) {
-    const unenforced = unenforcedOf(call.locks, options);
-    if (unenforced === undefined) throw error;
-    unenforced.warn(options.site, String(error));
-    // The call must not fail. Without a key, it is not counted.
-    return { ...call, options, keys: [] };
-  }
+  const made = typeof keys === 'function' ? keys.apply(instance, args) : undefined;
+  if (signalOf) call.options = { ...options, signal: signalOf.apply(instance, args) as AbortSignal | undefined };
+  const problem = problemOf(site, () => {
+    if (typeof keys === 'function') call.keys = readKeysOfCall(made, input);
+    if (signalOf) readRequest(call.options, VALID_DEFAULTS, true);
+  });
+  if (problem !== undefined) throw problem;
+  return call;
 }
 
 /** Returns the LockConfigError that the check throws, with the name of the locked method, so that others can be found, too. */

@@ -1,6 +1,5 @@
 import { defer, isObservable, Observable, of } from 'rxjs';
 import { LockConfigError } from '../../core/errors.js';
-import { unenforcedOf } from '../../core/lock-manager.js';
 import type { Lock } from '../../core/lock.js';
 import { whenAborted } from '../../core/runtime.js';
 import type { Client } from '../locked/abandoned-requests.js';
@@ -38,11 +37,7 @@ export function heldPromise(
       const value = await start(run);
       if (typeof value !== 'object' || !isStream(value)) return value;
       if (transaction) {
-        const problem = 'With transaction: true, a method cannot return a stream or an Observable';
-        const unenforced = unenforcedOf(call.locks, call.options);
-        if (unenforced === undefined) throw new LockConfigError(problem, lock.key);
-        unenforced.warn(call.options.site, problem);
-        return value;
+        throw new LockConfigError('With transaction: true, a method cannot return a stream or an Observable', lock.key);
       }
       resolve(streamWithin(run(), value));
       return run().over;

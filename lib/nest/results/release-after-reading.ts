@@ -1,6 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
 import { LockLostError } from '../../core/errors.js';
-import type { Lock, OwnedLock } from '../../core/lock.js';
+import type { Lock } from '../../core/lock.js';
 
 /** How long the lock of a result is held if no reader begins, in milliseconds. */
 const UNREAD_MS = 10_000;
@@ -53,14 +53,8 @@ export class OpenRun {
    * Calls `giveUp` after ten seconds, unless the returned function is called before. Streams need it: if the client has
    * disconnected, its result is never read, and the lock would be held for ever.
    */
-  unlessRead(giveUp: (reason: LockLostError) => void, isRead = () => false): () => void {
-    const unread = (): void => {
-      if (isRead()) return;
-      if (this.isEnforced) giveUp(new LockLostError(this.lock.key, 'released'));
-      // Without a lock, a late reader does no harm. The call only no longer counts as running.
-      else this.finish();
-    };
-    const timer = setTimeout(unread, UNREAD_MS).unref();
+  unlessRead(giveUp: (reason: LockLostError) => void): () => void {
+    const timer = setTimeout(() => giveUp(new LockLostError(this.lock.key, 'released')), UNREAD_MS).unref();
     return () => clearTimeout(timer);
   }
 
@@ -94,13 +88,9 @@ export class OpenRun {
 
   /** @throws LockLostError if the run is over, or if the lock was lost and a loss ends the streams. */
   assertOpen(): void {
-    if (this.isOver && this.isEnforced) throw new LockLostError(this.lock.key, 'released');
+    if (this.isOver) throw new LockLostError(this.lock.key, 'released');
     // Not `lock.held`, which is false while a jump of the clock leaves the lock in doubt.
     this.lossSignal?.throwIfAborted();
-  }
-
-  private get isEnforced(): boolean {
-    return (this.lock as OwnedLock).isEnforced;
   }
 
   private async streamEnded(): Promise<void> {

@@ -76,7 +76,7 @@ function addReadable(run: OpenRun, stream: Readable): void {
     if (stream.readableFlowing === true) return stream.listenerCount('data') > 0;
     return stream.readableFlowing === false || stream.readableDidRead !== readableDidRead;
   };
-  const stopTimer = run.unlessRead((reason) => stream.destroy(reason), isRead);
+  const stopTimer = run.unlessRead((reason) => isRead() || stream.destroy(reason));
   run.lossSignal?.addEventListener('abort', destroy, { once: true });
   // `finished` also listens for errors. Otherwise the loss would end the process if nothing reads the stream.
   finished(stream, { writable: false }, () => {

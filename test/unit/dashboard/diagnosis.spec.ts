@@ -12,7 +12,6 @@ function process(host: string, facts: Partial<SeenProcess> = {}): SeenProcess {
     waiting: [],
     holding: [],
     losses: [],
-    unenforced: [],
     lossCount: 0,
     pauses: { count: 0, longestMs: 0 },
     latencyMs: 2,

@@ -15,7 +15,6 @@ class ReportingManager extends LockManager {
   readonly reporter = new Reporter({
     runtime: this.runtime,
     queues: this.queues,
-    unenforced: new Map(),
     owner: OWNER,
     warn: (text) => this.warnings.push(text),
   });
@@ -129,7 +128,6 @@ describe('the report of a process', () => {
       waiting: entries({ key, forMs: 1, callers: 1, holds: [key], isPatient: false }),
       holding: entries({ key, forMs: 1, hasBody: true, isPatient: false }),
       losses: entries({ key, site: undefined, reason: 'lease-ended', agoMs: 1, lateMs: 1, unconfirmedMs: 1 } as const),
-      unenforced: [],
       lossCount: 40,
       pauses: { count: 0, longestMs: 0 },
     });

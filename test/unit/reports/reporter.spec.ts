@@ -14,7 +14,6 @@ describe('the report of a process', () => {
     readonly reporter = new Reporter({
       runtime: this.runtime,
       queues: this.queues,
-      unenforced: new Map(),
       owner: readOwner('[]'),
       warn: () => undefined,
     });
