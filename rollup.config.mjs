@@ -6,8 +6,13 @@ import { transformSync } from '@swc/core';
 
 /** The `outDir` of tsconfig.build.json. */
 const COMPILED = 'dist-tsc';
-/** The folders of lib that the main entry loads. Each of them becomes one chunk that the entry points share. */
-const MAIN_FOLDERS = ['core', 'jobs', 'memory', 'nest', 'reports'];
+/** The chunks that the main entry shares with other entries, and the modules that each of them contains. */
+const SHARED_CHUNKS = {
+  core: /^(core|errors)\//,
+  diagnostics: /^diagnostics\//,
+  memory: /^backends\/memory\//,
+  nest: /^(lock[^/]+$|(decorators|discovery|filters|interceptors|invocation|scheduling|shutdown)\/)/,
+};
 
 /** The modules that `exports` in package.json names, such as `redis/index`. */
 const entries = Object.values(JSON.parse(readFileSync('package.json', 'utf8')).exports).flatMap(
@@ -21,15 +26,16 @@ export default {
   treeshake: false,
   // The value of a top-level `this`, which TypeScript's decorator helpers read.
   context: '(void 0)',
-  onwarn({ code, message }) {
-    if (code !== 'CIRCULAR_DEPENDENCY') throw new Error(message);
+  onwarn({ message }) {
+    throw new Error(message);
   },
   plugins: [cleanFolders(), embedDashboardPage(), emitBothModuleFormats(), emitDeclarations()],
   output: {
     dir: 'dist',
-    manualChunks: (path) => MAIN_FOLDERS.find((name) => name === splitPath(path)[0]),
+    manualChunks: (path) =>
+      Object.keys(SHARED_CHUNKS).find((name) => SHARED_CHUNKS[name].test(splitPath(path).join('/'))),
     chunkFileNames: ({ name, moduleIds }) =>
-      `chunks/${MAIN_FOLDERS.includes(name) ? `${name}.js` : splitPath(moduleIds.at(-1)).join('-')}`,
+      `chunks/${name in SHARED_CHUNKS ? `${name}.js` : splitPath(moduleIds.at(-1)).join('-')}`,
     hoistTransitiveImports: false,
     minifyInternalExports: false,
   },
@@ -46,11 +52,11 @@ function cleanFolders() {
 
 /** Puts the files of the dashboard page into the code, because an application that is bundled has no other files. */
 function embedDashboardPage() {
-  const folder = 'lib/dashboard/page';
+  const folder = 'lib/dashboard/public';
   return {
     name: 'embed-dashboard-page',
     load(path) {
-      if (path !== resolve(COMPILED, 'dashboard/page-source.js')) return null;
+      if (path !== resolve(COMPILED, 'dashboard/assets.js')) return null;
       const files = readdirSync(folder).map((name) => [name, readFileSync(`${folder}/${name}`, 'utf8')]);
       return `export const PAGE_SOURCE = ${JSON.stringify(Object.fromEntries(files), null, 2)};\n`;
     },

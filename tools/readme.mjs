@@ -1,5 +1,5 @@
 // Checks that each code block of the documentation is a copy of a region of a file that CI compiles and runs. The line
-// above the block names the region, `<!-- from sample/00-readme/a.ts#name -->`. In the file, the region is between the
+// above the block names the region, `<!-- from docs/snippets/a.ts#name -->`. In the file, the region is between the
 // lines `// #region name` and `// #endregion`.
 //
 //   node tools/readme.mjs [--write] [file]
@@ -111,8 +111,8 @@ function nextLine(index) {
 /** Returns the lines of a region without their common indentation. */
 function regionOf(path, name) {
   const where = `${path}#${name}`;
-  if (!/^(sample|test\/package\/migration)\//.test(path) || path.includes('..'))
-    throw new Error(`${where}: only what is under sample/ and test/package/migration/ is run`);
+  if (!/^(sample|docs\/snippets|test\/package\/migration)\//.test(path) || path.includes('..'))
+    throw new Error(`${where}: only what is under sample/, docs/snippets/ and test/package/migration/ is run`);
   if (!existsSync(join(root, path))) throw new Error(`${where}: there is no such file`);
   const lines = readFileSync(join(root, path), 'utf8').split('\n');
   const starts = lines.flatMap((line, index) => (line.trim() === `// #region ${name}` ? [index + 1] : []));

@@ -7,11 +7,16 @@ import {
   type Held,
   type Renewal,
   type Waiting,
-} from './backend.js';
-import { type Instant, NEVER, readClocks, type Timer } from './clock.js';
-import { isLockError, type LossReason, NotSentError } from './errors.js';
+} from './lock-backend.interface.js';
+import { type Instant, NEVER, readClocks } from './clock.js';
+import type { Timer } from './utils/timer-heap.js';
+import type { LossReason } from '../errors/lock-lost.error.js';
+import { isLockError } from '../errors/lock.error.js';
+import { NotSentError } from '../errors/not-sent.error.js';
 import { Lease, leaseEnd } from './lease.js';
-import { ask, CALL_TIMEOUT_MS, type Question, retryDelayMs, type Runtime } from './runtime.js';
+import { ask, CALL_TIMEOUT_MS, type Question } from './backend-call.js';
+import type { Runtime } from './runtime.js';
+import { retryDelayMs } from './utils/backoff.js';
 
 /**
  * ```text

@@ -9,25 +9,26 @@ export type {
   Renewal,
   StoredReport,
   Waiting,
-} from './backend.js';
+} from './lock-backend.interface.js';
 export type { Alarm, Clock, Random } from './clock.js';
-export {
-  isLockError,
-  LockBackendError,
-  LockConfigError,
-  LockError,
-  type LockErrorCode,
-  LockLostError,
-  LockReentrancyError,
-  LockUnavailableError,
-  type LossReason,
-  NotSentError,
-} from './errors.js';
-export type { LockEvent, LockListener, LockOwner, TickOutcome } from './events.js';
+export { LockBackendError } from '../errors/lock-backend.error.js';
+export { LockConfigError } from '../errors/lock-config.error.js';
+export { LockLostError, type LossReason } from '../errors/lock-lost.error.js';
+export { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+export { LockReentrancyError } from '../errors/lock-reentrancy.error.js';
+export { isLockError, LockError, type LockErrorCode } from '../errors/lock.error.js';
+export { NotSentError } from '../errors/not-sent.error.js';
+export type { LockEvent, LockListener, LockOwner, TickOutcome } from './lock-event.interface.js';
 export type { ClaimReport, QueueReport } from './inspection.js';
-export type { LeadOptions } from './leadership.js';
-export type { Lock } from './lock.js';
+export type { LeadOptions } from './run-as-leader.js';
+export type { Lock } from './lock.interface.js';
 export { LockManager } from './lock-manager.js';
-export type { AcquireOptions, Keys, LockManagerOptions, LockTransactions, RunOptions } from './options.js';
-export { countHolders, type LockMode } from './sharing-rule.js';
+export type {
+  AcquireOptions,
+  Keys,
+  LockManagerOptions,
+  LockTransactions,
+  RunOptions,
+} from './lock-options.interface.js';
+export { countHolders, type LockMode } from './lock-mode.js';
 export type { LockTrace } from './tracing.js';

@@ -1,7 +1,7 @@
-import { hostname } from 'node:os';
-import { claimNameOf, type QueueEntry } from './backend.js';
-import type { LockOwner } from './events.js';
-import { fencingTokenOf } from './lock.js';
+import { fencingTokenOf } from './fencing-token.js';
+import { claimNameOf, type QueueEntry } from './lock-backend.interface.js';
+import type { LockOwner } from './lock-event.interface.js';
+import { readOwner } from './lock-owner.js';
 
 /** A claim in the queue of a key. */
 export interface ClaimReport {
@@ -54,48 +54,4 @@ export function report(key: string, queue: readonly QueueEntry[], callersBehind:
     holders: reports.filter((_, rank) => queue[rank]!.held),
     waiters: reports.filter((_, rank) => !queue[rank]!.held),
   };
-}
-
-/** Returns the description of this process for a claim; undefined: none. */
-export type OwnerAt = (site: string | undefined) => string | undefined;
-
-/** In bytes of JSON. Together with a pid of ten digits and the punctuation they fit into the 200 bytes of a claim. */
-const MOST_BYTES = { application: 48, host: 60, site: 72 };
-
-/** Describes this process as a JSON array, which is one line of text and takes about a microsecond. */
-export function ownerOf(application: string | undefined = process.env.npm_package_name): OwnerAt {
-  const named = application === undefined ? 'null' : encoded(application, MOST_BYTES.application);
-  const ofProcess = `[${named},${encoded(hostname(), MOST_BYTES.host)},${process.pid}`;
-  const withoutSite = `${ofProcess}]`;
-  return (site) => (site === undefined ? withoutSite : `${ofProcess},${encoded(site, MOST_BYTES.site)}]`);
-}
-
-/** Returns undefined for a text that is no description, such as one of another version. */
-export function readOwner(text: string | undefined): LockOwner | undefined {
-  if (text === undefined) return undefined;
-  try {
-    const facts: unknown = JSON.parse(text);
-    if (!Array.isArray(facts)) return undefined;
-    const [application, host, pid, site] = facts as unknown[];
-    const textOf = (fact: unknown): string | undefined => (typeof fact === 'string' ? fact : undefined);
-    return {
-      application: textOf(application),
-      host: textOf(host),
-      pid: typeof pid === 'number' ? pid : undefined,
-      site: textOf(site),
-    };
-  } catch {
-    return undefined;
-  }
-}
-
-/** Returns the text as JSON, shortened between two characters if it is too long. */
-function encoded(text: string, mostBytes: number): string {
-  const kept = Array.from(text.slice(0, mostBytes));
-  let json = JSON.stringify(text);
-  while (Buffer.byteLength(json) > mostBytes) {
-    kept.pop();
-    json = JSON.stringify(`${kept.join('')}…`);
-  }
-  return json;
 }

@@ -1,7 +1,10 @@
-import type { BackendClaim, Renewal } from './backend.js';
-import { type Clock, type Instant, NEVER, readClocks, type Timer } from './clock.js';
-import type { LossReason } from './errors.js';
-import { ask, CALL_TIMEOUT_MS, retryDelayMs, type Runtime } from './runtime.js';
+import type { BackendClaim, Renewal } from './lock-backend.interface.js';
+import { type Clock, type Instant, NEVER, readClocks } from './clock.js';
+import type { Timer } from './utils/timer-heap.js';
+import type { LossReason } from '../errors/lock-lost.error.js';
+import { ask, CALL_TIMEOUT_MS } from './backend-call.js';
+import type { Runtime } from './runtime.js';
+import { retryDelayMs } from './utils/backoff.js';
 
 const RENEWALS_PER_LEASE = 3;
 /** With less than this left of a lease, another renewal is not worth it. */

@@ -1,8 +1,10 @@
-import type { LockBackend } from './backend.js';
-import type { Timer } from './clock.js';
-import { LockBackendError } from './errors.js';
-import type { KeyQueue } from './key-queue.js';
-import { answerTo, NoAnswerError, type Runtime, Unfinished } from './runtime.js';
+import type { LockBackend } from './lock-backend.interface.js';
+import type { Timer } from './utils/timer-heap.js';
+import { LockBackendError } from '../errors/lock-backend.error.js';
+import type { KeyQueue } from './local-queue.js';
+import { answerTo, NoAnswerError } from './backend-call.js';
+import type { Runtime } from './runtime.js';
+import { Unfinished } from './utils/wait-group.js';
 
 /**
  * How long a shutdown waits for the answer to callers, and for its last withdrawals unless the backend was silent before, in

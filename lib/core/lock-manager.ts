@@ -1,28 +1,37 @@
 import { AsyncResource } from 'node:async_hooks';
-import { claimNameOf, type LockBackend } from './backend.js';
-import { acquireInOrder, confirmHeld } from './waiting-caller.js';
-import { CallChain, callChains, checkReentrancy, reenter } from './call-chain.js';
-import { type Clock, type Random, systemClock, systemRandom, Timers } from './clock.js';
-import { asLockError, cameFromBody, LockConfigError, LockUnavailableError, quote } from './errors.js';
-import { type EventOrigin, LockEvents, type LockListener } from './events.js';
-import { type QueueReport, readOwner, report } from './inspection.js';
-import { KeyQueue } from './key-queue.js';
-import { lead, type LeadOptions } from './leadership.js';
+import { claimNameOf, type LockBackend } from './lock-backend.interface.js';
+import { acquireInOrder } from './acquire-in-order.js';
+import { confirmHeld } from './confirm-held.js';
+import { CallChain, callChains } from './lock-context.js';
+import { checkReentrancy, reenter } from './reentrancy.js';
+import { type Clock, type Random, systemClock, systemRandom } from './clock.js';
+import { Timers } from './utils/timer-heap.js';
+import { asLockError } from '../errors/lock-backend.error.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import { cameFromBody } from '../errors/lock.error.js';
+import { quote } from '../errors/messages.js';
+import type { EventOrigin, LockListener } from './lock-event.interface.js';
+import { LockEvents } from './lock-events.js';
+import { type QueueReport, report } from './inspection.js';
+import { readOwner } from './lock-owner.js';
+import { KeyQueue } from './local-queue.js';
+import { lead, type LeadOptions } from './run-as-leader.js';
 import { closed, Lifecycle } from './lifecycle.js';
-import { type Lock, type OwnedLock } from './lock.js';
-import {
-  type AcquireOptions,
-  type Defaults,
-  type Keys,
-  type LockManagerOptions,
-  type LockRequest,
-  type LockTransactions,
-  readDefaults,
-  readKeys,
-  readRequest,
-  type RunOptions,
-} from './options.js';
-import { type Runtime, Turns, Unfinished } from './runtime.js';
+import type { OwnedLock } from './lock-handle.js';
+import type { Lock } from './lock.interface.js';
+import { readKeys } from './keys.js';
+import type {
+  AcquireOptions,
+  Keys,
+  LockManagerOptions,
+  LockTransactions,
+  RunOptions,
+} from './lock-options.interface.js';
+import { type Defaults, type LockRequest, readDefaults, readRequest } from './options.js';
+import type { Runtime } from './runtime.js';
+import { Turns } from './utils/semaphore.js';
+import { Unfinished } from './utils/wait-group.js';
 import { acquiring, holding, type LockTrace } from './tracing.js';
 
 const NO_OPTIONS: RunOptions = Object.freeze({});

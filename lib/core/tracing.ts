@@ -1,6 +1,6 @@
 import { tracingChannel } from 'node:diagnostics_channel';
-import type { EventOrigin } from './events.js';
-import type { Lock } from './lock.js';
+import type { EventOrigin } from './lock-event.interface.js';
+import type { Lock } from './lock.interface.js';
 
 /**
  * What the subscribers of a tracing channel get for one call. Node adds `result` or `error` when the call has settled.

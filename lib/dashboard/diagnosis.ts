@@ -1,8 +1,8 @@
-import { duration, quote } from '../core/errors.js';
-import type { LockOwner } from '../core/events.js';
-import { sentenceOf } from '../jobs/sentences.js';
-import type { HoldingCaller, ProcessReport, WaitingCaller } from '../reports/process-report.js';
-import { SLOW_MS } from '../reports/reporter.js';
+import { duration, quote } from '../errors/messages.js';
+import type { LockOwner } from '../core/lock-event.interface.js';
+import { sentenceOf } from '../scheduling/job.messages.js';
+import type { HoldingCaller, ProcessReport, WaitingCaller } from '../diagnostics/process-report.js';
+import { SLOW_MS } from '../diagnostics/process-reporter.js';
 import { type SeenRun, timeOf } from './job-runs.js';
 
 /** Something that a person should know, with what to do about it. */

@@ -1,3 +1,3 @@
-export { basicAuth, type BasicAuthOptions } from './basic-auth.js';
-export { LockDashboardModule } from './module.js';
-export type { LockDashboardExtras, LockDashboardOptions } from './options.js';
+export { basicAuth, type BasicAuthOptions } from './guards/basic-auth.guard.js';
+export { LockDashboardModule } from './lock-dashboard.module.js';
+export type { LockDashboardExtras, LockDashboardOptions } from './lock-dashboard.options.js';

@@ -1,4 +1,4 @@
-import type { LockOwner, TickOutcome } from '../core/events.js';
+import type { LockOwner, TickOutcome } from '../core/lock-event.interface.js';
 import type { Runtime } from '../core/runtime.js';
 import {
   heartbeatAgeMs,
@@ -9,7 +9,7 @@ import {
   type RunName,
   runOfKey,
   SILENT_MS,
-} from '../jobs/kept-keys.js';
+} from '../scheduling/job-history.js';
 
 export interface SeenRun extends RunName {
   readonly outcome: TickOutcome | 'running';

@@ -1,3 +1,3 @@
-export { giveLocks } from './give-locks.js';
-export { TestingBackend } from './testing-backend.js';
-export { UnlockedLockService } from './unlocked-service.js';
+export { giveLocks } from './attach-lock-service.js';
+export { TestingBackend } from './testing.backend.js';
+export { UnlockedLockService } from './noop-lock.service.js';

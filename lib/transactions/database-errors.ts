@@ -1,4 +1,4 @@
-import { STALE_TOKEN } from './fence-sql.js';
+import { STALE_TOKEN } from './fence.sql.js';
 
 /** What an error of a database may say, with its codes in PostgreSQL, MySQL and MariaDB, and Prisma. */
 const CODES = {

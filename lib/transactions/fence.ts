@@ -1,8 +1,11 @@
 import { randomUUID } from 'node:crypto';
-import { LockConfigError, LockLostError, quote, show } from '../core/errors.js';
-import type { Lock, OwnedLock } from '../core/lock.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { LockLostError } from '../errors/lock-lost.error.js';
+import { quote, show } from '../errors/messages.js';
+import type { OwnedLock } from '../core/lock-handle.js';
+import type { Lock } from '../core/lock.interface.js';
 import { says } from './database-errors.js';
-import { DEFAULT_TABLE, type FenceSql, fenceSql, fenceTableSql, type SqlDialect, storedKey } from './fence-sql.js';
+import { DEFAULT_TABLE, type FenceSql, fenceSql, fenceTableSql, type SqlDialect, storedKey } from './fence.sql.js';
 
 /**
  * Runs a statement in the open transaction. Returns what the client of the database returns, with the rows of a SELECT. The

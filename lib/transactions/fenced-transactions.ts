@@ -1,12 +1,16 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { LockConfigError, LockUnavailableError, quote } from '../core/errors.js';
-import type { Lock, OwnedLock } from '../core/lock.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import { quote } from '../errors/messages.js';
+import type { OwnedLock } from '../core/lock-handle.js';
+import type { Lock } from '../core/lock.interface.js';
 import { LockManager } from '../core/lock-manager.js';
-import { checkNames, type LockTransactions } from '../core/options.js';
-import { MemoryBackend } from '../memory/index.js';
+import type { LockTransactions } from '../core/lock-options.interface.js';
+import { checkNames } from '../core/utils/validate-options.js';
+import { MemoryBackend } from '../backends/memory/index.js';
 import { causesOf, says } from './database-errors.js';
 import { Fence, type FenceOptions, missingTable, type Query } from './fence.js';
-import { fenceTableSql } from './fence-sql.js';
+import { fenceTableSql } from './fence.sql.js';
 
 /** Options of FencedTransactions: how your application works with transactions. */
 export interface FencedTransactionsOptions extends FenceOptions {

@@ -5,7 +5,7 @@ import { type AddressInfo, connect, type Server as NetServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, it } from '@jest/globals';
-import { HttpLeave } from '../../lib/nest/http-shutdown.js';
+import { HttpLeave } from '../../lib/shutdown/http-drainer.js';
 import { pass, stopTime, until } from '../support/apps.js';
 
 // The shutdown polls with real timers, but reads its deadlines from the clock, which only the tests move.

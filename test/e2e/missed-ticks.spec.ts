@@ -14,8 +14,8 @@ import {
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { giveLocks } from 'nestjs-locked/testing';
-import { NightlyImport } from '../../sample/00-readme/nightly-import.js';
-import { OrderArchive } from '../../sample/00-readme/orders.js';
+import { NightlyImport } from '../../docs/snippets/nightly-import.js';
+import { OrderArchive } from '../../docs/snippets/orders.js';
 import { Network } from '../support/world.js';
 import { create, Log } from '../support/apps.js';
 import { cacheCronDates } from '../support/cron-cache.js';

@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { describe, expect, it } from '@jest/globals';
 import { Interval, Timeout } from '@nestjs/schedule';
-import { ScheduleTicks } from '../../lib/nest/jobs/which-tick.js';
+import { ScheduleTicks } from '../../lib/scheduling/schedule.adapter.js';
 
 const withoutCron = (): ScheduleTicks => new ScheduleTicks(undefined as never);
 

@@ -14,7 +14,7 @@ import { ModuleRef, REQUEST } from '@nestjs/core';
 import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Locked, type LockedOptions, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { ScheduledJob } from '../../lib/nest/jobs/decorators.js';
+import { ScheduledJob } from '../../lib/scheduling/scheduled-job.js';
 import { errorOf, Log, pass, problemsOf, start, stopTime } from '../support/apps.js';
 
 const problems = (metadata: ModuleMetadata): Promise<string[]> => problemsOf(withLocks(metadata));

@@ -201,7 +201,7 @@ describe('the published package', () => {
   });
 
   it('has docstrings in its declarations', () => {
-    expect(read('dist/nest/locked/decorator.d.ts')).toMatch(/\*\/\nexport declare function Locked/);
+    expect(read('dist/decorators/locked.decorator.d.ts')).toMatch(/\*\/\nexport declare function Locked/);
   });
 
   describe('has pages', () => {

@@ -2,10 +2,12 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { postgresTableSql } from '../../lib/cas/postgres/index.js';
-import * as errors from '../../lib/core/errors.js';
+import { postgresTableSql } from '../../lib/backends/postgres/index.js';
+import * as core from '../../lib/core/index.js';
+import { asLockError } from '../../lib/errors/lock-backend.error.js';
+import { LOSSES, type LossReason, whyLeaseEnded } from '../../lib/errors/lock-lost.error.js';
 import { readDefaults } from '../../lib/core/options.js';
-import { MemoryBackend } from '../../lib/memory/index.js';
+import { MemoryBackend } from '../../lib/backends/memory/index.js';
 import { anchorsIn, filesUnder, packageJson, ROOT } from '../support/source.js';
 
 const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' });
@@ -76,27 +78,23 @@ describe('docs/errors.md', () => {
     const refused = new Error('connect ECONNREFUSED 127.0.0.1:6379');
     const page = readFileSync(join(ROOT, 'docs/errors.md'), 'utf8');
     for (const { message } of [
-      new errors.LockUnavailableError('order:42', { waitedMs: 303, ahead: 1 }),
-      new errors.LockLostError(
-        'order:42',
-        'lease-ended',
-        errors.whyLeaseEnded({ lateMs: 11_200, unconfirmedMs: 13_000 }),
-      ),
-      errors.asLockError(refused, { key: 'order:42', backend: 'redis' }),
+      new core.LockUnavailableError('order:42', { waitedMs: 303, ahead: 1 }),
+      new core.LockLostError('order:42', 'lease-ended', whyLeaseEnded({ lateMs: 11_200, unconfirmedMs: 13_000 })),
+      asLockError(refused, { key: 'order:42', backend: 'redis' }),
     ]) {
       expect(page).toContain(`\n${message}\n`);
     }
   });
 
-  const reasons = Object.keys(errors.LOSSES) as errors.LossReason[];
+  const reasons = Object.keys(LOSSES) as LossReason[];
 
   it('has the heading that each message names, and one for each class', () => {
-    const refused = new errors.LockBackendError(undefined, 'redis: out of memory');
+    const refused = new core.LockBackendError(undefined, 'redis: out of memory');
     const all = [
-      new errors.LockUnavailableError('order:42', { waitedMs: 0, ahead: 1 }),
-      new errors.LockReentrancyError('order:42', 'Set reentrant: true.'),
-      errors.asLockError(refused, { key: 'order:42', backend: 'redis' }),
-      ...reasons.map((reason) => new errors.LockLostError('order:42', reason)),
+      new core.LockUnavailableError('order:42', { waitedMs: 0, ahead: 1 }),
+      new core.LockReentrancyError('order:42', 'Set reentrant: true.'),
+      asLockError(refused, { key: 'order:42', backend: 'redis' }),
+      ...reasons.map((reason) => new core.LockLostError('order:42', reason)),
     ];
     const named = all.map(({ message }) => {
       const [, text, page, heading] = /^(.+) \(see nestjs-locked\/([\w/]+\.md)#([\w-]+)\)$/.exec(message) ?? [];
@@ -104,7 +102,7 @@ describe('docs/errors.md', () => {
       return heading;
     });
     expect(new Set(named).size).toBe(3 + reasons.length);
-    const classes = Object.keys(errors).filter((name) => /^Lock\w+Error$/.test(name));
+    const classes = Object.keys(core).filter((name) => /^Lock\w+Error$/.test(name));
     expect(classes.length).toBeGreaterThan(4);
     expect(headingsOf(join(ROOT, 'docs/errors.md'))).toEqual(
       expect.arrayContaining([...named, ...classes.map((name) => name.toLowerCase())]),

@@ -1,52 +1,102 @@
+import { readFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
-import { posix } from 'node:path';
+import { join, posix } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { filesUnder, packageJson } from '../support/source.js';
+import { filesUnder, packageJson, ROOT } from '../support/source.js';
 
 const { peerDependencies, peerDependenciesMeta = {} } = packageJson();
-const isClient = (name: string): boolean => peerDependenciesMeta[name]?.optional === true;
-const nest = Object.keys(peerDependencies).filter((name) => !isClient(name));
+const NEST_PACKAGES = Object.keys(peerDependencies).filter((name) => peerDependenciesMeta[name]?.optional !== true);
 
-/** The folders and packages that each folder of lib may import, besides itself. Backends never import each other. */
+/** These folders and the files at the top of lib form the layer `nest`. */
+const NEST_FOLDERS = ['decorators', 'discovery', 'filters', 'interceptors', 'invocation', 'scheduling', 'shutdown'];
+
+const CORE = ['core', 'errors'];
+const CAS = [...CORE, 'backends/cas'];
+const NEST = [...CORE, 'nest', ...NEST_PACKAGES];
+
+/** The layers and packages that each layer may import. */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
-  'index.ts': ['core', 'nest'],
-  core: [],
-  // What a process tells the others about itself.
-  reports: ['core'],
-  memory: ['core'],
-  jobs: ['core'],
-  'nestjs-locks': ['core'],
-  redis: ['core', 'ioredis'],
-  zookeeper: ['core', 'reports', 'zookeeper'],
-  cas: ['core', 'reports', 'better-sqlite3', 'mysql2', 'pg'],
-  // The backend in memory is the default, and the only one that nest imports.
-  nest: ['core', 'jobs', 'memory', 'reports', ...nest],
-  dashboard: ['core', 'jobs', 'nest', 'reports', ...nest],
-  opentelemetry: ['core', 'nest', 'reports', '@nestjs/common', '@nestjs/core', '@opentelemetry/api'],
-  terminus: ['core', 'nest', '@nestjs/common', '@nestjs/core', '@nestjs/terminus'],
-  // Transactions in SQLite take turns with a lock in memory.
-  transactions: ['core', 'memory'],
-  conformance: ['core'],
-  testing: ['core', 'jobs', 'memory', 'nest', ...nest],
+  errors: [],
+  core: ['errors'],
+  diagnostics: CORE,
+  'backends/memory': CORE,
+  'backends/redis': [...CORE, 'ioredis'],
+  'backends/zookeeper': [...CORE, 'diagnostics', 'zookeeper'],
+  'backends/cas': [...CORE, 'diagnostics'],
+  'backends/etcd': CAS,
+  'backends/mysql': [...CAS, 'mysql2'],
+  'backends/postgres': [...CAS, 'pg'],
+  'backends/shared-memory': CAS,
+  'backends/sqlite': [...CAS, 'better-sqlite3'],
+  // The memory backend is the default of LockModule.
+  nest: [...CORE, 'backends/memory', 'diagnostics', ...NEST_PACKAGES],
+  // Transactions on SQLite are serialized with a lock in memory.
+  transactions: [...CORE, 'backends/memory'],
+  dashboard: [...NEST, 'diagnostics'],
+  'integrations/nestjs-locks': CORE,
+  'integrations/opentelemetry': [...NEST, 'diagnostics', '@opentelemetry/api'],
+  'integrations/terminus': [...NEST, '@nestjs/terminus'],
+  testing: [...NEST, 'backends/memory'],
+  'testing/conformance': CORE,
 };
 
 const IMPORT = /^(?:import|export) (?:[^;']* from )?'([^']+)'|\bimport\((?:\/\*.*\*\/ )?'([^']+)'\)/gm;
 
-/** The imports of all files of lib: the path of a file in lib, and the path or the name of what it imports. */
-const imports = [...filesUnder('lib')].flatMap(([from, text]) =>
-  Array.from(text.matchAll(IMPORT), ([, name = '', called = name]) => {
-    return [from, called.startsWith('.') ? posix.join(posix.dirname(from), called) : called] as const;
-  }),
+/** What each file of lib imports, types included: the paths of files in lib, and the names of packages. */
+const imports = new Map(
+  Array.from(filesUnder('lib'), ([file, text]) => [
+    file,
+    Array.from(text.matchAll(IMPORT), ([, staticName = '', name = staticName]) =>
+      name.startsWith('.') ? posix.join(posix.dirname(file), name).replace(/\.js$/, '.ts') : name,
+    ),
+  ]),
 );
 
-/** Returns the folder of lib, or the name of the package. */
-const layerOf = (path: string): string => /^(@[^/]+\/)?[^/]+/.exec(path)![0];
-
-it('the layers of lib are imported in the allowed direction only', () => {
-  expect(imports.length).toBeGreaterThan(100);
-  const wrong = imports.filter(([from, to]) => {
-    const [own, other] = [layerOf(from), layerOf(to)];
+it('each layer of lib imports only the layers and packages that it may', () => {
+  const all = [...imports].flatMap(([from, targets]) => targets.map((to) => ({ from, to })));
+  expect(all.length).toBeGreaterThan(100);
+  const forbidden = all.filter(({ from, to }) => {
+    const [own, other] = [getLayer(from), getLayer(to)];
     return own !== other && !isBuiltin(to) && LAYERS[own]?.includes(other) !== true;
   });
-  expect(wrong).toEqual([]);
+  expect(forbidden).toEqual([]);
 });
+
+it('the layers have no import cycle', () => {
+  expect(findCycles(new Map(Object.entries(LAYERS)))).toEqual([]);
+});
+
+it('the files have no import cycle, not even one of types', () => {
+  expect(findCycles(imports)).toEqual([]);
+});
+
+it('each path of the lint rule for clocks matches a file, because the rule would silently stop to apply', () => {
+  const config = readFileSync(join(ROOT, '.oxlintrc.json'), 'utf8');
+  const patterns = Array.from(config.matchAll(/"lib\/([^"]+)"/g), ([, pattern]) => pattern!);
+  expect(patterns.length).toBeGreaterThan(5);
+  const files = [...imports.keys()];
+  expect(patterns.filter((pattern) => !files.some((file) => file.startsWith(pattern.split('*')[0]!)))).toEqual([]);
+});
+
+/** Returns the layer of a file of lib, or the name of a package. */
+function getLayer(path: string): string {
+  const [first = '', second] = path.split('/');
+  if (!imports.has(path)) return first.startsWith('@') ? `${first}/${second}` : first;
+  if (second === undefined || NEST_FOLDERS.includes(first)) return 'nest';
+  return `${first}/${second}` in LAYERS ? `${first}/${second}` : first;
+}
+
+/** Returns the cycles that a depth-first search finds in a directed graph. */
+function findCycles(graph: ReadonlyMap<string, readonly string[]>): string[] {
+  const cycles: string[] = [];
+  const finished = new Set<string>();
+  const visit = (node: string, path: readonly string[]): void => {
+    if (path.includes(node)) cycles.push([...path.slice(path.indexOf(node)), node].join(' → '));
+    else if (!finished.has(node)) {
+      for (const next of graph.get(node) ?? []) visit(next, [...path, node]);
+      finished.add(node);
+    }
+  };
+  for (const node of graph.keys()) visit(node, []);
+  return cycles;
+}

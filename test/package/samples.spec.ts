@@ -4,8 +4,8 @@ import { describe, expect, it } from '@jest/globals';
 import { filesUnder } from '../support/source.js';
 
 const SAMPLES = join(import.meta.dirname, '../../sample');
-/** Sources of the README, an example of a store, and two samples that have tests of their own. */
-const OTHERS = ['00-readme', '00-store', '01-ticket-sale', '09-transactions', 'dist'];
+/** Two samples that have tests of their own, and the compiler's output. */
+const OTHERS = ['01-ticket-sale', '09-transactions', 'dist'];
 
 const folders = readdirSync(SAMPLES, { withFileTypes: true }).filter((entry) => entry.isDirectory());
 const samples = folders.map(({ name }) => name).filter((name) => !OTHERS.includes(name));

@@ -12,33 +12,33 @@ export type Address =
 /** Creates the backend for an address. Loads only the client that it needs. */
 export async function openBackend(address: Address, commandTimeoutMs = 500): Promise<LockBackend> {
   if (address.kind === 'redis') {
-    const { RedisBackend } = await import('../../lib/redis/index.js');
+    const { RedisBackend } = await import('../../lib/backends/redis/index.js');
     const url = `redis://127.0.0.1:${address.port}`;
     return new RedisBackend({ url, commandTimeoutMs, onWarning: () => undefined });
   }
   if (address.kind === 'zookeeper') {
-    const { ZooKeeperBackend } = await import('../../lib/zookeeper/index.js');
+    const { ZooKeeperBackend } = await import('../../lib/backends/zookeeper/index.js');
     const connect = address.ports.map((port) => `127.0.0.1:${port}`).join(',');
     return new ZooKeeperBackend({ connect, sessionTimeoutMs: address.sessionTimeoutMs });
   }
-  const { CasBackend } = await import('../../lib/cas/index.js');
+  const { CasBackend } = await import('../../lib/backends/cas/index.js');
   if (address.kind === 'postgres') {
-    const { PostgresStore } = await import('../../lib/cas/postgres/index.js');
+    const { PostgresStore } = await import('../../lib/backends/postgres/index.js');
     const url = `postgres://postgres@127.0.0.1:${address.port}/postgres`;
     return new CasBackend({
       store: new PostgresStore({ url, createTable: true, commandTimeoutMs }),
     });
   }
   if (address.kind === 'mysql') {
-    const { MysqlStore } = await import('../../lib/cas/mysql/index.js');
+    const { MysqlStore } = await import('../../lib/backends/mysql/index.js');
     const url = `mysql://root@127.0.0.1:${address.port}/test`;
     return new CasBackend({ store: new MysqlStore({ url, createTable: true, commandTimeoutMs }) });
   }
   if (address.kind === 'sqlite') {
-    const { SqliteStore } = await import('../../lib/cas/sqlite/index.js');
+    const { SqliteStore } = await import('../../lib/backends/sqlite/index.js');
     return new CasBackend({ store: new SqliteStore({ file: address.file }) });
   }
-  const { EtcdStore } = await import('../../lib/cas/etcd/index.js');
+  const { EtcdStore } = await import('../../lib/backends/etcd/index.js');
   const url = address.ports.map((port) => `http://127.0.0.1:${port}`);
   return new CasBackend({ store: new EtcdStore({ url, commandTimeoutMs }) });
 }

@@ -3,7 +3,7 @@ import { expect } from '@jest/globals';
 import type { DynamicModule, INestApplication, Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { LockService } from 'nestjs-locked';
-import { Wallets } from '../../sample/00-readme/quick-start.js';
+import { Wallets } from '../../docs/snippets/quick-start.js';
 
 /** Starts an application from a module of the documentation, runs the body, and closes the application. */
 export async function within(

@@ -1,7 +1,7 @@
-import { type LockBackend } from '../../lib/core/backend.js';
-import { type Clock } from '../../lib/core/clock.js';
-import { MemoryBackend } from '../../lib/memory/index.js';
-import { type BackendFixture } from '../../lib/conformance/index.js';
+import { type LockBackend } from '../../lib/core/lock-backend.interface.js';
+import type { Clock } from '../../lib/core/clock.js';
+import { MemoryBackend } from '../../lib/backends/memory/index.js';
+import { type BackendFixture } from '../../lib/testing/conformance/index.js';
 
 /** Returns the fixture of the memory backend. All its clients share one object, as the callers of one process do. */
 export function memoryFixture(name = 'memory', { clock }: { readonly clock?: Clock } = {}): BackendFixture {

@@ -1,7 +1,7 @@
 import { jest, test } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { LockManager, type LockManagerOptions } from '../../lib/core/index.js';
-import { RedisBackend, type RedisBackendOptions, type RedisConnection } from '../../lib/redis/index.js';
+import { RedisBackend, type RedisBackendOptions, type RedisConnection } from '../../lib/backends/redis/index.js';
 import { COMMAND_TIMEOUT_MS, useFakeTimeouts } from './fake-timeouts.js';
 import { freePort } from './free-port.js';
 import { CommandWatch } from './redis-commands.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll } from '@jest/globals';
 import { LockManager, type LockManagerOptions } from '../../lib/core/index.js';
-import { ZooKeeperBackend, type ZooKeeperBackendOptions } from '../../lib/zookeeper/index.js';
+import { ZooKeeperBackend, type ZooKeeperBackendOptions } from '../../lib/backends/zookeeper/index.js';
 import { startZooKeeperServer, type ZooKeeperServer, type ZooKeeperServerOptions } from './zookeeper-server.js';
 
 type ManagerOptions = Partial<Omit<LockManagerOptions, 'backend'> & ZooKeeperBackendOptions>;

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, jest } from '@jest/globals';
 import type pg from 'pg';
-import { PostgresStore, type PostgresStoreOptions } from '../../lib/cas/postgres/index.js';
+import { PostgresStore, type PostgresStoreOptions } from '../../lib/backends/postgres/index.js';
 import { COMMAND_TIMEOUT_MS, useFakeTimeouts } from './fake-timeouts.js';
 import { type PostgresServer, startPostgres } from './postgres-server.js';
 import { afterTest, opened } from './store-set-up.js';

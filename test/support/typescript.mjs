@@ -3,8 +3,9 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { register } from 'node:module';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { isMainThread, threadId } from 'node:worker_threads';
+import findEntrySource from './find-entry-source.cjs';
 import { swcOptions } from './swc-options.mjs';
 
 // Hooks run on a thread of their own, which loads this file, too.
@@ -14,11 +15,10 @@ if (isMainThread) register(import.meta.url);
 const CACHE = join(import.meta.dirname, '../../node_modules/.cache/typescript');
 
 export async function resolve(specifier, context, next) {
-  const own = /^nestjs-locked(\/.+)?$/.exec(specifier);
+  const entrySource = findEntrySource(specifier);
   // The benchmark measures the built package, which Node finds by the exports in package.json.
-  if (own && !context.parentURL.includes('/bench/')) {
-    const source = new URL(`../../lib${own[1] ?? ''}/index.ts`, import.meta.url);
-    return { url: source.href, format: 'module', shortCircuit: true };
+  if (entrySource !== undefined && !context.parentURL.includes('/bench/')) {
+    return { url: pathToFileURL(entrySource).href, format: 'module', shortCircuit: true };
   }
   if (/^\.{1,2}\/.*\.js$/.test(specifier)) {
     const source = new URL(specifier.replace(/\.js$/, '.ts'), context.parentURL);

@@ -1,6 +1,12 @@
 import { type LockEvent, LockManager, type LockManagerOptions } from '../../lib/core/index.js';
-import type { Answer, BackendClaim, ClaimRequest, LockBackend, QueueEntry } from '../../lib/core/backend.js';
-import { MemoryBackend } from '../../lib/memory/index.js';
+import type {
+  Answer,
+  BackendClaim,
+  ClaimRequest,
+  LockBackend,
+  QueueEntry,
+} from '../../lib/core/lock-backend.interface.js';
+import { MemoryBackend } from '../../lib/backends/memory/index.js';
 import { createSeededRandom } from './seeded-random.js';
 import { VirtualClock } from './virtual-clock.js';
 

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { type DriverHandle, openDriver } from '../../lib/zookeeper/native-driver.js';
+import { type DriverHandle, openDriver } from '../../lib/backends/zookeeper/zookeeper.driver.js';
 
 type Done = (code: number, text: string, ...values: unknown[]) => void;
 

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
-import { checkNodeApi } from '../../lib/cas/sqlite/driver.js';
+import { checkNodeApi } from '../../lib/backends/sqlite/sqlite.driver.js';
 import { LockConfigError } from '../../lib/core/index.js';
-import { getMetricsApi } from '../../lib/opentelemetry/metrics-api.js';
-import { RedisBackend, type RedisBackendOptions } from '../../lib/redis/index.js';
+import { getMetricsApi } from '../../lib/integrations/opentelemetry/metrics-api.js';
+import { RedisBackend, type RedisBackendOptions } from '../../lib/backends/redis/index.js';
 
 // These tests use objects with the shape of an old version. test/package/peer-versions.spec.ts installs real ones.
 

@@ -1,7 +1,7 @@
 import { type Clock, LockManager, type QueueReport, type Random } from '../../../lib/core/index.js';
-import { RedisBackend } from '../../../lib/redis/index.js';
-import type { RedisPort } from '../../../lib/redis/server-contract.js';
-import { loadScript } from '../../../lib/redis/lua/calls.js';
+import { RedisBackend } from '../../../lib/backends/redis/index.js';
+import type { RedisPort } from '../../../lib/backends/redis/redis-transport.interface.js';
+import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import type { Simulation } from '../../../test/simulation/kernel/simulation.js';
 import { RedisConnections, type Way } from '../../../test/simulation/redis/redis-connection.js';
 import { RedisServer } from '../../../test/simulation/redis/redis-server.js';

@@ -1,12 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
-import { OperatedModule } from '../../../sample/00-readme/dashboard.js';
+import { OperatedModule } from '../../../docs/snippets/dashboard.js';
 import { run } from './applications.js';
 
 describe('docs/dashboard.md', () => {
   it('shows an application that reads its password at start-up, and not when it is imported', async () => {
     delete process.env['LOCKS_PASSWORD'];
-    const { AppModule } = await import('../../../sample/00-readme/dashboard-password.js');
+    const { AppModule } = await import('../../../docs/snippets/dashboard-password.js');
     await expect(run({ imports: [AppModule] })).rejects.toThrow(/"LOCKS_PASSWORD" does not exist/);
     process.env['LOCKS_PASSWORD'] = 'sesame';
     const { url } = await run({ imports: [AppModule] });

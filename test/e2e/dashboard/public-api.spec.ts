@@ -9,7 +9,7 @@ import { ROOT } from '../../support/source.js';
 it('the page is no part of the OpenAPI document of the application, and has none of its rate limits', async () => {
   // The process starts faster without the hooks of typescript.mjs, which see every import of Nest and Swagger.
   using compiled = new Compiled('lib', 'test/e2e/dashboard');
-  cpSync(join(ROOT, 'lib/dashboard/page'), compiled.pathOf('lib/dashboard/page'), { recursive: true });
+  cpSync(join(ROOT, 'lib/dashboard/public'), compiled.pathOf('lib/dashboard/public'), { recursive: true });
   const program = compiled.pathOf('test/e2e/dashboard/public-api.process.ts');
   const { stdout } = await promisify(execFile)(process.execPath, [program]);
   expect(JSON.parse(stdout)).toEqual({

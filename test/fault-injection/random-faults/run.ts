@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { seededChance } from '../../../lib/conformance/fault-plan.js';
+import { seededChance } from '../../../lib/testing/conformance/fault-plan.js';
 import { type Compiled } from '../../support/compiled.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { until } from '../../support/until.js';

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { seededChance } from '../../../lib/conformance/fault-plan.js';
+import { seededChance } from '../../../lib/testing/conformance/fault-plan.js';
 import { type Lock, LockManager } from '../../../lib/core/index.js';
 import { openBackend } from '../../support/backend-address.js';
 import { type Access, type Hold, monotonicMs, type Order, type Report, type Work } from './messages.js';

@@ -3,7 +3,7 @@ import { Cluster, Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { createClient, createCluster } from 'redis';
 import { LockConfigError } from '../../../lib/core/index.js';
-import type { RedisConnection } from '../../../lib/redis/index.js';
+import type { RedisConnection } from '../../../lib/backends/redis/index.js';
 import { type RedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
 import { it, oneNodeCluster, type OwnRedis, untilWaiting } from '../../support/own-redis.js';

@@ -1,7 +1,7 @@
 import { Cluster } from 'ioredis';
 import { createClient } from 'redis';
 import { LockManager } from '../../../lib/index.js';
-import { RedisBackend, type RedisConnection } from '../../../lib/redis/index.js';
+import { RedisBackend, type RedisConnection } from '../../../lib/backends/redis/index.js';
 
 /**
  * The state in which the process closes its manager:

@@ -2,8 +2,8 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { Cluster } from 'ioredis';
 import { createCluster } from 'redis';
 import { type LockManager } from '../../../lib/core/index.js';
-import { clusterBucketOf } from '../../../lib/redis/cluster-buckets.js';
-import { type RedisConnection } from '../../../lib/redis/index.js';
+import { clusterBucketOf } from '../../../lib/backends/redis/cluster-buckets.js';
+import { type RedisConnection } from '../../../lib/backends/redis/index.js';
 import { type ClusterSetUp, startRedisCluster } from '../../support/redis-cluster.js';
 import { asks, startRedisProxy } from '../../support/redis-proxy.js';
 import { type RedisServer } from '../../support/redis-server.js';

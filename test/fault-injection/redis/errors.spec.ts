@@ -7,8 +7,8 @@ import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals
 import { Cluster, Redis } from 'ioredis';
 import { createClientPool } from 'redis';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/index.js';
-import { RedisBackend, type RedisBackendOptions } from '../../../lib/redis/index.js';
-import { classified } from '../../../lib/redis/error-classification.js';
+import { RedisBackend, type RedisBackendOptions } from '../../../lib/backends/redis/index.js';
+import { classified } from '../../../lib/backends/redis/redis.errors.js';
 import { freePort } from '../../support/free-port.js';
 import { type RedisConfig, type RedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';

@@ -8,8 +8,8 @@ import { isLockError, LockManager } from '../../../lib/index.js';
 import { CLOSE_INHERITED } from '../../support/close-inherited.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
-import { openDriver } from '../../../lib/zookeeper/native-driver.js';
-import { ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
+import { openDriver } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
+import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 
 /** The longest session that the server grants. It is for clients that never have to wait for a timeout. */
 const LONG_SESSION_MS = 10_000;

@@ -2,7 +2,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { loadDriver } from '../../../lib/zookeeper/native-driver.js';
+import { loadDriver } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { lanes } from '../../support/lanes.js';
 import { OwnZooKeeper } from '../../support/own-zookeeper.js';
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
 import { type LockManager } from '../../../lib/core/index.js';
-import { ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
+import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { until } from '../../support/until.js';
 import { startZooKeeperEnsemble } from '../../support/zookeeper-ensemble.js';
 import { openManager } from '../../support/own-zookeeper.js';

@@ -7,7 +7,7 @@ import { NestFactory } from '@nestjs/core';
 import { Interval } from '@nestjs/schedule';
 import { LockModule, LockService, OnOneInstance } from '../../../lib/index.js';
 import { LockDashboardModule } from '../../../lib/dashboard/index.js';
-import { RedisBackend } from '../../../lib/redis/index.js';
+import { RedisBackend } from '../../../lib/backends/redis/index.js';
 
 /** An order to a replica. All work goes on until the process ends. */
 export type Order =

@@ -8,7 +8,7 @@ import type { Order } from './replica.process.js';
 /** Compiles the replica once, because each process would take a second for that. */
 export function compileReplica(): Compiled {
   const program = new Compiled('lib', 'test/integration/dashboard');
-  const page = 'lib/dashboard/page';
+  const page = 'lib/dashboard/public';
   cpSync(join(import.meta.dirname, '../../..', page), program.pathOf(page), { recursive: true });
   return program;
 }

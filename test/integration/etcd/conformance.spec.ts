@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { EtcdStore } from '../../../lib/cas/etcd/index.js';
-import { CasBackend } from '../../../lib/cas/index.js';
-import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { EtcdStore } from '../../../lib/backends/etcd/index.js';
+import { CasBackend } from '../../../lib/backends/cas/index.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll } from '@jest/globals';
-import { describeFolderStore } from '../../../sample/00-store/conformance.js';
+import { describeFolderStore } from '../../../docs/snippets/folder-store/conformance.js';
 
 // Runs the example of docs/backends/store.md in one mode only, because the cases wait for leases in real time.
 const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-folder-'));

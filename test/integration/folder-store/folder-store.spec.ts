@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from '@jest/globals';
-import { FolderStore } from '../../../sample/00-store/folder.store.js';
+import { FolderStore } from '../../../docs/snippets/folder-store/folder.store.js';
 
 const root = mkdtempSync(join(tmpdir(), 'nestjs-locked-folder-'));
 afterAll(() => rmSync(root, { recursive: true }));

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type Connection, createConnection, type RowDataPacket } from 'mysql2/promise';
-import { CasBackend } from '../../../lib/cas/index.js';
-import { MysqlStore } from '../../../lib/cas/mysql/index.js';
-import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { CasBackend } from '../../../lib/backends/cas/index.js';
+import { MysqlStore } from '../../../lib/backends/mysql/index.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 

@@ -2,10 +2,10 @@ import { Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import mysql from 'mysql2';
 import { type Connection, createConnection, createPool, type PoolOptions, type RowDataPacket } from 'mysql2/promise';
-import { CasBackend } from '../../../lib/cas/index.js';
-import { MysqlStore, type MysqlStoreOptions, mysqlTableSql } from '../../../lib/cas/mysql/index.js';
+import { CasBackend } from '../../../lib/backends/cas/index.js';
+import { MysqlStore, type MysqlStoreOptions, mysqlTableSql } from '../../../lib/backends/mysql/index.js';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/core/index.js';
-import { NotSentError } from '../../../lib/core/errors.js';
+import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { testValues } from '../../support/suites/every-store.js';
 import {

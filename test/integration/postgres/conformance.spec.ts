@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import type pg from 'pg';
-import { CasBackend } from '../../../lib/cas/index.js';
-import { PostgresStore } from '../../../lib/cas/postgres/index.js';
-import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { CasBackend } from '../../../lib/backends/cas/index.js';
+import { PostgresStore } from '../../../lib/backends/postgres/index.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 

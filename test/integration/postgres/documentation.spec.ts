@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { StoredWalletModule } from '../../../sample/00-readme/postgres.js';
+import { StoredWalletModule } from '../../../docs/snippets/postgres.js';
 import { expectExclusion } from '../../support/documentation.js';
 import { startPostgres } from '../../support/postgres-server.js';
 

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { expectOneAfterTheOther } from '../../../sample/00-readme/one-after-the-other.js';
+import { expectOneAfterTheOther } from '../../../docs/snippets/one-after-the-other.js';
 import { startPostgres } from '../../support/postgres-server.js';
 import { until } from '../../support/until.js';
 

@@ -2,8 +2,8 @@ import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { type LockService, LockManager } from 'nestjs-locked';
 import { fenceTableSql } from 'nestjs-locked/transactions';
 import { type Pool } from 'pg';
-import { MemoryBackend } from '../../../lib/memory/index.js';
-import { deposit, openPool } from '../../../sample/00-readme/fence.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { deposit, openPool } from '../../../docs/snippets/fence.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 
 describe('a fenced transaction on PostgreSQL', () => {

@@ -10,7 +10,7 @@ import {
   runInTransaction,
   Transactional,
 } from 'typeorm-transactional';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { Log, serve, start } from '../../support/apps.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 

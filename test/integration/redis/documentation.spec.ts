@@ -2,7 +2,7 @@ import { clearInterval, setInterval } from 'node:timers';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
-import { AppModule } from '../../../sample/00-readme/redis.js';
+import { AppModule } from '../../../docs/snippets/redis.js';
 import { within } from '../../support/documentation.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';

@@ -4,7 +4,7 @@ import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { converted, LocksStorage, lockStoreAt, Stock } from '../../../sample/00-readme/nestjs-locks.js';
+import { converted, LocksStorage, lockStoreAt, Stock } from '../../../docs/snippets/nestjs-locks.js';
 import { Network } from '../../support/world.js';
 import { errorOf, pass, queueOf, serve, stopTime } from '../../support/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/core/index.js';
-import { RedisBackend } from '../../../lib/redis/index.js';
+import { RedisBackend } from '../../../lib/backends/redis/index.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
 import { HeldServer } from './held-server.js';

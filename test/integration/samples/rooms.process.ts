@@ -4,10 +4,10 @@ import 'reflect-metadata';
 import { Global, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { DataSource } from 'typeorm';
-import { dataSourceFactory } from '../../../sample/00-readme/typeorm-transactional.js';
+import { dataSourceFactory } from '../../../docs/snippets/typeorm-transactional.js';
 
-const { lockModule } = await import('../../../sample/00-readme/typeorm.js');
-const { Booking, Rooms } = await import('../../../sample/00-readme/rooms.js');
+const { lockModule } = await import('../../../docs/snippets/typeorm.js');
+const { Booking, Rooms } = await import('../../../docs/snippets/rooms.js');
 
 const database = await dataSourceFactory({
   type: 'mysql',

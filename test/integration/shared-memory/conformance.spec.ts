@@ -1,6 +1,6 @@
-import { CasBackend } from '../../../lib/cas/index.js';
-import { SharedMemoryStore } from '../../../lib/cas/shared-memory/index.js';
-import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { CasBackend } from '../../../lib/backends/cas/index.js';
+import { SharedMemoryStore } from '../../../lib/backends/shared-memory/index.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { keysOf } from '../../support/memory.fixture.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 

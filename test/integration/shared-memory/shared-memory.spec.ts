@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { CasBackend } from '../../../lib/cas/index.js';
-import { SharedMemoryStore } from '../../../lib/cas/shared-memory/index.js';
+import { CasBackend } from '../../../lib/backends/cas/index.js';
+import { SharedMemoryStore } from '../../../lib/backends/shared-memory/index.js';
 import { type BackendClaim, LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { Compiled } from '../../support/compiled.js';
 import { type Plan, rush, type Rush } from './threads/rush.js';
@@ -13,7 +13,14 @@ describe('worker threads', () => {
   let compiled: Compiled;
   beforeAll(
     () =>
-      void (compiled = new Compiled('lib/core', 'lib/reports', 'lib/cas', 'test/integration/shared-memory/threads')),
+      void (compiled = new Compiled(
+        'lib/core',
+        'lib/errors',
+        'lib/diagnostics',
+        'lib/backends/cas',
+        'lib/backends/shared-memory',
+        'test/integration/shared-memory/threads',
+      )),
   );
   afterAll(() => compiled[Symbol.dispose]());
 

@@ -6,8 +6,8 @@ import { addTransactionalDataSource, initializeTransactionalContext, runInTransa
 import { LockManager, type RunOptions } from 'nestjs-locked';
 import { fence, FencedTransactions } from 'nestjs-locked/transactions';
 import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
-import { loadSqlite, type SqliteDatabase } from '../../../lib/cas/sqlite/driver.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { describeWithSqlite } from '../../support/sqlite-node.js';
 
 const inTransaction: RunOptions = { transaction: true };

@@ -1,7 +1,7 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CasBackend } from '../../../lib/cas/index.js';
-import { SqliteStore } from '../../../lib/cas/sqlite/index.js';
+import { CasBackend } from '../../../lib/backends/cas/index.js';
+import { SqliteStore } from '../../../lib/backends/sqlite/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 
 /** Adds 1 to the number in a file, as often as told, each time under a lock. Reports each addition. */

@@ -5,8 +5,8 @@ import { type LockBackend, LockConfigError, LockModule, LockService } from 'nest
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { LockHealthIndicator } from 'nestjs-locked/terminus';
-import { always } from '../../../lib/conformance/fault-plan.js';
-import { FaultyBackend } from '../../../lib/conformance/faulty-backend.js';
+import { always } from '../../../lib/testing/conformance/fault-plan.js';
+import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
 import { Log, serve, start } from '../../support/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';

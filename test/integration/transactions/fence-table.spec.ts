@@ -5,7 +5,7 @@ import { fence, FencedTransactions, type FencedTransactionsOptions, fenceTableSq
 import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
 import { type Database } from '../../../sample/09-transactions/database.js';
 import { openDatabase } from '../../../sample/09-transactions/open-database.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { describeDatabases } from './databases.js';
 
 const TABLE = 'nestjs_locked_fences';

@@ -84,7 +84,7 @@ beforeAll(() => {
   const jsc = { parser: { syntax: 'typescript' }, target: 'es2022' } as const;
   for (const [file, name] of [
     ['sample/09-transactions/broken.backend.ts', 'broken.backend.js'],
-    ['sample/00-readme/orms.ts', 'orms.js'],
+    ['docs/snippets/orms.ts', 'orms.js'],
   ] as const) {
     installed.write(name, transformFileSync(file, { jsc }).code);
   }

@@ -1,5 +1,5 @@
 import { describe, it } from '@jest/globals';
-import { ConsensusWalletModule } from '../../../sample/00-readme/zookeeper.js';
+import { ConsensusWalletModule } from '../../../docs/snippets/zookeeper.js';
 import { expectExclusion } from '../../support/documentation.js';
 import { startZooKeeperServer } from '../../support/zookeeper-server.js';
 

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
-import { type LockBackend } from '../../../lib/core/backend.js';
-import { ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
-import { type SessionClock, systemTime } from '../../../lib/zookeeper/session-environment.js';
+import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
+import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
+import { type SessionClock, systemTime } from '../../../lib/backends/zookeeper/session-dependencies.js';
 import { until } from '../../support/until.js';
 import { type TcpProxy } from '../../support/tcp-proxy.js';
 import { OPERATION, operationOf, startZooKeeperProxy } from '../../support/zookeeper-proxy.js';

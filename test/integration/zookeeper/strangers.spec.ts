@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockConfigError } from '../../../lib/core/index.js';
-import { type OwnedLock } from '../../../lib/core/lock.js';
+import type { OwnedLock } from '../../../lib/core/lock-handle.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { until } from '../../support/until.js';
 import { ZooKeeperStranger } from '../../support/zookeeper-stranger.js';

@@ -1,12 +1,12 @@
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import {
   type BackendClaim,
   type ClaimRequest,
   type ClaimStatus,
   type LockBackend,
   type QueueEntry,
-} from '../../../lib/core/backend.js';
-import { type BackendFixture } from '../../../lib/conformance/index.js';
+} from '../../../lib/core/lock-backend.interface.js';
+import { type BackendFixture } from '../../../lib/testing/conformance/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
 import { keysOf } from '../../support/memory.fixture.js';
 

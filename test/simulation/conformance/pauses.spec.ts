@@ -1,10 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend, MemoryStore } from '../../../lib/cas/index.js';
-import { seededChance } from '../../../lib/conformance/fault-plan.js';
-import { FaultyBackend } from '../../../lib/conformance/faulty-backend.js';
-import { type BackendFixture } from '../../../lib/conformance/index.js';
-import { type LockBackend } from '../../../lib/core/backend.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { CasBackend, MemoryStore } from '../../../lib/backends/cas/index.js';
+import { seededChance } from '../../../lib/testing/conformance/fault-plan.js';
+import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
+import { type BackendFixture } from '../../../lib/testing/conformance/index.js';
+import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
 import { casesOf } from '../../support/suites/cases-of.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';

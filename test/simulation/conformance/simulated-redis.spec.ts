@@ -1,6 +1,6 @@
-import { RedisBackend } from '../../../lib/redis/index.js';
-import { loadScript } from '../../../lib/redis/lua/calls.js';
-import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { RedisBackend } from '../../../lib/backends/redis/index.js';
+import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { RedisConnections } from '../redis/redis-connection.js';
 import { RedisServer } from '../redis/redis-server.js';
 import { IdleClock } from '../../support/idle-clock.js';

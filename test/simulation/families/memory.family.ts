@@ -1,5 +1,5 @@
 import { type BackendClaim, type ClaimRequest, type Clock, type LockBackend } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type Simulation } from '../kernel/simulation.js';
 import { Order } from '../world/network.js';
 import { type Client, type Family } from './family.js';

@@ -1,5 +1,5 @@
-import { RedisBackend } from '../../../lib/redis/index.js';
-import { loadScript } from '../../../lib/redis/lua/calls.js';
+import { RedisBackend } from '../../../lib/backends/redis/index.js';
+import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import { type Nature } from '../world/nature.js';
 import { type Network } from '../world/network.js';
 import { RedisConnections, type Way } from '../redis/redis-connection.js';

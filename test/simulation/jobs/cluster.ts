@@ -1,9 +1,9 @@
 import type { CronTime } from 'cron';
 import { type Answer, type LockBackend, type LockEvent, LockManager } from '../../../lib/core/index.js';
-import { MissedTicks } from '../../../lib/jobs/missed-ticks.js';
-import { currentRun, TickRunner } from '../../../lib/jobs/tick-runner.js';
-import { timetableOf } from '../../../lib/jobs/timetable.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MissedTicks } from '../../../lib/scheduling/catch-up.js';
+import { currentRun, TickRunner } from '../../../lib/scheduling/job-runner.js';
+import { timetableOf } from '../../../lib/scheduling/cron-schedule.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import type { Dice } from '../kernel/dice.js';
 import { Machine } from '../kernel/machine.js';
 import { Simulation } from '../kernel/simulation.js';

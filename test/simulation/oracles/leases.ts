@@ -1,4 +1,4 @@
-import { type Held } from '../../../lib/core/backend.js';
+import { type Held } from '../../../lib/core/lock-backend.interface.js';
 import { type Entry } from '../history.js';
 
 /** A lease as the owner of the claim knows it. */

@@ -1,5 +1,5 @@
-import { type CasStore } from '../../../lib/cas/index.js';
-import { leaseRule, Leases } from '../../../lib/cas/lease-rule.js';
+import { type CasStore } from '../../../lib/backends/cas/index.js';
+import { leaseRule, Leases } from '../../../lib/backends/cas/lease-expiry.js';
 import { casFamily } from '../families/cas.family.js';
 import { type PlantedBug, replaceMethod } from './planted-bug.js';
 

@@ -7,12 +7,13 @@ import {
 } from '../../../lib/core/index.js';
 import { Claim } from '../../../lib/core/claim.js';
 import { readClocks } from '../../../lib/core/clock.js';
-import { type KeyClaim } from '../../../lib/core/key-holders.js';
-import { KeyQueue } from '../../../lib/core/key-queue.js';
-import { KeyLock, OwnedLock } from '../../../lib/core/lock.js';
+import type { KeyClaim } from '../../../lib/core/local-claim.js';
+import { KeyQueue } from '../../../lib/core/local-queue.js';
+import { OwnedLock } from '../../../lib/core/lock-handle.js';
+import { KeyLock } from '../../../lib/core/single-lock-handle.js';
 import { Lease } from '../../../lib/core/lease.js';
 import { LockManager } from '../../../lib/core/lock-manager.js';
-import { Turns } from '../../../lib/core/runtime.js';
+import { Turns } from '../../../lib/core/utils/semaphore.js';
 import { memoryFamily } from '../families/memory.family.js';
 import { type PlantedBug, replaceGetter, replaceMethod } from './planted-bug.js';
 

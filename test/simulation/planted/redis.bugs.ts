@@ -1,4 +1,4 @@
-import { loadScript } from '../../../lib/redis/lua/calls.js';
+import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import { type Family } from '../families/family.js';
 import { redisFamily } from '../families/redis.family.js';
 import { type PlantedBug } from './planted-bug.js';

@@ -1,7 +1,7 @@
-import { type ClaimStatus } from '../../../lib/core/backend.js';
-import { ZooKeeperClaim } from '../../../lib/zookeeper/claim.js';
-import { ZooKeeperNode } from '../../../lib/zookeeper/joining-and-leaving.js';
-import { type Queue, readClaimName } from '../../../lib/zookeeper/node-names.js';
+import { type ClaimStatus } from '../../../lib/core/lock-backend.interface.js';
+import { ZooKeeperClaim } from '../../../lib/backends/zookeeper/zookeeper-claim.js';
+import { ZooKeeperNode } from '../../../lib/backends/zookeeper/zookeeper-node.js';
+import { type Queue, readClaimName } from '../../../lib/backends/zookeeper/node-names.js';
 import { zooKeeperFamily } from '../families/zookeeper.family.js';
 import { type PlantedBug, replaceMethod } from './planted-bug.js';
 

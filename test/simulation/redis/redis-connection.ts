@@ -1,5 +1,5 @@
 import { type Clock } from '../../../lib/core/index.js';
-import { type RedisPort, type RedisPortListeners } from '../../../lib/redis/server-contract.js';
+import { type RedisPort, type RedisPortListeners } from '../../../lib/backends/redis/redis-transport.interface.js';
 import { type Delivery, Order } from '../world/network.js';
 import { type RedisServer, type Subscriber } from './redis-server.js';
 

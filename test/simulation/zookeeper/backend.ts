@@ -1,5 +1,5 @@
 import { type Random } from '../../../lib/core/index.js';
-import { ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
+import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { SimulatedDriver } from './driver.js';
 import { type Ensemble } from './ensemble.js';
 import { SimulatedRelay } from './relay.js';

@@ -1,4 +1,4 @@
-import { type DriverHandle, type Done, type Stat } from '../../../lib/zookeeper/native-driver.js';
+import { type DriverHandle, type Done, type Stat } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { type Answer, type Request } from './member.js';
 import { type SimulatedRelay } from './relay.js';
 import { type Way } from './wire.js';

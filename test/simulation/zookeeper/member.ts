@@ -1,4 +1,4 @@
-import { type Stat } from '../../../lib/zookeeper/native-driver.js';
+import { type Stat } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { type Ensemble } from './ensemble.js';
 import { type Transaction, Tree } from './tree.js';
 

@@ -1,4 +1,4 @@
-import { type Relay } from '../../../lib/zookeeper/session-environment.js';
+import { type Relay } from '../../../lib/backends/zookeeper/session-dependencies.js';
 import { type Ensemble } from './ensemble.js';
 import { type Hello, type Request } from './member.js';
 import { type DriverEnd, type Way, Wire } from './wire.js';

@@ -1,4 +1,4 @@
-import { type Stat } from '../../../lib/zookeeper/native-driver.js';
+import { type Stat } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 
 /** A change that the ensemble commits. */
 export type Change =

@@ -1,4 +1,4 @@
-import { type SessionClock } from '../../../lib/zookeeper/session-environment.js';
+import { type SessionClock } from '../../../lib/backends/zookeeper/session-dependencies.js';
 import { type Fault } from '../history.js';
 import { type Timeline } from './ensemble.js';
 import { type Answer, type Connection, type Hello, type Member, type Request } from './member.js';

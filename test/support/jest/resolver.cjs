@@ -1,7 +1,6 @@
 const { existsSync } = require('node:fs');
 const { join } = require('node:path');
-
-const LIB = join(__dirname, '../../../lib');
+const findEntrySource = require('../find-entry-source.cjs');
 
 /** The resolved imports of installed packages. Jest would resolve the imports of Nest again for each test file. */
 const packageImports = new Map();
@@ -14,8 +13,8 @@ module.exports = (specifier, options) => {
     if (!packageImports.has(key)) packageImports.set(key, defaultResolver(specifier, options));
     return packageImports.get(key);
   }
-  const entryPoint = /^nestjs-locked(\/[\w/-]+)?$/.exec(specifier);
-  if (entryPoint !== null) return join(LIB, entryPoint[1] ?? '', 'index.ts');
+  const entrySource = findEntrySource(specifier);
+  if (entrySource !== undefined) return entrySource;
   if (/^\.{1,2}\/.*\.js$/.test(specifier)) {
     const source = join(basedir, specifier.replace(/\.js$/, '.ts'));
     if (existsSync(source)) return source;

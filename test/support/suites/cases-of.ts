@@ -1,4 +1,4 @@
-import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 
 interface RegisteredCase {
   readonly name: string;

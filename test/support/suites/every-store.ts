@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
-import type { CasStore } from '../../../lib/cas/index.js';
-import { hostileKeys } from '../../../lib/conformance/hostile-keys.js';
+import type { CasStore } from '../../../lib/backends/cas/index.js';
+import { hostileKeys } from '../../../lib/testing/conformance/edge-case-keys.js';
 import { until } from '../until.js';
 import { A, B, listed, versionOf, watched } from '../store-set-up.js';
 

@@ -7,7 +7,7 @@ import { balanceIn, createAccount, transactionsOf } from '../../../sample/09-tra
 import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
 import { type Database } from '../../../sample/09-transactions/database.js';
 import { systemClock } from '../../../lib/core/clock.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type StartServer, useDatabase } from '../use-database.js';
 
 const inTransaction: RunOptions = { transaction: true };

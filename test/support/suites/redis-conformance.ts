@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type Redis } from 'ioredis';
-import { RedisBackend, type RedisConnection } from '../../../lib/redis/index.js';
-import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { RedisBackend, type RedisConnection } from '../../../lib/backends/redis/index.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { lanes } from '../lanes.js';
 
 /** The servers of one topology, and how a client connects to them. */

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { type LockBackend } from '../../../lib/core/backend.js';
-import { describeBackendConformance } from '../../../lib/conformance/index.js';
-import { ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
+import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { until } from '../until.js';
 import { ZooKeeperProxies } from '../zookeeper-proxies.js';
 import { type ZooKeeperServer, type ZooKeeperServerOptions } from '../zookeeper-server.js';

@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { EtcdStore, type EtcdStoreOptions } from '../../../lib/cas/etcd/index.js';
-import { CasBackend, type CasBackendOptions, type CasStore, MemoryStore } from '../../../lib/cas/index.js';
-import { PostgresStore, type PostgresStoreOptions } from '../../../lib/cas/postgres/index.js';
-import { SharedMemoryStore, type SharedMemoryStoreOptions } from '../../../lib/cas/shared-memory/index.js';
+import { EtcdStore, type EtcdStoreOptions } from '../../../lib/backends/etcd/index.js';
+import { CasBackend, type CasBackendOptions, type CasStore, MemoryStore } from '../../../lib/backends/cas/index.js';
+import { PostgresStore, type PostgresStoreOptions } from '../../../lib/backends/postgres/index.js';
+import { SharedMemoryStore, type SharedMemoryStoreOptions } from '../../../lib/backends/shared-memory/index.js';
 import { type BackendClaim, type Clock, LockManager, type Random } from '../../../lib/core/index.js';
 import { systemClock } from '../../../lib/core/clock.js';
-import { NotSentError } from '../../../lib/core/errors.js';
+import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { createSeededRandom } from '../../support/seeded-random.js';
 import { settled, VirtualClock } from '../../support/virtual-clock.js';
 import { createAgelessStore, GatedStore } from './gated-store.js';

@@ -1,4 +1,10 @@
-import { type CasStore, MemoryStore, type Version, type Versioned, type Written } from '../../../lib/cas/index.js';
+import {
+  type CasStore,
+  MemoryStore,
+  type Version,
+  type Versioned,
+  type Written,
+} from '../../../lib/backends/cas/index.js';
 
 type Call = 'read' | 'write';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend } from '../../../lib/cas/index.js';
+import { CasBackend } from '../../../lib/backends/cas/index.js';
 import { type BackendClaim, LockManager } from '../../../lib/core/index.js';
 import { createSeededRandom } from '../../support/seeded-random.js';
 import { settled, VirtualClock } from '../../support/virtual-clock.js';

@@ -1,5 +1,5 @@
 import { expect, it, jest } from '@jest/globals';
-import { loadSqlite } from '../../../lib/cas/sqlite/driver.js';
+import { loadSqlite } from '../../../lib/backends/sqlite/sqlite.driver.js';
 
 it('a Node without SQLite and without the package better-sqlite3 causes a LockConfigError with advice', async () => {
   const modules = jest.spyOn(process, 'getBuiltinModule').mockReturnValue(undefined);

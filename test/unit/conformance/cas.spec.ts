@@ -1,5 +1,5 @@
-import { CasBackend, MemoryStore } from '../../../lib/cas/index.js';
-import { describeBackendConformance } from '../../../lib/conformance/index.js';
+import { CasBackend, MemoryStore } from '../../../lib/backends/cas/index.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
 import { keysOf } from '../../support/memory.fixture.js';
 import { createSeededRandom } from '../../support/seeded-random.js';

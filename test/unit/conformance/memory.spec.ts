@@ -1,7 +1,7 @@
-import { randomFaults, seededChance } from '../../../lib/conformance/fault-plan.js';
-import { FaultyBackend } from '../../../lib/conformance/faulty-backend.js';
-import { type BackendFixture, describeBackendConformance } from '../../../lib/conformance/index.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { randomFaults, seededChance } from '../../../lib/testing/conformance/fault-plan.js';
+import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
+import { type BackendFixture, describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { TestingBackend } from '../../../lib/testing/index.js';
 import { keysOf, memoryFixture } from '../../support/memory.fixture.js';
 import { IdleClock } from '../../support/idle-clock.js';

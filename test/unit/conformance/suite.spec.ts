@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { FaultyBackend } from '../../../lib/conformance/faulty-backend.js';
-import { type BackendFixture } from '../../../lib/conformance/index.js';
+import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
+import { type BackendFixture } from '../../../lib/testing/conformance/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
 import { memoryFixture } from '../../support/memory.fixture.js';
 import { casesOf } from '../../support/suites/cases-of.js';

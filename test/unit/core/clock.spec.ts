@@ -1,8 +1,9 @@
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
-import { systemClock, Timers } from '../../../lib/core/clock.js';
+import { systemClock } from '../../../lib/core/clock.js';
+import { Timers } from '../../../lib/core/utils/timer-heap.js';
 import { type Clock, LockManager } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { settled, type VirtualClock } from '../../support/virtual-clock.js';
 import { World } from '../../support/world.js';
 

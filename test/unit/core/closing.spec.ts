@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { type Lock, LockBackendError, LockLostError } from '../../../lib/core/index.js';
-import { whenAborted } from '../../../lib/core/runtime.js';
+import { whenAborted } from '../../../lib/core/utils/abort.js';
 import { settled } from '../../support/virtual-clock.js';
 import { endLoops, type Network, NOTHING, outcome, remains, World } from '../../support/world.js';
 

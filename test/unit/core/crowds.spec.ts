@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { LockManager } from '../../../lib/core/index.js';
-import { SharingSet } from '../../../lib/core/sharing-rule.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { SharingSet } from '../../../lib/core/sharing-set.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { endLoops, NOTHING, outcome, type Process, remains, World } from '../../support/world.js';
 
 afterEach(() => void jest.restoreAllMocks());

@@ -1,7 +1,7 @@
 import { hostname } from 'node:os';
 import { describe, expect, it } from '@jest/globals';
 import { type ClaimRequest, type Lock, LockConfigError } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { NOTHING, outcome, remains, World } from '../../support/world.js';
 
 const settled = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type ClaimRequest } from '../../../lib/core/backend.js';
+import { type ClaimRequest } from '../../../lib/core/lock-backend.interface.js';
 import { type BackendClaim, LockBackendError, LockUnavailableError } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { type Network, outcome, World } from '../../support/world.js';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { type Lock, LockConfigError, LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { until } from '../../support/until.js';
 import { settled } from '../../support/virtual-clock.js';
 import { outcome, World } from '../../support/world.js';

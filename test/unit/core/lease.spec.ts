@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockLostError, LockManager } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { World } from '../../support/world.js';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim } from '../../../lib/core/backend.js';
+import { type BackendClaim } from '../../../lib/core/lock-backend.interface.js';
 import {
   type AcquireOptions,
   LockConfigError,
@@ -7,7 +7,7 @@ import {
   type LockManagerOptions,
   type RunOptions,
 } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { outcome } from '../../support/world.js';
 

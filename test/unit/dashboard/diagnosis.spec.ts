@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import type { HoldingCaller, ReportedLoss, WaitingCaller } from '../../../lib/reports/process-report.js';
+import type { HoldingCaller, ReportedLoss, WaitingCaller } from '../../../lib/diagnostics/process-report.js';
 import type { SeenRun } from '../../../lib/dashboard/job-runs.js';
 import { diagnose, type SeenProcess, type SeenQueue, type Situation } from '../../../lib/dashboard/diagnosis.js';
 

@@ -3,7 +3,7 @@ import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { LockModule, LockService, LockUnavailableError } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
-import { Polling } from '../../../lib/dashboard/polling.js';
+import { Polling } from '../../../lib/dashboard/lock-dashboard.service.js';
 import { Log, pass, stopTime } from '../../support/apps.js';
 import { outcome } from '../../support/world.js';
 import { look } from '../reports/look.js';

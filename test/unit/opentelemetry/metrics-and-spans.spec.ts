@@ -7,8 +7,8 @@ import { LockLostError, LockManager, LockReentrancyError, LockUnavailableError }
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { observeLocks } from 'nestjs-locked/opentelemetry';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { always } from '../../../lib/conformance/fault-plan.js';
-import { FaultyBackend } from '../../../lib/conformance/faulty-backend.js';
+import { always } from '../../../lib/testing/conformance/fault-plan.js';
+import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
 import { pass, stopTime } from '../../support/apps.js';
 import { Telemetry } from '../../support/telemetry.js';
 import { World } from '../../support/world.js';

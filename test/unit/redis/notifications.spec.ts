@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { type ClaimStatus } from '../../../lib/core/index.js';
 import { systemClock } from '../../../lib/core/clock.js';
-import { RedisBucket } from '../../../lib/redis/call-batching.js';
-import { RedisChannel } from '../../../lib/redis/notification-channel.js';
-import { RedisClaim } from '../../../lib/redis/claim.js';
-import { type RedisPort } from '../../../lib/redis/server-contract.js';
+import { RedisBucket } from '../../../lib/backends/redis/redis-bucket.js';
+import { RedisChannel } from '../../../lib/backends/redis/redis-channel.js';
+import { RedisClaim } from '../../../lib/backends/redis/redis-claim.js';
+import { type RedisPort } from '../../../lib/backends/redis/redis-transport.interface.js';
 import { until } from '../../support/until.js';
 
 const [FIRST, SECOND] = ['1a', '2b'];

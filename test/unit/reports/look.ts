@@ -1,5 +1,5 @@
 import type { LockService } from 'nestjs-locked';
-import type { Reporter } from '../../../lib/reports/reporter.js';
+import type { Reporter } from '../../../lib/diagnostics/process-reporter.js';
 
 /**
  * Lets the reporter of a lock service look now. It looks twice a second by a real timer, which fake timers do not

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/core/index.js';
-import { MemoryBackend } from '../../../lib/memory/index.js';
-import { type ProcessReport, readReport, VERSION, writeReport } from '../../../lib/reports/process-report.js';
-import { LOOK_MS, Reporter } from '../../../lib/reports/reporter.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { type ProcessReport, readReport, VERSION, writeReport } from '../../../lib/diagnostics/process-report.js';
+import { LOOK_MS, Reporter } from '../../../lib/diagnostics/process-reporter.js';
 import { createSeededRandom } from '../../support/seeded-random.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 import { packageJson } from '../../support/source.js';

@@ -1,9 +1,9 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
 import { LockManager } from '../../../lib/core/index.js';
-import { readOwner } from '../../../lib/core/inspection.js';
-import { LockService } from '../../../lib/nest/service.js';
-import { Reporter } from '../../../lib/reports/reporter.js';
+import { readOwner } from '../../../lib/core/lock-owner.js';
+import { LockService } from '../../../lib/lock.service.js';
+import { Reporter } from '../../../lib/diagnostics/process-reporter.js';
 import { settled } from '../../support/virtual-clock.js';
 import { outcome, World } from '../../support/world.js';
 

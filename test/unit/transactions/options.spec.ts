@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
 import { FencedTransactions, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
-import { MemoryBackend } from '../../../lib/memory/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 
 const inTransaction: RunOptions = { transaction: true };
 

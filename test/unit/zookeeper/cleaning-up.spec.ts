@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
-import { type LockBackend } from '../../../lib/core/backend.js';
+import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
 import { VirtualZooKeeper } from './virtual-zookeeper.js';
 
 let zooKeeper: VirtualZooKeeper;

@@ -1,10 +1,10 @@
 import { ok } from 'node:assert/strict';
 import { describe, expect, it } from '@jest/globals';
 import fc from 'fast-check';
-import { countHolders } from '../../../lib/core/sharing-rule.js';
-import { sequenceFrom } from '../../../lib/zookeeper/joining-and-leaving.js';
-import { claimPrefix, decode, encode, readClaimName, readQueue } from '../../../lib/zookeeper/node-names.js';
-import { nodesToWatch } from '../../../lib/zookeeper/nodes-to-watch.js';
+import { countHolders } from '../../../lib/core/lock-mode.js';
+import { sequenceFrom } from '../../../lib/backends/zookeeper/zookeeper-node.js';
+import { claimPrefix, decode, encode, readClaimName, readQueue } from '../../../lib/backends/zookeeper/node-names.js';
+import { nodesToWatch } from '../../../lib/backends/zookeeper/watch-targets.js';
 
 const maxHolders = fc.oneof(fc.constant(1), fc.integer({ min: 1, max: 4 }), fc.constant(Infinity));
 const queue = fc

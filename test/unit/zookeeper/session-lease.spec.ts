@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { HEARTBEATS_PER_TIMEOUT, SessionLease } from '../../../lib/zookeeper/session-lease.js';
-import { seededChance } from '../../../lib/conformance/fault-plan.js';
+import { HEARTBEATS_PER_TIMEOUT, SessionLease } from '../../../lib/backends/zookeeper/session-lease.js';
+import { seededChance } from '../../../lib/testing/conformance/fault-plan.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 
 const TIMEOUT = 16_000;

@@ -1,4 +1,4 @@
-import { type ZooKeeperBackend } from '../../../lib/zookeeper/index.js';
+import { type ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { Dice } from '../../simulation/kernel/dice.js';
 import { simulatedBackend } from '../../simulation/zookeeper/backend.js';
 import { Ensemble, type Timeline } from '../../simulation/zookeeper/ensemble.js';

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import { SharedMemoryStore } from '../../../../lib/cas/shared-memory/index.js';
+import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/index.js';
 
 /** The task of a thread. */
 export interface Job {

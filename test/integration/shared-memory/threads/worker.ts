@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { CasBackend } from '../../../../lib/cas/index.js';
-import { SharedMemoryStore } from '../../../../lib/cas/shared-memory/index.js';
+import { CasBackend } from '../../../../lib/backends/cas/index.js';
+import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/index.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import type { Job } from './rush.js';
 

@@ -1,0 +1,2 @@
+export { PostgresStore, type PostgresStoreOptions } from './postgres.store.js';
+export { postgresTableSql } from './postgres.schema.js';

@@ -1,0 +1,2 @@
+export { type SharedMemorySize } from './buckets.js';
+export { SharedMemoryStore, type SharedMemoryStoreOptions } from './shared-memory.store.js';

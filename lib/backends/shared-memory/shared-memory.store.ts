@@ -1,0 +1,96 @@
+import { checkNames } from '../../core/utils/validate-options.js';
+import type { CasStore, Version, Versioned, Written } from '../cas/cas-store.interface.js';
+import { allocate, Buckets, type Item, type SharedMemorySize, type Snapshot } from './buckets.js';
+
+/** The options of a `SharedMemoryStore`, the same in all threads. */
+export interface SharedMemoryStoreOptions {
+  /** The result of `SharedMemoryStore.allocate()`. Pass it to each worker thread with `workerData` or `postMessage`. */
+  readonly buffer: SharedArrayBuffer;
+}
+
+/** A wait for a change cannot be cancelled. After the watch has ended, it goes on for this time at most. */
+const MAX_WAIT_MS = 1_000;
+
+/**
+ * Stores locks in memory that the worker threads of one process share. Each thread creates a store with the same
+ * buffer: `new CasBackend({ store: new SharedMemoryStore({ buffer }) })`.
+ *
+ * The locks of a terminated worker expire like those of a process that crashed, so choose a short `leaseMs`.
+ */
+export class SharedMemoryStore implements CasStore {
+  readonly name = 'shared-memory';
+  private readonly buckets: Buckets;
+
+  /** @throws LockConfigError if the buffer was not created by `allocate`. */
+  constructor(options: SharedMemoryStoreOptions) {
+    checkNames(options, { buffer: true });
+    this.buckets = new Buckets(options.buffer);
+  }
+
+  /**
+   * Allocates the memory. Call it once, and pass the result to all threads. The default size is 17 MB of address space,
+   * of which the operating system provides only the part that is used.
+   *
+   * @throws LockConfigError if a size is out of range.
+   */
+  static allocate(size: SharedMemorySize = {}): SharedArrayBuffer {
+    checkNames(size, { keys: true, bytesPerBucket: true });
+    return allocate(size);
+  }
+
+  async read(key: string): Promise<Versioned | null> {
+    const bytes = Buffer.from(key);
+    return versioned(itemOf(this.buckets.read(this.buckets.headOf(bytes)), bytes));
+  }
+
+  async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<Written> {
+    const bytes = Buffer.from(key);
+    const index = this.buckets.headOf(bytes);
+    for (;;) {
+      const snapshot = this.buckets.read(index);
+      const current = itemOf(snapshot, bytes);
+      if ((current?.version ?? null) !== expected) return { ok: false, current: versioned(current) };
+      const version = this.buckets.versionAfter(snapshot.head);
+      const others = snapshot.content.filter((item) => item !== current);
+      const writtenAt = process.hrtime.bigint();
+      const content =
+        next === null ? others : [...others, { key: bytes, version, writtenAt, value: Buffer.from(next) }];
+      // Another thread was faster. It may have written another key of the bucket, so this write may still succeed.
+      if (!this.buckets.swap(index, snapshot, content)) continue;
+      Atomics.notify(this.buckets.words, index);
+      return { ok: true, version };
+    }
+  }
+
+  watch(key: string, changed: () => void): () => void {
+    const { buckets } = this;
+    const index = buckets.headOf(Buffer.from(key));
+    const watch = { isOver: false };
+    const callAfterChanges = async (): Promise<void> => {
+      for (let head = Atomics.load(buckets.words, index); !watch.isOver;) {
+        await Atomics.waitAsync(buckets.words, index, head, MAX_WAIT_MS).value;
+        const before = head;
+        head = Atomics.load(buckets.words, index);
+        // Waiting claims count the changes, and several may have come before this thread was awake.
+        const changes = Number(buckets.versionAfter(head) - buckets.versionAfter(before));
+        for (let calls = 0; calls < changes && !watch.isOver; calls += 1) changed();
+      }
+    };
+    void callAfterChanges();
+    return () => void (watch.isOver = true);
+  }
+
+  async *list(prefix: string): AsyncIterable<string> {
+    for (const { key } of this.buckets.readAll()) if (key.toString().startsWith(prefix)) yield key.toString();
+  }
+}
+
+function itemOf({ content }: Snapshot, key: Buffer): Item | undefined {
+  return content.find((item) => item.key.equals(key));
+}
+
+function versioned(item: Item | undefined): Versioned | null {
+  if (item === undefined) return null;
+  const { version, value, writtenAt } = item;
+  return { version, value, ageMs: Number(process.hrtime.bigint() - writtenAt) / 1e6 };
+}

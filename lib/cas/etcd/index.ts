@@ -1,2 +1,0 @@
-export { type EtcdTls } from './connections.js';
-export { EtcdStore, type EtcdStoreOptions } from './store.js';

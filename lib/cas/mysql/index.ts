@@ -1,2 +1,0 @@
-export { MysqlStore, type MysqlStoreOptions } from './store.js';
-export { mysqlTableSql } from './table.js';

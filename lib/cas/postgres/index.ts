@@ -1,2 +1,0 @@
-export { PostgresStore, type PostgresStoreOptions } from './store.js';
-export { postgresTableSql } from './table.js';

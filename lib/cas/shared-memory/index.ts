@@ -1,2 +1,0 @@
-export { type SharedMemorySize } from './buckets.js';
-export { SharedMemoryStore, type SharedMemoryStoreOptions } from './store.js';

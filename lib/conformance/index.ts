@@ -1,6 +1,0 @@
-export type { BackendFixture, SkippedTest } from './backend-fixture.js';
-export {
-  type ConformanceSelection,
-  describeBackendConformance,
-  type TestRunner,
-} from './describe-backend-conformance.js';

@@ -1,0 +1,37 @@
+import type { ModulesContainer } from '@nestjs/core';
+import { getLockServiceToken } from '../invocation/get-lock-service-token.util.js';
+import type { LockModuleOptions } from '../lock-module-options.interface.js';
+import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from '../lock.constants.js';
+import { LockService } from '../lock.service.js';
+
+/** A LockModule that an application has imported. */
+export interface ImportedLockModule {
+  readonly name: string;
+  /** Empty if the module is request-scoped. */
+  readonly options: Partial<LockModuleOptions>;
+  readonly service: LockService | undefined;
+  readonly isRequestScoped: boolean;
+}
+
+/** Returns the LockModules of an application. Call it after Nest has created the providers. */
+export function importedLockModules(modules: ModulesContainer): ImportedLockModule[] {
+  const imported: ImportedLockModule[] = [];
+  for (const { providers } of modules.values()) {
+    const name: unknown = providers.get(LOCK_MODULE_NAME)?.instance;
+    if (typeof name !== 'string') continue;
+    const options = providers.get(LOCK_MODULE_OPTIONS);
+    const service: unknown = providers.get(getLockServiceToken(name))?.instance;
+    imported.push({
+      name,
+      options: (options?.instance as LockModuleOptions | undefined) ?? {},
+      service: service instanceof LockService ? service : undefined,
+      isRequestScoped: options?.isDependencyTreeStatic() === false,
+    });
+  }
+  return imported;
+}
+
+/** Returns the lock services of the LockModules of an application. */
+export function lockServicesOf(modules: ModulesContainer): LockService[] {
+  return importedLockModules(modules).flatMap(({ service }) => service ?? []);
+}

@@ -1,0 +1,1 @@
+export { NestLocksStore } from './nest-locks.store.js';

@@ -1,0 +1,2 @@
+export { LockTelemetryModule } from './lock-telemetry.module.js';
+export { type LockTelemetryOptions, observeLocks } from './instrumentation.js';

@@ -1,1 +1,0 @@
-export { NestLocksStore } from './store.js';

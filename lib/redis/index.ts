@@ -1,2 +1,0 @@
-export { RedisBackend } from './backend.js';
-export type { RedisBackendOptions, RedisConnection } from './options.js';

@@ -1,1 +1,0 @@
-export { LockHealthIndicator, type LockPing } from './health-indicator.js';

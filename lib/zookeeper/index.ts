@@ -1,2 +1,0 @@
-export { ZooKeeperBackend } from './backend.js';
-export type { ZooKeeperBackendOptions } from './options.js';
