@@ -4,12 +4,12 @@ import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-ho
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { BasicTracerProvider, NoopSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
-import { type LockBackend, LockManager } from 'nestjs-locked';
-import { CasBackend, type CasStore } from 'nestjs-locked/cas';
-import { EtcdStore } from 'nestjs-locked/cas/etcd';
-import { MysqlStore } from 'nestjs-locked/cas/mysql';
-import { PostgresStore } from 'nestjs-locked/cas/postgres';
-import { SqliteStore } from 'nestjs-locked/cas/sqlite';
+import type { LockBackend } from 'nestjs-locked/backend';
+import { LockManager } from 'nestjs-locked';
+import { EtcdBackend } from 'nestjs-locked/etcd';
+import { MysqlBackend } from 'nestjs-locked/mysql';
+import { PostgresBackend } from 'nestjs-locked/postgres';
+import { SqliteBackend } from 'nestjs-locked/sqlite';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { observeLocks } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
@@ -27,13 +27,12 @@ export const ours = {
     context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
     return runObserved();
   },
-  PostgreSQL: (url) => runOnStore(new PostgresStore({ url, createTable: true })),
-  'PostgreSQL, backend alone': (url) =>
-    runClaims(new CasBackend({ store: new PostgresStore({ url, createTable: true }) })),
-  MariaDB: (url) => runOnStore(new MysqlStore({ url, createTable: true })),
-  'MariaDB, backend alone': (url) => runClaims(new CasBackend({ store: new MysqlStore({ url, createTable: true }) })),
-  SQLite: (file) => runOnStore(new SqliteStore({ file })),
-  etcd: (url) => runOnStore(new EtcdStore({ url })),
+  PostgreSQL: (url) => runOn(new PostgresBackend({ url, createTable: true })),
+  'PostgreSQL, backend alone': (url) => runClaims(new PostgresBackend({ url, createTable: true })),
+  MariaDB: (url) => runOn(new MysqlBackend({ url, createTable: true })),
+  'MariaDB, backend alone': (url) => runClaims(new MysqlBackend({ url, createTable: true })),
+  SQLite: (file) => runOn(new SqliteBackend({ file })),
+  etcd: (url) => runOn(new EtcdBackend({ url })),
   ZooKeeper: (connect) => runOn(new ZooKeeperBackend({ connect })),
 } satisfies Record<string, Open>;
 
@@ -54,10 +53,6 @@ function runObserved(): Run {
   metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }));
   observeLocks();
   return runOn(new MemoryBackend());
-}
-
-function runOnStore(store: CasStore): Run {
-  return runOn(new CasBackend({ store }));
 }
 
 function runOn(backend: LockBackend): Run {

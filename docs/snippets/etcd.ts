@@ -1,16 +1,12 @@
 // #region etcd
 import { Module } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
-import { CasBackend } from 'nestjs-locked/cas';
-import { EtcdStore } from 'nestjs-locked/cas/etcd';
+import { EtcdBackend } from 'nestjs-locked/etcd';
 
 @Module({
   imports: [
     LockModule.forRootAsync({
-      useFactory: () => {
-        const store = new EtcdStore({ url: process.env['ETCD_URL'] ?? 'http://localhost:2379' });
-        return { backend: new CasBackend({ store }) };
-      },
+      useFactory: () => ({ backend: new EtcdBackend({ url: process.env['ETCD_URL'] ?? 'http://localhost:2379' }) }),
     }),
   ],
 })

@@ -1,16 +1,12 @@
 // #region mysql
 import { Module } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
-import { CasBackend } from 'nestjs-locked/cas';
-import { MysqlStore } from 'nestjs-locked/cas/mysql';
+import { MysqlBackend } from 'nestjs-locked/mysql';
 
 @Module({
   imports: [
     LockModule.forRootAsync({
-      useFactory: () => {
-        const store = new MysqlStore({ url: process.env['DATABASE_URL']!, createTable: true });
-        return { backend: new CasBackend({ store }) };
-      },
+      useFactory: () => ({ backend: new MysqlBackend({ url: process.env['DATABASE_URL']!, createTable: true }) }),
     }),
   ],
 })

@@ -3,16 +3,12 @@ import { Wallets } from './quick-start.js';
 // #region postgres
 import { Module } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
-import { CasBackend } from 'nestjs-locked/cas';
-import { PostgresStore } from 'nestjs-locked/cas/postgres';
+import { PostgresBackend } from 'nestjs-locked/postgres';
 
 @Module({
   imports: [
     LockModule.forRootAsync({
-      useFactory: () => {
-        const store = new PostgresStore({ url: process.env['DATABASE_URL']!, createTable: true });
-        return { backend: new CasBackend({ store }) };
-      },
+      useFactory: () => ({ backend: new PostgresBackend({ url: process.env['DATABASE_URL']!, createTable: true }) }),
     }),
   ],
   providers: [Wallets, Balances],

@@ -1,16 +1,14 @@
 // #region sqlite
 import { Module } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
-import { CasBackend } from 'nestjs-locked/cas';
-import { SqliteStore } from 'nestjs-locked/cas/sqlite';
+import { SqliteBackend } from 'nestjs-locked/sqlite';
 
 @Module({
   imports: [
     LockModule.forRootAsync({
-      useFactory: () => {
-        const store = new SqliteStore({ file: process.env['LOCKS_FILE'] ?? '/var/lib/shop/locks.sqlite' });
-        return { backend: new CasBackend({ store }) };
-      },
+      useFactory: () => ({
+        backend: new SqliteBackend({ file: process.env['LOCKS_FILE'] ?? '/var/lib/shop/locks.sqlite' }),
+      }),
     }),
   ],
 })

@@ -1,23 +1,10 @@
-export type {
-  Answer,
-  BackendClaim,
-  ClaimRequest,
-  ClaimStatus,
-  Held,
-  LockBackend,
-  QueueEntry,
-  Renewal,
-  StoredReport,
-  Waiting,
-} from './lock-backend.interface.js';
-export type { Alarm, Clock, Random } from './clock.js';
+// The part of the main entry point that does not depend on Nest.
 export { LockBackendError } from '../errors/lock-backend.error.js';
 export { LockConfigError } from '../errors/lock-config.error.js';
 export { LockLostError, type LossReason } from '../errors/lock-lost.error.js';
 export { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
 export { LockReentrancyError } from '../errors/lock-reentrancy.error.js';
 export { isLockError, LockError, type LockErrorCode } from '../errors/lock.error.js';
-export { NotSentError } from '../errors/not-sent.error.js';
 export type { LockEvent, LockListener, LockOwner, TickOutcome } from './lock-event.interface.js';
 export type { ClaimReport, QueueReport } from './inspection.js';
 export type { LeadOptions } from './run-as-leader.js';
@@ -30,5 +17,5 @@ export type {
   LockTransactions,
   RunOptions,
 } from './lock-options.interface.js';
-export { countHolders, type LockMode } from './lock-mode.js';
+export type { LockMode } from './lock-mode.js';
 export type { LockTrace } from './tracing.js';

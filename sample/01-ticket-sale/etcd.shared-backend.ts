@@ -1,5 +1,4 @@
-import { CasBackend } from 'nestjs-locked/cas';
-import { EtcdStore } from 'nestjs-locked/cas/etcd';
+import { EtcdBackend } from 'nestjs-locked/etcd';
 import { type SharedBackend } from './shared-backend.js';
 import { freePort, startOwnServer } from './own-server.js';
 
@@ -23,10 +22,10 @@ const etcd: SharedBackend = {
         address: url,
         command: 'etcd',
         args: Object.entries(settings).map(([name, value]) => `--${name}=${value}`),
-        answers: () => new EtcdStore({ url, commandTimeoutMs: 1_000 }).read('a'),
+        answers: () => new EtcdBackend({ url, commandTimeoutMs: 1_000 }).inspect('a'),
       };
     });
   },
-  connect: (url) => new CasBackend({ store: new EtcdStore({ url: String(url), prefix: 'ticket-sale/' }) }),
+  connect: (url) => new EtcdBackend({ url: String(url), prefix: 'ticket-sale/' }),
 };
 export default etcd;

@@ -2,8 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { chownSync } from 'node:fs';
 import { join } from 'node:path';
 import { createConnection } from 'mysql2/promise';
-import { CasBackend } from 'nestjs-locked/cas';
-import { MysqlStore } from 'nestjs-locked/cas/mysql';
+import { MysqlBackend } from 'nestjs-locked/mysql';
 import { type SharedBackend } from './shared-backend.js';
 import { startOwnServer, userOfServer } from './own-server.js';
 
@@ -30,9 +29,7 @@ const mysql: SharedBackend = {
     });
   },
   connect(url) {
-    return new CasBackend({
-      store: new MysqlStore({ url: String(url), table: 'ticket_sale_locks', createTable: true }),
-    });
+    return new MysqlBackend({ url: String(url), table: 'ticket_sale_locks', createTable: true });
   },
 };
 export default mysql;

@@ -1,8 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { chownSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { CasBackend } from 'nestjs-locked/cas';
-import { PostgresStore } from 'nestjs-locked/cas/postgres';
+import { PostgresBackend } from 'nestjs-locked/postgres';
 import { Client } from 'pg';
 import { type SharedBackend } from './shared-backend.js';
 import { startOwnServer, userOfServer } from './own-server.js';
@@ -31,7 +30,7 @@ const postgres: SharedBackend = {
   },
   connect(url) {
     const table = 'ticket_sale_locks';
-    return new CasBackend({ store: new PostgresStore({ url: String(url), table, createTable: true }) });
+    return new PostgresBackend({ url: String(url), table, createTable: true });
   },
 };
 export default postgres;

@@ -1,5 +1,5 @@
 import { readdirSync } from 'node:fs';
-import { type LockBackend } from 'nestjs-locked';
+import { type LockBackend } from 'nestjs-locked/backend';
 
 /** A backend that several processes can share. The file `<name>.shared-backend.ts` is for `--backend <name>`. */
 export interface SharedBackend {

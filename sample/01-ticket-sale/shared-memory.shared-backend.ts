@@ -1,10 +1,9 @@
-import { CasBackend } from 'nestjs-locked/cas';
-import { SharedMemoryStore } from 'nestjs-locked/cas/shared-memory';
+import { SharedMemoryBackend } from 'nestjs-locked/shared-memory';
 import { type SharedBackend } from './shared-backend.js';
 
 const sharedMemory: SharedBackend = {
   threads: true,
-  start: async () => ({ address: SharedMemoryStore.allocate(), stop: async () => undefined }),
-  connect: (buffer) => new CasBackend({ store: new SharedMemoryStore({ buffer: buffer as SharedArrayBuffer }) }),
+  start: async () => ({ address: SharedMemoryBackend.allocate(), stop: async () => undefined }),
+  connect: (buffer) => new SharedMemoryBackend({ buffer: buffer as SharedArrayBuffer }),
 };
 export default sharedMemory;

@@ -1,5 +1,6 @@
 import { type DynamicModule, Module } from '@nestjs/common';
-import { type LockBackend, LockLostError, LockModule, LockUnavailableError } from 'nestjs-locked';
+import { type LockBackend } from 'nestjs-locked/backend';
+import { LockLostError, LockModule, LockUnavailableError } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { BoxOfficeController } from './box-office.controller.js';

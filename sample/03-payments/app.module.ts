@@ -1,7 +1,6 @@
 import { Module } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
-import { CasBackend } from 'nestjs-locked/cas';
-import { PostgresStore } from 'nestjs-locked/cas/postgres';
+import { PostgresBackend } from 'nestjs-locked/postgres';
 import { Pool } from 'pg';
 import { PaymentsController } from './payments.controller.js';
 import { Payments } from './payments.js';
@@ -13,7 +12,7 @@ const databaseUrl = (): string => process.env['DATABASE_URL'] ?? 'postgres://pos
   imports: [
     LockModule.forRootAsync({
       useFactory: () => ({
-        backend: new CasBackend({ store: new PostgresStore({ url: databaseUrl(), createTable: true }) }),
+        backend: new PostgresBackend({ url: databaseUrl(), createTable: true }),
         // If a replica crashes or is paused, its bookings stay locked for up to this time.
         leaseMs: 3_000,
       }),

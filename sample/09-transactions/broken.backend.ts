@@ -1,4 +1,4 @@
-import { type BackendClaim, type LockBackend } from 'nestjs-locked';
+import { type BackendClaim, type LockBackend } from 'nestjs-locked/backend';
 
 /** A lock that does not lock: each claim is granted at once. Only the fencing tokens rise, as with a real backend. */
 export class BrokenBackend implements LockBackend {

@@ -1,6 +1,6 @@
-import { CasBackend } from 'nestjs-locked/cas';
-import { MysqlStore } from 'nestjs-locked/cas/mysql';
-import { PostgresStore } from 'nestjs-locked/cas/postgres';
+import type { LockBackend } from 'nestjs-locked/backend';
+import { MysqlBackend } from 'nestjs-locked/mysql';
+import { PostgresBackend } from 'nestjs-locked/postgres';
 import { type Database } from './database.js';
 import { MariaDatabase } from './mariadb.database.js';
 import { PostgresDatabase } from './postgres.database.js';
@@ -12,7 +12,7 @@ export function openDatabase(url: string): Database {
 }
 
 /** Returns a backend that keeps the locks in the same database. */
-export function locksIn(url: string): CasBackend {
+export function locksIn(url: string): LockBackend {
   const options = { url, createTable: true };
-  return new CasBackend({ store: isMySql(url) ? new MysqlStore(options) : new PostgresStore(options) });
+  return isMySql(url) ? new MysqlBackend(options) : new PostgresBackend(options);
 }

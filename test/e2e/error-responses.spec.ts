@@ -2,9 +2,20 @@ import assert from 'node:assert';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { type ArgumentsHost, Catch, ConflictException, Controller, type ExceptionFilter, Get } from '@nestjs/common';
 import { ExternalContextCreator } from '@nestjs/core';
-import { type BackendClaim, LockConfigError, Locked, LockError, LockErrorFilter } from 'nestjs-locked';
-import { LockLostError, LockModule, type LockModuleOptions, LockReentrancyError, LockService } from 'nestjs-locked';
-import { type LockErrorAnswer, LockUnavailableError } from 'nestjs-locked';
+import { type BackendClaim } from 'nestjs-locked/backend';
+import {
+  LockConfigError,
+  Locked,
+  LockError,
+  type LockErrorAnswer,
+  LockErrorFilter,
+  LockLostError,
+  LockModule,
+  type LockModuleOptions,
+  LockReentrancyError,
+  LockService,
+  LockUnavailableError,
+} from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import {
   type Client,

@@ -2,14 +2,8 @@ import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable, Module, type ModuleMetadata, type Provider, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { CronTime } from 'cron';
-import {
-  type BackendClaim,
-  type ClaimRequest,
-  LockModule,
-  LockService,
-  OnOneInstance,
-  WithoutOverlapping,
-} from 'nestjs-locked';
+import { type BackendClaim, type ClaimRequest } from 'nestjs-locked/backend';
+import { LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { giveLocks, UnlockedLockService } from 'nestjs-locked/testing';
 import { Log, Room, start } from '../support/apps.js';

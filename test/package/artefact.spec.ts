@@ -39,7 +39,7 @@ locks.run('key', () => 'ran').catch((error) => console.log(isLockError(error), e
 `;
 
 const TYPES_OF_ZOOKEEPER = `
-import { type LockBackend } from 'nestjs-locked';
+import { type LockBackend } from 'nestjs-locked/backend';
 import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 export const backend: LockBackend = new ZooKeeperBackend({ connect: '', auth: { user: '', password: '' } });
 // @ts-expect-error connect is required

@@ -23,6 +23,8 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   'backends/redis': [...CORE, 'ioredis'],
   'backends/zookeeper': [...CORE, 'diagnostics', 'zookeeper'],
   'backends/cas': [...CORE, 'diagnostics'],
+  // The entry point for authors of backends.
+  backends: CAS,
   'backends/etcd': CAS,
   'backends/mysql': [...CAS, 'mysql2'],
   'backends/postgres': [...CAS, 'pg'],

@@ -80,7 +80,7 @@ describe('Node', () => {
   );
 
   it(`${TOO_OLD} is refused with the version that is needed, whatever is loaded first`, async () => {
-    const entries = ['nestjs-locked', 'nestjs-locked/redis', 'nestjs-locked/cas/etcd'];
+    const entries = ['nestjs-locked', 'nestjs-locked/redis', 'nestjs-locked/etcd'];
     const { output } = await run(binaryOf(TOO_OLD), ['-e', LOAD, ...entries], installed.folder);
     const lines = output.trim().split('\n');
     expect(lines).toHaveLength(2 * entries.length);

@@ -4,9 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
-import { CasBackend } from '../../lib/backends/cas/index.js';
-import { MysqlStore } from '../../lib/backends/mysql/index.js';
-import { PostgresStore } from '../../lib/backends/postgres/index.js';
+import { MysqlBackend } from '../../lib/backends/mysql/index.js';
+import { PostgresBackend } from '../../lib/backends/postgres/index.js';
 import { describeBackendConformance } from '../../lib/testing/conformance/index.js';
 import { type LockBackend } from '../../lib/core/lock-backend.interface.js';
 import { RedisBackend } from '../../lib/backends/redis/index.js';
@@ -137,7 +136,7 @@ async function postgres(folder: string): Promise<Running> {
   const { rows } = await server.admin.query<{ server_version: string }>('SHOW server_version');
   return {
     version: rows[0]!.server_version,
-    connect: () => new CasBackend({ store: new PostgresStore({ pool, createTable: true }) }),
+    connect: () => new PostgresBackend({ pool, createTable: true }),
     stop: async () => {
       await pool.end();
       await server.stop();
@@ -153,7 +152,7 @@ async function mysql(folder: string): Promise<Running> {
   await connection.end();
   return {
     version: String(rows[0]!['version']),
-    connect: () => new CasBackend({ store: new MysqlStore({ url: server.url, createTable: true }) }),
+    connect: () => new MysqlBackend({ url: server.url, createTable: true }),
     stop: () => server.stop(),
   };
 }

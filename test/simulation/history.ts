@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
-import { type LossReason, type ClaimStatus } from '../../lib/core/index.js';
+import { type LossReason } from '../../lib/core/index.js';
+import { type ClaimStatus } from '../../lib/backends/index.js';
 import { type Simulation } from './kernel/simulation.js';
 
 export type Call = 'attempt' | 'renew' | 'withdraw';

@@ -1,4 +1,4 @@
-import { type LockBackend } from '../../lib/core/index.js';
+import { type LockBackend } from '../../lib/backends/index.js';
 
 /** How a process connects to its servers, as JSON values. */
 export type Address =
@@ -21,24 +21,21 @@ export async function openBackend(address: Address, commandTimeoutMs = 500): Pro
     const connect = address.ports.map((port) => `127.0.0.1:${port}`).join(',');
     return new ZooKeeperBackend({ connect, sessionTimeoutMs: address.sessionTimeoutMs });
   }
-  const { CasBackend } = await import('../../lib/backends/cas/index.js');
   if (address.kind === 'postgres') {
-    const { PostgresStore } = await import('../../lib/backends/postgres/index.js');
+    const { PostgresBackend } = await import('../../lib/backends/postgres/index.js');
     const url = `postgres://postgres@127.0.0.1:${address.port}/postgres`;
-    return new CasBackend({
-      store: new PostgresStore({ url, createTable: true, commandTimeoutMs }),
-    });
+    return new PostgresBackend({ url, createTable: true, commandTimeoutMs });
   }
   if (address.kind === 'mysql') {
-    const { MysqlStore } = await import('../../lib/backends/mysql/index.js');
+    const { MysqlBackend } = await import('../../lib/backends/mysql/index.js');
     const url = `mysql://root@127.0.0.1:${address.port}/test`;
-    return new CasBackend({ store: new MysqlStore({ url, createTable: true, commandTimeoutMs }) });
+    return new MysqlBackend({ url, createTable: true, commandTimeoutMs });
   }
   if (address.kind === 'sqlite') {
-    const { SqliteStore } = await import('../../lib/backends/sqlite/index.js');
-    return new CasBackend({ store: new SqliteStore({ file: address.file }) });
+    const { SqliteBackend } = await import('../../lib/backends/sqlite/index.js');
+    return new SqliteBackend({ file: address.file });
   }
-  const { EtcdStore } = await import('../../lib/backends/etcd/index.js');
+  const { EtcdBackend } = await import('../../lib/backends/etcd/index.js');
   const url = address.ports.map((port) => `http://127.0.0.1:${port}`);
-  return new CasBackend({ store: new EtcdStore({ url, commandTimeoutMs }) });
+  return new EtcdBackend({ url, commandTimeoutMs });
 }

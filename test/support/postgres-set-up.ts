@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, jest } from '@jest/globals';
 import type pg from 'pg';
-import { PostgresStore, type PostgresStoreOptions } from '../../lib/backends/postgres/index.js';
+import type { PostgresBackendOptions } from '../../lib/backends/postgres/index.js';
+import { PostgresStore } from '../../lib/backends/postgres/postgres.store.js';
 import { COMMAND_TIMEOUT_MS, useFakeTimeouts } from './fake-timeouts.js';
 import { type PostgresServer, startPostgres } from './postgres-server.js';
 import { afterTest, opened } from './store-set-up.js';
@@ -17,7 +18,7 @@ export function pool(config: pg.PoolConfig = {}): pg.Pool {
   return made;
 }
 
-export function open(options: Partial<PostgresStoreOptions> = {}): PostgresStore {
+export function open(options: Partial<PostgresBackendOptions> = {}): PostgresStore {
   const source = options.url === undefined ? { pool: options.pool ?? pool() } : {};
   return opened(new PostgresStore({ ...source, createTable: true, commandTimeoutMs: COMMAND_TIMEOUT_MS, ...options }));
 }

@@ -1,4 +1,4 @@
-import { type LockBackend } from '../../lib/core/index.js';
+import { type LockBackend } from '../../lib/backends/index.js';
 import { settled, VirtualClock } from './virtual-clock.js';
 
 /**

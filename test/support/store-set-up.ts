@@ -1,5 +1,5 @@
 import { afterEach, expect } from '@jest/globals';
-import type { CasStore, Version, Written } from '../../lib/backends/cas/index.js';
+import type { CasStore, Version, Written } from '../../lib/backends/index.js';
 import { TcpProxy } from './tcp-proxy.js';
 
 export const A = Buffer.from('a');

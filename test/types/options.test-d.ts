@@ -11,11 +11,11 @@ import {
   type LockModuleOptions,
   type RunOptions,
 } from 'nestjs-locked';
-import type { CasBackendOptions } from 'nestjs-locked/cas';
-import type { EtcdStoreOptions, EtcdTls } from 'nestjs-locked/cas/etcd';
-import type { MysqlStoreOptions } from 'nestjs-locked/cas/mysql';
-import type { PostgresStoreOptions } from 'nestjs-locked/cas/postgres';
-import type { SharedMemorySize } from 'nestjs-locked/cas/shared-memory';
+import type { CasBackendOptions } from 'nestjs-locked/backend';
+import type { EtcdBackendOptions, EtcdTls } from 'nestjs-locked/etcd';
+import type { MysqlBackendOptions } from 'nestjs-locked/mysql';
+import type { PostgresBackendOptions } from 'nestjs-locked/postgres';
+import type { SharedMemorySize } from 'nestjs-locked/shared-memory';
 import type { ConformanceSelection } from 'nestjs-locked/conformance';
 import type { LockDashboardExtras, LockDashboardOptions } from 'nestjs-locked/dashboard';
 import type { LockTelemetryOptions } from 'nestjs-locked/opentelemetry';
@@ -53,10 +53,10 @@ export type Accepted = [
   None<Refusing<LockModuleOptions>>,
   None<Refusing<LockModuleExtras>>,
   None<Refusing<CasBackendOptions>>,
-  None<Refusing<EtcdStoreOptions>>,
+  None<Refusing<EtcdBackendOptions>>,
   None<Refusing<EtcdTls>>,
-  None<Refusing<MysqlStoreOptions>>,
-  None<Refusing<PostgresStoreOptions>>,
+  None<Refusing<MysqlBackendOptions>>,
+  None<Refusing<PostgresBackendOptions>>,
   None<Refusing<SharedMemorySize>>,
   None<Refusing<RedisBackendOptions>>,
   None<Refusing<ZooKeeperBackendOptions>>,

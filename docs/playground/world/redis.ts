@@ -1,4 +1,5 @@
-import { type Clock, LockManager, type QueueReport, type Random } from '../../../lib/core/index.js';
+import { type Clock, type Random } from '../../../lib/backends/index.js';
+import { LockManager, type QueueReport } from '../../../lib/core/index.js';
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 import type { RedisPort } from '../../../lib/backends/redis/redis-transport.interface.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';

@@ -1,5 +1,5 @@
 // #region conformance
-import { CasBackend } from 'nestjs-locked/cas';
+import { CasBackend } from 'nestjs-locked/backend';
 import { describeBackendConformance } from 'nestjs-locked/conformance';
 import { FolderStore } from './folder.store.js';
 

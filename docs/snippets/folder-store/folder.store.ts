@@ -2,7 +2,7 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { mkdir, mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type CasStore, type Version, type Versioned, type Written } from 'nestjs-locked/cas';
+import { type CasStore, type Version, type Versioned, type Written } from 'nestjs-locked/backend';
 
 /**
  * Keeps a folder for each key, with one file `<version>.<name of the file with the value>`. A write renames that file.

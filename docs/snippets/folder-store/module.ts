@@ -1,7 +1,7 @@
 // #region module
 import { Module } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
-import { CasBackend } from 'nestjs-locked/cas';
+import { CasBackend } from 'nestjs-locked/backend';
 import { FolderStore } from './folder.store.js';
 
 @Module({

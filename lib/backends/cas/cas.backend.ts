@@ -13,14 +13,19 @@ import { CasReports } from './cas-reports.js';
 const FIRST_SWEEP_MS = 60_000;
 const SWEEP_EVERY_MS = 3_600_000;
 
-export interface CasBackendOptions {
-  /** Where the queues are stored, such as `new PostgresStore({ url })`. */
-  readonly store: CasStore;
+/** The options that all backends on a compare-and-swap store have. */
+export interface ClockDriftOptions {
   /**
-   * By how much the clocks of two processes may differ in speed, 0 to 0.5. Default: 0.01, which is a hundred times what
-   * they do.
+   * By how much the clocks of two processes may differ in speed, from 0 to 0.5. The default, 0.01, allows 1 % of drift.
+   * Real clocks drift by about 0.01 %.
    */
   readonly driftRatio?: number | undefined;
+}
+
+/** The options of `CasBackend`. */
+export interface CasBackendOptions extends ClockDriftOptions {
+  /** The store that keeps the queue of each key. */
+  readonly store: CasStore;
 }
 
 /**

@@ -1,4 +1,5 @@
 import { checkNames } from '../../core/utils/validate-options.js';
+import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, Versioned, Written } from '../cas/cas-store.interface.js';
 import { EtcdGateway, type EtcdTls } from './etcd-gateway.js';
 import { BEHIND_ALL, listInPages } from '../cas/utils/paginate.js';
@@ -8,7 +9,7 @@ import { readTimeout, readUrl } from '../cas/utils/store-options.js';
 import { Watchers } from '../cas/utils/watchers.js';
 
 /** Only `url` is required. */
-export interface EtcdStoreOptions {
+export interface EtcdBackendOptions extends ClockDriftOptions {
   /**
    * URL of the JSON gateway, such as `http://host:2379` or `https://host:2379`. Or a list with the members of one
    * cluster: if one fails, the next is used.
@@ -42,12 +43,7 @@ interface Txn {
   readonly responses?: readonly { readonly response_range?: Range }[];
 }
 
-/**
- * Stores locks in etcd 3.4 or later, through its JSON gateway: `new CasBackend({ store: new EtcdStore({ url }) })`.
- *
- * What it cannot promise: after a restore from a snapshot, revisions go on from those of the snapshot. So fencing
- * tokens may fall.
- */
+/** The compare-and-swap store of `EtcdBackend`. */
 export class EtcdStore implements CasStore {
   readonly name = 'etcd';
   private readonly prefix: Buffer;
@@ -62,13 +58,21 @@ export class EtcdStore implements CasStore {
   private readonly marks: Buffer;
 
   /** Connects at the first call. @throws LockConfigError if an option is wrong. */
-  constructor(options: EtcdStoreOptions) {
-    checkNames(options, { url: true, prefix: true, username: true, password: true, tls: true, commandTimeoutMs: true });
+  constructor(options: EtcdBackendOptions) {
+    checkNames(options, {
+      url: true,
+      prefix: true,
+      username: true,
+      password: true,
+      tls: true,
+      commandTimeoutMs: true,
+      driftRatio: true,
+    });
     const { url, prefix = 'lock/', username: name, password = '', tls, commandTimeoutMs } = options;
     const [first = '', ...others] = [url].flat();
-    const endpoints = [first, ...others].map((each) => new URL(readUrl('EtcdStore', each, ['http:', 'https:'])));
+    const endpoints = [first, ...others].map((each) => new URL(readUrl('EtcdBackend', each, ['http:', 'https:'])));
     const user = name === undefined ? undefined : { name, password };
-    const timeoutMs = readTimeout('EtcdStore', commandTimeoutMs);
+    const timeoutMs = readTimeout('EtcdBackend', commandTimeoutMs);
     this.prefix = Buffer.from(prefix);
     this.marks = Buffer.concat([this.prefix, BEHIND_ALL]);
     this.gateway = new EtcdGateway({ endpoints, user, tls, timeoutMs });

@@ -1,2 +1,3 @@
 export { type EtcdTls } from './etcd-gateway.js';
-export { EtcdStore, type EtcdStoreOptions } from './etcd.store.js';
+export { EtcdBackend } from './etcd.backend.js';
+export type { EtcdBackendOptions } from './etcd.store.js';

@@ -1,2 +1,3 @@
-export { MysqlStore, type MysqlStoreOptions } from './mysql.store.js';
+export { MysqlBackend } from './mysql.backend.js';
+export type { MysqlBackendOptions } from './mysql.store.js';
 export { mysqlTableSql } from './mysql.schema.js';

@@ -2,7 +2,7 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 
 /**
- * Returns the SQL that creates the table of a `MysqlStore`, for a migration. It changes nothing if it runs again. `table`
+ * Returns the SQL that creates the table of a `MysqlBackend`, for a migration. It changes nothing if it runs again. `table`
  * is the option of the store. Default: `'nestjs_locks'`.
  *
  * @throws LockConfigError if the name is not valid.
@@ -19,7 +19,7 @@ export function mysqlTableSql(table?: string): string {
 export function nameOf(table = 'nestjs_locks'): string {
   if (!/^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$/.test(String(table))) {
     throw new LockConfigError(
-      `MysqlStore: table must have up to 63 letters, digits and _, with or without a database, not ${quote(String(table))}`,
+      `MysqlBackend: table must have up to 63 letters, digits and _, with or without a database, not ${quote(String(table))}`,
     );
   }
   return `\`${table.replace('.', '`.`')}\``;

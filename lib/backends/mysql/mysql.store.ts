@@ -8,7 +8,7 @@ import { isRolledBack, MysqlConnections } from './mysql-pool.js';
 import { mysqlTableSql, nameOf } from './mysql.schema.js';
 
 /** Either `url` or `pool` is required. */
-export type MysqlStoreOptions = TableOptions<Pool | PromisePool>;
+export type MysqlBackendOptions = TableOptions<Pool | PromisePool>;
 
 /** How many keys one statement removes. */
 const MAX_REMOVED = 1_000;
@@ -20,16 +20,7 @@ const NOW = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`;
 /** The columns of all statements. */
 type Rows = readonly { lock_key: Buffer; value: Buffer; version: string; age: string }[];
 
-/**
- * Stores locks in a table of MySQL 8 or MariaDB 10.6 and later: `new CasBackend({ store: new MysqlStore({ url }) })`. Each
- * write is a transaction of its own.
- *
- * These servers cannot notify their clients. So a waiter learns at once of a release by its own process, and asks for those
- * of other processes. On average, it gets these late by a quarter of the time for which the lock was held, up to 50 ms.
- *
- * What it cannot promise: a database that loses confirmed writes also loses locks. That can happen with
- * `innodb_flush_log_at_trx_commit` other than 1, or after a failover to an asynchronous replica.
- */
+/** The compare-and-swap store of `MysqlBackend`. */
 export class MysqlStore implements CasStore {
   readonly name = 'mysql';
   private readonly table: string;
@@ -38,11 +29,16 @@ export class MysqlStore implements CasStore {
   private removal: NodeJS.Timeout | undefined;
 
   /** Connects at the first call. @throws LockConfigError if an option is wrong. */
-  constructor(options: MysqlStoreOptions) {
+  constructor(options: MysqlBackendOptions) {
     checkNames(options, TABLE_OPTIONS);
     const { table, pool: given } = options;
     const pool = (given && 'pool' in given ? given.pool : given) as Pool | undefined;
-    const settings = readPoolSettings('MysqlStore', { ...options, pool }, ['mysql:', 'mariadb:'], mysqlTableSql(table));
+    const settings = readPoolSettings(
+      'MysqlBackend',
+      { ...options, pool },
+      ['mysql:', 'mariadb:'],
+      mysqlTableSql(table),
+    );
     this.table = nameOf(table);
     this.pool = new MysqlConnections(settings);
   }

@@ -1,2 +1,3 @@
-export { PostgresStore, type PostgresStoreOptions } from './postgres.store.js';
+export { PostgresBackend } from './postgres.backend.js';
+export type { PostgresBackendOptions } from './postgres.store.js';
 export { postgresTableSql } from './postgres.schema.js';

@@ -2,7 +2,7 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 
 /**
- * Returns the SQL that creates the table of a `PostgresStore`, for a migration. It changes nothing if it runs again.
+ * Returns the SQL that creates the table of a `PostgresBackend`, for a migration. It changes nothing if it runs again.
  * `table` is the option of the store. Default: `'nestjs_locks'`.
  *
  * The versions come from a sequence that does not belong to the table. So fencing tokens go on rising after the table
@@ -26,7 +26,7 @@ export function namesOf(table = 'nestjs_locks'): Readonly<Record<'name' | 'seque
   const [, schema = 'public', own] = /^(?:([A-Za-z_]\w{0,62})\.)?([A-Za-z_]\w{0,50})$/.exec(String(table)) ?? [];
   if (own === undefined) {
     throw new LockConfigError(
-      `PostgresStore: table must have up to 51 letters, digits and _, with or without a schema, not ${quote(String(table))}`,
+      `PostgresBackend: table must have up to 51 letters, digits and _, with or without a schema, not ${quote(String(table))}`,
     );
   }
   return { name: `"${schema}"."${own}"`, sequence: `"${schema}"."${own}_version"`, channel: `nestjs-lock:${own}` };

@@ -12,7 +12,7 @@ import { receiveNotifications } from './postgres-listener.js';
 import { namesOf, postgresTableSql } from './postgres.schema.js';
 
 /** Either `url` or `pool` is required. */
-export interface PostgresStoreOptions extends TableOptions<Pool> {
+export interface PostgresBackendOptions extends TableOptions<Pool> {
   /**
    * Whether to notify waiters with NOTIFY, and to keep one connection for LISTEN if the pool has three or more. If no
    * notifications arrive, as on a smaller pool or behind a pooler in transaction mode, the waiters ask ten times a
@@ -31,13 +31,7 @@ type Rows = { readonly rows: readonly Readonly<Record<'place' | 'version' | 'val
 /** A key, with its value for an insertion, or its expected version for a deletion. */
 type Write = readonly [key: Buffer, given: Uint8Array | string];
 
-/**
- * Stores locks in a table of PostgreSQL 12 or later: `new CasBackend({ store: new PostgresStore({ url }) })`. No
- * write is part of a transaction of the application.
- *
- * What it cannot promise: a database that loses confirmed writes also loses locks. That can happen with
- * `synchronous_commit = off`, or after a failover to an asynchronous standby.
- */
+/** The compare-and-swap store of `PostgresBackend`. */
 export class PostgresStore implements CasStore {
   readonly name = 'postgres';
   readonly watch?: (key: string, changed: () => void) => () => void;
@@ -48,14 +42,14 @@ export class PostgresStore implements CasStore {
   private readonly deletions: Batches<Write, Version | undefined>;
 
   /** Connects at the first call. @throws LockConfigError if an option is wrong. */
-  constructor(options: PostgresStoreOptions) {
+  constructor(options: PostgresBackendOptions) {
     checkNames(options, { ...TABLE_OPTIONS, listen: true });
     const { table, listen = true } = options;
     this.table = namesOf(table);
     const { name, sequence, channel } = this.table;
     // In turns, because concurrent CREATE … IF NOT EXISTS statements fail.
     const create = `SELECT pg_advisory_xact_lock(${turnOf(name, `''`)});\n${postgresTableSql(table)}`;
-    const settings = readPoolSettings('PostgresStore', options, ['postgres:', 'postgresql:'], create);
+    const settings = readPoolSettings('PostgresBackend', options, ['postgres:', 'postgresql:'], create);
     this.pool = new PostgresConnections(settings);
     const turns = allTurns(name, settings.timeoutMs);
     const insert = `INSERT INTO ${name} (key, value, version) SELECT key, value, nextval('${sequence}')

@@ -1,7 +1,7 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { REPORT_PREFIX } from '../cas/cas-store.interface.js';
 
-/** The options of `SharedMemoryStore.allocate`. */
+/** The options of `SharedMemoryBackend.allocate`. */
 export interface SharedMemorySize {
   /**
    * How many keys can have a queue at the same time, 1 to 30 000. More keys work, too, but share the room of others.
@@ -61,7 +61,7 @@ export function allocate({ keys = 1_024, bytesPerBucket = 8_192 }: SharedMemoryS
   const isAllowed = (size: number, least: number, most: number): boolean =>
     Number.isInteger(size) && size >= least && size <= most;
   if (!isAllowed(keys, 1, 30_000) || !isAllowed(bytesPerBucket, 256, 2 ** 20)) {
-    throw new LockConfigError('SharedMemoryStore: keys must be from 1 to 30000, and bytesPerBucket from 256 to 2^20');
+    throw new LockConfigError('SharedMemoryBackend: keys must be from 1 to 30000, and bytesPerBucket from 256 to 2^20');
   }
   const buckets = 2 ** Math.ceil(Math.log2(keys));
   const blockBytes = Math.ceil(bytesPerBucket / WORD) * WORD;
@@ -104,7 +104,7 @@ export class Buckets {
     this.words = new BigInt64Array(isShared && buffer.byteLength % WORD === 0 ? buffer : new SharedArrayBuffer(WORD));
     if (this.words[Header.magic] !== MAGIC) {
       throw new LockConfigError(
-        'SharedMemoryStore: buffer must be created with SharedMemoryStore.allocate(), and passed to other threads unchanged',
+        'SharedMemoryBackend: buffer must be created with SharedMemoryBackend.allocate(), and passed to other threads unchanged',
       );
     }
     this.bytes = Buffer.from(buffer);
@@ -150,7 +150,7 @@ export class Buckets {
     if (needed > this.blockBytes) {
       throw new LockConfigError(
         `the queues in one bucket (keys: ${content.length}) need ${needed} bytes, but it has room for ${this.blockBytes}. ` +
-          `Use SharedMemoryStore.allocate({ bytesPerBucket: ${2 ** Math.ceil(Math.log2(needed))} })` +
+          `Use SharedMemoryBackend.allocate({ bytesPerBucket: ${2 ** Math.ceil(Math.log2(needed))} })` +
           (content.length > 1 ? ', or more keys' : ''),
       );
     }

@@ -1,2 +1,3 @@
 export { type SharedMemorySize } from './buckets.js';
-export { SharedMemoryStore, type SharedMemoryStoreOptions } from './shared-memory.store.js';
+export { SharedMemoryBackend } from './shared-memory.backend.js';
+export type { SharedMemoryBackendOptions } from './shared-memory.store.js';

@@ -1,41 +1,26 @@
 import { checkNames } from '../../core/utils/validate-options.js';
+import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, Versioned, Written } from '../cas/cas-store.interface.js';
-import { allocate, Buckets, type Item, type SharedMemorySize, type Snapshot } from './buckets.js';
+import { Buckets, type Item, type Snapshot } from './buckets.js';
 
-/** The options of a `SharedMemoryStore`, the same in all threads. */
-export interface SharedMemoryStoreOptions {
-  /** The result of `SharedMemoryStore.allocate()`. Pass it to each worker thread with `workerData` or `postMessage`. */
+/** The options of a `SharedMemoryBackend`, the same in all threads. */
+export interface SharedMemoryBackendOptions extends ClockDriftOptions {
+  /** The result of `SharedMemoryBackend.allocate()`. Pass it to each worker thread with `workerData` or `postMessage`. */
   readonly buffer: SharedArrayBuffer;
 }
 
 /** A wait for a change cannot be cancelled. After the watch has ended, it goes on for this time at most. */
 const MAX_WAIT_MS = 1_000;
 
-/**
- * Stores locks in memory that the worker threads of one process share. Each thread creates a store with the same
- * buffer: `new CasBackend({ store: new SharedMemoryStore({ buffer }) })`.
- *
- * The locks of a terminated worker expire like those of a process that crashed, so choose a short `leaseMs`.
- */
+/** The compare-and-swap store of `SharedMemoryBackend`. */
 export class SharedMemoryStore implements CasStore {
   readonly name = 'shared-memory';
   private readonly buckets: Buckets;
 
   /** @throws LockConfigError if the buffer was not created by `allocate`. */
-  constructor(options: SharedMemoryStoreOptions) {
-    checkNames(options, { buffer: true });
+  constructor(options: SharedMemoryBackendOptions) {
+    checkNames(options, { buffer: true, driftRatio: true });
     this.buckets = new Buckets(options.buffer);
-  }
-
-  /**
-   * Allocates the memory. Call it once, and pass the result to all threads. The default size is 17 MB of address space,
-   * of which the operating system provides only the part that is used.
-   *
-   * @throws LockConfigError if a size is out of range.
-   */
-  static allocate(size: SharedMemorySize = {}): SharedArrayBuffer {
-    checkNames(size, { keys: true, bytesPerBucket: true });
-    return allocate(size);
   }
 
   async read(key: string): Promise<Versioned | null> {

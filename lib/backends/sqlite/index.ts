@@ -1,1 +1,2 @@
-export { SqliteStore, type SqliteStoreOptions } from './sqlite.store.js';
+export { SqliteBackend } from './sqlite.backend.js';
+export type { SqliteBackendOptions } from './sqlite.store.js';

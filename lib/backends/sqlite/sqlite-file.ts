@@ -117,12 +117,12 @@ export class SqliteFile {
     const isNew = valueOf('SELECT count(*) FROM sqlite_schema') === 0;
     if (!isNew && valueOf('PRAGMA application_id') !== APPLICATION_ID) {
       throw new LockConfigError(
-        `SqliteStore: the file ${quote(this.path)} is the database of another application, whose transactions would block the locks. Set another file, which need not exist`,
+        `SqliteBackend: the file ${quote(this.path)} is the database of another application, whose transactions would block the locks. Set another file, which need not exist`,
       );
     }
     if (isOnNetwork(this.path) || valueOf('PRAGMA journal_mode = WAL') !== 'wal') {
       throw new LockConfigError(
-        `SqliteStore: the file ${quote(this.path)} is on a network file system, where two machines could hold the same lock. Set a file on a local disk, or use another store`,
+        `SqliteBackend: the file ${quote(this.path)} is on a network file system, where two machines could hold the same lock. Set a file on a local disk, or use another store`,
       );
     }
     // Later writes are not synced to the disk.

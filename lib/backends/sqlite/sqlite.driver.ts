@@ -51,7 +51,7 @@ async function installedDriver(): Promise<OpenSqlite> {
     if (cause instanceof LockConfigError) throw cause;
     const [problem] = (cause as Error).message.split('\n');
     throw new LockConfigError(
-      `SqliteStore: use Node 22.13 or later, or install and build the package better-sqlite3. (${problem})`,
+      `SqliteBackend: use Node 22.13 or later, or install and build the package better-sqlite3. (${problem})`,
       undefined,
       { cause },
     );
@@ -68,7 +68,7 @@ export function checkNodeApi(
 ): void {
   if (nodeApi >= 10 || !('explain' in Database.prototype)) return;
   throw new LockConfigError(
-    `SqliteStore: better-sqlite3 13 needs Node 22.14 or later, and this is Node ${process.versions.node}. Update Node, or ` +
+    `SqliteBackend: better-sqlite3 13 needs Node 22.14 or later, and this is Node ${process.versions.node}. Update Node, or ` +
       'run npm install better-sqlite3@12.',
   );
 }

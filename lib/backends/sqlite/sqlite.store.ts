@@ -5,13 +5,14 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import { checkNames } from '../../core/utils/validate-options.js';
+import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, Versioned, Written } from '../cas/cas-store.interface.js';
 import { classified, type FinalErrors } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { loadSqlite } from './sqlite.driver.js';
 import { SqliteFile } from './sqlite-file.js';
 
-export interface SqliteStoreOptions {
+export interface SqliteBackendOptions extends ClockDriftOptions {
   /**
    * Path of the file, such as `'/var/lib/shop/locks.sqlite'`, the same in all processes. The store creates the file, but
    * not its folder. Use it for locks only. It must be on a disk of this machine, and not on a network drive.
@@ -51,15 +52,7 @@ const FINAL_ERRORS: FinalErrors = {
   ],
 };
 
-/**
- * Stores locks in a file of SQLite, for the processes of one machine:
- * `new CasBackend({ store: new SqliteStore({ file }) })`. The processes may run in several containers that share a
- * volume. It needs no server, only Node 22.13 or later, or the package `better-sqlite3`.
- *
- * What it cannot promise: on a network file system, such as NFS, SMB or EFS, several machines could hold the same lock,
- * and damage the file. SQLite needs memory that all its processes share, which two machines do not have. On Linux, such
- * a file is refused.
- */
+/** The compare-and-swap store of `SqliteBackend`. */
 export class SqliteStore implements CasStore {
   readonly name = 'sqlite';
   private readonly path: string;
@@ -72,12 +65,12 @@ export class SqliteStore implements CasStore {
   private latestWrite: number | undefined;
 
   /** Opens the file at the first call. @throws LockConfigError if an option is wrong. */
-  constructor(options: SqliteStoreOptions) {
-    checkNames(options, { file: true });
+  constructor(options: SqliteBackendOptions) {
+    checkNames(options, { file: true, driftRatio: true });
     const { file } = options;
     if (typeof file !== 'string' || /^$|^:memory:$|^file:|\0/.test(file)) {
       throw new LockConfigError(
-        "SqliteStore: file must be the path of a file, such as '/var/lib/shop/locks.sqlite'. Is a setting missing? For locks within one process, use MemoryBackend",
+        "SqliteBackend: file must be the path of a file, such as '/var/lib/shop/locks.sqlite'. Is a setting missing? For locks within one process, use MemoryBackend",
       );
     }
     this.path = resolve(file);

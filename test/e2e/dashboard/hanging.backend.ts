@@ -1,4 +1,4 @@
-import type { QueueEntry } from 'nestjs-locked';
+import type { QueueEntry } from 'nestjs-locked/backend';
 import { MemoryBackend } from 'nestjs-locked/memory';
 
 /**

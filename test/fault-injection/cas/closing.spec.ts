@@ -2,7 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { CasBackend, MemoryStore } from '../../../lib/backends/cas/index.js';
+import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
 import { LockBackendError, LockManager } from '../../../lib/core/index.js';
 import { type Address, openBackend } from '../../support/backend-address.js';
 import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';

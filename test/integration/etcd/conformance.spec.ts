@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { EtcdStore } from '../../../lib/backends/etcd/index.js';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
+import { EtcdBackend } from '../../../lib/backends/etcd/index.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
@@ -15,7 +14,7 @@ describe('etcd', () => {
   describeBackendConformance(
     {
       name: 'compare-and-swap on etcd',
-      connect: () => new CasBackend({ store: new EtcdStore({ url: server.url }) }),
+      connect: () => new EtcdBackend({ url: server.url }),
       residue: async () => {
         const everything = { key: 'AA==', range_end: 'AA==', count_only: true };
         const { count = 0 } = await server.ask<{ count?: string }>('/v3/kv/range', everything);

@@ -3,9 +3,10 @@ import { createServer } from 'node:http';
 import { type AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { EtcdStore, type EtcdStoreOptions } from '../../../lib/backends/etcd/index.js';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
-import { type BackendClaim, isLockError, LockConfigError } from '../../../lib/core/index.js';
+import type { EtcdBackendOptions } from '../../../lib/backends/etcd/index.js';
+import { EtcdStore } from '../../../lib/backends/etcd/etcd.store.js';
+import { type BackendClaim, CasBackend } from '../../../lib/backends/index.js';
+import { isLockError, LockConfigError } from '../../../lib/core/index.js';
 import { EtcdGateway } from '../../../lib/backends/etcd/etcd-gateway.js';
 import { EtcdLeases } from '../../../lib/backends/etcd/etcd-leases.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
@@ -35,7 +36,7 @@ beforeAll(async () => {
 });
 afterAll(() => server.stop());
 
-function open(options: Partial<EtcdStoreOptions> = {}): EtcdStore {
+function open(options: Partial<EtcdBackendOptions> = {}): EtcdStore {
   return opened(new EtcdStore({ url: server.url, commandTimeoutMs: 30_000, ...options }));
 }
 
@@ -122,7 +123,7 @@ describe('invalid options of EtcdStore', () => {
     ['a url with a password and without http', { url: 'root:swordfish@localhost:2379' }],
     ['a timeout of 0', { url: 'http://localhost', commandTimeoutMs: 0 }],
   ])('cause a LockConfigError: %s', (_name, options) => {
-    const made = (): unknown => new EtcdStore(options as unknown as EtcdStoreOptions);
+    const made = (): unknown => new EtcdStore(options as unknown as EtcdBackendOptions);
     expect(made).toThrow(LockConfigError);
     expect(made).not.toThrow(/swordfish/);
   });
@@ -232,7 +233,7 @@ describe('etcd behind TLS', () => {
   });
 
   it('accepts a client that trusts its authority and has a certificate', async () => {
-    const store = open({ url: secured.url, tls: { ca, cert, key } as EtcdStoreOptions['tls'] & object });
+    const store = open({ url: secured.url, tls: { ca, cert, key } as EtcdBackendOptions['tls'] & object });
     const called = new Promise<void>((resolve) => store.watch('key', resolve));
     expect(await store.write('key', A, null)).toMatchObject({ ok: true });
     await called;
@@ -243,7 +244,7 @@ describe('etcd behind TLS', () => {
     ['an unknown authority', {}],
     ['no client certificate', { ca }],
   ])('causes a LockConfigError: %s', async (_name, tls) => {
-    await expectAdvice(open({ url: secured.url, tls: tls as EtcdStoreOptions['tls'] & object }).read('key'), 'TLS');
+    await expectAdvice(open({ url: secured.url, tls: tls as EtcdBackendOptions['tls'] & object }).read('key'), 'TLS');
   });
 });
 

@@ -1,7 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type Connection, createConnection, type RowDataPacket } from 'mysql2/promise';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
-import { MysqlStore } from '../../../lib/backends/mysql/index.js';
+import { MysqlBackend } from '../../../lib/backends/mysql/index.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
@@ -21,7 +20,7 @@ describe('MariaDB', () => {
   describeBackendConformance(
     {
       name: 'compare-and-swap on MariaDB',
-      connect: () => new CasBackend({ store: new MysqlStore({ url: server.url, createTable: true }) }),
+      connect: () => new MysqlBackend({ url: server.url, createTable: true }),
       residue: async () => {
         const [rows] = await admin.query<RowDataPacket[]>(
           'SELECT count(*) AS count FROM nestjs_locks WHERE value IS NOT NULL',

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { it } from '@jest/globals';
 import { type Connection, createServer } from 'mysql2';
-import { MysqlStore } from '../../../lib/backends/mysql/index.js';
+import { MysqlStore } from '../../../lib/backends/mysql/mysql.store.js';
 import { freePort } from '../../support/free-port.js';
 import { afterTest, expectAdvice, opened } from '../../support/store-set-up.js';
 

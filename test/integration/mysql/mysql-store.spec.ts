@@ -2,8 +2,9 @@ import { Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import mysql from 'mysql2';
 import { type Connection, createConnection, createPool, type PoolOptions, type RowDataPacket } from 'mysql2/promise';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
-import { MysqlStore, type MysqlStoreOptions, mysqlTableSql } from '../../../lib/backends/mysql/index.js';
+import { CasBackend } from '../../../lib/backends/index.js';
+import { type MysqlBackendOptions, mysqlTableSql } from '../../../lib/backends/mysql/index.js';
+import { MysqlStore } from '../../../lib/backends/mysql/mysql.store.js';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
@@ -35,7 +36,7 @@ afterAll(async () => {
   await server.stop();
 });
 
-function open(options: Partial<MysqlStoreOptions> = {}): MysqlStore {
+function open(options: Partial<MysqlBackendOptions> = {}): MysqlStore {
   const connection = options.pool ? {} : { url: server.url };
   return opened(new MysqlStore({ ...connection, createTable: true, commandTimeoutMs: 30_000, ...options }));
 }

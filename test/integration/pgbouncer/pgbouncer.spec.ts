@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
 import pg from 'pg';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
+import { CasBackend } from '../../../lib/backends/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { breakTheLock } from '../../../sample/09-transactions/break-the-lock.js';
 import { openDatabase } from '../../../sample/09-transactions/open-database.js';

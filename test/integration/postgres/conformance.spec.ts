@@ -1,7 +1,6 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import type pg from 'pg';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
-import { PostgresStore } from '../../../lib/backends/postgres/index.js';
+import { PostgresBackend } from '../../../lib/backends/postgres/index.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
@@ -21,8 +20,7 @@ describe('PostgreSQL', () => {
   describeBackendConformance(
     {
       name: 'compare-and-swap on PostgreSQL',
-      connect: () =>
-        new CasBackend({ store: new PostgresStore({ pool, createTable: true, commandTimeoutMs: 30_000 }) }),
+      connect: () => new PostgresBackend({ pool, createTable: true, commandTimeoutMs: 30_000 }),
       residue: async () => {
         const { rows } = await server.admin.query<{ count: number }>('SELECT count(*)::int AS count FROM nestjs_locks');
         return rows[0]!.count;

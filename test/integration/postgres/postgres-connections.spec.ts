@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { beforeAll, describe, expect, it, jest } from '@jest/globals';
 import pg from 'pg';
-import { PostgresStore } from '../../../lib/backends/postgres/index.js';
+import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { isLockError, LockConfigError } from '../../../lib/core/index.js';
 import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
 import { until } from '../../support/until.js';

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
-import { type LockBackend, LockModule, LockService } from 'nestjs-locked';
+import { type LockBackend } from 'nestjs-locked/backend';
+import { LockModule, LockService } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';

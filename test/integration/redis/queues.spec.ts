@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { describe, expect } from '@jest/globals';
-import { type BackendClaim, type ClaimRequest, type ClaimStatus } from '../../../lib/core/index.js';
+import { type BackendClaim, type ClaimRequest, type ClaimStatus } from '../../../lib/backends/index.js';
 import { type RedisBackend } from '../../../lib/backends/redis/index.js';
 import { until } from '../../support/until.js';
 import { it } from '../../support/own-redis.js';

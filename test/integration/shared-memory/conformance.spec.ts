@@ -1,16 +1,16 @@
-import { CasBackend } from '../../../lib/backends/cas/index.js';
-import { SharedMemoryStore } from '../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { keysOf } from '../../support/memory.fixture.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 
 // Runs in real time, because threads can notify each other only there. Each client has a store of its own on the shared
 // buffer, as a thread has.
-const buffer = SharedMemoryStore.allocate();
+const buffer = SharedMemoryBackend.allocate();
 describeBackendConformance(
   {
     name: 'compare-and-swap in shared memory',
-    connect: () => new CasBackend({ store: new SharedMemoryStore({ buffer }) }),
+    connect: () => new SharedMemoryBackend({ buffer }),
     residue: () => keysOf({ list: () => new SharedMemoryStore({ buffer }).list('') }),
     leaseMs: 200,
   },

@@ -1,9 +1,10 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
-import { SharedMemoryStore } from '../../../lib/backends/shared-memory/index.js';
-import { type BackendClaim, LockConfigError, LockManager } from '../../../lib/core/index.js';
+import { type BackendClaim, CasBackend } from '../../../lib/backends/index.js';
+import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
+import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { Compiled } from '../../support/compiled.js';
 import { type Plan, rush, type Rush } from './threads/rush.js';
 
@@ -50,7 +51,7 @@ describe('worker threads', () => {
   });
 
   it('never read a value that is half written', async () => {
-    const buffer = SharedMemoryStore.allocate({ keys: 1 });
+    const buffer = SharedMemoryBackend.allocate({ keys: 1 });
     const script = compiled.pathOf('test/integration/shared-memory/threads/hammer.ts');
     const reports = await Promise.all(
       [1, 2, 3].map(async () => {
@@ -82,12 +83,12 @@ describe('the buffer', () => {
 
   it.each([{ keys: 0 }, { keys: 30_001 }, { keys: 1.5 }, { bytesPerBucket: 10 }, { bytesPerBucket: 2 ** 21 }])(
     'is not allocated for %p',
-    (size) => expect(() => SharedMemoryStore.allocate(size)).toThrow(LockConfigError),
+    (size) => expect(() => SharedMemoryBackend.allocate(size)).toThrow(LockConfigError),
   );
 
   it('causes an error with the size to choose if a queue is too long for it, and serves other keys', async () => {
-    const buffer = SharedMemoryStore.allocate({ keys: 4, bytesPerBucket: 256 });
-    const locks = new LockManager({ backend: new CasBackend({ store: new SharedMemoryStore({ buffer }) }) });
+    const buffer = SharedMemoryBackend.allocate({ keys: 4, bytesPerBucket: 256 });
+    const locks = new LockManager({ backend: new SharedMemoryBackend({ buffer }) });
     await expect(locks.acquire('k'.repeat(300))).rejects.toThrow(/allocate\(\{ bytesPerBucket: 512 \}\)/);
     await expect(locks.acquire('k'.repeat(300))).rejects.toBeInstanceOf(LockConfigError);
     expect(await locks.run('a', () => 'served')).toBe('served');
@@ -97,7 +98,7 @@ describe('the buffer', () => {
   it('has room to renew and withdraw every claim that it had room for', async () => {
     const refused = new Set<boolean>();
     for (let length = 1; length < 256; length += 1) {
-      const store = new SharedMemoryStore({ buffer: SharedMemoryStore.allocate({ keys: 1, bytesPerBucket: 256 }) });
+      const store = new SharedMemoryStore({ buffer: SharedMemoryBackend.allocate({ keys: 1, bytesPerBucket: 256 }) });
       const backend = new CasBackend({ store });
       const [first, second] = ['first', 'second'].map((id) =>
         backend.claim({ key: 'k'.repeat(length), id, maxHolders: 2, leaseMs: 10_000 }),
@@ -116,7 +117,7 @@ describe('the buffer', () => {
   });
 
   it('serves more keys than it was allocated for, reports when it is full, and reuses the room of deleted ones', async () => {
-    const store = new SharedMemoryStore({ buffer: SharedMemoryStore.allocate({ keys: 64, bytesPerBucket: 1_024 }) });
+    const store = new SharedMemoryStore({ buffer: SharedMemoryBackend.allocate({ keys: 64, bytesPerBucket: 1_024 }) });
     const fill = async (): Promise<Map<string, bigint>> => {
       const filled = new Map<string, bigint>();
       try {
@@ -140,7 +141,7 @@ describe('the buffer', () => {
 
 describe('versions', () => {
   it('rise for each key over deletions, whichever keys share its bucket', async () => {
-    const store = new SharedMemoryStore({ buffer: SharedMemoryStore.allocate({ keys: 1 }) });
+    const store = new SharedMemoryStore({ buffer: SharedMemoryBackend.allocate({ keys: 1 }) });
     const last = new Map<string, bigint>();
     for (let round = 0; round < 200; round += 1) {
       for (const key of ['a', 'b', 'c']) {

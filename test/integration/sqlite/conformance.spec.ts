@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, it } from '@jest/globals';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
-import { SqliteStore } from '../../../lib/backends/sqlite/index.js';
+import { SqliteBackend } from '../../../lib/backends/sqlite/index.js';
+import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { keysOf } from '../../support/memory.fixture.js';
 import { describeWithSqlite } from '../../support/sqlite-node.js';
@@ -21,7 +21,7 @@ describeWithSqlite(import.meta.filename, 'SQLite', () => {
   describeBackendConformance(
     {
       name: 'compare-and-swap on SQLite',
-      connect: () => new CasBackend({ store: new SqliteStore({ file }) }),
+      connect: () => new SqliteBackend({ file }),
       residue: () => keysOf({ list: () => observer.list('') }),
       leaseMs: 800,
     },

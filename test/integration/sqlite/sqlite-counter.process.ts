@@ -1,7 +1,6 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
-import { SqliteStore } from '../../../lib/backends/sqlite/index.js';
+import { SqliteBackend } from '../../../lib/backends/sqlite/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 
 /** Adds 1 to the number in a file, as often as told, each time under a lock. Reports each addition. */
@@ -15,7 +14,7 @@ export interface Counting {
 }
 
 const { file, counter, times, leaseMs } = JSON.parse(process.argv[2]!) as Counting;
-const backend = new CasBackend({ store: new SqliteStore({ file }) });
+const backend = new SqliteBackend({ file });
 const manager = new LockManager({ backend, waitMs: 120_000, leaseMs, localHandOffs: 0 });
 
 process.on('disconnect', () => process.exit());

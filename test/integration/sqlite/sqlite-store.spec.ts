@@ -15,7 +15,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, it } from '@jest/globals';
-import { SqliteStore } from '../../../lib/backends/sqlite/index.js';
+import { SqliteBackend } from '../../../lib/backends/sqlite/index.js';
+import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { isOnNetwork, SqliteFile } from '../../../lib/backends/sqlite/sqlite-file.js';
 import { describeWithSqlite } from '../../support/sqlite-node.js';
@@ -24,7 +25,7 @@ import type { Counting } from './sqlite-counter.process.js';
 import { testValues } from '../../support/suites/every-store.js';
 import { A, ageMs, B, opened, rejection, versionOf } from '../../support/store-set-up.js';
 
-describeWithSqlite(import.meta.filename, 'SqliteStore', () => {
+describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-sqlite-'));
   let files = 0;
   afterAll(() => rmSync(folder, { recursive: true }));

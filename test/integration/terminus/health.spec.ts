@@ -1,7 +1,8 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { Controller, Get } from '@nestjs/common';
 import { HealthCheck, HealthCheckService, TerminusModule } from '@nestjs/terminus';
-import { type LockBackend, LockConfigError, LockModule, LockService } from 'nestjs-locked';
+import { type LockBackend } from 'nestjs-locked/backend';
+import { LockConfigError, LockModule, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { LockHealthIndicator } from 'nestjs-locked/terminus';

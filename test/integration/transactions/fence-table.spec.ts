@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { afterEach, beforeEach, expect, it } from '@jest/globals';
-import { type LockBackend, LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
+import { type LockBackend } from 'nestjs-locked/backend';
+import { LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
 import { fence, FencedTransactions, type FencedTransactionsOptions, fenceTableSql } from 'nestjs-locked/transactions';
 import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
 import { type Database } from '../../../sample/09-transactions/database.js';

@@ -5,13 +5,13 @@ import { NestFactory } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { TerminusModule } from '@nestjs/terminus';
 import { LockManager, LockModule } from 'nestjs-locked';
-import { CasBackend } from 'nestjs-locked/cas';
-import { EtcdStore } from 'nestjs-locked/cas/etcd';
-import { MysqlStore } from 'nestjs-locked/cas/mysql';
-import { PostgresStore } from 'nestjs-locked/cas/postgres';
-import { SharedMemoryStore } from 'nestjs-locked/cas/shared-memory';
+import { CasBackend, MemoryStore } from 'nestjs-locked/backend';
+import { EtcdBackend } from 'nestjs-locked/etcd';
+import { MysqlBackend } from 'nestjs-locked/mysql';
+import { PostgresBackend } from 'nestjs-locked/postgres';
+import { SharedMemoryBackend } from 'nestjs-locked/shared-memory';
 import { describeBackendConformance } from 'nestjs-locked/conformance';
-import { SqliteStore } from 'nestjs-locked/cas/sqlite';
+import { SqliteBackend } from 'nestjs-locked/sqlite';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
@@ -30,10 +30,10 @@ async function main() {
     memory: new MemoryBackend(),
     testing: new TestingBackend(),
     redis: new RedisBackend({ url: redis }),
-    postgres: new CasBackend({ store: new PostgresStore({ url: postgres, createTable: true }) }),
-    mysql: new CasBackend({ store: new MysqlStore({ url: mysql, createTable: true }) }),
-    etcd: new CasBackend({ store: new EtcdStore({ url: etcd }) }),
-    sharedMemory: new CasBackend({ store: new SharedMemoryStore({ buffer: SharedMemoryStore.allocate() }) }),
+    postgres: new PostgresBackend({ url: postgres, createTable: true }),
+    mysql: new MysqlBackend({ url: mysql, createTable: true }),
+    etcd: new EtcdBackend({ url: etcd }),
+    sharedMemory: new SharedMemoryBackend({ buffer: SharedMemoryBackend.allocate() }),
     zooKeeper: new ZooKeeperBackend({ connect: zooKeeper }),
   };
   const locked = [];
@@ -42,8 +42,8 @@ async function main() {
     await locks.run('key', () => locked.push(name));
     await locks.close();
   }
-  await new SqliteStore({ file: '/nowhere/locks.sqlite' }).read('key').catch(({ code }) => locked.push(code));
-  await new NestLocksStore(new MemoryBackend()).acquire('key', 'owner', 1_000);
+  await new SqliteBackend({ file: '/nowhere/locks.sqlite' }).inspect('key').catch(({ code }) => locked.push(code));
+  await new NestLocksStore(new CasBackend({ store: new MemoryStore() })).acquire('key', 'owner', 1_000);
   const cases = [];
   const runner = { describe: (_, body) => body(), it: (name) => cases.push(name) };
   describeBackendConformance({ name: 'memory', connect: () => new MemoryBackend() }, runner);

@@ -2,7 +2,8 @@ import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Controller, Get, Injectable, Module, Post, UseInterceptors } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { type Lock, type LockBackend, Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
+import { type Lock, Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
+import { type LockBackend } from 'nestjs-locked/backend';
 import { MemoryBackend } from 'nestjs-locked/memory';
 
 /** This file is copied into applications with the installed package, and compiled there. */

@@ -8,10 +8,9 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
 import { currentTick, getLockServiceToken, Locked, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
-import { CasBackend } from 'nestjs-locked/cas';
-import { MysqlStore } from 'nestjs-locked/cas/mysql';
-import { PostgresStore } from 'nestjs-locked/cas/postgres';
-import { SqliteStore } from 'nestjs-locked/cas/sqlite';
+import { MysqlBackend } from 'nestjs-locked/mysql';
+import { PostgresBackend } from 'nestjs-locked/postgres';
+import { SqliteBackend } from 'nestjs-locked/sqlite';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
@@ -220,10 +219,11 @@ async function writeBesideTransaction(connectionString) {
   const pool = new pg.Pool({ connectionString, max: 1 });
   await pool.query('BEGIN');
   const options = { commandTimeoutMs, createTable: true, listen: false };
-  const writer = new PostgresStore({ pool, ...options });
-  const reader = new PostgresStore({ url: connectionString, ...options });
-  await writer.write(`written-${process.pid}`, Buffer.from('value'), null);
-  const isCommitted = (await reader.read(`written-${process.pid}`)) !== null;
+  const writer = new PostgresBackend({ pool, ...options });
+  const reader = new PostgresBackend({ url: connectionString, ...options });
+  const key = `written-${process.pid}`;
+  await writer.claim({ key, id: key, maxHolders: 1, leaseMs: 600_000 }).attempt({ enqueue: false });
+  const isCommitted = (await reader.inspect(key)).length === 1;
   await Promise.all([writer.close(), reader.close()]);
   await pool.end();
   return isCommitted;
@@ -236,8 +236,8 @@ async function clients(urls) {
   return {
     ioredis: await contend(() => new RedisBackend({ url: redis, ...onRedis })),
     redis: await contend(() => new RedisBackend({ client: createClient({ url: redis }), ...onRedis })),
-    pg: await contend(() => new CasBackend({ store: new PostgresStore({ url: postgres, ...onSql }) })),
-    mysql2: await contend(() => new CasBackend({ store: new MysqlStore({ url: mysql, ...onSql }) })),
+    pg: await contend(() => new PostgresBackend({ url: postgres, ...onSql })),
+    mysql2: await contend(() => new MysqlBackend({ url: mysql, ...onSql })),
     isCommitted: await writeBesideTransaction(postgres),
   };
 }
@@ -246,7 +246,7 @@ async function clients(urls) {
 function sqlite() {
   const { getBuiltinModule } = process;
   process.getBuiltinModule = (name) => (name === 'node:sqlite' ? undefined : getBuiltinModule(name));
-  return contend(() => new CasBackend({ store: new SqliteStore({ file: 'locks.sqlite' }) }));
+  return contend(() => new SqliteBackend({ file: 'locks.sqlite' }));
 }
 
 const [scenario, argument] = process.argv.slice(2);

@@ -1,6 +1,6 @@
 import { posix } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, type Held } from '../../../lib/core/index.js';
+import { type BackendClaim, type Held } from '../../../lib/backends/index.js';
 import { brokenFixture, type Changes, type Mistake } from './broken-backend.js';
 import { casesOf } from '../../support/suites/cases-of.js';
 

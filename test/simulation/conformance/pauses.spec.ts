@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend, MemoryStore } from '../../../lib/backends/cas/index.js';
+import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
 import { seededChance } from '../../../lib/testing/conformance/fault-plan.js';
 import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
 import { type BackendFixture } from '../../../lib/testing/conformance/index.js';

@@ -1,4 +1,4 @@
-import { CasBackend, type CasStore, MemoryStore, type Versioned } from '../../../lib/backends/cas/index.js';
+import { CasBackend, type CasStore, MemoryStore, type Versioned } from '../../../lib/backends/index.js';
 import { type Nature } from '../world/nature.js';
 import { type Network } from '../world/network.js';
 import { type Family, type Store } from './family.js';

@@ -1,4 +1,4 @@
-import { type LockBackend, type Random } from '../../../lib/core/index.js';
+import { type LockBackend, type Random } from '../../../lib/backends/index.js';
 import { type Fault } from '../history.js';
 import { type Machine } from '../kernel/machine.js';
 import { type Nature } from '../world/nature.js';

@@ -1,4 +1,4 @@
-import { type BackendClaim, type ClaimRequest, type Clock, type LockBackend } from '../../../lib/core/index.js';
+import { type BackendClaim, type ClaimRequest, type Clock, type LockBackend } from '../../../lib/backends/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type Simulation } from '../kernel/simulation.js';
 import { Order } from '../world/network.js';

@@ -1,4 +1,4 @@
-import { type LockBackend } from '../../../lib/core/index.js';
+import { type LockBackend } from '../../../lib/backends/index.js';
 import { simulatedBackend } from '../zookeeper/backend.js';
 import { Ensemble } from '../zookeeper/ensemble.js';
 import { type Member } from '../zookeeper/member.js';

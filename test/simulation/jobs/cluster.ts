@@ -1,5 +1,6 @@
 import type { CronTime } from 'cron';
-import { type Answer, type LockBackend, type LockEvent, LockManager } from '../../../lib/core/index.js';
+import { type Answer, type LockBackend } from '../../../lib/backends/index.js';
+import { type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { MissedTicks } from '../../../lib/scheduling/catch-up.js';
 import { currentRun, TickRunner } from '../../../lib/scheduling/job-runner.js';
 import { timetableOf } from '../../../lib/scheduling/cron-schedule.js';

@@ -1,4 +1,4 @@
-import { type Alarm, type Clock } from '../../../lib/core/index.js';
+import { type Alarm, type Clock } from '../../../lib/backends/index.js';
 import { type Dice } from './dice.js';
 import { type Simulation } from './simulation.js';
 

@@ -1,4 +1,4 @@
-import { type CasStore } from '../../../lib/backends/cas/index.js';
+import { type CasStore } from '../../../lib/backends/index.js';
 import { leaseRule, Leases } from '../../../lib/backends/cas/lease-expiry.js';
 import { casFamily } from '../families/cas.family.js';
 import { type PlantedBug, replaceMethod } from './planted-bug.js';

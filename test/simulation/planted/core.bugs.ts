@@ -3,8 +3,8 @@ import {
   type ClaimRequest,
   type ClaimStatus,
   type LockBackend,
-  LockBackendError,
-} from '../../../lib/core/index.js';
+} from '../../../lib/backends/index.js';
+import { LockBackendError } from '../../../lib/core/index.js';
 import { Claim } from '../../../lib/core/claim.js';
 import { readClocks } from '../../../lib/core/clock.js';
 import type { KeyClaim } from '../../../lib/core/local-claim.js';

@@ -1,4 +1,4 @@
-import { type Clock } from '../../../lib/core/index.js';
+import { type Clock } from '../../../lib/backends/index.js';
 import { type RedisPort, type RedisPortListeners } from '../../../lib/backends/redis/redis-transport.interface.js';
 import { type Delivery, Order } from '../world/network.js';
 import { type RedisServer, type Subscriber } from './redis-server.js';

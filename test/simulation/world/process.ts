@@ -1,4 +1,5 @@
-import { type LockBackend, type LockEvent, LockManager } from '../../../lib/core/index.js';
+import { type LockBackend } from '../../../lib/backends/index.js';
+import { type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { type Family, type Store } from '../families/family.js';
 import { type Fault } from '../history.js';
 import { Machine } from '../kernel/machine.js';

@@ -6,7 +6,7 @@ import {
   type QueueEntry,
   type Renewal,
   type ClaimStatus,
-} from '../../../lib/core/index.js';
+} from '../../../lib/backends/index.js';
 import { type Call, type History } from '../history.js';
 import { type Machine } from '../kernel/machine.js';
 

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
-import type { CasStore } from '../../../lib/backends/cas/index.js';
+import type { CasStore } from '../../../lib/backends/index.js';
 import { hostileKeys } from '../../../lib/testing/conformance/edge-case-keys.js';
 import { until } from '../until.js';
 import { A, B, listed, versionOf, watched } from '../store-set-up.js';

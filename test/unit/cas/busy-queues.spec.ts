@@ -1,9 +1,20 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { EtcdStore, type EtcdStoreOptions } from '../../../lib/backends/etcd/index.js';
-import { CasBackend, type CasBackendOptions, type CasStore, MemoryStore } from '../../../lib/backends/cas/index.js';
-import { PostgresStore, type PostgresStoreOptions } from '../../../lib/backends/postgres/index.js';
-import { SharedMemoryStore, type SharedMemoryStoreOptions } from '../../../lib/backends/shared-memory/index.js';
-import { type BackendClaim, type Clock, LockManager, type Random } from '../../../lib/core/index.js';
+import type { EtcdBackendOptions } from '../../../lib/backends/etcd/index.js';
+import { EtcdStore } from '../../../lib/backends/etcd/etcd.store.js';
+import {
+  type BackendClaim,
+  CasBackend,
+  type CasBackendOptions,
+  type CasStore,
+  type Clock,
+  MemoryStore,
+  type Random,
+} from '../../../lib/backends/index.js';
+import type { PostgresBackendOptions } from '../../../lib/backends/postgres/index.js';
+import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
+import { SharedMemoryBackend, type SharedMemoryBackendOptions } from '../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
+import { LockManager } from '../../../lib/core/index.js';
 import { systemClock } from '../../../lib/core/clock.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { createSeededRandom } from '../../support/seeded-random.js';
@@ -173,12 +184,12 @@ describe('a claim whose write was not sent', () => {
 describe('an option that does not exist', () => {
   const store = new MemoryStore();
   const url = 'postgres://localhost/locks';
-  const buffer = SharedMemoryStore.allocate({ keys: 1 });
+  const buffer = SharedMemoryBackend.allocate({ keys: 1 });
   it.each([
     ['stor', 'store', () => new CasBackend({ store, stor: 1 } as CasBackendOptions)],
-    ['tables', 'table', () => new PostgresStore({ url, tables: 'locks' } as PostgresStoreOptions)],
-    ['prefx', 'prefix', () => new EtcdStore({ url: 'http://localhost:2379', prefx: 'a' } as EtcdStoreOptions)],
-    ['bufer', 'buffer', () => new SharedMemoryStore({ buffer, bufer: 1 } as SharedMemoryStoreOptions)],
+    ['tables', 'table', () => new PostgresStore({ url, tables: 'locks' } as PostgresBackendOptions)],
+    ['prefx', 'prefix', () => new EtcdStore({ url: 'http://localhost:2379', prefx: 'a' } as EtcdBackendOptions)],
+    ['bufer', 'buffer', () => new SharedMemoryStore({ buffer, bufer: 1 } as SharedMemoryBackendOptions)],
   ])('is refused with a list of the right ones: %s', (name, nearest, create) => {
     expect(create).toThrow(new RegExp(`unknown option "${name}".* ${nearest}[,.]`));
   });

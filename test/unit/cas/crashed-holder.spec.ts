@@ -1,6 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend, type CasBackendOptions, MemoryStore } from '../../../lib/backends/cas/index.js';
-import { type ClaimStatus } from '../../../lib/core/index.js';
+import { CasBackend, type CasBackendOptions, type ClaimStatus, MemoryStore } from '../../../lib/backends/index.js';
 import { createSeededRandom } from '../../support/seeded-random.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 import { keysOf } from '../../support/memory.fixture.js';

@@ -1,10 +1,4 @@
-import {
-  type CasStore,
-  MemoryStore,
-  type Version,
-  type Versioned,
-  type Written,
-} from '../../../lib/backends/cas/index.js';
+import { type CasStore, MemoryStore, type Version, type Versioned, type Written } from '../../../lib/backends/index.js';
 
 type Call = 'read' | 'write';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { CasBackend } from '../../../lib/backends/cas/index.js';
-import { type BackendClaim, LockManager } from '../../../lib/core/index.js';
+import { type BackendClaim, CasBackend } from '../../../lib/backends/index.js';
+import { LockManager } from '../../../lib/core/index.js';
 import { createSeededRandom } from '../../support/seeded-random.js';
 import { settled, VirtualClock } from '../../support/virtual-clock.js';
 import { outcome } from '../../support/world.js';

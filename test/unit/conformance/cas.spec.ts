@@ -1,4 +1,4 @@
-import { CasBackend, MemoryStore } from '../../../lib/backends/cas/index.js';
+import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
 import { keysOf } from '../../support/memory.fixture.js';

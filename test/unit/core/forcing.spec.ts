@@ -1,6 +1,7 @@
 import { hostname } from 'node:os';
 import { describe, expect, it } from '@jest/globals';
-import { type ClaimRequest, type Lock, LockConfigError } from '../../../lib/core/index.js';
+import { type ClaimRequest } from '../../../lib/backends/index.js';
+import { type Lock, LockConfigError } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { NOTHING, outcome, remains, World } from '../../support/world.js';
 

@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type ClaimRequest } from '../../../lib/core/lock-backend.interface.js';
-import { type BackendClaim, LockBackendError, LockUnavailableError } from '../../../lib/core/index.js';
+import { type BackendClaim } from '../../../lib/backends/index.js';
+import { LockBackendError, LockUnavailableError } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { type Network, outcome, World } from '../../support/world.js';
 

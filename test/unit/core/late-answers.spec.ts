@@ -1,6 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { ClaimStatus } from '../../../lib/core/lock-backend.interface.js';
-import { type Clock, type Lock, LockBackendError, LockManager, LockUnavailableError } from '../../../lib/core/index.js';
+import { type Clock } from '../../../lib/backends/index.js';
+import { type Lock, LockBackendError, LockManager, LockUnavailableError } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { withoutStacks } from '../../simulation/quietly.js';
 import { settled } from '../../support/virtual-clock.js';

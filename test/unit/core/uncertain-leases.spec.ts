@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { type Clock, isLockError, LockManager } from '../../../lib/core/index.js';
+import { type Clock } from '../../../lib/backends/index.js';
+import { isLockError, LockManager } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { type Network, outcome, type Process, World } from '../../support/world.js';
 

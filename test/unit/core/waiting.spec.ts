@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
-import { type LockBackend, LockBackendError, LockConfigError } from '../../../lib/core/index.js';
+import { type LockBackend } from '../../../lib/backends/index.js';
+import { LockBackendError, LockConfigError } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { Network, NOTHING, outcome, remains, World } from '../../support/world.js';
 

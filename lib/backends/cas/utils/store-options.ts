@@ -1,8 +1,9 @@
 import { LockConfigError } from '../../../errors/lock-config.error.js';
+import type { ClockDriftOptions } from '../cas.backend.js';
 import type { PoolSettings } from './sql-pool.js';
 
 /** The options of a store in a table of a database. Either `url` or `pool` is required. */
-export interface TableOptions<Pool> {
+export interface TableOptions<Pool> extends ClockDriftOptions {
   /**
    * URL of the database, such as `postgres://user:password@host:5432/database` or `mysql://…`. The store creates a pool
    * for it, and ends the pool when it is closed. Set either `url` or `pool`.
@@ -33,7 +34,14 @@ export interface TableOptions<Pool> {
   readonly commandTimeoutMs?: number | undefined;
 }
 
-export const TABLE_OPTIONS = { url: true, pool: true, table: true, createTable: true, commandTimeoutMs: true } as const;
+export const TABLE_OPTIONS = {
+  url: true,
+  pool: true,
+  table: true,
+  createTable: true,
+  commandTimeoutMs: true,
+  driftRatio: true,
+} as const;
 
 /** `definition` creates the table. @throws LockConfigError if an option is wrong. */
 export function readPoolSettings<Pool>(

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryBackend } from '../../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/shared-memory.store.js';
 
 /** The task of a thread. */
 export interface Job {
@@ -38,7 +39,7 @@ export interface Rush {
 
 /** Runs threads that go through as many critical sections under one lock as they can. */
 export async function rush(script: string, { deadLeaseMs, ...plan }: Plan): Promise<Rush> {
-  const buffer = SharedMemoryStore.allocate({ keys: 16 });
+  const buffer = SharedMemoryBackend.allocate({ keys: 16 });
   const results = new SharedArrayBuffer(24);
   const start = (thread: number, changes: Partial<Job> = {}): Worker => {
     const job: Job = { ...plan, buffer, results, thread, ...changes };

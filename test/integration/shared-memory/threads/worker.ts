@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { CasBackend } from '../../../../lib/backends/cas/index.js';
-import { SharedMemoryStore } from '../../../../lib/backends/shared-memory/index.js';
+import { SharedMemoryBackend } from '../../../../lib/backends/shared-memory/index.js';
 import { LockManager } from '../../../../lib/core/index.js';
 import type { Job } from './rush.js';
 
@@ -12,7 +11,7 @@ const { buffer, results, thread, threads, callers, localHandOffs, leaseMs, forMs
  * threads that have started.
  */
 const shared = new BigInt64Array(results);
-const backend = new CasBackend({ store: new SharedMemoryStore({ buffer }) });
+const backend = new SharedMemoryBackend({ buffer });
 const locks = new LockManager({ backend, localHandOffs, leaseMs, waitMs: Infinity });
 
 let done = 0;
