@@ -11,7 +11,7 @@ export type {
   OnLeadershipAcquired,
   OnLeadershipLost,
 } from './scheduling/leader-election.interface.js';
-export type { LockErrorAnswer, LockErrorAnswering } from './filters/lock-error-response.interface.js';
+export type { LockErrorResponse, LockErrorResponseFactory } from './filters/lock-error-response.interface.js';
 export { LockErrorFilter } from './filters/lock-error.filter.js';
 export { LockInterceptor } from './interceptors/lock.interceptor.js';
 export type { LockModuleExtras, LockModuleOptions, LockOptionsFactory } from './lock-module-options.interface.js';
@@ -21,7 +21,7 @@ export { InjectLockService } from './decorators/inject-lock-service.decorator.js
 export { getLockServiceToken } from './invocation/get-lock-service-token.util.js';
 export { LockService } from './lock.service.js';
 export { Locked } from './decorators/locked.decorator.js';
-export { lockedMetadata, type LockedMetadata } from './invocation/lock-metadata.util.js';
-export type { Busy } from './invocation/locked-options.interface.js';
+export { getLockedMetadata, type LockedMetadata } from './invocation/lock-metadata.util.js';
+export type { LockBusyContext } from './invocation/locked-options.interface.js';
 export type { LockedOptions, LockSignal } from './invocation/locked-options.interface.js';
 export type { LockedDecorator, LockKey } from './decorators/locked.types.js';

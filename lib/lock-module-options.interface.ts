@@ -1,6 +1,6 @@
 import type { LockBackend } from './core/lock-backend.interface.js';
 import type { LockManagerOptions } from './core/lock-options.interface.js';
-import type { LockErrorAnswering } from './filters/lock-error-response.interface.js';
+import type { LockErrorResponseFactory } from './filters/lock-error-response.interface.js';
 
 /** Options of `LockModule.forRoot` and of the factory of `forRootAsync`. All durations are in milliseconds. */
 export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 'name'> {
@@ -15,7 +15,7 @@ export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 
    * error and the usual response. It returns another response, or undefined to send the usual one. Set it in one
    * LockModule only, because it applies to the whole application. Default: the responses that LockErrorFilter lists.
    */
-  readonly answerError?: LockErrorAnswering | undefined;
+  readonly errorResponseFactory?: LockErrorResponseFactory | undefined;
 }
 
 /** Options next to the factory of `LockModule.forRootAsync`, because Nest needs them before the factory runs. */

@@ -12,7 +12,7 @@ import type { LockModuleOptions } from './lock-module-options.interface.js';
 export function managerOptions(options: LockModuleOptions, name: string): LockManagerOptions {
   // A factory with a forgotten `return` must not select the defaults.
   requireOptions(options, 'LockModule');
-  const { backend = defaultBackend(name), answerError: _, ...rest } = options;
+  const { backend = defaultBackend(name), errorResponseFactory: _, ...rest } = options;
   return { ...rest, backend, name };
 }
 

@@ -68,7 +68,7 @@ function runClaims(backend: LockBackend): Run {
     if (!held) throw new Error(`${key} is not free`);
     return async () => {
       const withdrawn = claim.withdraw();
-      if (backend.withdrawsAtOnce !== true) await withdrawn;
+      if (backend.flushesReleases !== true) await withdrawn;
     };
   });
 }

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { Module } from '@nestjs/common';
 import { LOCK_MODULE_OPTIONS, LockModule, LockService } from 'nestjs-locked';
-import { TestingBackend, UnlockedLockService } from 'nestjs-locked/testing';
+import { TestingBackend, NoopLockService } from 'nestjs-locked/testing';
 import { Balances } from './balances.js';
 import { expectOneAfterTheOther } from './one-after-the-other.js';
 import { Wallets } from './quick-start.js';
@@ -39,7 +39,7 @@ it('changes a wallet one after the other', async () => {
 const replica = () => Test.createTestingModule({ imports: [AppModule] });
 
 it.each([
-  ['without locks', () => replica().overrideProvider(LockService).useValue(new UnlockedLockService())],
+  ['without locks', () => replica().overrideProvider(LockService).useValue(new NoopLockService())],
   ['if each replica has its own locks', () => replica().overrideProvider(LOCK_MODULE_OPTIONS).useValue({})],
 ])('finds in the first round that money is spent twice, %s', async (_name, changed) => {
   const [one, other] = [await changed().compile(), await changed().compile()];

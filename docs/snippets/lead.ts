@@ -8,7 +8,7 @@ export class Mailbox {
 
   // #region lead
   async pollWhileLeading(): Promise<void> {
-    await this.locks.lead('mailbox', async (lock) => {
+    await this.locks.runAsLeader('mailbox', async (lock) => {
       while (!lock.signal.aborted) await this.fetchMails(lock.signal);
     });
   }

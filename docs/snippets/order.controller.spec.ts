@@ -3,7 +3,7 @@ import { OrderController } from './order.controller.js';
 import { Orders } from './orders.js';
 // #region test
 import { Test } from '@nestjs/testing';
-import { LockModule, LockUnavailableError } from 'nestjs-locked';
+import { LockModule, LockNotAcquiredError } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
 
 it('does not ship an order twice at a time', async () => {
@@ -15,7 +15,7 @@ it('does not ship an order twice at a time', async () => {
     providers: [Orders],
   }).compile();
 
-  await backend.busy('order:7'); // as if another replica held the lock
-  await expect(module.get(OrderController).ship('7')).rejects.toThrow(LockUnavailableError);
+  await backend.hold('order:7'); // as if another replica held the lock
+  await expect(module.get(OrderController).ship('7')).rejects.toThrow(LockNotAcquiredError);
 });
 // #endregion

@@ -3,10 +3,10 @@ import { OrderController } from './order.controller.js';
 import { Orders } from './orders.js';
 import { AppModule } from './redis.js';
 // #region without-nest
-import { giveLocks, UnlockedLockService } from 'nestjs-locked/testing';
+import { attachLockService, NoopLockService } from 'nestjs-locked/testing';
 
 it('ships an order', async () => {
-  const orders = giveLocks(new OrderController(new Orders()), new UnlockedLockService());
+  const orders = attachLockService(new OrderController(new Orders()), new NoopLockService());
   expect(await orders.ship('7')).toBe('order 7 shipped');
 });
 // #endregion
@@ -26,7 +26,7 @@ it('answers 423 while another replica ships the order', async () => {
   await app.listen(0, '127.0.0.1');
   const url = `${await app.getUrl()}/orders/7/ship`;
 
-  const lock = await backend.busy('order:7');
+  const lock = await backend.hold('order:7');
   expect((await fetch(url, { method: 'POST' })).status).toBe(423);
   await lock.release();
   expect((await fetch(url, { method: 'POST' })).status).toBe(201);
@@ -35,7 +35,7 @@ it('answers 423 while another replica ships the order', async () => {
 // #endregion
 
 // #region fake-timers
-import { LockModule, LockUnavailableError } from 'nestjs-locked';
+import { LockModule, LockNotAcquiredError } from 'nestjs-locked';
 
 it('waits 20 seconds for a busy order', async () => {
   jest.useFakeTimers(); // with Vitest: vi.useFakeTimers()
@@ -47,8 +47,8 @@ it('waits 20 seconds for a busy order', async () => {
     providers: [Orders],
   }).compile();
 
-  await backend.busy('order:7');
-  const shipped = expect(module.get(OrderController).ship('7')).rejects.toThrow(LockUnavailableError);
+  await backend.hold('order:7');
+  const shipped = expect(module.get(OrderController).ship('7')).rejects.toThrow(LockNotAcquiredError);
   await jest.advanceTimersByTimeAsync(20_000);
   await shipped;
   jest.useRealTimers();

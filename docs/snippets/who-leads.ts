@@ -9,7 +9,7 @@ export class LeaderController {
   @Get()
   async leader(): Promise<LockOwner | undefined> {
     const { holders } = await this.locks.inspect('invoices');
-    return holders[0]?.owner; // application, host, pid and site
+    return holders[0]?.owner; // application, host, pid and operation
   }
 }
 // #endregion

@@ -1,20 +1,20 @@
 // The entry point `nestjs-locked/backend`, for authors of backends and stores. Applications import a ready-made backend
 // from its own entry point instead, such as `nestjs-locked/postgres`.
-export type { Alarm, Clock, Random } from '../core/clock.js';
+export type { TimerHandle, Clock, Random } from '../core/clock.js';
 export type {
-  Answer,
+  MaybePromise,
   BackendClaim,
   ClaimRequest,
   ClaimStatus,
-  Held,
+  HeldStatus,
   LockBackend,
   QueueEntry,
-  Renewal,
+  RenewResult,
   StoredReport,
-  Waiting,
+  WaitingStatus,
 } from '../core/lock-backend.interface.js';
 export { countHolders } from '../core/lock-mode.js';
 export { NotSentError } from '../errors/not-sent.error.js';
 export { CasBackend, type CasBackendOptions } from './cas/cas.backend.js';
-export type { CasStore, Version, Versioned, Written } from './cas/cas-store.interface.js';
+export type { CasStore, Version, VersionedValue, WriteResult } from './cas/cas-store.interface.js';
 export { MemoryStore } from './cas/memory.store.js';

@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { JoinedLock } from './composite-lock-handle.js';
 import { confirmHeld } from './confirm-held.js';
 import type { OwnedLock } from './lock-handle.js';
@@ -32,9 +32,9 @@ export async function acquireInOrder(
     return all;
   } catch (error) {
     for (const lock of locks.toReversed()) void lock.release();
-    if (!(error instanceof LockUnavailableError)) throw error;
+    if (!(error instanceof LockNotAcquiredError)) throw error;
     const waitedMs = clock.now() - startedAt;
-    throw new LockUnavailableError(error.key!, { waitedMs, ahead: error.ahead, reason: error.reason });
+    throw new LockNotAcquiredError(error.key!, { waitedMs, ahead: error.ahead, reason: error.reason });
   } finally {
     for (const stop of stops) stop();
   }

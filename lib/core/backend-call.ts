@@ -1,4 +1,4 @@
-import type { Answer } from './lock-backend.interface.js';
+import type { MaybePromise } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';
 
 /** How long the core waits for any answer of a backend, in milliseconds. A backend should answer or fail sooner. */
@@ -14,7 +14,7 @@ export class NoAnswerError extends Error {
 
 /** A question to the backend, with what becomes of the answer. */
 export interface Question<T> {
-  send(): Answer<T>;
+  send(): MaybePromise<T>;
   answered(value: T): void;
   failed(error: unknown): void;
 }
@@ -31,7 +31,7 @@ export function ask<T>(
   keepAlive = false,
 ): void {
   const { timers } = runtime;
-  let answer: Answer<T>;
+  let answer: MaybePromise<T>;
   try {
     answer = question.send();
   } catch (error) {
@@ -55,6 +55,6 @@ export function ask<T>(
 }
 
 /** Returns the answer to a call. @throws its error, or NoAnswerError after `withinMs`. */
-export function answerTo<T>(runtime: Runtime, send: () => Answer<T>, withinMs = CALL_TIMEOUT_MS): Promise<T> {
+export function answerTo<T>(runtime: Runtime, send: () => MaybePromise<T>, withinMs = CALL_TIMEOUT_MS): Promise<T> {
   return new Promise((answered, failed) => ask(runtime, { send, answered, failed }, runtime.clock.now(), withinMs));
 }

@@ -1,12 +1,12 @@
 import {
-  type Answer,
+  type MaybePromise,
   type BackendClaim,
   claimNameOf,
   type ClaimRequest,
   type ClaimStatus,
-  type Held,
-  type Renewal,
-  type Waiting,
+  type HeldStatus,
+  type RenewResult,
+  type WaitingStatus,
 } from './lock-backend.interface.js';
 import { type Instant, NEVER, readClocks } from './clock.js';
 import type { Timer } from './utils/timer-heap.js';
@@ -29,7 +29,7 @@ import { retryDelayMs } from './utils/backoff.js';
 export type ClaimState = 'asking' | 'waiting' | 'held' | 'leaving' | 'gone';
 
 export interface ClaimTerms extends ClaimRequest {
-  readonly site: string | undefined;
+  readonly operation: string | undefined;
 }
 
 /** Learns whether a claim that left was held until then. undefined: not known yet. */
@@ -53,7 +53,7 @@ export class Claim implements Question<ClaimStatus> {
   readonly maxHolders: number;
   state: ClaimState = 'asking';
   /** The latest answer that told it to wait. */
-  position: Waiting | undefined = undefined;
+  position: WaitingStatus | undefined = undefined;
   /** Why the latest attempt failed; undefined if it was answered. */
   failure: unknown = undefined;
   /** Why it was lost after it had been held. */
@@ -157,7 +157,7 @@ export class Claim implements Question<ClaimStatus> {
     runtime.detached(() => ask(runtime, this, this.sent.monotonic, this.timeoutMs, true));
   }
 
-  send(): Answer<ClaimStatus> {
+  send(): MaybePromise<ClaimStatus> {
     return this.port.attempt({ enqueue: !this.isLast });
   }
 
@@ -180,7 +180,7 @@ export class Claim implements Question<ClaimStatus> {
     else this.refused(status);
   }
 
-  private refused(position: Waiting): void {
+  private refused(position: WaitingStatus): void {
     const { isLast, queue } = this;
     this.position = position;
     if (isLast) this.stop();
@@ -239,12 +239,12 @@ export class Claim implements Question<ClaimStatus> {
    * Returns whether a notification grants the claim. A late one may be about a stay in the queue that ended with the
    * lease of the claim. It only ends the pause.
    */
-  private isGrant(notice: ClaimStatus | undefined): notice is Held {
+  private isGrant(notice: ClaimStatus | undefined): notice is HeldStatus {
     const isHeld = notice?.held === true && notice.sequence === this.position?.sequence;
     return isHeld && this.runtime.clock.now() < leaseEnd(this.answeredAt, OLDEST_GRANT * notice.leaseMs);
   }
 
-  private hold({ sequence, ordinal = 0, leaseMs }: Held, now: number = this.runtime.clock.now()): void {
+  private hold({ sequence, ordinal = 0, leaseMs }: HeldStatus, now: number = this.runtime.clock.now()): void {
     this.state = 'held';
     this.sequence = sequence;
     this.ordinal = ordinal;
@@ -289,7 +289,7 @@ export class Claim implements Question<ClaimStatus> {
     const isKept = keepMs > 0 && lease.leaseMs !== Infinity;
     let failures = 0;
     const begin = (): void => ask(runtime, withdrawal, clock.now(), timeoutMs);
-    const withdrawal: Question<boolean | Renewal> = {
+    const withdrawal: Question<boolean | RenewResult> = {
       send: () => (isKept ? port.renew(keepMs) : port.withdraw()),
       answered: (answer) => {
         runtime.answers += 1;
@@ -311,6 +311,6 @@ export class Claim implements Question<ClaimStatus> {
   }
 
   get subject() {
-    return { key: this.terms.key, claim: claimNameOf(this.terms.id), site: this.terms.site };
+    return { key: this.terms.key, claim: claimNameOf(this.terms.id), operation: this.terms.operation };
   }
 }

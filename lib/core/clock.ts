@@ -10,13 +10,15 @@ export interface Clock {
   /** Returns the milliseconds since 1970. They may jump, and go on while the machine is suspended. */
   wall(): number;
   /** Calls `ring` once, after `delayMs` or a little later. A delay of more than 2^31 - 1 ms may end early. */
-  alarm(delayMs: number, ring: () => void): Alarm;
+  setTimeout(ring: () => void, delayMs: number): TimerHandle;
 }
 
-export interface Alarm {
+export interface TimerHandle {
   cancel(): void;
-  /** Sets whether the alarm keeps the process alive. Default: true. */
-  keepAlive(keep: boolean): void;
+  /** Lets the timer keep the process alive, which is the default. */
+  ref(): void;
+  /** Lets the process exit although the timer is set. */
+  unref(): void;
 }
 
 /** The longest delay of `setTimeout`. After a longer one, Node fires after 1 ms. */
@@ -29,11 +31,12 @@ export const systemClock: Clock = {
   // A test that replaces `Date` or `Date.now` alone would otherwise look like a machine that was suspended, whose locks
   // are in doubt.
   wall: () => new (performance === real.performance ? real.Date : Date)().getTime(),
-  alarm(delayMs, ring) {
+  setTimeout(ring, delayMs) {
     const timeout = setTimeout(ring, Math.min(Math.max(0, delayMs), MAX_TIMEOUT_MS));
     return {
       cancel: () => clearTimeout(timeout),
-      keepAlive: (keep) => void (keep ? timeout.ref() : timeout.unref()),
+      ref: () => void timeout.ref(),
+      unref: () => void timeout.unref(),
     };
   },
 };

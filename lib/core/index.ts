@@ -2,19 +2,19 @@
 export { LockBackendError } from '../errors/lock-backend.error.js';
 export { LockConfigError } from '../errors/lock-config.error.js';
 export { LockLostError, type LossReason } from '../errors/lock-lost.error.js';
-export { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+export { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 export { LockReentrancyError } from '../errors/lock-reentrancy.error.js';
 export { isLockError, LockError, type LockErrorCode } from '../errors/lock.error.js';
 export type { LockEvent, LockListener, LockOwner, TickOutcome } from './lock-event.interface.js';
-export type { ClaimReport, QueueReport } from './inspection.js';
-export type { LeadOptions } from './run-as-leader.js';
+export type { ClaimInfo, LockInfo } from './inspection.js';
+export type { LeaderOptions } from './run-as-leader.js';
 export type { Lock } from './lock.interface.js';
 export { LockManager } from './lock-manager.js';
 export type {
   AcquireOptions,
-  Keys,
+  LockKeys,
   LockManagerOptions,
-  LockTransactions,
+  TransactionRunner,
   RunOptions,
 } from './lock-options.interface.js';
 export type { LockMode } from './lock-mode.js';

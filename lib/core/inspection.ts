@@ -4,7 +4,7 @@ import type { LockOwner } from './lock-event.interface.js';
 import { readOwner } from './lock-owner.js';
 
 /** A claim in the queue of a key. */
-export interface ClaimReport {
+export interface ClaimInfo {
   /** The end of its id: enough to tell claims apart and for `forceRelease`, too little to act for one. */
   readonly claim: string;
   /** Position in the queue, holders included. 1 is the front. */
@@ -27,16 +27,16 @@ export interface ClaimReport {
 }
 
 /** Who holds a key and who waits for it. */
-export interface QueueReport {
+export interface LockInfo {
   readonly key: string;
-  readonly holders: readonly ClaimReport[];
+  readonly holders: readonly ClaimInfo[];
   /** In order of arrival. */
-  readonly waiters: readonly ClaimReport[];
+  readonly waiters: readonly ClaimInfo[];
 }
 
 /** Returns the report of a queue. `callersBehind` knows the callers of this process. */
-export function report(key: string, queue: readonly QueueEntry[], callersBehind: (id: string) => number): QueueReport {
-  const reports = queue.map((entry, ahead): ClaimReport => {
+export function report(key: string, queue: readonly QueueEntry[], callersBehind: (id: string) => number): LockInfo {
+  const reports = queue.map((entry, ahead): ClaimInfo => {
     const { id, maxHolders, sequence, ordinal = 0, leaseLeftMs, since, owner } = entry;
     return {
       claim: claimNameOf(id),

@@ -1,4 +1,4 @@
-import type { BackendClaim, Renewal } from './lock-backend.interface.js';
+import type { BackendClaim, RenewResult } from './lock-backend.interface.js';
 import { type Clock, type Instant, NEVER, readClocks } from './clock.js';
 import type { Timer } from './utils/timer-heap.js';
 import type { LossReason } from '../errors/lock-lost.error.js';
@@ -48,7 +48,7 @@ interface Leaseholder {
   /** The lease has ended, or the backend no longer has the claim. */
   lose(reason: LossReason): void;
   /** For events. */
-  readonly subject: { readonly key: string; readonly claim: string; readonly site: string | undefined };
+  readonly subject: { readonly key: string; readonly claim: string; readonly operation: string | undefined };
 }
 
 /**
@@ -158,7 +158,7 @@ export class Lease {
     const { timers } = this.runtime;
     if (this.timer !== undefined) timers.cancel(this.timer);
     this.timer = timers.set(Math.min(time, this.deadline), false, () => {
-      if (this.hasEnded) this.claim.lose('lease-ended');
+      if (this.hasEnded) this.claim.lose('lease-expired');
       else this.renew();
     });
   }
@@ -176,10 +176,10 @@ export class Lease {
     // The answer may never come. Then the second half of what is left is for the next renewal.
     this.wakeWithin(Infinity);
     // Async, so that an error which is thrown at once arrives like any other.
-    const call = async (): Promise<Renewal> => claim.port.renew(claim.terms.leaseMs);
+    const call = async (): Promise<RenewResult> => claim.port.renew(claim.terms.leaseMs);
     // In the step in which the answer arrives. The answer to an attempt may arrive with it, and a caller of several keys must
     // learn that it has lost one before it gets the last.
-    const ended = (answer: Renewal | undefined, error?: unknown): void => {
+    const ended = (answer: RenewResult | undefined, error?: unknown): void => {
       if (answer !== undefined) runtime.answers += 1;
       if (this.renewal === renewal) this.renewal = undefined;
       if (this.isRunning) this.answered(sent, answer, error);
@@ -189,14 +189,14 @@ export class Lease {
   }
 
   /** `renewal` is undefined if it is not known whether the claim was renewed. */
-  private answered(sent: Instant, renewal: Renewal | undefined, error: unknown): void {
+  private answered(sent: Instant, renewal: RenewResult | undefined, error: unknown): void {
     const { claim, runtime } = this;
     const { clock, events } = runtime;
-    if (renewal === 'gone') claim.lose('claim-gone');
+    if (renewal === 'lost') claim.lose('not-found');
     else if (renewal === 'evicted') claim.lose('forced');
     // An answer that comes after the deadline brings nothing back, because the caller may have seen the loss.
-    else if (this.hasEnded) claim.lose('lease-ended');
-    else if (renewal === 'kept') {
+    else if (this.hasEnded) claim.lose('lease-expired');
+    else if (renewal === 'renewed') {
       this.failures = 0;
       runtime.renewedAt = clock.now();
       // Answers may overtake each other.

@@ -8,7 +8,7 @@ import { KeyLock } from './single-lock-handle.js';
 /** How many losses a process remembers for its report. */
 const MAX_LOSSES = 1_000;
 /** Losses that a pause of the process or of the backend causes. Code that runs under the lock may not have noticed. */
-const OVERRUNS: readonly LossReason[] = ['lease-ended', 'claim-gone'];
+const OVERRUNS: readonly LossReason[] = ['lease-expired', 'not-found'];
 
 /**
  * The granted claims of this process on one key, and the locks of their callers.
@@ -40,7 +40,7 @@ export class KeyHolders {
     const waitedMs = now - joinedAt;
     const lock = new KeyLock(this.runtime, this, claim, claim.handOffs, request, waitedMs, now);
     claim.locks.add(lock);
-    const type = claim.handOffs > claim.ordinal ? 'handed-over' : 'acquired';
+    const type = claim.handOffs > claim.ordinal ? 'handed-off' : 'acquired';
     if (events.observed) events.emit({ type, waitedMs, ...this.subjectOf(lock) });
     caller.resolve(lock);
   }
@@ -103,7 +103,7 @@ export class KeyHolders {
       this.remove(claim);
       claim.leave((wasHeld) => {
         // A lock in its `minHoldMs` was given back before.
-        if (wasHeld === false && lock.minHoldEnd === undefined) this.lose(lock, 'claim-gone');
+        if (wasHeld === false && lock.minHoldEnd === undefined) this.lose(lock, 'not-found');
         lock.givenBack(wasHeld === true);
       });
     } else {
@@ -120,9 +120,9 @@ export class KeyHolders {
     const now = clock.now();
     const { lateMs } = timers;
     const { unconfirmedMs } = lock.claim.lease;
-    const problem = reason === 'lease-ended' ? whyLeaseEnded({ lateMs, unconfirmedMs }) : undefined;
+    const problem = reason === 'lease-expired' ? whyLeaseEnded({ lateMs, unconfirmedMs }) : undefined;
     lock.lose(new LockLostError(this.key, reason, problem));
-    losses.push({ key: this.key, site: lock.request.site, reason, lateMs, unconfirmedMs, at: now });
+    losses.push({ key: this.key, operation: lock.request.operation, reason, lateMs, unconfirmedMs, at: now });
     if (losses.length > MAX_LOSSES) losses.shift();
     const heldMs = now - lock.acquiredAt;
     if (events.observed) events.emit({ type: 'lost', heldMs, reason, lateMs, unconfirmedMs, ...this.subjectOf(lock) });
@@ -134,6 +134,6 @@ export class KeyHolders {
   }
 
   private subjectOf({ claim, request, fencingToken }: KeyLock) {
-    return { key: this.key, claim: claimNameOf(claim.terms.id), site: request.site, fencingToken };
+    return { key: this.key, claim: claimNameOf(claim.terms.id), operation: request.operation, fencingToken };
   }
 }

@@ -2,7 +2,7 @@ import type { CallChain } from './lock-context.js';
 import type { Timer } from './utils/timer-heap.js';
 import { asLockError } from '../errors/lock-backend.error.js';
 import { isForced } from '../errors/lock-lost.error.js';
-import { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { isLockError, type LockError } from '../errors/lock.error.js';
 import { KeyCaller, KeyClaim } from './local-claim.js';
 import { KeyHolders } from './local-holders.js';
@@ -24,12 +24,12 @@ const CONTRADICTED_MS = 100;
  *
  * So most callers need no request of their own:
  * - Callers that share the key join the claim of the first of them.
- * - An exclusive claim is handed to the next caller without a request, up to `localHandOffs` times.
+ * - An exclusive claim is handed to the next caller without a request, up to `maxLocalHandOffs` times.
  * - Both for a short time after the grant. Then the next caller joins the back of the queue of the backend, so that other
  *   processes get their turn.
  * - Callers with a limit need a claim each. As many are sent together as can expect to be granted.
  *
- * With `localHandOffs: 0` every caller has a claim, and the queue of the backend orders all callers of all processes.
+ * With `maxLocalHandOffs: 0` every caller has a claim, and the queue of the backend orders all callers of all processes.
  */
 export class KeyQueue {
   readonly holders: KeyHolders;
@@ -130,8 +130,8 @@ export class KeyQueue {
 
   private ask(caller: KeyCaller): void {
     const { key, runtime } = this;
-    const { leaseMs, maxHolders, owner, site } = caller.request;
-    const terms = { id: runtime.random.id(), key, leaseMs, maxHolders, site, owner };
+    const { leaseMs, maxHolders, owner, operation } = caller.request;
+    const terms = { id: runtime.random.id(), key, leaseMs, maxHolders, operation, owner };
     let claim: KeyClaim;
     try {
       claim = new KeyClaim(runtime, terms, caller.isLate, this);
@@ -200,7 +200,7 @@ export class KeyQueue {
     facts: { ahead?: number; reason?: 'forced'; advice?: string } = {},
   ): LockError {
     const ahead = caller.claim?.position?.ahead ?? caller.ahead ?? this.holders.claims.size;
-    return new LockUnavailableError(this.key, { waitedMs: caller.waitedMs, ahead, ...facts });
+    return new LockNotAcquiredError(this.key, { waitedMs: caller.waitedMs, ahead, ...facts });
   }
 
   private reject(caller: KeyCaller, reason: unknown, isAborted = false): void {
@@ -210,8 +210,8 @@ export class KeyQueue {
     this.passOn(caller);
     caller.reject(reason);
     if (events.observed) {
-      const subject = { key: this.key, site: request.site, waitedMs };
-      if (!isAborted && isLockError(reason)) events.emit({ type: 'timed-out', error: reason, ...subject });
+      const subject = { key: this.key, operation: request.operation, waitedMs };
+      if (!isAborted && isLockError(reason)) events.emit({ type: 'acquire-failed', error: reason, ...subject });
       else events.emit({ type: 'aborted', ...subject });
     }
     this.serve();
@@ -239,7 +239,7 @@ export class KeyQueue {
     const { events } = this.runtime;
     if (caller.ahead !== undefined) return;
     caller.ahead = ahead;
-    if (events.observed) events.emit({ type: 'queued', key: this.key, site: caller.request.site, ahead });
+    if (events.observed) events.emit({ type: 'queued', key: this.key, operation: caller.request.operation, ahead });
   }
 
   gone(): void {
@@ -301,7 +301,7 @@ export class KeyQueue {
       this.reject(caller, this.unavailable(caller, { reason: 'forced' }));
     } else {
       // The error of a last attempt is for its own caller alone.
-      const isShared = !isLast && this.defaults.localHandOffs > 0;
+      const isShared = !isLast && this.defaults.maxLocalHandOffs > 0;
       const others = [...this.waiting].filter(({ request }) => isShared && haveSameTerms(request, caller.request));
       this.rejectAll(() => this.backendError(failure), [caller, ...others]);
     }
@@ -339,7 +339,7 @@ export class KeyQueue {
     if (holders.claims.size > 0 && this.contradicted?.ring !== undefined) return false;
     // The answer to another claim decides for a caller whose time is up.
     if (next.isLate && asking.size > 0) return false;
-    if (defaults.localHandOffs > 0 && !this.mayAsk(next)) return false;
+    if (defaults.maxLocalHandOffs > 0 && !this.mayAsk(next)) return false;
     waiting.delete(next);
     this.ask(next);
     return true;
@@ -363,7 +363,7 @@ export class KeyQueue {
 
   /** Returns the shared claim of this process that the caller may join, unless others came before it. */
   private joinable({ request }: KeyCaller): KeyClaim | undefined {
-    if (request.maxHolders !== Infinity || this.defaults.localHandOffs === 0 || this.willBeGranted) return undefined;
+    if (request.maxHolders !== Infinity || this.defaults.maxLocalHandOffs === 0 || this.willBeGranted) return undefined;
     const claim = this.latest;
     const fits = claim?.maxHolders === Infinity && request.leaseMs <= claim.terms.leaseMs;
     return fits && this.isForOwnCallers(claim) && claim.lease.isSound ? claim : undefined;
@@ -374,8 +374,9 @@ export class KeyQueue {
    * it together: a caller that got it from another one would have a smaller fencing token than holders that came before.
    */
   private canHandOver(claim: KeyClaim, { request }: KeyCaller): boolean {
-    const { localHandOffs } = this.defaults;
-    if (claim.maxHolders > 1 || !haveSameTerms(claim.terms, request) || claim.handOffs >= localHandOffs) return false;
+    const { maxLocalHandOffs } = this.defaults;
+    if (claim.maxHolders > 1 || !haveSameTerms(claim.terms, request) || claim.handOffs >= maxLocalHandOffs)
+      return false;
     // The callers of a process that shuts down have little time left, and the others get the key for good afterwards.
     return this.runtime.stage === 'draining' || this.isForOwnCallers(claim);
   }

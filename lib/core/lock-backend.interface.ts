@@ -1,5 +1,5 @@
 /** What a backend answers: a value if it knows the answer at once, as one in memory does, otherwise a promise. */
-export type Answer<T> = T | Promise<T>;
+export type MaybePromise<T> = T | Promise<T>;
 
 /**
  * The contract between the core and the store of the locks.
@@ -37,13 +37,13 @@ export interface LockBackend {
    * attempts is answered, within the `waitMs` of their callers. So renewals and withdrawals need not wait behind
    * thousands of attempts. Default: no limit.
    */
-  readonly maxAttempts?: number;
+  readonly maxConcurrentAttempts?: number;
 
   /**
    * Whether a withdrawal has been written to the socket when the present turn of the event loop ends, or the process exits
    * before. Then a locked method does not wait for its answer. Default: false.
    */
-  readonly withdrawsAtOnce?: boolean;
+  readonly flushesReleases?: boolean;
 
   /** Creates a claim. Sends nothing, and never throws. */
   claim(request: ClaimRequest): BackendClaim;
@@ -72,10 +72,10 @@ export interface LockBackend {
    * random, and names the manager. The calls with one id do not overlap. Default: no process tells the others anything, and
    * the lock dashboard knows only the queues.
    */
-  publish?(id: string, report: string | undefined): Promise<void>;
+  writeReport?(id: string, report: string | undefined): Promise<void>;
 
   /** Returns the reports of all lock managers that use the same locks. `list` leaves them out. */
-  reports?(): Promise<readonly StoredReport[]>;
+  readReports?(): Promise<readonly StoredReport[]>;
 
   /** Closes what the backend opened. Called once, after the last claim was withdrawn or given up. */
   close?(): Promise<void>;
@@ -93,7 +93,7 @@ export interface StoredReport {
    * Where the process keeps its locks, such as a prefix, if that is another place than that of the reader. Then the two do
    * not exclude each other. A backend may return such reports if it finds them easily.
    */
-  readonly place?: string;
+  readonly namespace?: string;
 }
 
 export interface ClaimRequest {
@@ -134,22 +134,22 @@ export interface BackendClaim {
    * A waiting claim that asks again must not cause a write if nothing changed. Otherwise the waiters would notify each
    * other for ever.
    */
-  attempt(options: { readonly enqueue: boolean }): Answer<ClaimStatus>;
+  attempt(options: { readonly enqueue: boolean }): MaybePromise<ClaimStatus>;
 
   /**
    * Renews a held claim. `leaseMs` is the duration of the lease from now on. Without `hasExactLease`, it differs from
    * that of the request only in the last call of a process that closes and keeps the key locked for a while.
    *
-   * `'kept'`: the lease restarted when this call was sent. `'gone'`: the claim is lost for good. `'evicted'`: the same,
+   * `'renewed'`: the lease restarted when this call was sent. `'lost'`: the claim is lost for good. `'evicted'`: the same,
    * because of `evict`. Rejects: not known. Never brings back a claim that is not in the queue.
    */
-  renew(leaseMs: number): Answer<Renewal>;
+  renew(leaseMs: number): MaybePromise<RenewResult>;
 
   /**
    * Takes the claim out of the queue, held or waiting, and grants the claims that hold the key now. false: it was not
    * in the queue.
    */
-  withdraw(): Answer<boolean>;
+  withdraw(): MaybePromise<boolean>;
 
   /**
    * Calls `notify` when another request may be useful: a waiter then attempts, a holder renews. Called before the first
@@ -163,11 +163,11 @@ export interface BackendClaim {
   watch?(notify: (status?: ClaimStatus) => void): () => void;
 }
 
-export type Renewal = 'kept' | 'gone' | 'evicted';
+export type RenewResult = 'renewed' | 'lost' | 'evicted';
 
-export type ClaimStatus = Held | Waiting;
+export type ClaimStatus = HeldStatus | WaitingStatus;
 
-export interface Held {
+export interface HeldStatus {
   readonly held: true;
   /**
    * Number of the claim, below 2^53. Rises from one claim that is granted to the next, over empty queues, restarts and
@@ -186,7 +186,7 @@ export interface Held {
   readonly leaseMs: number;
 }
 
-export interface Waiting {
+export interface WaitingStatus {
   readonly held: false;
   /** How many claims are ahead, holders included. */
   readonly ahead: number;

@@ -17,7 +17,7 @@ export type Happening =
   /** The backend granted the lock. */
   | Acquired<'acquired'>
   /** The lock passed from the previous caller of this process, without a request to the backend. */
-  | Acquired<'handed-over'>
+  | Acquired<'handed-off'>
   | (Subject<'renewed'> & Claimed)
   /** It is not known whether the lock was renewed. The renewal is retried until the lease ends. */
   | (Subject<'renewal-failed'> & Claimed & { readonly error: unknown })
@@ -27,7 +27,7 @@ export type Happening =
   /** It is not known whether the backend freed the lock. The release is retried until the lease ends. */
   | (Subject<'release-failed'> & Claimed & { readonly error: unknown })
   /** The caller did not get the lock. `error.code` tells contention from trouble with the backend. */
-  | (Subject<'timed-out'> & { readonly waitedMs: number; readonly error: LockError })
+  | (Subject<'acquire-failed'> & { readonly waitedMs: number; readonly error: LockError })
   /** The `signal` of the caller aborted while it waited. */
   | (Subject<'aborted'> & { readonly waitedMs: number })
   /** `forceRelease` of this manager removed a claim. */
@@ -37,14 +37,14 @@ export type Happening =
 
 /**
  * What became of a tick of a job:
- * - `'done'`, `'failed'`: the method has returned, or has thrown.
+ * - `'completed'`, `'failed'`: the method has returned, or has thrown.
  * - `'skipped'`: `@WithoutOverlapping` left it out, because an earlier run goes on.
- * - `'died'`: its replica has been silent for 30 s. If that replica was only paused, it still reports how the run ends.
+ * - `'crashed'`: its replica has been silent for 30 s. If that replica was only paused, it still reports how the run ends.
  * - `'missed'`: it ran on no replica.
  * - `'unknown'`: this replica was away, or without a backend, for longer than the keys of a tick are kept. That holds for
  *   the earlier ticks of that time, too.
  */
-export type TickOutcome = 'done' | 'failed' | 'skipped' | 'died' | 'missed' | 'unknown';
+export type TickOutcome = 'completed' | 'failed' | 'skipped' | 'crashed' | 'missed' | 'unknown';
 
 interface TickFacts {
   /** Name of the job: its option `key`, or class and method. */
@@ -61,8 +61,8 @@ interface TickFacts {
 interface Subject<Type extends string> {
   readonly type: Type;
   readonly key: string;
-  /** `site` of the caller, such as `'Orders.ship'`. */
-  readonly site?: string | undefined;
+  /** `operation` of the caller, such as `'Orders.ship'`. */
+  readonly operation?: string | undefined;
 }
 
 interface Claimed {
@@ -86,8 +86,8 @@ export interface LockOwner {
   readonly application: string | undefined;
   readonly host: string | undefined;
   readonly pid: number | undefined;
-  /** `site` of the first caller. Another caller of its process may hold the claim by now. */
-  readonly site: string | undefined;
+  /** `operation` of the first caller. Another caller of its process may hold the claim by now. */
+  readonly operation: string | undefined;
 }
 
 export type LockListener = (event: LockEvent) => void;

@@ -1,7 +1,7 @@
 import { LockBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockLostError, LOSSES, type LossReason } from '../errors/lock-lost.error.js';
-import { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import type { LockError } from '../errors/lock.error.js';
 import type { Lock } from './lock.interface.js';
 import type { Runtime } from './runtime.js';
@@ -99,16 +99,16 @@ export abstract class OwnedLock implements Lock {
 
   assertHeld(): void {
     if (this.held) return;
-    throw this.loss ?? new LockLostError(this.key, this.isReleased ? 'released' : 'clock-suspect');
+    throw this.loss ?? new LockLostError(this.key, this.isReleased ? 'released' : 'clock-jump');
   }
 
   /** Returns the error for a caller whose lock is not held for certain before its body begins, so that it can retry. */
   errorBeforeUse(): LockError {
-    const { loss = new LockLostError(this.key, 'clock-suspect'), waitedMs } = this;
+    const { loss = new LockLostError(this.key, 'clock-jump'), waitedMs } = this;
     const { key = this.key, reason } = loss;
     // The outer code has begun, so a retry of the nested call alone would not help.
     if (this.isReentered) return loss;
-    if (reason === 'forced') return new LockUnavailableError(key, { waitedMs, ahead: 0, reason });
+    if (reason === 'forced') return new LockNotAcquiredError(key, { waitedMs, ahead: 0, reason });
     return new LockBackendError(key, `it was lost before your code began, because ${LOSSES[reason]}`, loss);
   }
 

@@ -8,24 +8,24 @@ import { type Clock, type Random, systemClock, systemRandom } from './clock.js';
 import { Timers } from './utils/timer-heap.js';
 import { asLockError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { cameFromBody } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
 import type { EventOrigin, LockListener } from './lock-event.interface.js';
 import { LockEvents } from './lock-events.js';
-import { type QueueReport, report } from './inspection.js';
+import { type LockInfo, report } from './inspection.js';
 import { readOwner } from './lock-owner.js';
 import { KeyQueue } from './local-queue.js';
-import { lead, type LeadOptions } from './run-as-leader.js';
+import { runAsLeader, type LeaderOptions } from './run-as-leader.js';
 import { closed, Lifecycle } from './lifecycle.js';
 import type { OwnedLock } from './lock-handle.js';
 import type { Lock } from './lock.interface.js';
 import { readKeys } from './keys.js';
 import type {
   AcquireOptions,
-  Keys,
+  LockKeys,
   LockManagerOptions,
-  LockTransactions,
+  TransactionRunner,
   RunOptions,
 } from './lock-options.interface.js';
 import { type Defaults, type LockRequest, readDefaults, readRequest } from './options.js';
@@ -55,9 +55,9 @@ export class LockManager {
   /** A queue enters and leaves it by itself. */
   protected readonly queues = new Map<string, KeyQueue>();
 
-  /** `ports` are for tests and simulations: the clock and the random numbers of this manager. */
-  constructor(options: LockManagerOptions, ports: { readonly clock?: Clock; readonly random?: Random } = {}) {
-    const { clock = systemClock, random = systemRandom } = ports;
+  /** `dependencies` are for tests and simulations: the clock and the random numbers of this manager. */
+  constructor(options: LockManagerOptions, dependencies: { readonly clock?: Clock; readonly random?: Random } = {}) {
+    const { clock = systemClock, random = systemRandom } = dependencies;
     this.defaults = readDefaults(options);
     const { backend } = options;
     this.acquireRequest = readRequest({}, this.defaults, false);
@@ -114,28 +114,28 @@ export class LockManager {
    * which `await using` does by itself. Prefer `run`: it always releases the lock, and detects a call that would wait
    * for its own caller.
    *
-   * @throws LockUnavailableError if other callers held the lock for `waitMs`.
+   * @throws LockNotAcquiredError if other callers held the lock for `waitMs`.
    * @throws LockBackendError if the backend did not answer, or the manager is closed.
    * @throws LockReentrancyError if the running code already holds the lock.
    * @throws LockConfigError if a key or an option is wrong.
    * @throws the reason of `signal` if it aborted first.
    */
-  async acquire(keys: Keys, options?: AcquireOptions): Promise<Lock> {
+  async acquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
     const request = options === undefined ? this.acquireRequest : readRequest(options, this.defaults, false);
     return this.begun(await this.acquireAll(readKeys(keys), request), request);
   }
 
   /**
-   * Like `acquire`, but tries once unless `waitMs` is given, and returns null in place of LockUnavailableError. To wait, give
+   * Like `acquire`, but tries once unless `waitMs` is given, and returns null in place of LockNotAcquiredError. To wait, give
    * `waitMs`: a loop without a pause may keep the holder from running, if that is in the same process. A lock counts as taken
    * until its `release()` has resolved.
    */
-  async tryAcquire(keys: Keys, options: AcquireOptions = {}): Promise<Lock | null> {
+  async tryAcquire(keys: LockKeys, options: AcquireOptions = {}): Promise<Lock | null> {
     try {
       const request = readRequest(options, { ...this.defaults, waitMs: 0 }, false);
       return this.begun(await this.acquireAll(readKeys(keys), request), request);
     } catch (error) {
-      if (error instanceof LockUnavailableError) return null;
+      if (error instanceof LockNotAcquiredError) return null;
       throw error;
     }
   }
@@ -147,9 +147,9 @@ export class LockManager {
    * @throws what `acquire` throws; and LockLostError if the lock was lost while the body ran, unless `onLost` is
    * `'ignore'`.
    */
-  async run<T>(keys: Keys, body: Body<T>): Promise<T>;
-  async run<T>(keys: Keys, options: RunOptions, body: Body<T>): Promise<T>;
-  async run<T>(keys: Keys, first: RunOptions | Body<T> | undefined, second?: Body<T>): Promise<T> {
+  async run<T>(keys: LockKeys, body: Body<T>): Promise<T>;
+  async run<T>(keys: LockKeys, options: RunOptions, body: Body<T>): Promise<T>;
+  async run<T>(keys: LockKeys, first: RunOptions | Body<T> | undefined, second?: Body<T>): Promise<T> {
     const body = typeof first === 'function' ? first : second;
     const options = typeof first === 'function' || first === undefined ? NO_OPTIONS : first;
     if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
@@ -178,7 +178,7 @@ export class LockManager {
    * leads when it has, or when the lease has ended. After a loss, this process competes again, and may call `body` again.
    *
    * ```ts
-   * await locks.lead('invoices', async (lock) => {
+   * await locks.runAsLeader('invoices', async (lock) => {
    *   while (!lock.signal.aborted) await sendNext();
    * });
    * ```
@@ -188,8 +188,8 @@ export class LockManager {
    *
    * @throws the error of `body`. @throws LockConfigError if the key or an option is wrong.
    */
-  async lead(key: string, body: (lock: Lock) => unknown, options: LeadOptions = {}): Promise<void> {
-    await lead(this, this.runtime, key, body, options);
+  async runAsLeader(key: string, body: (lock: Lock) => unknown, options: LeaderOptions = {}): Promise<void> {
+    await runAsLeader(this, this.runtime, key, body, options);
   }
 
   /**
@@ -197,7 +197,7 @@ export class LockManager {
    *
    * @throws LockBackendError if the backend did not answer.
    */
-  async inspect(key: string): Promise<QueueReport> {
+  async inspect(key: string): Promise<LockInfo> {
     readKeys(key);
     const queued = await this.ask(key, () => this.backend.inspect(key));
     return report(key, queued, (id) => this.queues.get(key)?.callersBehind(id) ?? 0);
@@ -226,7 +226,7 @@ export class LockManager {
    *
    * A holder loses its lock. Its `signal` aborts with a LockLostError of the reason `'forced'`, at the latest with the
    * next renewal. Its code may be in the middle of a write, so the resource should refuse its fencing token, which is
-   * smaller than the next one. A waiter gets LockUnavailableError with the reason `'forced'`.
+   * smaller than the next one. A waiter gets LockNotAcquiredError with the reason `'forced'`.
    *
    * @throws LockConfigError if several claims of the queue have this name.
    * @throws LockBackendError if the backend did not answer. The claim may have been taken out all the same.
@@ -311,7 +311,7 @@ export class LockManager {
     } finally {
       bodies.end();
       // If the lock was held until now for certain, the caller learns nothing new from the answer to its release.
-      if (backend.withdrawsAtOnce === true && lock.isCertain) void lock.release();
+      if (backend.flushesReleases === true && lock.isCertain) void lock.release();
       else await lock.release();
       callChain.end();
     }
@@ -337,8 +337,8 @@ export class LockManager {
     return lock;
   }
 
-  private traceOf(keys: readonly string[], { site }: LockRequest, lock?: Lock): LockTrace {
-    return { keys, site, ...(lock !== undefined && { lock }), ...this.origin };
+  private traceOf(keys: readonly string[], { operation }: LockRequest, lock?: Lock): LockTrace {
+    return { keys, operation, ...(lock !== undefined && { lock }), ...this.origin };
   }
 
   private acquireInCallChain(keys: readonly string[], request: LockRequest): Promise<OwnedLock> {
@@ -348,7 +348,7 @@ export class LockManager {
     const current = callChains.getStore();
     for (const key of keys) {
       const outer = current?.holding(runtime.backend, key);
-      if (outer === undefined) transactions?.checkLocking(key);
+      if (outer === undefined) transactions?.assertNotInTransaction(key);
       else if (reentrant !== 'wait') checkReentrancy(outer, key, request, reentrant);
     }
     // A call that waits until its caller has ended is a caller like any other.
@@ -389,11 +389,11 @@ export function runtimeOf(locks: LockManager): Runtime {
   return locks['runtime'];
 }
 
-function turnsFor({ maxAttempts }: LockBackend): Turns | undefined {
+function turnsFor({ maxConcurrentAttempts: maxAttempts }: LockBackend): Turns | undefined {
   return maxAttempts === undefined ? undefined : new Turns(maxAttempts);
 }
 
-function inTransaction<T>(transactions: LockTransactions, body: Body<T>): Body<T> {
+function inTransaction<T>(transactions: TransactionRunner, body: Body<T>): Body<T> {
   return (lock) => transactions.run(lock, async () => body(lock));
 }
 

@@ -7,7 +7,7 @@ export interface AcquireOptions {
   /** How many callers may hold the lock at the same time. Default: `'exclusive'`, which is one. */
   readonly mode?: LockMode | undefined;
   /**
-   * How long to wait for the lock, in milliseconds. Then the call fails with LockUnavailableError. 0: try once.
+   * How long to wait for the lock, in milliseconds. Then the call fails with LockNotAcquiredError. 0: try once.
    * Infinity: no limit. Default: `waitMs` of the module, 20 000; for `tryAcquire` 0.
    */
   readonly waitMs?: number | undefined;
@@ -15,7 +15,7 @@ export interface AcquireOptions {
    * How long the call may go on after `waitMs` if the backend does not answer, in milliseconds. Then it fails with
    * LockBackendError. Time in which the event loop of this process was blocked does not count. Default: 1000.
    */
-  readonly answerWithinMs?: number | undefined;
+  readonly backendTimeoutMs?: number | undefined;
   /**
    * Lease duration in milliseconds, at least 100. The lock is renewed while it is held. If the process crashes, the
    * lock expires after this time. Default: `leaseMs` of the module, 10 000.
@@ -32,7 +32,7 @@ export interface AcquireOptions {
    * Name of the calling code, such as `'Orders.ship'`. Shown in events, metrics, `inspect` and the dashboard, so
    * use few different names. Default: class and method with `@Locked` and `LockInterceptor`, otherwise none.
    */
-  readonly site?: string | undefined;
+  readonly operation?: string | undefined;
 }
 
 /** More options of `run`, `@Locked` and `LockInterceptor`. */
@@ -68,14 +68,14 @@ export interface RunOptions extends AcquireOptions {
 }
 
 /** Runs code under a lock in a database transaction. `FencedTransactions` of `nestjs-locked/transactions` is one. */
-export interface LockTransactions {
+export interface TransactionRunner {
   /**
    * Called when code asks for a key that it does not hold.
    *
    * @throws LockConfigError if the code is inside an open transaction, because the lock would be released before the
    * commit.
    */
-  checkLocking(key: string): void;
+  assertNotInTransaction(key: string): void;
   /**
    * Runs `body` in a transaction that is committed before this resolves, or rolled back if it rejects. If the caller holds the
    * lock already, `body` joins its transaction.
@@ -94,7 +94,7 @@ export interface LockManagerOptions {
    */
   readonly leaseMs?: number | undefined;
   /**
-   * How long a caller waits for a lock, in milliseconds, before LockUnavailableError. Default: 20 000, so that callers
+   * How long a caller waits for a lock, in milliseconds, before LockNotAcquiredError. Default: 20 000, so that callers
    * outlast the lease of a process that crashed.
    */
   readonly waitMs?: number | undefined;
@@ -103,9 +103,9 @@ export interface LockManagerOptions {
    * 1023. Then the next process has its turn. 0: strict order of arrival over all processes, which costs more requests.
    * Default: 16.
    */
-  readonly localHandOffs?: number | undefined;
+  readonly maxLocalHandOffs?: number | undefined;
   /**
-   * How many callers of this process may wait for one key. The next one fails with LockUnavailableError at once.
+   * How many callers of this process may wait for one key. The next one fails with LockNotAcquiredError at once.
    * Default: 10 000.
    */
   readonly maxWaiters?: number | undefined;
@@ -116,7 +116,7 @@ export interface LockManagerOptions {
   readonly drainMs?: number | undefined;
   /**
    * Description of this process in `inspect` and on the dashboard: application name, host name, process id and
-   * `site`. false stores none of it. Default: `{}`, with the application name from the environment variable
+   * `operation`. false stores none of it. Default: `{}`, with the application name from the environment variable
    * `npm_package_name`.
    */
   readonly owner?: false | { readonly application?: string | undefined } | undefined;
@@ -124,10 +124,10 @@ export interface LockManagerOptions {
    * Begins the transactions of calls with `transaction: true`, and rejects calls that ask for a lock inside an open
    * transaction: `new FencedTransactions({ … })` of `nestjs-locked/transactions`. Default: none.
    */
-  readonly transactions?: LockTransactions | undefined;
+  readonly transactions?: TransactionRunner | undefined;
   /** Name of this lock manager in events. Default: `'default'`. LockModule sets the name of its service. */
   readonly name?: string | undefined;
 }
 
 /** One key or several. Several keys are acquired as one lock. */
-export type Keys = string | readonly string[];
+export type LockKeys = string | readonly string[];

@@ -2,17 +2,18 @@ import { hostname } from 'node:os';
 import type { LockOwner } from './lock-event.interface.js';
 
 /** Returns the description of this process for a claim; undefined: none. */
-export type OwnerAt = (site: string | undefined) => string | undefined;
+export type OwnerAt = (operation: string | undefined) => string | undefined;
 
 /** In bytes of JSON. Together with a pid of ten digits and the punctuation they fit into the 200 bytes of a claim. */
-const MOST_BYTES = { application: 48, host: 60, site: 72 };
+const MOST_BYTES = { application: 48, host: 60, operation: 72 };
 
 /** Describes this process as a JSON array, which is one line of text and takes about a microsecond. */
 export function ownerOf(application: string | undefined = process.env.npm_package_name): OwnerAt {
   const named = application === undefined ? 'null' : encoded(application, MOST_BYTES.application);
   const ofProcess = `[${named},${encoded(hostname(), MOST_BYTES.host)},${process.pid}`;
-  const withoutSite = `${ofProcess}]`;
-  return (site) => (site === undefined ? withoutSite : `${ofProcess},${encoded(site, MOST_BYTES.site)}]`);
+  const withoutOperation = `${ofProcess}]`;
+  return (operation) =>
+    operation === undefined ? withoutOperation : `${ofProcess},${encoded(operation, MOST_BYTES.operation)}]`;
 }
 
 /** Returns undefined for a text that is no description, such as one of another version. */
@@ -21,13 +22,13 @@ export function readOwner(text: string | undefined): LockOwner | undefined {
   try {
     const facts: unknown = JSON.parse(text);
     if (!Array.isArray(facts)) return undefined;
-    const [application, host, pid, site] = facts as unknown[];
+    const [application, host, pid, operation] = facts as unknown[];
     const textOf = (fact: unknown): string | undefined => (typeof fact === 'string' ? fact : undefined);
     return {
       application: textOf(application),
       host: textOf(host),
       pid: typeof pid === 'number' ? pid : undefined,
-      site: textOf(site),
+      operation: textOf(operation),
     };
   } catch {
     return undefined;

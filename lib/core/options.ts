@@ -1,7 +1,7 @@
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { show } from '../errors/messages.js';
 import { MAX_HAND_OFFS } from './fencing-token.js';
-import type { AcquireOptions, LockManagerOptions, LockTransactions, RunOptions } from './lock-options.interface.js';
+import type { AcquireOptions, LockManagerOptions, TransactionRunner, RunOptions } from './lock-options.interface.js';
 import { type OwnerAt, ownerOf } from './lock-owner.js';
 import { bad, checkOptions, has, isCount, isFrom, type Rule } from './utils/validate-options.js';
 
@@ -10,14 +10,14 @@ type Complete<T> = { readonly [K in keyof T]-?: Exclude<T[K], undefined> };
 /** The options of a lock manager, checked and with all defaults. */
 export interface Defaults extends Complete<Omit<LockManagerOptions, 'backend' | 'owner' | 'transactions'>> {
   readonly ownerAt: OwnerAt;
-  readonly transactions: LockTransactions | undefined;
+  readonly transactions: TransactionRunner | undefined;
 }
 
 /** The options of one call, checked and with all defaults. */
-export interface LockRequest extends Complete<Omit<RunOptions, 'mode' | 'signal' | 'site'>> {
+export interface LockRequest extends Complete<Omit<RunOptions, 'mode' | 'signal' | 'operation'>> {
   readonly maxHolders: number;
   readonly signal: AbortSignal | undefined;
-  readonly site: string | undefined;
+  readonly operation: string | undefined;
   /** Whether the lock is for the body of a `run`, whose end is known. */
   readonly hasBody: boolean;
   /** Description of the process for its claim. */
@@ -37,11 +37,11 @@ const LEASE: Rule = [
 const ACQUIRE_OPTIONS: Record<keyof AcquireOptions, Rule> = {
   mode: [`'exclusive', 'shared' or { limit: n } with a whole number n`, (value) => maxHoldersOf(value) > 0],
   waitMs: DURATION,
-  answerWithinMs: DURATION,
+  backendTimeoutMs: DURATION,
   leaseMs: LEASE,
   maxHoldMs: ['more than 0 milliseconds', (value) => isFrom(value, 0) && value > 0],
   signal: ['an AbortSignal', isSignal],
-  site: ['a string', (value) => typeof value === 'string'],
+  operation: ['a string', (value) => typeof value === 'string'],
 };
 const RUN_OPTIONS: Record<keyof RunOptions, Rule> = {
   ...ACQUIRE_OPTIONS,
@@ -54,7 +54,7 @@ const MANAGER_OPTIONS: Record<keyof LockManagerOptions, Rule> = {
   backend: ['a LockBackend, such as new MemoryBackend()', (value) => has(value, 'claim')],
   leaseMs: LEASE,
   waitMs: DURATION,
-  localHandOffs: [`a whole number from 0 to ${MAX_HAND_OFFS}`, (value) => isCount(value, 0, MAX_HAND_OFFS)],
+  maxLocalHandOffs: [`a whole number from 0 to ${MAX_HAND_OFFS}`, (value) => isCount(value, 0, MAX_HAND_OFFS)],
   maxWaiters: ['a whole number from 1, or Infinity', (value) => value === Infinity || isCount(value, 1)],
   drainMs: DURATION,
   owner: ['false, or an object with the name of the application', isOwner],
@@ -65,10 +65,10 @@ const MANAGER_OPTIONS: Record<keyof LockManagerOptions, Rule> = {
 export function readDefaults(options: LockManagerOptions): Defaults {
   // Unlike the other options, `backend` has no default.
   checkOptions({ ...options, backend: options?.backend ?? null }, MANAGER_OPTIONS);
-  const { leaseMs = 10_000, waitMs = 20_000, drainMs = 10_000, localHandOffs = 16, maxWaiters = 10_000 } = options;
+  const { leaseMs = 10_000, waitMs = 20_000, drainMs = 10_000, maxLocalHandOffs = 16, maxWaiters = 10_000 } = options;
   const { owner = {}, transactions, name = 'default' } = options;
   const ownerAt = owner === false ? () => undefined : ownerOf(owner.application);
-  return { leaseMs, waitMs, localHandOffs, maxWaiters, drainMs, ownerAt, transactions, name };
+  return { leaseMs, waitMs, maxLocalHandOffs, maxWaiters, drainMs, ownerAt, transactions, name };
 }
 
 /**
@@ -84,24 +84,24 @@ export function readRequest(
   if (typeof options !== 'object' || options === null)
     throw new LockConfigError(`options must be an object, not ${show(options)}`);
   checkOptions(options, hasBody ? RUN_OPTIONS : ACQUIRE_OPTIONS);
-  const { leaseMs = defaults.leaseMs, waitMs = defaults.waitMs, answerWithinMs = 1_000 } = options;
-  const { minHoldMs = 0, maxHoldMs = Infinity, mode = 'exclusive', signal, site } = options;
+  const { leaseMs = defaults.leaseMs, waitMs = defaults.waitMs, backendTimeoutMs = 1_000 } = options;
+  const { minHoldMs = 0, maxHoldMs = Infinity, mode = 'exclusive', signal, operation } = options;
   const { onLost = 'throw', reentrant = false, transaction = false } = options;
   if (minHoldMs > maxHoldMs) throw bad('minHoldMs', minHoldMs, `at most maxHoldMs, which is ${maxHoldMs}`);
   return {
     maxHolders: maxHoldersOf(mode),
     leaseMs: Math.max(leaseMs, minHoldMs),
     waitMs,
-    answerWithinMs,
+    backendTimeoutMs,
     minHoldMs,
     maxHoldMs,
     signal,
-    site,
+    operation,
     onLost,
     reentrant,
     transaction,
     hasBody,
-    owner: defaults.ownerAt(site),
+    owner: defaults.ownerAt(operation),
   };
 }
 

@@ -1,4 +1,4 @@
-import { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { LockReentrancyError } from '../errors/lock-reentrancy.error.js';
 import { JoinedLock } from './composite-lock-handle.js';
 import type { OwnedLock } from './lock-handle.js';
@@ -35,7 +35,7 @@ export function checkReentrancy(lock: OwnedLock, key: string, request: LockReque
  * Enters a lock again that the running code already holds, after other nested calls have ended. The key stays locked until
  * the outer call and this one have ended, in whatever order.
  *
- * @throws LockUnavailableError, or LockLostError if the lock was lost.
+ * @throws LockNotAcquiredError, or LockLostError if the lock was lost.
  */
 export async function reenter(
   runtime: Runtime,
@@ -57,7 +57,7 @@ export async function reenter(
       };
       stopListening = lock.onEnd((loss) => loss && leave(loss));
       turns.take(caller, () => caller.resolve());
-      const timeUp = (): void => leave(new LockUnavailableError(key, { waitedMs: caller.waitedMs, ahead: 1 }));
+      const timeUp = (): void => leave(new LockNotAcquiredError(key, { waitedMs: caller.waitedMs, ahead: 1 }));
       caller.limitWait(leave, timeUp);
     });
   } catch (error) {

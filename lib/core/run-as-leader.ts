@@ -1,6 +1,6 @@
 import { LockBackendError } from '../errors/lock-backend.error.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
-import { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import type { OwnedLock } from './lock-handle.js';
 import type { Lock } from './lock.interface.js';
 import type { RunOptions } from './lock-options.interface.js';
@@ -10,23 +10,23 @@ import { whenAborted } from './utils/abort.js';
 import { retryDelayMs } from './utils/backoff.js';
 import { pause } from './utils/sleep.js';
 
-/** Options of `lead`, as of `run`. */
-export type LeadOptions = Pick<RunOptions, 'leaseMs' | 'signal' | 'site'>;
+/** Options of `runAsLeader`, as of `run`. */
+export type LeaderOptions = Pick<RunOptions, 'leaseMs' | 'signal' | 'operation'>;
 
-const LEAD_OPTIONS: Record<keyof LeadOptions, true> = { leaseMs: true, signal: true, site: true };
+const LEAD_OPTIONS: Record<keyof LeaderOptions, true> = { leaseMs: true, signal: true, operation: true };
 
 type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
 /** How a leader has ended: by itself, because it had lost or released the lock, or with an error. */
 type End = 'complete' | 'stopped' | { readonly error: unknown };
 
-/** Competes to be the leader again and again, until a `body` ends that was not told to stop. See `LockManager.lead`. */
-export async function lead(
+/** Competes to be the leader again and again, until a `body` ends that was not told to stop. See `LockManager.runAsLeader`. */
+export async function runAsLeader(
   locks: { run<T>(key: string, options: RunOptions, body: Body<T>): Promise<T> },
   runtime: Runtime,
   key: string,
   body: Body<unknown>,
-  options: LeadOptions,
+  options: LeaderOptions,
 ): Promise<void> {
   checkNames(options, LEAD_OPTIONS);
   const stop = new AbortController();
@@ -45,7 +45,7 @@ export async function lead(
       } catch (error) {
         if (stop.signal.aborted) return;
         // A LockLostError: the lock was lost before the body began. The errors of the body are in `end`.
-        if (![LockBackendError, LockUnavailableError, LockLostError].some((kind) => error instanceof kind)) throw error;
+        if (![LockBackendError, LockNotAcquiredError, LockLostError].some((kind) => error instanceof kind)) throw error;
       }
       if (typeof end === 'object') throw end.error;
       if (end === 'complete' || stop.signal.aborted) return;

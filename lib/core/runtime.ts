@@ -46,6 +46,6 @@ export interface Runtime {
 /** A lost lock, with what the process measured when it noticed the loss. */
 export interface Loss extends LossFacts {
   readonly key: string;
-  readonly site: string | undefined;
+  readonly operation: string | undefined;
   readonly reason: LossReason;
 }

@@ -8,7 +8,7 @@ import type { Timer } from './utils/timer-heap.js';
 interface Request {
   readonly maxHolders: number;
   readonly waitMs: number;
-  readonly site: string | undefined;
+  readonly operation: string | undefined;
   readonly hasBody: boolean;
 }
 

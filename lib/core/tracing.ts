@@ -7,8 +7,8 @@ import type { Lock } from './lock.interface.js';
  */
 export interface LockTrace extends EventOrigin {
   readonly keys: readonly string[];
-  /** `site` of the caller, such as `'Orders.ship'`. */
-  readonly site: string | undefined;
+  /** `operation` of the caller, such as `'Orders.ship'`. */
+  readonly operation: string | undefined;
   /** For `hold`: the lock, which was the result of `acquire`. */
   readonly lock?: Lock;
   /** For `acquire` the Lock, for `hold` what the body returned. */

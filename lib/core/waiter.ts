@@ -29,12 +29,12 @@ export class Caller<T> {
 
   /**
    * Calls `aborted` when the signal of the caller aborts, at once if it has. Calls `timeUp` when `waitMs` is over, and from
-   * then on every `STEP_MS` until the caller is settled. `isOver`: `answerWithinMs` is over, too. If the event loop was
+   * then on every `STEP_MS` until the caller is settled. `isOver`: `backendTimeoutMs` is over, too. If the event loop was
    * blocked, answers may wait to be read. So a pause counts as one step, however long it was.
    */
   limitWait(aborted: (reason: unknown) => void, timeUp: (isOver: boolean) => void): void {
     const { clock, timers } = this.runtime;
-    const { waitMs, answerWithinMs, signal } = this.request;
+    const { waitMs, backendTimeoutMs, signal } = this.request;
     if (this.isSettled || this.isLimited) return;
     this.isLimited = true;
     if (signal !== undefined) this.stopListening = whenAborted(signal, aborted);
@@ -47,7 +47,7 @@ export class Caller<T> {
         if (!this.isSettled) wait(clock.now() + STEP_MS, leftMs - STEP_MS, wasTold || isDue);
       });
     };
-    wait(this.joinedAt + waitMs, answerWithinMs);
+    wait(this.joinedAt + waitMs, backendTimeoutMs);
   }
 
   resolve(value: T): void {

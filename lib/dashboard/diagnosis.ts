@@ -117,7 +117,7 @@ function lostData({ backend, processes }: Situation): readonly Finding[] {
 
 /** The process ran, and yet the backend no longer had the claim. */
 function isForgotten({ reason, lateMs }: ProcessReport['losses'][number]): boolean {
-  return reason === 'claim-gone' && lateMs < 1_000;
+  return reason === 'not-found' && lateMs < 1_000;
 }
 
 /** A caller that waits while it holds other keys. */
@@ -139,9 +139,9 @@ function deadlocks({ processes }: Situation): readonly Finding[] {
   return links.flatMap((link) => {
     const circle = circleFrom([link], links, new Set());
     if (circle === undefined) return [];
-    const parts = circle.map(({ key, process, site }, index) => {
+    const parts = circle.map(({ key, process, operation }, index) => {
       const held = circle.at(index - 1)!.key;
-      return `${callerAt(site, process.owner, processes)} holds ${shown(held)} and waits for ${shown(key)}`;
+      return `${callerAt(operation, process.owner, processes)} holds ${shown(held)} and waits for ${shown(key)}`;
     });
     const keys = circle.map(({ key }) => key);
     const all = keys.toSorted().map((key) => `'${shown(key)}'`);
@@ -237,7 +237,7 @@ function hangingHolders({ processes, queues }: Situation): readonly Finding[] {
       const known = holderOf(key, owner, processes);
       const forMs = Math.max(heldMs, known?.forMs ?? 0);
       if (forMs < HANGING_MS) return [];
-      const holder = callerAt(known?.site ?? owner?.site, owner, processes);
+      const holder = callerAt(known?.operation ?? owner?.operation, owner, processes);
       const callers = lengthOf(key, { processes, queues: [queue] });
       const wait = `while ${count(callers, 'caller')} ${callers === 1 ? 'waits' : 'wait'}`;
       if (known?.hasBody === false) {
@@ -324,11 +324,11 @@ export function lengthOf(key: string, { processes, queues }: Pick<Situation, 'pr
 function unfinishedRuns({ processes, runs }: Situation): readonly Finding[] {
   return [...new Set(runs.map(({ job }) => job))].flatMap((job) => {
     const own = runs.filter((run) => run.job === job);
-    const latestDone = own.find(({ outcome }) => outcome === 'done');
+    const latestDone = own.find(({ outcome }) => outcome === 'completed');
     const run = own.find(({ begunAt = 0, number, outcome, ranMs = 0, tick }) => {
       const isRepeated = own.some((other) => other.tick === tick && other.number > number);
       const isOutdated = latestDone !== undefined && latestDone.tick > tick && Date.now() - begunAt - ranMs > RECENT_MS;
-      return !['running', 'done', 'skipped'].includes(outcome) && !isRepeated && !isOutdated;
+      return !['running', 'completed', 'skipped'].includes(outcome) && !isRepeated && !isOutdated;
     });
     if (run === undefined || run.outcome === 'running') return [];
     const replica = run.owner && nameOf(run.owner, processes);
@@ -376,8 +376,12 @@ export function nameOf({ application, host, pid }: LockOwner, processes: readonl
   return isAlone ? host : `${host} (pid ${pid})`;
 }
 
-function callerAt(site: string | undefined, owner: LockOwner | undefined, processes: readonly SeenProcess[]): string {
-  const name = site === undefined ? 'A caller' : `\`${site}\``;
+function callerAt(
+  operation: string | undefined,
+  owner: LockOwner | undefined,
+  processes: readonly SeenProcess[],
+): string {
+  const name = operation === undefined ? 'A caller' : `\`${operation}\``;
   return owner === undefined ? name : `${name} on ${nameOf(owner, processes)}`;
 }
 

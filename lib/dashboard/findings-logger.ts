@@ -58,6 +58,6 @@ export function logFindings(survey: Survey): void {
 
 /** Returns whether a caller has waited for long in vain, or has lost its lock although no person has taken it. */
 function isTrouble(event: LockEvent): boolean {
-  if (event.type === 'timed-out') return event.waitedMs >= LONG_WAIT_MS;
-  return event.type === 'lost' && (event.reason === 'lease-ended' || event.reason === 'claim-gone');
+  if (event.type === 'acquire-failed') return event.waitedMs >= LONG_WAIT_MS;
+  return event.type === 'lost' && (event.reason === 'lease-expired' || event.reason === 'not-found');
 }

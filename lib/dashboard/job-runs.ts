@@ -43,7 +43,7 @@ export async function readRuns(
   before: readonly SeenRun[],
 ): Promise<SeenRun[]> {
   const ended = new Map(
-    before.filter(({ outcome }) => outcome !== 'running' && outcome !== 'died').map((run) => [keyOfRun(run), run]),
+    before.filter(({ outcome }) => outcome !== 'running' && outcome !== 'crashed').map((run) => [keyOfRun(run), run]),
   );
   const jobs = new Map<string, { readonly runs: Map<string, RunName>; notable: number }>();
   for (const { note, ...run } of keys.toReversed().flatMap((key) => runOfKey(key) ?? [])) {
@@ -69,7 +69,7 @@ async function readRun(runtime: Runtime, run: RunName): Promise<SeenRun | []> {
   const forMs = begun?.since && Math.max(0, Date.now() - begun.since);
   // No replica may be left that could report the death.
   const isDead = ageMs === undefined && forMs !== undefined && forMs > SILENT_MS;
-  const { outcome, ranMs } = ending ?? (isDead ? { outcome: 'died' } : { outcome: 'running', ranMs: forMs });
+  const { outcome, ranMs } = ending ?? (isDead ? { outcome: 'crashed' } : { outcome: 'running', ranMs: forMs });
   // A replica takes the key of a missed tick only to report it.
   return { ...run, outcome, ranMs, owner: outcome === 'missed' ? undefined : begun?.owner, begunAt: begun?.since };
 }

@@ -1,12 +1,12 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { QueueReport } from '../core/inspection.js';
+import type { LockInfo } from '../core/inspection.js';
 import { type LockManager, runtimeOf } from '../core/lock-manager.js';
 import { readReport } from '../diagnostics/process-report.js';
 import { diagnose, type Finding, isHere, type SeenProcess, type Situation } from './diagnosis.js';
 import { readRuns, type SeenRun, splitKeys } from './job-runs.js';
 
 /** A queue as the survey saw it last. */
-export interface KnownQueue extends QueueReport {
+export interface KnownQueue extends LockInfo {
   /** Since when its first holder has been seen in front. By the monotonic clock, in milliseconds. */
   readonly heldSince: number;
   readonly readAt: number;
@@ -135,9 +135,9 @@ export class Survey {
   }
 
   private async readAll(): Promise<void> {
-    const stored = (await this.locks.backend.reports?.()) ?? [];
+    const stored = (await this.locks.backend.readReports?.()) ?? [];
     this.answeredAt = performance.now();
-    const processes = stored.flatMap(({ report, ageMs, place }) => {
+    const processes = stored.flatMap(({ report, ageMs, namespace: place }) => {
       const read = readReport(report);
       return read === undefined ? [] : [{ ...read, ageMs, place }];
     });
@@ -204,7 +204,7 @@ export class Survey {
 }
 
 /** Returns since when a claim is known to hold the key. One that may have waited before has held it since now. */
-function heldSince({ holders: [holder], waiters }: QueueReport, before: KnownQueue | undefined, now: number): number {
+function heldSince({ holders: [holder], waiters }: LockInfo, before: KnownQueue | undefined, now: number): number {
   if (holder === undefined) return now;
   if (before?.holders[0]?.claim === holder.claim) return before.heldSince;
   const isFirst = before === undefined && waiters.length === 0 && holder.since !== undefined;

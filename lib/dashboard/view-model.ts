@@ -1,4 +1,4 @@
-import type { ClaimReport } from '../core/inspection.js';
+import type { ClaimInfo } from '../core/inspection.js';
 import { holderOf, isLed, lengthOf, nameOf } from './diagnosis.js';
 import { timeOf } from './job-runs.js';
 import type { Survey } from './lock-scanner.js';
@@ -117,16 +117,17 @@ function isHangingIn({ findings }: Survey, key: string): boolean {
 }
 
 /** Returns who is behind a claim, and for how long it has held the key or waited for it. */
-function callerOf({ queues, situation: { processes } }: Survey, key: string, claim: ClaimReport): object {
+function callerOf({ queues, situation: { processes } }: Survey, key: string, claim: ClaimInfo): object {
   const { owner, since } = claim;
   const { heldSince, holders, waiters } = queues.get(key)!;
   const process = owner && nameOf(owner, processes);
-  if (claim !== holders[0]) return { process, site: owner?.site, forMs: since && Math.max(0, Date.now() - since) };
+  if (claim !== holders[0])
+    return { process, operation: owner?.operation, forMs: since && Math.max(0, Date.now() - since) };
   // A claim names the first caller of its process. A report knows the present one.
   const reported = holderOf(key, owner, processes);
   return {
     process,
-    site: reported?.site ?? owner?.site,
+    operation: reported?.operation ?? owner?.operation,
     forMs: reported?.forMs ?? Math.round(performance.now() - heldSince),
     isLeader: reported?.isPatient === true && (waiters.length === 0 || isLed(key, processes)),
   };

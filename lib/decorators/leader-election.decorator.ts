@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Logger, type Type } from '@nestjs/common';
 import type { LockManager } from '../core/lock-manager.js';
 import type { Lock } from '../core/lock.interface.js';
-import type { LeadOptions } from '../core/run-as-leader.js';
+import type { LeaderOptions } from '../core/run-as-leader.js';
 import { whenAborted } from '../core/utils/abort.js';
 import { checkNames } from '../core/utils/validate-options.js';
 import { quote } from '../errors/messages.js';
@@ -53,17 +53,17 @@ export function LeaderElection(
     onStart(prototype as object, service, name, (instance, locks) => {
       const problem = problemOf(name, () => checkNames(options, OPTIONS)) ?? readTerms(name, key, options).problem;
       if (problem !== undefined) throw problem;
-      void compete(locks, key, instance as Leader, { site: name, ...terms });
+      void compete(locks, key, instance as Leader, { operation: name, ...terms });
     });
   };
 }
 
 /** Leads whenever it can, until the application shuts down. */
-async function compete(locks: LockManager, key: string, leader: Leader, options: LeadOptions): Promise<void> {
+async function compete(locks: LockManager, key: string, leader: Leader, options: LeaderOptions): Promise<void> {
   const logger = new Logger(leader.constructor.name);
   for (let isOver = false; !isOver;) {
     try {
-      await locks.lead(key, (lock) => serve(leader, lock, logger), options);
+      await locks.runAsLeader(key, (lock) => serve(leader, lock, logger), options);
       isOver = true;
     } catch (error) {
       logger.error(error);

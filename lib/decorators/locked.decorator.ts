@@ -6,7 +6,7 @@ import { imitate, type Method } from '../invocation/wrap-method.util.js';
 import { Client } from '../invocation/client-disconnect.js';
 import type { LockedOptions, LockSignal } from '../invocation/locked-options.interface.js';
 import { type LockTerms, readTerms } from '../invocation/resolve-invocation.js';
-import type { Busy, OnBusy } from '../invocation/locked-options.interface.js';
+import type { LockBusyContext, OnBusy } from '../invocation/locked-options.interface.js';
 import type {
   ChosenOf,
   Literal,
@@ -41,7 +41,7 @@ import { injectLockService } from '../invocation/lock-service-injection.util.js'
  * @param options such as `waitMs`: how long a call waits for the lock, in milliseconds (default: `waitMs` of
  * LockModule, 20 000), and `onBusy`: what happens after that (default: `'throw'`).
  *
- * @throws LockUnavailableError from the method, if other callers held the lock for `waitMs`. The method did not run.
+ * @throws LockNotAcquiredError from the method, if other callers held the lock for `waitMs`. The method did not run.
  * @throws LockBackendError from the method, if the server with the locks did not answer or the application is shutting
  * down. The method did not run.
  * @throws LockLostError from the method, if the lock was lost while it ran, for example because the process was paused
@@ -56,7 +56,7 @@ export function Locked<
   Signal extends LockSignal = AbortSignal,
 >(
   key: Key,
-  options?: LockedOptions<Policy | ((busy: Busy) => Answer), Signal>,
+  options?: LockedOptions<Policy | ((busy: LockBusyContext) => Answer), Signal>,
 ): LockedDecorator<Key, ChosenOf<Policy, Answer>, Signal>;
 /**
  * Runs a method under a lock, as `@Locked(key, options)` does, and infers the types of the arguments from the method:
@@ -65,30 +65,30 @@ export function Locked<
 export function Locked<Method extends LockableMethod>(
   key: LockKey<Parameters<Method>>,
   options?: LockedOptions<OnBusyOf<Method>, LockSignal<Parameters<Method>>>,
-): LockedDecorator<(...args: Parameters<Method>) => string, (busy: Busy) => ResultOf<Method>>;
+): LockedDecorator<(...args: Parameters<Method>) => string, (busy: LockBusyContext) => ResultOf<Method>>;
 export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> = {}): unknown {
   return (target: object, name: string | symbol, descriptor?: PropertyDescriptor): PropertyDescriptor => {
-    const site = siteOf(target, name);
-    const method = methodOf(site, target, descriptor);
-    const hold = holdOf(site, method, Reflect.getMetadata('design:returntype', target, name));
-    const read = readTerms(site, key, options);
+    const operation = operationOf(target, name);
+    const method = methodOf(operation, target, descriptor);
+    const hold = holdOf(operation, method, Reflect.getMetadata('design:returntype', target, name));
+    const read = readTerms(operation, key, options);
     const { service } = read;
-    const locksOf = injectLockService(target, service, site);
+    const locksOf = injectLockService(target, service, operation);
     let terms: LockTerms | undefined;
 
     const wrapper: Method = function (...args) {
       const client = args.at(-1) instanceof Client ? (args.pop() as Client) : undefined;
       // Not sooner, because `@OnEvent` may stand above.
       terms ??= isEventListener(wrapper) ? afterCaller(read) : read;
-      return hold({ terms, site, instance: this, locksOf, args, client }, () => method.apply(this, args));
+      return hold({ terms, operation, instance: this, locksOf, args, client }, () => method.apply(this, args));
     };
     imitate(wrapper, method);
     const transaction = read.options.transaction === true;
     const problem =
       transaction && hold !== heldPromise
-        ? new LockConfigError(`${site}: with transaction: true, the method must return a promise`)
+        ? new LockConfigError(`${operation}: with transaction: true, the method must return a promise`)
         : read.problem;
-    const declaration = { name, site, method: wrapper, below: method, service, transaction, problem };
+    const declaration = { name, operation, method: wrapper, below: method, service, transaction, problem };
     declareLocked(target, declaration, { key, options, service });
     // Changes the descriptor itself, because `applyDecorators` ignores a returned one.
     return Object.assign(descriptor!, { value: wrapper });
@@ -106,15 +106,15 @@ function afterCaller(terms: LockTerms): LockTerms {
 }
 
 /** Returns class and method. In a standard decorator, `name` is an object with the name. */
-function siteOf(target: object, name: string | symbol | { readonly name?: string }): string {
+function operationOf(target: object, name: string | symbol | { readonly name?: string }): string {
   const type = typeof target === 'function' ? target : target.constructor;
   return `${type.name}.${String((name as { readonly name?: string }).name ?? name)}`;
 }
 
-function methodOf(site: string, target: object, descriptor: PropertyDescriptor | undefined): Method {
+function methodOf(operation: string, target: object, descriptor: PropertyDescriptor | undefined): Method {
   if (typeof target !== 'function' && typeof descriptor?.value === 'function') return descriptor.value as Method;
   throw new LockConfigError(
-    `${site}: @Locked works only on methods of instances, and with experimentalDecorators in tsconfig.json, as Nest needs ` +
+    `${operation}: @Locked works only on methods of instances, and with experimentalDecorators in tsconfig.json, as Nest needs ` +
       'it. For other code, call LockService.run.',
   );
 }

@@ -1,6 +1,6 @@
 import type { Observable } from 'rxjs';
-import type { Keys } from '../core/lock-options.interface.js';
-import type { Busy } from '../invocation/locked-options.interface.js';
+import type { LockKeys } from '../core/lock-options.interface.js';
+import type { LockBusyContext } from '../invocation/locked-options.interface.js';
 
 /** The allowed results of a locked method. Others are refused, because the call may have to wait for the lock. */
 export type Pending<Result = unknown> = PromiseLike<Result> | Observable<Result> | AsyncIterable<Result>;
@@ -18,7 +18,7 @@ export type ResultOf<Method> = Method extends (...args: never[]) => infer Return
  * The key of a lock: a string, a list of strings that are locked together, or a function of the method's arguments that
  * returns one of these. In a `function`, `this` is the instance.
  */
-export type LockKey<Args extends readonly unknown[] = never[]> = Keys | ((this: never, ...args: Args) => Keys);
+export type LockKey<Args extends readonly unknown[] = never[]> = LockKeys | ((this: never, ...args: Args) => LockKeys);
 
 /** Any value. With this constraint, the compiler infers `'busy'` for `() => 'busy'`, and not `string`. */
 export type Literal = string | number | bigint | boolean | {} | null | undefined | void;
@@ -33,7 +33,7 @@ export type ChosenOf<Policy, Answer> = [Literal] extends [Answer]
   ? 'throw'
   : [NoAnswer, Answer] extends [Answer, NoAnswer]
     ? Policy
-    : ('throw' extends Policy ? 'throw' : 'skip') | ((busy: Busy) => Answer);
+    : ('throw' extends Policy ? 'throw' : 'skip') | ((busy: LockBusyContext) => Answer);
 
 /** The values of `onBusy` that fit a method. */
 export type OnBusyOf<Method> = 'throw' | SkipOf<Method> | AnswerOf<Method>;
@@ -51,7 +51,7 @@ type SkipOf<Method> = Method extends (...args: never[]) => AsyncIterable<unknown
  */
 type Returns<Value> = () => Value;
 
-type AnswerOf<Method> = (busy: Busy) => ResultOf<Method> | PromiseLike<ResultOf<Method>> | StreamOf<Method>;
+type AnswerOf<Method> = (busy: LockBusyContext) => ResultOf<Method> | PromiseLike<ResultOf<Method>> | StreamOf<Method>;
 
 /** What `onBusy` may also return if the method returns an Observable or an async iterable. */
 type StreamOf<Method> = Method extends (...args: never[]) => Observable<infer Result>

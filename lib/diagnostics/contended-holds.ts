@@ -6,7 +6,7 @@ const own = readOwner(ownerOf()(undefined))!;
 
 /** A key that a caller of this process holds while others wait for it. */
 export interface ContendedHold {
-  readonly site: string | undefined;
+  readonly operation: string | undefined;
   readonly forMs: number;
 }
 
@@ -15,8 +15,8 @@ export interface ContendedHold {
  * that want to lead next expect to wait.
  */
 export async function contendedHolds(backend: LockBackend): Promise<readonly ContendedHold[]> {
-  const stored = (await backend.reports?.()) ?? [];
-  const reports = stored.flatMap(({ ageMs, place, report }) => {
+  const stored = (await backend.readReports?.()) ?? [];
+  const reports = stored.flatMap(({ ageMs, namespace: place, report }) => {
     const read = place === undefined ? readReport(report) : undefined;
     return read === undefined ? [] : [{ ...read, ageMs }];
   });
@@ -24,6 +24,8 @@ export async function contendedHolds(backend: LockBackend): Promise<readonly Con
   const wanted = new Set(waiting.map(({ key }) => key));
   return reports.flatMap(({ ageMs, holding, owner }) => {
     if (owner.pid !== own.pid || owner.host !== own.host) return [];
-    return holding.filter(({ key }) => wanted.has(key)).map(({ forMs, site }) => ({ site, forMs: forMs + ageMs }));
+    return holding
+      .filter(({ key }) => wanted.has(key))
+      .map(({ forMs, operation }) => ({ operation, forMs: forMs + ageMs }));
   });
 }

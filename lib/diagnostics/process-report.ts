@@ -38,7 +38,7 @@ export interface ProcessReport {
 
 export interface WaitingCaller {
   readonly key: string;
-  readonly site?: string | undefined;
+  readonly operation?: string | undefined;
   readonly forMs: number;
   /** How many callers of the process wait for the key. */
   readonly callers: number;
@@ -50,7 +50,7 @@ export interface WaitingCaller {
 
 export interface HoldingCaller {
   readonly key: string;
-  readonly site?: string | undefined;
+  readonly operation?: string | undefined;
   readonly forMs: number;
   /** Whether the lock ends with a method or a function. Otherwise the code has to release it. */
   readonly hasBody: boolean;

@@ -94,7 +94,7 @@ export class Reporter {
     const pausedMs = now - this.lookedAt - LOOK_MS;
     this.lookedAt = now;
     this.looksLeft -= 1;
-    if (pausedMs >= PAUSE_MS || lost.some((loss) => loss.reason === 'lease-ended' && wasPaused(loss))) {
+    if (pausedMs >= PAUSE_MS || lost.some((loss) => loss.reason === 'lease-expired' && wasPaused(loss))) {
       this.pauses.push({ endedAt: now, ms: pausedMs });
       this.looksLeft = 0;
     }
@@ -105,7 +105,7 @@ export class Reporter {
   private write(now: number): void {
     const { owner, queues, runtime } = this.subject;
     this.looksLeft = LOOKS_PER_REPORT;
-    if (owner === undefined || runtime.backend.publish === undefined) return;
+    if (owner === undefined || runtime.backend.writeReport === undefined) return;
     const report = this.report(now, owner);
     const { losses, pauses } = report;
     const isActive = queues.size > 0 || runtime.answers !== this.answers;
@@ -120,7 +120,7 @@ export class Reporter {
     const sentAt = clock.now();
     const call = async (): Promise<void> => {
       try {
-        await backend.publish?.(id, report);
+        await backend.writeReport?.(id, report);
         if (report === undefined) this.id = undefined;
         const { latencyMs = 0 } = this;
         this.latenciesMs = [...this.latenciesMs.slice(-1), clock.now() - sentAt];
@@ -149,7 +149,7 @@ export class Reporter {
       owner,
       ...this.callers(now),
       losses: recent.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
-      lossCount: recent.filter(({ reason }) => reason === 'lease-ended' || reason === 'claim-gone').length,
+      lossCount: recent.filter(({ reason }) => reason === 'lease-expired' || reason === 'not-found').length,
       pauses: { count: this.pauses.length, longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))) },
       latencyMs: this.latencyMs,
       renewedMs: renewedAt && Math.round(now - renewedAt),
@@ -166,10 +166,10 @@ export class Reporter {
       else if (others.length === MAX_ENTRIES) continue;
       const lock = queue.holders.claims.first?.locks.first;
       if (lock === undefined || lock.isReleased) continue;
-      const { site, hasBody, waitMs } = lock.request;
+      const { operation, hasBody, waitMs } = lock.request;
       const forMs = Math.round(now - lock.acquiredAt);
       const list = queue.size > 0 ? contended : others;
-      list.push({ key: queue.key, site, forMs, hasBody, isPatient: waitMs === Infinity });
+      list.push({ key: queue.key, operation, forMs, hasBody, isPatient: waitMs === Infinity });
     }
     const urgency = ({ holds, isPatient }: WaitingCaller): number => (holds.length > 0 ? 2 : Number(!isPatient));
     return {
@@ -184,22 +184,22 @@ export class Reporter {
     return callers.flatMap(({ callChain, joinedAt, request }, rank) => {
       const holds = callChain === undefined ? [] : keysOf(callChain, this.subject.runtime.backend);
       if (rank > 0 && holds.length === 0) return [];
-      const { onLost, site, waitMs } = request;
+      const { onLost, operation, waitMs } = request;
       const forMs = Math.round(now - joinedAt);
-      // As `lead` waits. Other callers may wait without a limit, too, and still suffer.
+      // As `runAsLeader` waits. Other callers may wait without a limit, too, and still suffer.
       const isPatient = waitMs === Infinity && onLost === 'ignore';
-      return [{ key: queue.key, site, forMs, callers: queue.size, holds, isPatient }];
+      return [{ key: queue.key, operation, forMs, callers: queue.size, holds, isPatient }];
     });
   }
 }
 
 /** Returns a line for the log, with the cause. After a pause, a process may lose thousands of locks at once. */
 function textOf([first, ...others]: readonly Loss[]): string {
-  const { key, reason, site } = first!;
-  const problem = reason === 'lease-ended' ? whyLeaseEnded(first!) : undefined;
+  const { key, reason, operation } = first!;
+  const problem = reason === 'lease-expired' ? whyLeaseEnded(first!) : undefined;
   const { message } = new LockLostError(key, reason, problem);
   const more = others.length === 0 ? '' : ` Other locks that were lost at the same time: ${others.length}.`;
-  return `${site === undefined ? '' : `${site}: `}${message}${more}`;
+  return `${operation === undefined ? '' : `${operation}: `}${message}${more}`;
 }
 
 /** Returns the keys that a call chain keeps locked for others. A key with a limit may have room for them. */

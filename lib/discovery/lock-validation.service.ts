@@ -63,8 +63,8 @@ export class LockStartupCheck implements OnModuleInit, OnModuleDestroy {
   private transactionWarnings(imported: readonly ImportedLockModule[]): string[] {
     const unchecked = this.inTransactions.filter(({ service }) => !hasTransactions(imported, service));
     return unchecked.map(
-      ({ site }) =>
-        `${site}: a decorator above the lock decorator seems to open a transaction. Then the lock is released before the commit, ` +
+      ({ operation }) =>
+        `${operation}: a decorator above the lock decorator seems to open a transaction. Then the lock is released before the commit, ` +
         'and updates can be lost. Put the lock decorator above it.',
     );
   }
@@ -91,9 +91,9 @@ function* moduleProblems(imported: readonly ImportedLockModule[]): Iterable<stri
     if (others.some(({ options }) => backend === undefined || options.backend !== backend))
       yield `LockModule '${name}' is imported twice with different backends, so their locks do not exclude each other. Import it once in the root module, or give the second one another name.`;
   }
-  const answers = new Set(imported.flatMap(({ options }) => options.answerError ?? []));
+  const answers = new Set(imported.flatMap(({ options }) => options.errorResponseFactory ?? []));
   if (answers.size > 1)
-    yield 'Several LockModules set answerError. Set it in one of them, because it applies to the whole application.';
+    yield 'Several LockModules set errorResponseFactory. Set it in one of them, because it applies to the whole application.';
 }
 
 /** Returns why the calls of a method would fail. */
@@ -106,11 +106,11 @@ function methodProblem(
   if (overriddenIn !== undefined) return undefined;
   const hasService =
     instance === undefined ? imported.some(({ name }) => name === service) : hasLockService(instance, service);
-  const site = `${locked.site} in ${module}`;
-  if (!hasService) return withoutService(site, service);
+  const operation = `${locked.operation} in ${module}`;
+  if (!hasService) return withoutService(operation, service);
   if (!transaction || hasTransactions(imported, service)) return undefined;
   return (
-    `${site} has transaction: true, but its LockModule has no option transactions. Add new FencedTransactions({ … }) ` +
+    `${operation} has transaction: true, but its LockModule has no option transactions. Add new FencedTransactions({ … }) ` +
     'of nestjs-locked/transactions.'
   );
 }
@@ -120,7 +120,7 @@ function overrideWarning({ locked, overriddenIn }: LockedMethod): string[] {
   if (overriddenIn === undefined || !Object.hasOwn(overriddenIn, 'constructor')) return [];
   if (declarationsOf(overriddenIn).some(({ name }) => name === locked.name)) return [];
   return [
-    `${overriddenIn.constructor.name}.${String(locked.name)} overrides ${locked.site}, but does not repeat its lock decorator. ` +
+    `${overriddenIn.constructor.name}.${String(locked.name)} overrides ${locked.operation}, but does not repeat its lock decorator. ` +
       'It runs without the lock, except where it calls super. Repeat the decorator, or rename the method.',
   ];
 }

@@ -17,7 +17,7 @@ export class ScheduleVersionCheck implements OnApplicationBootstrap {
       if (!locked.needsTicks || instance === undefined) continue;
       if (!hasOutdatedJob(Reflect.get(instance, locked.name) as object, this.modules)) continue;
       throw new LockConfigError(
-        `${locked.site}: @OnOneInstance cannot read the cron jobs of @nestjs/schedule 3 or older. Update @nestjs/schedule ` +
+        `${locked.operation}: @OnOneInstance cannot read the cron jobs of @nestjs/schedule 3 or older. Update @nestjs/schedule ` +
           'to 4 or later.',
       );
     }

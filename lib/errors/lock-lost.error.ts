@@ -8,12 +8,12 @@ export function isForced(error: unknown): boolean {
 
 /** Why a lock was lost, and how the message says it. */
 export const LOSSES = {
-  'lease-ended':
+  'lease-expired':
     'the lease expired before it was renewed. Check for a blocked event loop or a slow backend, or increase leaseMs.',
-  'claim-gone': 'the backend no longer knows it. It expired there, or the backend lost data.',
+  'not-found': 'the backend no longer knows it. It expired there, or the backend lost data.',
   forced: 'it was taken away with forceRelease.',
   'max-hold': 'it was held for maxHoldMs.',
-  'clock-suspect':
+  'clock-jump':
     'the system clock jumped, for example because the machine slept, and no renewal has confirmed the lock yet.',
   fenced: 'a later holder has already used the database, so the transaction was rolled back.',
   closed: 'the application shut down, or its lock manager was closed.',

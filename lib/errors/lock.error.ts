@@ -1,6 +1,6 @@
 const BRAND = Symbol.for('nestjs-locked:LockError');
 
-export type LockErrorCode = 'LOCK_UNAVAILABLE' | 'LOCK_LOST' | 'LOCK_BACKEND' | 'LOCK_REENTRANCY' | 'LOCK_CONFIG';
+export type LockErrorCode = 'LOCK_NOT_ACQUIRED' | 'LOCK_LOST' | 'LOCK_BACKEND' | 'LOCK_REENTRANCY' | 'LOCK_CONFIG';
 
 /**
  * Base class of all errors of this package. Contention, loss and "not known" have a class each, because each needs

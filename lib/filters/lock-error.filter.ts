@@ -3,9 +3,9 @@ import { BaseExceptionFilter, ModulesContainer } from '@nestjs/core';
 import { type Observable, throwError } from 'rxjs';
 import { importedLockModules } from '../discovery/lock-modules.util.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import type { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { isAfterWork, isLockError, type LockError, type LockErrorCode } from '../errors/lock.error.js';
-import type { LockErrorAnswer } from './lock-error-response.interface.js';
+import type { LockErrorResponse } from './lock-error-response.interface.js';
 
 /** For `@Catch`, which uses `instanceof`. That is false for the errors of another copy of this package. */
 class AnyLockError {
@@ -19,17 +19,17 @@ class AnyLockError {
  *
  * | error | HTTP status | Retry-After |
  * | --- | --- | --- |
- * | LockUnavailableError: other callers held the lock | 423 | the time that the request waited, at least 1 second |
+ * | LockNotAcquiredError: other callers held the lock | 423 | the time that the request waited, at least 1 second |
  * | LockBackendError: the server with the locks failed, or the application closes | 503 | 1 second |
  * | LockBackendError of a lock that a locked method needed: the work may have been done in part | 500 | |
  * | LockLostError: the work may have been done | 500 | |
  * | LockReentrancyError, LockConfigError: a mistake in the code | 500 | |
  *
- * The option `answerError` of LockModule changes these responses. They are sent over HTTP, RPC, WebSockets and GraphQL.
+ * The option `errorResponseFactory` of LockModule changes these responses. They are sent over HTTP, RPC, WebSockets and GraphQL.
  * Callers over other transports get the error itself. `docs/responses.md` has the format of each, and says where Nest needs
  * `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
  *
- * LockBackendError is logged as a warning. So is LockUnavailableError for RPC, because the sender of an event gets no
+ * LockBackendError is logged as a warning. So is LockNotAcquiredError for RPC, because the sender of an event gets no
  * response. All other lock errors are logged as errors.
  */
 @Catch(AnyLockError)
@@ -70,9 +70,9 @@ export class LockErrorFilter extends BaseExceptionFilter {
     if (adapter?.isHeadersSent(response) === false) adapter.setHeader(response, 'Retry-After', String(seconds));
   }
 
-  private answerTo(error: LockError): LockErrorAnswer {
+  private answerTo(error: LockError): LockErrorResponse {
     const usual = usualAnswer(error);
-    const [own] = importedLockModules(this.modules).flatMap(({ options }) => options.answerError ?? []);
+    const [own] = importedLockModules(this.modules).flatMap(({ options }) => options.errorResponseFactory ?? []);
     try {
       const answer = own?.(error, usual);
       return answer === undefined ? usual : checkedAnswer(answer);
@@ -86,7 +86,7 @@ export class LockErrorFilter extends BaseExceptionFilter {
   private logUnlessExpected(error: LockError, type: string): void {
     // Without a stack trace, because a backend that is down fails every request in the same way.
     if (error.code === 'LOCK_BACKEND') this.log.warn(error.message);
-    else if (error.code !== 'LOCK_UNAVAILABLE') this.log.error(error);
+    else if (error.code !== 'LOCK_NOT_ACQUIRED') this.log.error(error);
     // It may be an event, whose sender gets no response. The filter cannot tell events from messages.
     else if (type === 'rpc') this.log.warn(error.message);
   }
@@ -97,8 +97,8 @@ const LOCKED = 423;
 
 const INTERNAL = { status: HttpStatus.INTERNAL_SERVER_ERROR, message: 'Internal server error' };
 
-const ANSWERS: Record<LockErrorCode, Pick<LockErrorAnswer, 'status' | 'message'>> = {
-  LOCK_UNAVAILABLE: {
+const ANSWERS: Record<LockErrorCode, Pick<LockErrorResponse, 'status' | 'message'>> = {
+  LOCK_NOT_ACQUIRED: {
     status: LOCKED,
     message: 'This resource is locked by another request. Try again later.',
   },
@@ -115,22 +115,22 @@ const ANSWERS: Record<LockErrorCode, Pick<LockErrorAnswer, 'status' | 'message'>
   LOCK_CONFIG: INTERNAL,
 };
 
-/** Returns the response that is sent without `answerError`. */
-function usualAnswer(error: LockError): LockErrorAnswer {
+/** Returns the response that is sent without `errorResponseFactory`. */
+function usualAnswer(error: LockError): LockErrorResponse {
   const { code } = error;
   if (code === 'LOCK_BACKEND' && isAfterWork(error)) return { ...ANSWERS.LOCK_LOST, code };
   // An error of another version of this package may have another code.
   const answer = { ...(ANSWERS[code] ?? INTERNAL), code };
   if (code === 'LOCK_BACKEND') return { ...answer, retryAfterSeconds: 1 };
-  if (code !== 'LOCK_UNAVAILABLE') return answer;
+  if (code !== 'LOCK_NOT_ACQUIRED') return answer;
   // As long as the request waited in vain.
-  const { waitedMs } = error as LockUnavailableError;
+  const { waitedMs } = error as LockNotAcquiredError;
   return { ...answer, retryAfterSeconds: Math.max(1, Math.ceil(waitedMs / 1000)) };
 }
 
-/** Checks the result of `answerError`. @throws if it cannot be sent. */
-function checkedAnswer(own: unknown): LockErrorAnswer {
-  const { status, code, message, retryAfterSeconds = 0, details = {} } = (own ?? {}) as LockErrorAnswer;
+/** Checks the result of `errorResponseFactory`. @throws if it cannot be sent. */
+function checkedAnswer(own: unknown): LockErrorResponse {
+  const { status, code, message, retryAfterSeconds = 0, details = {} } = (own ?? {}) as LockErrorResponse;
   const sendable =
     Number.isInteger(status) &&
     status >= 400 &&
@@ -141,9 +141,9 @@ function checkedAnswer(own: unknown): LockErrorAnswer {
     retryAfterSeconds >= 0 &&
     // Throws for a value such as a bigint.
     JSON.stringify(details) !== undefined;
-  if (sendable) return own as LockErrorAnswer;
+  if (sendable) return own as LockErrorResponse;
   throw new LockConfigError(
-    'answerError must return { status, code, message, retryAfterSeconds?, details? }, with a status from 400 to 599 and details that are valid JSON',
+    'errorResponseFactory must return { status, code, message, retryAfterSeconds?, details? }, with a status from 400 to 599 and details that are valid JSON',
   );
 }
 

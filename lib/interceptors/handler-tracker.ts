@@ -4,7 +4,7 @@ import { Req } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { methodsIn, providedBy } from '../discovery/lock.explorer.js';
 import { Client, type HttpRequest } from '../invocation/client-disconnect.js';
-import { lockedMetadata } from '../invocation/lock-metadata.util.js';
+import { getLockedMetadata } from '../invocation/lock-metadata.util.js';
 import type { OpenRun } from '../invocation/stream-scope.js';
 import { type Method, wrapMethod } from '../invocation/wrap-method.util.js';
 
@@ -28,7 +28,7 @@ export function reportHandlers(modules: ModulesContainer): void {
   for (const { prototype, name, method } of methodsIn(modules)) {
     // A decorator of Nest has described each handler, for example its route.
     if (Reflect.getOwnMetadataKeys(method).length === 0) continue;
-    if (Reflect.hasMetadata('__sse__', method) && lockedMetadata(method).length > 0)
+    if (Reflect.hasMetadata('__sse__', method) && getLockedMetadata(method).length > 0)
       wrapMethod(prototype, name, 'client', (locked) => withClient(locked, prototype, name));
     // The outermost wrapper, because an interceptor knows the method that Nest calls.
     if (isIntercepted) wrapMethod(prototype, name, 'report', reporter);
@@ -37,7 +37,7 @@ export function reportHandlers(modules: ModulesContainer): void {
 
 function isLockInterceptor(type: unknown): boolean {
   const intercept: unknown = typeof type === 'function' ? type.prototype?.intercept : undefined;
-  return typeof intercept === 'function' && lockedMetadata(intercept).length > 0;
+  return typeof intercept === 'function' && getLockedMetadata(intercept).length > 0;
 }
 
 function reporter(method: Method): Method {

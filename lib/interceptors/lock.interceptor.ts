@@ -8,7 +8,7 @@ import {
   type Type,
 } from '@nestjs/common';
 import { defer, lastValueFrom, mergeMap, type Observable } from 'rxjs';
-import type { Keys } from '../core/lock-options.interface.js';
+import type { LockKeys } from '../core/lock-options.interface.js';
 import { asObservable, heldObservable, heldPromise } from '../invocation/result-handlers.js';
 import { type OpenRun, quietly } from '../invocation/stream-scope.js';
 import { declareLocked } from '../invocation/lock-metadata.util.js';
@@ -45,11 +45,11 @@ import { injectLockService } from '../invocation/lock-service-injection.util.js'
  * fails with the same errors as a method with `@Locked`, and LockErrorFilter turns them into responses.
  */
 export function LockInterceptor(
-  key: Keys | ((context: ExecutionContext) => Keys),
+  key: LockKeys | ((context: ExecutionContext) => LockKeys),
   options: LockedOptions<OnBusy, LockSignal<[context: ExecutionContext]>> = {},
 ): Type<NestInterceptor> {
-  const site = 'LockInterceptor';
-  const terms = readTerms(site, key, options);
+  const operation = 'LockInterceptor';
+  const terms = readTerms(operation, key, options);
   const { service, problem } = terms;
   if (problem !== undefined) throw problem;
   const transaction = terms.options.transaction === true;
@@ -64,8 +64,8 @@ export function LockInterceptor(
       const handler = context.getHandler();
       const name = `${context.getClass().name}.${handler.name}`;
       const caller = {
-        terms: { ...terms, options: { ...terms.options, site: options.site ?? name } },
-        site: `${site} of ${name}`,
+        terms: { ...terms, options: { ...terms.options, operation: options.operation ?? name } },
+        operation: `${operation} of ${name}`,
         instance: this,
         locksOf,
         args: [context],
@@ -78,10 +78,10 @@ export function LockInterceptor(
   }
   const { prototype } = KeyedLockInterceptor;
   const method = prototype.intercept;
-  const locksOf = injectLockService(prototype, service, site);
+  const locksOf = injectLockService(prototype, service, operation);
   declareLocked(
     prototype,
-    { name: method.name, site, method, service, transaction, problem },
+    { name: method.name, operation, method, service, transaction, problem },
     { key, options, service },
   );
   return mixin(KeyedLockInterceptor);

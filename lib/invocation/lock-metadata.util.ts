@@ -5,7 +5,7 @@ import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interfa
 const LOCKED = 'nestjs-locked:locked';
 const DECLARATIONS = Symbol.for('nestjs-locked:declarations');
 
-/** One `@Locked` of a method, as `lockedMetadata` returns it. */
+/** One `@Locked` of a method, as `getLockedMetadata` returns it. */
 export interface LockedMetadata {
   /** The key as it was passed to `@Locked`: a string, a list of strings, or a function of the method's arguments. */
   readonly key: unknown;
@@ -17,17 +17,17 @@ export interface LockedMetadata {
 
 /**
  * Returns every `@Locked` of a method, the lowest first, or an empty list if it has none. For tools that explore an
- * application: `lockedMetadata(Orders.prototype.ship)`.
+ * application: `getLockedMetadata(Orders.prototype.ship)`.
  */
-export function lockedMetadata(method: object): readonly LockedMetadata[] {
+export function getLockedMetadata(method: object): readonly LockedMetadata[] {
   return (Reflect.getOwnMetadata(LOCKED, method) as LockedMetadata[] | undefined) ?? [];
 }
 
-/** One lock decorator of a class, such as `@Locked`, as the start-up check and `giveLocks` need it. */
+/** One lock decorator of a class, such as `@Locked`, as the start-up check and `attachLockService` need it. */
 export interface LockedDeclaration {
   readonly name: string | symbol;
   /** Class and method, such as `'Orders.ship'`. */
-  readonly site: string;
+  readonly operation: string;
   /** The method with the lock. A decorator above that of the lock may have wrapped it. */
   readonly method: object;
   /** The method without the lock. */
@@ -44,10 +44,10 @@ export interface LockedDeclaration {
   readonly problem: LockConfigError | undefined;
 }
 
-/** Notes a lock decorator at its class. With `metadata`, `lockedMetadata` finds it at its method, too. */
+/** Notes a lock decorator at its class. With `metadata`, `getLockedMetadata` finds it at its method, too. */
 export function declareLocked(prototype: object, declaration: LockedDeclaration, metadata?: LockedMetadata): void {
   const { method } = declaration;
-  if (metadata !== undefined) Reflect.defineMetadata(LOCKED, [...lockedMetadata(method), metadata], method);
+  if (metadata !== undefined) Reflect.defineMetadata(LOCKED, [...getLockedMetadata(method), metadata], method);
   Reflect.defineMetadata(DECLARATIONS, [...declarationsOf(prototype), declaration], prototype);
 }
 

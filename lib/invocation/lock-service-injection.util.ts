@@ -12,9 +12,13 @@ type Instance = Readonly<Record<symbol, LockManager | undefined>> | undefined;
  * Makes Nest inject a lock service into every instance of a class, as a property with a symbol as its name. So each instance
  * uses the locks of its own application, even if several run in one process.
  *
- * Returns how to find the service of an instance. That throws LockConfigError with the name of the `site` if there is none.
+ * Returns how to find the service of an instance. That throws LockConfigError with the name of the `operation` if there is none.
  */
-export function injectLockService(prototype: object, name: string, site: string): (instance: unknown) => LockManager {
+export function injectLockService(
+  prototype: object,
+  name: string,
+  operation: string,
+): (instance: unknown) => LockManager {
   const property = propertyOf(name);
   if (!Reflect.hasMetadata(property, prototype)) {
     Reflect.defineMetadata(property, true, prototype);
@@ -27,7 +31,7 @@ export function injectLockService(prototype: object, name: string, site: string)
     const service = (instance as Instance)?.[property];
     if (service !== undefined) return service;
     throw new LockConfigError(
-      `${withoutService(site, name)} In a test, call giveLocks(instance, locks) of nestjs-locked/testing. A constructor ` +
+      `${withoutService(operation, name)} In a test, call attachLockService(instance, locks) of nestjs-locked/testing. A constructor ` +
         'cannot call the method: call it in onModuleInit.',
     );
   };
@@ -44,9 +48,9 @@ export function giveLockService(instance: object, name: string, service: LockMan
 }
 
 /** Returns what is wrong if the instance of a locked method has no lock service. */
-export function withoutService(site: string, name: string): string {
+export function withoutService(operation: string, name: string): string {
   return (
-    `${site} needs the lock service '${name}', but its instance has none. Import ${howToImport(name)} in the root module, ` +
+    `${operation} needs the lock service '${name}', but its instance has none. Import ${howToImport(name)} in the root module, ` +
     'or with isGlobal: false in the module of the class. Its options must not depend on the class, and Nest must create ' +
     'the instance: with new, useFactory or useValue it does not.'
   );
@@ -59,10 +63,10 @@ export function withoutService(site: string, name: string): string {
 export function onStart(
   prototype: Partial<OnApplicationBootstrap>,
   service: string,
-  site: string,
+  operation: string,
   start: (instance: object, locks: LockManager) => void,
 ): (instance: unknown) => LockManager {
-  const locksOf = injectLockService(prototype, service, site);
+  const locksOf = injectLockService(prototype, service, operation);
   const own = prototype.onApplicationBootstrap;
   prototype.onApplicationBootstrap = async function (this: OnApplicationBootstrap) {
     await own?.call(this);

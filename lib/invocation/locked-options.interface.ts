@@ -1,5 +1,5 @@
 import type { RunOptions } from '../core/lock-options.interface.js';
-import type { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 
 /** Ends the waiting for a lock: one AbortSignal for all calls, or a function that returns the signal of each call. */
 export type LockSignal<Args extends readonly unknown[] = never[]> =
@@ -12,7 +12,7 @@ export interface LockedOptions<Chosen extends OnBusy = OnBusy, Signal = AbortSig
 > {
   /**
    * Reaction if other callers hold the lock for `waitMs`. In any case the method does not run. Default: `'throw'`.
-   * - `'throw'`: the call fails with LockUnavailableError.
+   * - `'throw'`: the call fails with LockNotAcquiredError.
    * - `'skip'`: the call returns undefined.
    * - a function: the call returns the result of the function.
    *
@@ -31,14 +31,14 @@ export interface LockedOptions<Chosen extends OnBusy = OnBusy, Signal = AbortSig
 }
 
 /** Describes a call that did not get its lock. The function in the option `onBusy` gets it. */
-export interface Busy {
+export interface LockBusyContext {
   /** The key of the lock. Several keys are joined with ` + `, for messages. */
   readonly key: string;
   /** The keys of the lock, sorted. */
   readonly keys: readonly string[];
   /** The error that the call would throw without `onBusy`. It has the time that the call waited, in `waitedMs`. */
-  readonly error: LockUnavailableError;
+  readonly error: LockNotAcquiredError;
 }
 
 /** The reaction of a call if other callers hold the lock. See `LockedOptions.onBusy`. */
-export type OnBusy<Result = unknown> = 'throw' | 'skip' | ((busy: Busy) => Result);
+export type OnBusy<Result = unknown> = 'throw' | 'skip' | ((busy: LockBusyContext) => Result);

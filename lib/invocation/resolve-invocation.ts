@@ -30,12 +30,12 @@ export interface LockTerms {
 const VALID_DEFAULTS = { leaseMs: 1_000, waitMs: 0, ownerAt: () => undefined };
 
 /**
- * Checks the key and the options. `site` is the locked method, such as `'Orders.ship'`. Messages begin with it, and it is the
- * default of the option `site`.
+ * Checks the key and the options. `operation` is the locked method, such as `'Orders.ship'`. Messages begin with it, and it is the
+ * default of the option `operation`.
  */
-export function readTerms(site: string, key: unknown, options: LockedOptions<OnBusy, LockSignal>): LockTerms {
+export function readTerms(operation: string, key: unknown, options: LockedOptions<OnBusy, LockSignal>): LockTerms {
   let terms: LockTerms = { options: {}, onBusy: 'throw', service: DEFAULT_NAME, keys: [] };
-  const problem = problemOf(site, () => {
+  const problem = problemOf(operation, () => {
     if (typeof options !== 'object' || options === null) throw new LockConfigError('options must be an object');
     const { onBusy = 'throw', service = DEFAULT_NAME, signal, ...rest } = options;
     if (onBusy !== 'throw' && onBusy !== 'skip' && typeof onBusy !== 'function')
@@ -43,7 +43,7 @@ export function readTerms(site: string, key: unknown, options: LockedOptions<OnB
     getLockServiceToken(service);
     const isOfCall = typeof signal === 'function';
     const waitMs = rest.waitMs ?? (onBusy === 'throw' ? undefined : 0);
-    const run = { ...rest, waitMs, site: rest.site ?? site, ...(!isOfCall && { signal }) };
+    const run = { ...rest, waitMs, operation: rest.operation ?? operation, ...(!isOfCall && { signal }) };
     readRequest(run, VALID_DEFAULTS, true);
     const keys = typeof key === 'function' ? (key as OfCall) : readKeys(key as string);
     const signalOf = isOfCall ? (signal as OfCall) : undefined;
@@ -55,7 +55,7 @@ export function readTerms(site: string, key: unknown, options: LockedOptions<OnB
 /** Who calls a locked method or handler, and with what. */
 export interface Caller {
   readonly terms: LockTerms;
-  readonly site: string;
+  readonly operation: string;
   readonly instance: unknown;
   readonly locksOf: (instance: unknown) => LockManager;
   /** The arguments of the functions in the terms. */
@@ -71,13 +71,13 @@ export interface Caller {
  *
  * @throws LockConfigError if the terms are wrong, a function in them returns something wrong, or there is no lock service.
  */
-export function callOf({ terms, site, instance, locksOf, args, input = args }: Caller): LockedCall {
+export function callOf({ terms, operation, instance, locksOf, args, input = args }: Caller): LockedCall {
   const { options, onBusy, keys, signalOf } = terms;
   if (terms.problem !== undefined) throw terms.problem;
   const call = { locks: locksOf(instance), keys: keys as readonly string[], options, onBusy };
   const made = typeof keys === 'function' ? keys.apply(instance, args) : undefined;
   if (signalOf) call.options = { ...options, signal: signalOf.apply(instance, args) as AbortSignal | undefined };
-  const problem = problemOf(site, () => {
+  const problem = problemOf(operation, () => {
     if (typeof keys === 'function') call.keys = readKeysOfCall(made, input);
     if (signalOf) readRequest(call.options, VALID_DEFAULTS, true);
   });
@@ -86,13 +86,13 @@ export function callOf({ terms, site, instance, locksOf, args, input = args }: C
 }
 
 /** Returns the LockConfigError that the check throws, with the name of the locked method, so that others can be found, too. */
-export function problemOf(site: string, check: () => void): LockConfigError | undefined {
+export function problemOf(operation: string, check: () => void): LockConfigError | undefined {
   try {
     check();
     return undefined;
   } catch (error) {
     if (!(error instanceof LockConfigError)) throw error;
-    return new LockConfigError(`${site}: ${error.message}`, error.key, { cause: error });
+    return new LockConfigError(`${operation}: ${error.message}`, error.key, { cause: error });
   }
 }
 

@@ -136,7 +136,7 @@ function heldGenerator(caller: Caller, start: Start): AsyncGenerator {
  *
  * @throws LockConfigError if the method returns its result at once, so that it cannot wait for a lock.
  */
-export function holdOf(site: string, method: object, returnType: unknown): Hold {
+export function holdOf(operation: string, method: object, returnType: unknown): Hold {
   const functionKind = method.constructor.name;
   if (functionKind === 'AsyncFunction') return heldPromise;
   if (functionKind === 'AsyncGeneratorFunction') return heldGenerator;
@@ -146,9 +146,9 @@ export function holdOf(site: string, method: object, returnType: unknown): Hold 
   }
   throw new LockConfigError(
     returnType === Function
-      ? `${site} has a return type that is missing at run time. If it is an Observable, import it as a value: ` +
+      ? `${operation} has a return type that is missing at run time. If it is an Observable, import it as a value: ` +
           "import { Observable } from 'rxjs', and not import { type Observable }."
-      : `${site} returns its result at once, so it cannot wait for a lock. Make the method async, or return a Promise or an Observable.`,
+      : `${operation} returns its result at once, so it cannot wait for a lock. Make the method async, or return a Promise or an Observable.`,
   );
 }
 

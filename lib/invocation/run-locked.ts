@@ -2,7 +2,7 @@ import type { LockManager } from '../core/lock-manager.js';
 import type { RunOptions } from '../core/lock-options.interface.js';
 import type { Lock } from '../core/lock.interface.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import type { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { isLockError } from '../errors/lock.error.js';
 import type { OnBusy } from './locked-options.interface.js';
 
@@ -29,7 +29,7 @@ export function runLocked(
   }) as Promise<unknown> | undefined;
   if (running === undefined) {
     throw new LockConfigError(
-      `${options.site}: the lock service did not run the method. If it is a mock, use a lock service of nestjs-locked/testing.`,
+      `${options.operation}: the lock service did not run the method. If it is a mock, use a lock service of nestjs-locked/testing.`,
     );
   }
   if (onBusy === 'throw') return running;
@@ -41,6 +41,6 @@ export function runLocked(
 }
 
 /** Does not use `instanceof`, because the lock service may come from another copy of this package. */
-function isUnavailable(error: unknown): error is LockUnavailableError {
-  return isLockError(error) && error.code === 'LOCK_UNAVAILABLE';
+function isUnavailable(error: unknown): error is LockNotAcquiredError {
+  return isLockError(error) && error.code === 'LOCK_NOT_ACQUIRED';
 }

@@ -119,7 +119,7 @@ export class MissedTicks {
     );
     if (notes[0] !== undefined) this.keepsKeys = notes[0].leaseLeftMs > DAY;
     if (!this.keepsKeys || notes.some((note) => note?.leaseLeftMs === Infinity)) return Infinity;
-    return Math.min(...notes.map((note) => Number(note?.owner?.site ?? Infinity)));
+    return Math.min(...notes.map((note) => Number(note?.owner?.operation ?? Infinity)));
   }
 
   private async lookBack(timetable: Timetable, startedAt: number): Promise<void> {
@@ -132,7 +132,7 @@ export class MissedTicks {
           ? `${runtime.backend.name} forgets the keys of a process that has ended`
           : 'the application calls setTime';
       if (this.catchUpMs !== undefined)
-        this.warn(`${job.site}: catchUpMs cannot catch up after a restart, because ${reason}.`);
+        this.warn(`${job.operation}: catchUpMs cannot catch up after a restart, because ${reason}.`);
       return;
     }
     let isGap = false;
@@ -140,7 +140,7 @@ export class MissedTicks {
     for (const tick of this.ticksBetween(timetable, since + 1, startedAt)) {
       let number = 1;
       let ending = await readEnding(runtime, runner.keyOf(tick));
-      while (ending?.outcome === 'died' && (await readNote(runtime, runner.keyOf(tick, number + 1))) !== undefined) {
+      while (ending?.outcome === 'crashed' && (await readNote(runtime, runner.keyOf(tick, number + 1))) !== undefined) {
         ending = await readEnding(runtime, runner.keyOf(tick, (number += 1)));
       }
       const now = runtime.clock.wall();
@@ -148,7 +148,7 @@ export class MissedTicks {
       // A tick that is too old to have keys counts only if the one after it was missed.
       if (now > tick.dueAt + tick.knownMs) isOpen &&= isGap;
       // A person may have done the work of a run that was reported as dead long ago.
-      else if (ending?.outcome === 'died') isOpen = now < tick.worthUntil;
+      else if (ending?.outcome === 'crashed') isOpen = now < tick.worthUntil;
       isGap = ending === undefined && (await readNote(runtime, runner.keyOf(tick))) === undefined;
       // Only the latest tick is caught up. Until an earlier one is too old, a replica that was only busy may still run it.
       const waitMs = isLatest || !isGap ? 0 : tick.worthUntil + SECOND - now;

@@ -8,7 +8,7 @@ import { pause } from '../core/utils/sleep.js';
 
 /**
  * All that the replicas know of a job is in keys that stay locked for a while. The lock of a run is an ordinary one. The
- * other keys are notes: claims with a long lease, which have a short text in place of the site of their caller.
+ * other keys are notes: claims with a long lease, which have a short text in place of the operation of their caller.
  *
  * ```text
  * KEY                               IT SAYS                                   TEXT
@@ -63,7 +63,7 @@ export interface Ending {
 export async function readEnding(runtime: Runtime, run: string): Promise<Ending | undefined> {
   const note = (await readNote(runtime, `${run}/ended`)) ?? (await readNote(runtime, `${run}/unfinished`));
   if (note === undefined) return undefined;
-  const [outcome, ranMs] = (note.owner?.site ?? 'unknown').split(' ');
+  const [outcome, ranMs] = (note.owner?.operation ?? 'unknown').split(' ');
   return { outcome: outcome as TickOutcome, ranMs: ranMs === undefined ? undefined : Number(ranMs) };
 }
 
@@ -72,7 +72,7 @@ export function writeEnding(runtime: Runtime, run: string, ending: Ending, keptM
   const { outcome, ranMs } = ending;
   const text = ranMs === undefined ? outcome : `${outcome} ${Math.round(ranMs)}`;
   // Shared, because the note of an earlier `@Timeout` with the same key may still be there.
-  if (['done', 'failed', 'skipped'].includes(outcome))
+  if (['completed', 'failed', 'skipped'].includes(outcome))
     return writeNote(runtime, `${run}/ended`, text, keptMs, Infinity);
   return writeNote(runtime, `${run}/unfinished`, text, keptMs);
 }

@@ -49,7 +49,7 @@ export interface Job {
   /** The same in all replicas. */
   readonly name: string;
   /** Class and method. */
-  readonly site: string;
+  readonly operation: string;
   readonly crashRetries: number;
   /** Whether its schedule starts no run while an earlier one of this process goes on. */
   readonly waitsForCompletion: boolean;
@@ -122,7 +122,7 @@ export class TickRunner {
     const knownUntil = dueAt + knownMs;
     // The lease is longer than the key is kept, so that a short run needs no renewal.
     const terms = {
-      site: this.job.site,
+      operation: this.job.operation,
       waitMs: 0,
       minHoldMs: keptMs,
       leaseMs: keptMs * 1.25,
@@ -130,12 +130,12 @@ export class TickRunner {
     } as const;
     for (let failures = 1; runtime.clock.wall() <= knownUntil; failures += 1) {
       const now = runtime.clock.wall();
-      // `answerWithinMs` does not count the time in which this process is busy. So only the backend can make it too late.
+      // `backendTimeoutMs` does not count the time in which this process is busy. So only the backend can make it too late.
       const isInTime = now < worthUntil;
-      const answerWithinMs = (isInTime ? Math.min(worthUntil, knownUntil) : knownUntil) - now;
+      const backendTimeoutMs = (isInTime ? Math.min(worthUntil, knownUntil) : knownUntil) - now;
       let isGranted = false;
       try {
-        return await locks.run(key, { ...terms, answerWithinMs }, (lock) => {
+        return await locks.run(key, { ...terms, backendTimeoutMs }, (lock) => {
           isGranted = true;
           const isKnown = runtime.clock.wall() <= knownUntil;
           const mustWait = this.job.waitsForCompletion && this.running > 0;
@@ -149,7 +149,7 @@ export class TickRunner {
         });
       } catch (error) {
         if (isGranted || !isLockError(error)) throw error;
-        if (error.code === 'LOCK_UNAVAILABLE') return runtime.detached(() => void this.watch(attempt));
+        if (error.code === 'LOCK_NOT_ACQUIRED') return runtime.detached(() => void this.watch(attempt));
         if (error.code === 'LOCK_CONFIG') this.report(attempt, { outcome: 'unknown', ranMs: undefined });
         if (error.code !== 'LOCK_BACKEND') throw error;
         if (!(await pause(runtime, retryDelayMs(runtime, failures), runtime.closing))) return undefined;
@@ -171,7 +171,7 @@ export class TickRunner {
     void detached(() => beat(this.runtime, lock.key, ended.signal));
     try {
       const result = await (body ?? this.job.call)();
-      outcome = run.state === 'skipped' ? 'skipped' : 'done';
+      outcome = run.state === 'skipped' ? 'skipped' : 'completed';
       return result;
     } finally {
       const ending = { outcome, ranMs: clock.now() - begunAt };
@@ -220,10 +220,10 @@ export class TickRunner {
       const isInDoubt = hasFailed || now - (begun?.since ?? now) < SILENT_MS;
       if (silentLooks < (isInDoubt ? SILENT_LOOKS.inDoubt : SILENT_LOOKS.usually)) continue;
       const ranMs = (aliveAt ?? 0) - (begun?.since ?? Infinity);
-      ending = { outcome: 'died', ranMs: ranMs > 0 ? ranMs : undefined };
+      ending = { outcome: 'crashed', ranMs: ranMs > 0 ? ranMs : undefined };
       if (await this.write(attempt, ending)) this.report(attempt, ending, begun?.owner);
     }
-    if (ending.outcome !== 'died' || attempt.number > this.job.crashRetries) return;
+    if (ending.outcome !== 'crashed' || attempt.number > this.job.crashRetries) return;
     this.makeUp({ ...attempt, dueAt: openAt ?? attempt.dueAt, worthUntil: Infinity }, attempt.number + 1);
   }
 
@@ -249,11 +249,20 @@ export class TickRunner {
   }
 
   private report(attempt: Try, { outcome, ranMs }: Ending, owner?: LockOwner): void {
-    const { name: job, site, log } = this.job;
+    const { name: job, operation, log } = this.job;
     const key = this.keyOf(attempt, attempt.number);
-    this.runtime.events.emit({ type: 'tick', key, site, job, plannedAt: plannedAt(attempt), outcome, ranMs, owner });
+    this.runtime.events.emit({
+      type: 'tick',
+      key,
+      operation,
+      job,
+      plannedAt: plannedAt(attempt),
+      outcome,
+      ranMs,
+      owner,
+    });
     // The schedule logs the error of a method.
-    if (outcome === 'done' || outcome === 'failed' || outcome === 'skipped') return;
+    if (outcome === 'completed' || outcome === 'failed' || outcome === 'skipped') return;
     const replica = owner && `${owner.host} (pid ${owner.pid})`;
     log(sentenceOf({ job, tick: attempt.name, outcome, ranMs, replica }).join(' '));
   }

@@ -16,7 +16,7 @@ export function sentenceOf({ job, tick, outcome, ranMs, replica }: Facts): reado
   const run = nameOf(job, tick);
   const after = ranMs === undefined ? '' : ` after ${duration(ranMs)}`;
   switch (outcome) {
-    case 'died':
+    case 'crashed':
       return [
         `${run} died with ${replica ?? 'its replica'}${after}.`,
         'The replica has crashed, was stopped, or has been silent for 30 s. Check what the run has left half done. If the ' +

@@ -63,7 +63,7 @@ const logger = new Logger('LockModule');
  * The methods of jobs that have asked for a lock, such as `'Reports.send'`. By them, metrics tell a skipped job from
  * contention.
  */
-export const sitesOfJobs = new Set<string>();
+export const operationsOfJobs = new Set<string>();
 
 /** The jobs by their methods, as the classes have them. */
 const jobs = new WeakMap<object, ScheduledJob>();
@@ -134,13 +134,13 @@ export class ScheduledJob {
   /** Adds a rule. It is checked when the application has started. */
   add(rule: RuleName, target: object, method: object, options: OnOneInstanceOptions): void {
     const { key, service = DEFAULT_NAME } = options;
-    const site = this.siteOf(target);
-    const problem = problemOf(site, () => checkOptions(rule, options));
+    const operation = this.operationOf(target);
+    const problem = problemOf(operation, () => checkOptions(rule, options));
     const job = { isNamedByClass: key === undefined, needsTicks: rule === 'oneInstance' };
-    declareLocked(target, { name: this.name, site, method, service, problem, ...job });
-    const locksOf = onStart(target, service, site, (instance) => {
+    declareLocked(target, { name: this.name, operation, method, service, problem, ...job });
+    const locksOf = onStart(target, service, operation, (instance) => {
       if (rule === 'withoutOverlapping' || problem !== undefined) return;
-      this.warnIfNotScheduled(site, [target, instance], (instance as Scheduled)[MODULES]);
+      this.warnIfNotScheduled(operation, [target, instance], (instance as Scheduled)[MODULES]);
       this.start(instance as Scheduled, { ...options, locksOf });
     });
     this[rule] = { ...options, locksOf };
@@ -152,7 +152,7 @@ export class ScheduledJob {
     const modules = instance[MODULES];
     if (rule.catchUpMs !== undefined && !hasTimetable(method))
       throw new LockConfigError(
-        `${this.siteOf(instance)}: catchUpMs needs @Cron with an expression, such as '0 3 * * *'`,
+        `${this.operationOf(instance)}: catchUpMs needs @Cron with an expression, such as '0 3 * * *'`,
       );
     const { missed, runner, ticks } = this.keepersOf(instance, rule);
     const { runtime } = runner;
@@ -168,11 +168,17 @@ export class ScheduledJob {
   }
 
   /** A subclass may override the method and add the schedule. */
-  private warnIfNotScheduled(site: string, objects: readonly object[], modules: ModulesContainer | undefined): void {
+  private warnIfNotScheduled(
+    operation: string,
+    objects: readonly object[],
+    modules: ModulesContainer | undefined,
+  ): void {
     if (!objects.some((each) => hasSchedule(Reflect.get(each, this.name)))) {
-      logger.warn(`${site} has @OnOneInstance, but no schedule, so each call runs. Add @Cron, @Interval or @Timeout.`);
+      logger.warn(
+        `${operation} has @OnOneInstance, but no schedule, so each call runs. Add @Cron, @Interval or @Timeout.`,
+      );
     } else if (modules !== undefined && schedulerRegistriesIn(modules).length === 0) {
-      logger.warn(`${site} has a schedule, but never runs. Import ScheduleModule.forRoot() of @nestjs/schedule.`);
+      logger.warn(`${operation} has a schedule, but never runs. Import ScheduleModule.forRoot() of @nestjs/schedule.`);
     }
   }
 
@@ -198,7 +204,7 @@ export class ScheduledJob {
   private keepersOf(instance: Scheduled, { catchUpMs, crashRetries = 0, key, locksOf }: JobRule): Keepers {
     const existing = this.keepers.get(instance);
     if (existing !== undefined) return existing;
-    const site = this.siteOf(instance);
+    const operation = this.operationOf(instance);
     // With the decorators above this one, as the schedule would call it.
     const call = (): unknown => (instance[this.name] as Method).call(instance);
     const log = (error: unknown): void => logger.error(error);
@@ -207,11 +213,11 @@ export class ScheduledJob {
       const active = modules && activeTimetable(method, modules);
       return !hasTimetable(method) || (active !== undefined && active.name === (timetable ?? active.name));
     };
-    const job = { name: key ?? site, site, crashRetries, waitsForCompletion: waitsForCompletion(method) };
+    const job = { name: key ?? operation, operation, crashRetries, waitsForCompletion: waitsForCompletion(method) };
     const runner = new TickRunner(locksOf(instance), { ...job, isActive, call, log });
     const missed = new MissedTicks(runner, catchUpMs, (text) => logger.warn(text));
     const keepers = { runner, missed, ticks: new ScheduleTicks(missed) };
-    sitesOfJobs.add(site);
+    operationsOfJobs.add(operation);
     this.keepers.set(instance, keepers);
     return keepers;
   }
@@ -219,8 +225,8 @@ export class ScheduledJob {
   /** Runs `body` unless an earlier run goes on. Otherwise, it tells since when and where. */
   private async runApart(instance: Scheduled, { key, locksOf }: JobRule, body: () => unknown): Promise<unknown> {
     const locks = locksOf(instance);
-    const site = this.siteOf(instance);
-    const job = key ?? site;
+    const operation = this.operationOf(instance);
+    const job = key ?? operation;
     const current = currentRun();
     const run = current?.runner === this.keepers.get(instance)?.runner ? current : undefined;
     const skip = async (): Promise<void> => {
@@ -229,7 +235,7 @@ export class ScheduledJob {
       const { owner, since } = (await readNote(runtime, job).catch(() => undefined)) ?? {};
       const ranMs = since && Math.max(0, Date.now() - since);
       const plannedAt = run?.plannedAt;
-      runtime.events.emit({ type: 'tick', key: job, site, job, plannedAt, outcome: 'skipped', ranMs, owner });
+      runtime.events.emit({ type: 'tick', key: job, operation, job, plannedAt, outcome: 'skipped', ranMs, owner });
       const tick = plannedAt === undefined ? '' : ` of ${plannedAt.toISOString()}`;
       const earlier = since === undefined ? 'an earlier run' : `the run of ${new Date(since).toISOString()}`;
       const where = owner === undefined ? '' : ` at ${owner.host} (pid ${owner.pid})`;
@@ -238,14 +244,17 @@ export class ScheduledJob {
       );
     };
     if (!(await mayAsk(locks))) return undefined;
-    sitesOfJobs.add(site);
+    operationsOfJobs.add(operation);
     // The run that has died may still hold the key.
     const waitMs = run?.isRepetition ? Infinity : 0;
-    return runLocked({ locks, keys: [job], options: { site, waitMs, answerWithinMs: LATE_MS }, onBusy: skip }, body);
+    return runLocked(
+      { locks, keys: [job], options: { operation, waitMs, backendTimeoutMs: LATE_MS }, onBusy: skip },
+      body,
+    );
   }
 
   /** Jobs that a class inherits are its own, so the name comes from the class of the instance. */
-  private siteOf(instance: object): string {
+  private operationOf(instance: object): string {
     return `${instance.constructor.name}.${String(this.name)}`;
   }
 }

@@ -9,16 +9,16 @@ import { giveLockService } from '../invocation/lock-service-injection.util.js';
  * one. Returns the instance.
  *
  * ```ts
- * const orders = giveLocks(new Orders(), new UnlockedLockService());
+ * const orders = attachLockService(new Orders(), new NoopLockService());
  * ```
  *
  * @throws Error if the instance has no `@Locked` method.
  */
-export function giveLocks<Instance extends object>(instance: Instance, locks: LockManager): Instance {
+export function attachLockService<Instance extends object>(instance: Instance, locks: LockManager): Instance {
   const names = [...prototypeChainOf(instance)].flatMap(declarationsOf).map(({ service }) => service);
   if (names.length === 0)
     throw new Error(
-      `${instance.constructor.name} has no @Locked method. Call giveLocks only for classes that have one.`,
+      `${instance.constructor.name} has no @Locked method. Call attachLockService only for classes that have one.`,
     );
   for (const name of names) giveLockService(instance, name, locks);
   return instance;

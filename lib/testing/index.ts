@@ -1,3 +1,3 @@
-export { giveLocks } from './attach-lock-service.js';
+export { attachLockService } from './attach-lock-service.js';
 export { TestingBackend } from './testing.backend.js';
-export { UnlockedLockService } from './noop-lock.service.js';
+export { NoopLockService } from './noop-lock.service.js';

@@ -1,7 +1,7 @@
 import { systemClock } from '../core/clock.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { Lock } from '../core/lock.interface.js';
-import type { AcquireOptions, Keys, LockTransactions, RunOptions } from '../core/lock-options.interface.js';
+import type { AcquireOptions, LockKeys, TransactionRunner, RunOptions } from '../core/lock-options.interface.js';
 import { LockManager } from '../core/lock-manager.js';
 import { MemoryBackend } from '../backends/memory/memory.backend.js';
 import { LockService } from '../lock.service.js';
@@ -11,8 +11,8 @@ import { LockService } from '../lock.service.js';
  * that are not about locks:
  *
  * ```ts
- * .overrideProvider(LockService).useValue(new UnlockedLockService()) // for a testing module
- * giveLocks(new Orders(), new UnlockedLockService()) // for an instance without Nest
+ * .overrideProvider(LockService).useValue(new NoopLockService()) // for a testing module
+ * attachLockService(new Orders(), new NoopLockService()) // for an instance without Nest
  * ```
  *
  * Keys and options are checked, and `LockService.current()` returns the lock of the running code. `inspect` finds no
@@ -21,26 +21,26 @@ import { LockService } from '../lock.service.js';
  *
  * @throws LockConfigError if NODE_ENV is `production`.
  */
-export class UnlockedLockService extends LockService {
+export class NoopLockService extends LockService {
   constructor() {
     if (process.env['NODE_ENV'] === 'production') {
       throw new LockConfigError(
-        'UnlockedLockService does not lock and is only for tests. It cannot be used with NODE_ENV=production.',
+        'NoopLockService does not lock and is only for tests. It cannot be used with NODE_ENV=production.',
       );
     }
     super({ backend: new MemoryBackend() });
   }
 
-  override async acquire(keys: Keys, options?: AcquireOptions): Promise<Lock> {
+  override async acquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
     return alone().acquire(keys, options);
   }
 
-  override async tryAcquire(keys: Keys, options?: AcquireOptions): Promise<Lock | null> {
+  override async tryAcquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock | null> {
     return alone().tryAcquire(keys, options);
   }
 
-  override async run<T>(keys: Keys, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
-  override async run<T>(keys: Keys, options: RunOptions, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
+  override async run<T>(keys: LockKeys, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
+  override async run<T>(keys: LockKeys, options: RunOptions, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   override async run(...args: unknown[]): Promise<unknown> {
     return alone().run(...(args as Parameters<LockManager['run']>));
   }
@@ -51,7 +51,7 @@ function alone(): LockManager {
   return new LockManager({ backend: new MemoryBackend({ clock }), transactions });
 }
 
-const transactions: LockTransactions = { checkLocking: () => undefined, run: (_lock, body) => body() };
+const transactions: TransactionRunner = { assertNotInTransaction: () => undefined, run: (_lock, body) => body() };
 
 let lastTime = 0;
 /**

@@ -20,14 +20,14 @@ interface ObservedClaim {
  */
 export class TestingBackend extends MemoryBackend {
   override readonly name = 'testing';
-  /** Holds the locks of `busy`. */
+  /** Holds the locks of `hold`. */
   private otherProcess: LockManager;
   /** Claims of the application that are in a queue, by their ids. */
   private readonly claims = new Map<string, ObservedClaim>();
 
-  /** `ports` are for simulations. */
-  constructor(private readonly ports: { readonly clock?: Clock } = {}) {
-    super({ ...ports, expires: true });
+  /** `dependencies` are for simulations. */
+  constructor(private readonly dependencies: { readonly clock?: Clock } = {}) {
+    super({ ...dependencies, expires: true });
     this.otherProcess = this.newProcess();
   }
 
@@ -36,16 +36,16 @@ export class TestingBackend extends MemoryBackend {
    * shared callers still get the lock. Default: `'exclusive'`.
    *
    * ```ts
-   * await using _ = await backend.busy('order:7');
-   * await expect(orders.ship('7')).rejects.toThrow(LockUnavailableError); // with waitMs: 0
+   * await using _ = await backend.hold('order:7');
+   * await expect(orders.ship('7')).rejects.toThrow(LockNotAcquiredError); // with waitMs: 0
    * ```
    *
    * @throws Error if the key is already locked.
    */
-  async busy(key: string, options: Pick<AcquireOptions, 'mode'> = {}): Promise<Lock> {
+  async hold(key: string, options: Pick<AcquireOptions, 'mode'> = {}): Promise<Lock> {
     const lock = await this.otherProcess.tryAcquire(key, options);
     if (lock !== null) return lock;
-    throw new Error(`busy(${quote(key)}) failed, because the key is already locked. Release that lock first.`);
+    throw new Error(`hold(${quote(key)}) failed, because the key is already locked. Release that lock first.`);
   }
 
   /**
@@ -54,7 +54,7 @@ export class TestingBackend extends MemoryBackend {
    *
    * @throws Error if the application does not hold the key.
    */
-  async lose(key: string): Promise<void> {
+  async revoke(key: string): Promise<void> {
     const held = await this.heldClaims(key);
     for (const { claim } of held) await claim.withdraw();
     await Promise.all(held.map(async ({ tell }) => tell?.()));
@@ -62,7 +62,7 @@ export class TestingBackend extends MemoryBackend {
 
   /**
    * Lets the lock on the key expire, as if the process of the application had been paused for longer than `leaseMs`.
-   * Another caller can get the lock at once, for example with `busy`. The first one believes that it still holds the
+   * Another caller can get the lock at once, for example with `hold`. The first one believes that it still holds the
    * lock, until its next renewal after a third of `leaseMs`.
    *
    * Use it to test that your database refuses the late write of the first caller: it has a smaller `lock.fencingToken`,
@@ -74,7 +74,7 @@ export class TestingBackend extends MemoryBackend {
     for (const { claim } of await this.heldClaims(key)) await claim.withdraw();
   }
 
-  /** Returns the keys that are locked now, sorted. Includes those of `busy`, but not the history that jobs keep beside their locks. */
+  /** Returns the keys that are locked now, sorted. Includes those of `hold`, but not the history that jobs keep beside their locks. */
   async heldKeys(): Promise<string[]> {
     const keys: string[] = [];
     for await (const key of this.list()) if (jobOfNote(key) === undefined) keys.push(key);
@@ -108,7 +108,7 @@ export class TestingBackend extends MemoryBackend {
     };
   }
 
-  /** Releases the locks of `busy`. The backend can be used by another application after that. */
+  /** Releases the locks of `hold`. The backend can be used by another application after that. */
   async close(): Promise<void> {
     const { otherProcess } = this;
     this.otherProcess = this.newProcess();
@@ -124,7 +124,7 @@ export class TestingBackend extends MemoryBackend {
       list: (options) => this.list(options),
       evict: (key, id) => this.evict(key, id),
     };
-    return new LockManager({ backend, drainMs: 0 }, this.ports);
+    return new LockManager({ backend, drainMs: 0 }, this.dependencies);
   }
 
   private async heldClaims(key: string): Promise<ObservedClaim[]> {

@@ -1,11 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { LockUnavailableError } from '../errors/lock-not-acquired.error.js';
+import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { quote } from '../errors/messages.js';
 import type { OwnedLock } from '../core/lock-handle.js';
 import type { Lock } from '../core/lock.interface.js';
 import { LockManager } from '../core/lock-manager.js';
-import type { LockTransactions } from '../core/lock-options.interface.js';
+import type { TransactionRunner } from '../core/lock-options.interface.js';
 import { checkNames } from '../core/utils/validate-options.js';
 import { MemoryBackend } from '../backends/memory/index.js';
 import { causesOf, says } from './database-errors.js';
@@ -70,7 +70,7 @@ const OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
  *
  * @throws LockConfigError if an option is wrong.
  */
-export class FencedTransactions implements LockTransactions {
+export class FencedTransactions implements TransactionRunner {
   private hasWarned = false;
   /**
    * The fencing tokens that the transaction around the running code began with, by key. A nested call for these keys joins
@@ -92,7 +92,7 @@ export class FencedTransactions implements LockTransactions {
     check('insideTransaction', ['error', 'warn', 'allow'].includes(insideTransaction), "'error', 'warn' or 'allow'");
   }
 
-  checkLocking(key: string): void {
+  assertNotInTransaction(key: string): void {
     const { isActive, insideTransaction = 'error' } = this.options;
     if (insideTransaction === 'allow' || this.hasWarned || !isActive()) return;
     const problem =
@@ -127,7 +127,7 @@ export class FencedTransactions implements LockTransactions {
     if (turn === null) {
       const advice =
         'SQLite runs one transaction at a time, and an earlier one has not ended. Its method may hang, or wait for this call.';
-      throw new LockUnavailableError(lock.key, { waitedMs: MAX_TURN_MS, ahead: 1, advice });
+      throw new LockNotAcquiredError(lock.key, { waitedMs: MAX_TURN_MS, ahead: 1, advice });
     }
     try {
       return await this.begin(lock, body);

@@ -1,6 +1,6 @@
 import { type DynamicModule, Module } from '@nestjs/common';
 import { type LockBackend } from 'nestjs-locked/backend';
-import { LockLostError, LockModule, LockUnavailableError } from 'nestjs-locked';
+import { LockLostError, LockModule, LockNotAcquiredError } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { BoxOfficeController } from './box-office.controller.js';
@@ -26,7 +26,7 @@ export class TicketSaleModule {
           // A buyer that keeps a seat must not delay the shutdown for long after Ctrl+C.
           drainMs: 2_000,
           // The response says why, for example if the lock was released on the lock dashboard.
-          answerError: (error, usual) => ({ ...usual, details: { reason: reasonOf(error) } }),
+          errorResponseFactory: (error, usual) => ({ ...usual, details: { reason: reasonOf(error) } }),
         }),
         // Only this machine can reach the page, because the application listens on 127.0.0.1.
         LockDashboardModule.forRoot({ path: '/locks', insecure: true }),
@@ -38,5 +38,5 @@ export class TicketSaleModule {
 }
 
 function reasonOf(error: unknown): string | undefined {
-  return error instanceof LockLostError || error instanceof LockUnavailableError ? error.reason : undefined;
+  return error instanceof LockLostError || error instanceof LockNotAcquiredError ? error.reason : undefined;
 }

@@ -1,6 +1,6 @@
 import { Processor, WorkerHost } from '@nestjs/bullmq';
 import { DelayedError, type Job } from 'bullmq';
-import { LockUnavailableError } from 'nestjs-locked';
+import { LockNotAcquiredError } from 'nestjs-locked';
 import { Invoices } from './invoices.js';
 
 export interface InvoiceJob {
@@ -18,7 +18,7 @@ export class InvoiceProcessor extends WorkerHost {
     try {
       return await this.invoices.write(job.data.customer);
     } catch (error) {
-      if (!(error instanceof LockUnavailableError)) throw error;
+      if (!(error instanceof LockNotAcquiredError)) throw error;
       // A job that waits for its lock would block this worker for other jobs, so it goes back to the queue for a
       // moment.
       await job.moveToDelayed(Date.now() + 50, token);

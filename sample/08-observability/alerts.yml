@@ -3,24 +3,24 @@ groups:
   - name: locks
     rules:
       - alert: LockHolderHangs
-        expr: max by (lock_service, lock_site) (lock_hold_contended) > 30
+        expr: max by (lock_service, lock_operation) (lock_hold_contended) > 30
         for: 30s
         annotations:
-          summary: '{{ $labels.lock_site }} has held a key for {{ $value | humanizeDuration }} while others wait for it.'
+          summary: '{{ $labels.lock_operation }} has held a key for {{ $value | humanizeDuration }} while others wait for it.'
           action: Open the lock dashboard. It names the process, and can free the key.
 
       - alert: LocksLost
         # A counter appears with its first loss, so increase() would miss that one. After a failed scrape, offset
         # alone would find no counter, and take all earlier losses for new ones.
         expr: >-
-          sum by (lock_service, error_type, lock_loss_cause) (lock_losses_total{error_type=~"lease-ended|claim-gone"})
+          sum by (lock_service, error_type, lock_loss_cause) (lock_losses_total{error_type=~"lease-expired|not-found"})
           > (sum by (lock_service, error_type, lock_loss_cause) (last_over_time(lock_losses_total[2m] offset 5m))
           or 0 * sum by (lock_service, error_type, lock_loss_cause) (lock_losses_total))
         annotations:
           summary: 'Code ran without its lock ({{ $labels.error_type }} {{ $labels.lock_loss_cause }}).'
           action: >-
             Cause process: look for code that blocks the event loop. Cause backend: check the server with the locks. Type
-            claim-gone: it has lost data. Check what was written meanwhile.
+            not-found: it has lost data. Check what was written meanwhile.
 
       - alert: LockBackendFails
         expr: >-
@@ -33,11 +33,11 @@ groups:
 
       - alert: LocksBusy
         expr: >-
-          sum by (lock_service, lock_site) (rate(lock_wait_duration_count{error_type="busy"}[5m]))
-          > 0.1 * sum by (lock_service, lock_site) (rate(lock_wait_duration_count[5m]))
+          sum by (lock_service, lock_operation) (rate(lock_wait_duration_count{error_type="busy"}[5m]))
+          > 0.1 * sum by (lock_service, lock_operation) (rate(lock_wait_duration_count[5m]))
         for: 5m
         annotations:
-          summary: 'More than a tenth of the calls of {{ $labels.lock_site }} give up waiting for their lock.'
+          summary: 'More than a tenth of the calls of {{ $labels.lock_operation }} give up waiting for their lock.'
           action: Do less under the lock, lock smaller parts with a key for each, or raise waitMs.
 
       - alert: JobDidNotRun

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Lock, LockManager, type LockTransactions } from 'nestjs-locked';
+import { type Lock, LockManager, type TransactionRunner } from 'nestjs-locked';
 import { FencedTransactions } from 'nestjs-locked/transactions';
 import { BrokenBackend } from './broken.backend.js';
 import { type Database } from './database.js';
@@ -59,9 +59,9 @@ export async function createAccount(database: Database): Promise<void> {
   await database.query('INSERT INTO account VALUES (0, 0)');
 }
 
-export function transactionsOf(database: Database, isolationLevel: string, protection: Protection): LockTransactions {
+export function transactionsOf(database: Database, isolationLevel: string, protection: Protection): TransactionRunner {
   const run = <T>(body: () => Promise<T>): Promise<T> => database.transaction(isolationLevel, body);
-  if (protection !== 'fence') return { checkLocking: () => undefined, run: (_lock, body) => run(body) };
+  if (protection !== 'fence') return { assertNotInTransaction: () => undefined, run: (_lock, body) => run(body) };
   return new FencedTransactions({
     dialect: database.dialect,
     createTable: true,

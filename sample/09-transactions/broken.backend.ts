@@ -8,7 +8,7 @@ export class BrokenBackend implements LockBackend {
   claim(): BackendClaim {
     return {
       attempt: () => ({ held: true, sequence: (this.sequence += 1n), leaseMs: 60_000 }),
-      renew: () => 'kept',
+      renew: () => 'renewed',
       withdraw: () => true,
     };
   }

@@ -7,14 +7,14 @@ import {
   LockConfigError,
   Locked,
   LockError,
-  type LockErrorAnswer,
+  type LockErrorResponse,
   LockErrorFilter,
   LockLostError,
   LockModule,
   type LockModuleOptions,
   LockReentrancyError,
   LockService,
-  LockUnavailableError,
+  LockNotAcquiredError,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import {
@@ -113,7 +113,7 @@ describe('an HTTP client', () => {
     const log = new Log();
     const send = await shop({}, log);
     const message = expect.stringContaining('locked by another request') as unknown;
-    const busy = { statusCode: 423, code: 'LOCK_UNAVAILABLE', message };
+    const busy = { statusCode: 423, code: 'LOCK_NOT_ACQUIRED', message };
     expect(await answerOf(send, '/busy')).toEqual([423, '1', busy]);
     const patient = answerOf(send, '/patient');
     await until(async () => (await queueOf(send.app.get(LockService), 'secret-key')).waiters === 1);
@@ -172,15 +172,15 @@ describe('an HTTP client', () => {
   });
 });
 
-describe('answerError', () => {
+describe('errorResponseFactory', () => {
   it('replaces the default response, unless it returns undefined', async () => {
     const send = await shop({
-      answerError: (error, usual) => {
-        if (!(error instanceof LockUnavailableError)) return undefined;
+      errorResponseFactory: (error, usual) => {
+        if (!(error instanceof LockNotAcquiredError)) return undefined;
         return { ...usual, status: 409, message: `${error.key} is taken`, details: { ahead: error.ahead } };
       },
     });
-    const body = { statusCode: 409, code: 'LOCK_UNAVAILABLE', message: 'secret-key is taken', ahead: 1 };
+    const body = { statusCode: 409, code: 'LOCK_NOT_ACQUIRED', message: 'secret-key is taken', ahead: 1 };
     expect(await answerOf(send, '/busy')).toEqual([409, '1', body]);
     expect(await answerOf(send, '/keyless')).toMatchObject([500, null, { code: 'LOCK_CONFIG' }]);
   });
@@ -188,13 +188,13 @@ describe('answerError', () => {
   it('may come from the factory of a named module', async () => {
     const module = LockModule.forRootAsync({
       name: 'other',
-      useFactory: async () => ({ answerError: () => ({ status: 418, code: 'MINE', message: 'mine' }) }),
+      useFactory: async () => ({ errorResponseFactory: () => ({ status: 418, code: 'MINE', message: 'mine' }) }),
     });
     const send = await serve({ imports: [LockModule.forRoot(), module], controllers: [Shop] });
     expect(await answerOf(send, '/keyless')).toEqual([418, null, { statusCode: 418, code: 'MINE', message: 'mine' }]);
   });
 
-  it.each<[string, (usual: LockErrorAnswer) => unknown]>([
+  it.each<[string, (usual: LockErrorResponse) => unknown]>([
     ['a promise', async (usual) => usual],
     ['no status', (usual) => ({ ...usual, status: undefined })],
     ['a success status', (usual) => ({ ...usual, status: 200 })],
@@ -205,21 +205,29 @@ describe('answerError', () => {
     ['nothing, because it throws', () => assert.fail('mine')],
   ])('falls back to the default response if it returns %s, and the mistake is logged', async (_result, mistaken) => {
     const log = new Log();
-    const answerError = (_error: unknown, usual: LockErrorAnswer): never => mistaken(usual) as never;
-    expect(await answerOf(await shop({ answerError }, log), '/busy')).toMatchObject([423, '1', { statusCode: 423 }]);
-    expect(String(log.errors[0])).toMatch(/answerError must return|BigInt|mine/);
+    const errorResponseFactory = (_error: unknown, usual: LockErrorResponse): never => mistaken(usual) as never;
+    expect(await answerOf(await shop({ errorResponseFactory }, log), '/busy')).toMatchObject([
+      423,
+      '1',
+      { statusCode: 423 },
+    ]);
+    expect(String(log.errors[0])).toMatch(/errorResponseFactory must return|BigInt|mine/);
   });
 
   it('fails the start if two modules have one', async () => {
-    const imports = ['default', 'other'].map((name) => LockModule.forRoot({ name, answerError: () => undefined }));
-    expect(await problemsOf({ imports })).toEqual([expect.stringContaining('Several LockModules set answerError')]);
+    const imports = ['default', 'other'].map((name) =>
+      LockModule.forRoot({ name, errorResponseFactory: () => undefined }),
+    );
+    expect(await problemsOf({ imports })).toEqual([
+      expect.stringContaining('Several LockModules set errorResponseFactory'),
+    ]);
   });
 });
 
 describe('a filter of the application', () => {
-  @Catch(LockUnavailableError)
+  @Catch(LockNotAcquiredError)
   class Teapot implements ExceptionFilter {
-    catch(_error: LockUnavailableError, host: ArgumentsHost): void {
+    catch(_error: LockNotAcquiredError, host: ArgumentsHost): void {
       host.switchToHttp().getResponse<{ sendStatus(status: number): void }>().sendStatus(418);
     }
   }
@@ -235,13 +243,13 @@ describe('a filter of the application', () => {
 });
 
 describe('LockErrorFilter', () => {
-  const error = new LockUnavailableError('secret-key', { waitedMs: 5, ahead: 1 });
+  const error = new LockNotAcquiredError('secret-key', { waitedMs: 5, ahead: 1 });
 
   it('rethrows the error in a context of an unknown type', async () => {
     const { app } = await shop();
     const [handlers, context, none] = [app.get(Shop), app.get(ExternalContextCreator), undefined];
     const call = context.create(handlers, handlers.busy, 'busy', none, none, none, none, none, 'bot');
-    expect(await errorOf(call() as Promise<unknown>)).toBeInstanceOf(LockUnavailableError);
+    expect(await errorOf(call() as Promise<unknown>)).toBeInstanceOf(LockNotAcquiredError);
   });
 
   it('catches the lock errors of every copy of this package, and no other errors', () => {

@@ -191,7 +191,7 @@ it('a busy lock of a method that Nest does not await is logged, and does not end
   };
   await connect();
   await until(() => log.errors.length === 1);
-  expect(log.errors).toEqual([expect.objectContaining({ code: 'LOCK_UNAVAILABLE' })]);
+  expect(log.errors).toEqual([expect.objectContaining({ code: 'LOCK_NOT_ACQUIRED' })]);
   await lock.release();
   await connect();
   await until(() => done.length === 1);
@@ -206,7 +206,7 @@ it('a busy lock of a listener of BullMQ is logged, and an error of its own reach
     // BullMQ may call them while the code that caused the event holds the lock.
     await Promise.all([workers.completed(), workers.failed()]);
   });
-  expect(log.errors).toEqual(Array(2).fill(expect.objectContaining({ code: 'LOCK_UNAVAILABLE' })));
+  expect(log.errors).toEqual(Array(2).fill(expect.objectContaining({ code: 'LOCK_NOT_ACQUIRED' })));
   await expect(workers.failed()).rejects.toThrow('mine');
   await workers.completed();
   expect(done).toEqual(['completed']);

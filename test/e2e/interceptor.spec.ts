@@ -19,7 +19,7 @@ import {
   UseInterceptors,
 } from '@nestjs/common';
 import { Observable, Subject, timeout } from 'rxjs';
-import { LockConfigError, LockInterceptor, LockModule, LockService, type LockTransactions } from 'nestjs-locked';
+import { LockConfigError, LockInterceptor, LockModule, LockService, type TransactionRunner } from 'nestjs-locked';
 import {
   aMoment,
   type Client,
@@ -327,7 +327,7 @@ it.each([{}, { transaction: true }])(
         calls += 1;
       }
     }
-    const transactions: LockTransactions = { checkLocking: () => undefined, run: (_lock, body) => body() };
+    const transactions: TransactionRunner = { assertNotInTransaction: () => undefined, run: (_lock, body) => body() };
     const get = await serve({ imports: [LockModule.forRoot({ transactions })], controllers: [Slow] });
     expect((await get('/')).status).toBe(500);
     await until(async () => (await queueOf(get.app.get(LockService), 'slow')).holders === 0);

@@ -5,7 +5,7 @@ import { CronTime } from 'cron';
 import { type BackendClaim, type ClaimRequest } from 'nestjs-locked/backend';
 import { LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { giveLocks, UnlockedLockService } from 'nestjs-locked/testing';
+import { attachLockService, NoopLockService } from 'nestjs-locked/testing';
 import { Log, Room, start } from '../support/apps.js';
 import { cacheCronDates } from '../support/cron-cache.js';
 
@@ -177,7 +177,7 @@ describe('@OnOneInstance', () => {
         runs.push('ran');
       }
     }
-    await giveLocks(new Jobs(), new UnlockedLockService()).report();
+    await attachLockService(new Jobs(), new NoopLockService()).report();
     expect(runs).toHaveLength(1);
   });
 

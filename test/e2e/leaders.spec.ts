@@ -56,7 +56,7 @@ describe('@LeaderElection', () => {
     }
     await start({ imports: [LockModule.forRoot({ backend })], providers: [Leader] });
     await until(() => steps.length === 1);
-    await backend.lose('slow');
+    await backend.revoke('slow');
     await aMoment();
     connect();
     await until(() => steps.length === 4);

@@ -14,7 +14,14 @@ import {
   SetMetadata,
 } from '@nestjs/common';
 import { ApiOperation, ApiProperty, DocumentBuilder, SwaggerModule } from '@nestjs/swagger';
-import { LockConfigError, Locked, lockedMetadata, LockModule, LockReentrancyError, LockService } from 'nestjs-locked';
+import {
+  LockConfigError,
+  Locked,
+  getLockedMetadata,
+  LockModule,
+  LockReentrancyError,
+  LockService,
+} from 'nestjs-locked';
 import { aMoment, emptyQueue, errorOf, queueOf, Room, start, startWith } from '../support/apps.js';
 
 class Dto {}
@@ -180,11 +187,11 @@ describe('a locked method', () => {
     const { ship } = Orders.prototype;
     expect([ship.name, ship.length]).toEqual(['ship', 2]);
     expect([Reflect.getMetadata('above', ship), Reflect.getMetadata('below', ship)]).toEqual([1, 2]);
-    expect(lockedMetadata(ship)).toEqual([
+    expect(getLockedMetadata(ship)).toEqual([
       { key: 'inner', options: { service: 'other' }, service: 'other' },
       { key, options: { waitMs: 5 }, service: 'default' },
     ]);
-    expect(lockedMetadata(() => undefined)).toEqual([]);
+    expect(getLockedMetadata(() => undefined)).toEqual([]);
     expect(Object.getOwnPropertyDescriptor(Orders.prototype, 'ship')?.enumerable).toBe(false);
   });
 

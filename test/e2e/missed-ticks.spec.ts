@@ -13,7 +13,7 @@ import {
   WithoutOverlapping,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { giveLocks } from 'nestjs-locked/testing';
+import { attachLockService } from 'nestjs-locked/testing';
 import { NightlyImport } from '../../docs/snippets/nightly-import.js';
 import { OrderArchive } from '../../docs/snippets/orders.js';
 import { Network } from '../support/world.js';
@@ -149,9 +149,9 @@ describe('a job with @OnOneInstance', () => {
   });
 
   it.each([
-    { backAt: '06:00:25', options: {}, outcome: 'done' },
+    { backAt: '06:00:25', options: {}, outcome: 'completed' },
     { backAt: '06:00:35', options: {}, outcome: 'missed' },
-    { backAt: '06:04:00', options: { catchUpMs: 5 * MINUTE }, outcome: 'done' },
+    { backAt: '06:04:00', options: { catchUpMs: 5 * MINUTE }, outcome: 'completed' },
     { backAt: '06:06:00', options: { catchUpMs: 5 * MINUTE }, outcome: 'missed' },
   ])('is $outcome with $options if the backend is back at $backAt', async ({ backAt, options, outcome }) => {
     await shop.start(shop.job(options));
@@ -160,11 +160,11 @@ describe('a job with @OnOneInstance', () => {
     await passUntil(`24 ${backAt}`);
     for (const { network } of shop.replicas) network.fate = () => 'answered';
     await pass(MINUTE);
-    expect([shop.runs.length, shop.outcomes]).toEqual([Number(outcome === 'done'), [`24 06:00:00 ${outcome}`]]);
+    expect([shop.runs.length, shop.outcomes]).toEqual([Number(outcome === 'completed'), [`24 06:00:00 ${outcome}`]]);
     const run = '`Reports.send` of 2026-12-24T06:00:00Z';
     const overdue = expect.stringContaining(`${run} is overdue, because the backend does not answer.`);
     expect(shop.log.errors).toEqual(
-      outcome === 'done' ? [] : [overdue, overdue, expect.stringContaining(`${run} ran on no replica.`)],
+      outcome === 'completed' ? [] : [overdue, overdue, expect.stringContaining(`${run} ran on no replica.`)],
     );
   });
 
@@ -241,8 +241,8 @@ describe('a job with @OnOneInstance', () => {
   });
 
   it.each([
-    { crashRetries: 0, outcomes: ['died'] },
-    { crashRetries: 1, outcomes: ['died', 'done'] },
+    { crashRetries: 0, outcomes: ['crashed'] },
+    { crashRetries: 1, outcomes: ['crashed', 'completed'] },
   ])('reports a run that died, once, with crashRetries: $crashRetries', async ({ crashRetries, outcomes }) => {
     for (let replicas = 0; replicas < 3; replicas += 1) await shop.start(shop.job({ crashRetries }));
     shop.work = () => new Promise(() => undefined);
@@ -371,7 +371,7 @@ describe('a job with @OnOneInstance', () => {
 
   it('runs with a mock in the place of the lock service', async () => {
     const job = shop.job();
-    await giveLocks(new job(), { run: jest.fn() } as never).send();
+    await attachLockService(new job(), { run: jest.fn() } as never).send();
     expect(shop.runs).toHaveLength(1);
   });
 
@@ -382,7 +382,7 @@ describe('a job with @OnOneInstance', () => {
     await passUntil('24 06:01:40');
     expect(shop.events).toMatchObject([
       { outcome: 'skipped', ranMs: MINUTE, owner: { pid: process.pid } },
-      { outcome: 'done' },
+      { outcome: 'completed' },
     ]);
     expect(logged.mock.lastCall).toEqual([
       expect.stringMatching(/of \S+T06:01:00\S+, because the run of \S+T06:00:00\S+ is still going on at /),

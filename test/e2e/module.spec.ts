@@ -83,7 +83,7 @@ describe('LockModule.forRootAsync', () => {
     const locks = app.get(LockService);
     expect(locks.backend.name).toBe('configured');
     await locks.acquire('key');
-    expect(await errorOf(app.get(Waits).once())).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    expect(await errorOf(app.get(Waits).once())).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
   });
 
   it('fails if the factory returns undefined, because a forgotten return must not select the defaults', async () => {

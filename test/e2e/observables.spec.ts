@@ -14,7 +14,7 @@ import {
 } from 'rxjs';
 import { Subject, throwError, toArray } from 'rxjs';
 import { LockConfigError, Locked, LockLostError, LockReentrancyError, LockService } from 'nestjs-locked';
-import { LockUnavailableError } from 'nestjs-locked';
+import { LockNotAcquiredError } from 'nestjs-locked';
 import {
   aMoment,
   emptyQueue,
@@ -225,7 +225,7 @@ describe('a method that returns an Observable', () => {
     expect(await queueOf(locks, 'feed')).toEqual(emptyQueue);
     calls = 0;
     const other = await locks.acquire('feed');
-    expect(await errorOf(lastValueFrom(feed.impatient()))).toBeInstanceOf(LockUnavailableError);
+    expect(await errorOf(lastValueFrom(feed.impatient()))).toBeInstanceOf(LockNotAcquiredError);
     await other.release();
     expect(await errorOf(lastValueFrom(feed.keyed('')))).toBeInstanceOf(LockConfigError);
     expect(await errorOf(lastValueFrom(new Feed().watch()))).toBeInstanceOf(LockConfigError);

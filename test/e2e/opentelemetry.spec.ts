@@ -64,18 +64,18 @@ describe('LockTelemetryModule', () => {
     expect(failures.map(({ attributes, value }) => [attributes['error.type'], value])).toEqual([['skipped', 1]]);
   });
 
-  it('observes decorated methods, intercepted handlers and run, of every lock service, by site', async () => {
+  it('observes decorated methods, intercepted handlers and run, of every lock service, by operation', async () => {
     const get = await serve(application());
     await get('/decorated');
     await get('/intercepted');
     await get.app.get(Orders).count();
-    await get.app.get(LockService).run('a', { site: 'by hand' }, () => undefined);
-    const sites = (await telemetry.points('lock.hold.duration')).map(({ attributes, value }) => [
+    await get.app.get(LockService).run('a', { operation: 'by hand' }, () => undefined);
+    const operations = (await telemetry.points('lock.hold.duration')).map(({ attributes, value }) => [
       attributes['lock.service'],
-      attributes['lock.site'],
+      attributes['lock.operation'],
       value,
     ]);
-    expect(sites).toEqual([
+    expect(operations).toEqual([
       ['default', 'Orders.ship', 1],
       ['default', 'OrdersController.intercepted', 1],
       ['stock', 'Orders.count', 1],

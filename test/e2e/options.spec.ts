@@ -1,15 +1,22 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { defer, lastValueFrom, Observable, of, toArray } from 'rxjs';
-import { type Busy, Locked, type LockedOptions, LockModule, LockService, LockUnavailableError } from 'nestjs-locked';
+import {
+  type LockBusyContext,
+  Locked,
+  type LockedOptions,
+  LockModule,
+  LockService,
+  LockNotAcquiredError,
+} from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { errorOf, queueOf, start, startWith, until } from '../support/apps.js';
 
-let received: Busy[] = [];
+let received: LockBusyContext[] = [];
 let ran = 0;
 
-function remember<Answer>(answer: Answer): (busy: Busy) => Answer {
+function remember<Answer>(answer: Answer): (busy: LockBusyContext) => Answer {
   return (busy) => {
     received.push(busy);
     return answer;
@@ -143,14 +150,14 @@ describe('onBusy', () => {
     const [service, locks] = await startWith(Jobs);
     const other = await locks.acquire('job');
     await service.answer();
-    expect(received).toEqual([{ key: 'b + job', keys: ['b', 'job'], error: expect.any(LockUnavailableError) }]);
+    expect(received).toEqual([{ key: 'b + job', keys: ['b', 'job'], error: expect.any(LockNotAcquiredError) }]);
     await other.release();
   });
 
   it('rejects with the error that a function throws', async () => {
     const [service, locks] = await startWith(Jobs);
     await locks.acquire('job');
-    expect(await errorOf(service.fail())).toMatchObject({ message: 'mine: LOCK_UNAVAILABLE' });
+    expect(await errorOf(service.fail())).toMatchObject({ message: 'mine: LOCK_NOT_ACQUIRED' });
   });
 
   it('waits if waitMs is given', async () => {
@@ -170,7 +177,7 @@ describe('onBusy', () => {
       await errorOf(list(service.nestedObservable())),
       await errorOf(all(service.nestedGenerator())),
     ];
-    for (const error of errors) expect(error).toMatchObject({ code: 'LOCK_UNAVAILABLE', key: 'job' });
+    for (const error of errors) expect(error).toMatchObject({ code: 'LOCK_NOT_ACQUIRED', key: 'job' });
     expect(await queueOf(locks, 'outer')).toEqual({ holders: 0, waiters: 0 });
   });
 

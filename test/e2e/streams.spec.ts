@@ -12,7 +12,7 @@ import {
   LockModule,
   LockReentrancyError,
   LockService,
-  LockUnavailableError,
+  LockNotAcquiredError,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { systemClock } from '../../lib/core/clock.js';
@@ -211,7 +211,7 @@ describe('an async generator method', () => {
   it('rejects at the first item if the key is locked or invalid, or without a lock service', async () => {
     const [from, locks] = await startWith(Catalogue);
     const other = await locks.acquire('busy');
-    expect(await errorOf(from.keyed('busy').next())).toBeInstanceOf(LockUnavailableError);
+    expect(await errorOf(from.keyed('busy').next())).toBeInstanceOf(LockNotAcquiredError);
     expect(await errorOf(from.keyed('').next())).toBeInstanceOf(LockConfigError);
     expect(await errorOf(new Catalogue().items().next())).toBeInstanceOf(LockConfigError);
     await other.release();

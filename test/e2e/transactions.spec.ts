@@ -8,14 +8,14 @@ import {
   LockInterceptor,
   LockModule,
   LockService,
-  type LockTransactions,
+  type TransactionRunner,
 } from 'nestjs-locked';
 import { Log, problemsOf, serve, start } from '../support/apps.js';
 
 let steps: string[] = [];
 /** Writes down when transactions begin and end. */
-const transactions: LockTransactions = {
-  checkLocking: () => undefined,
+const transactions: TransactionRunner = {
+  assertNotInTransaction: () => undefined,
   run: async (_lock, body) => {
     steps.push('begin');
     try {

@@ -78,8 +78,8 @@ describe('docs/errors.md', () => {
     const refused = new Error('connect ECONNREFUSED 127.0.0.1:6379');
     const page = readFileSync(join(ROOT, 'docs/errors.md'), 'utf8');
     for (const { message } of [
-      new core.LockUnavailableError('order:42', { waitedMs: 303, ahead: 1 }),
-      new core.LockLostError('order:42', 'lease-ended', whyLeaseEnded({ lateMs: 11_200, unconfirmedMs: 13_000 })),
+      new core.LockNotAcquiredError('order:42', { waitedMs: 303, ahead: 1 }),
+      new core.LockLostError('order:42', 'lease-expired', whyLeaseEnded({ lateMs: 11_200, unconfirmedMs: 13_000 })),
       asLockError(refused, { key: 'order:42', backend: 'redis' }),
     ]) {
       expect(page).toContain(`\n${message}\n`);
@@ -91,7 +91,7 @@ describe('docs/errors.md', () => {
   it('has the heading that each message names, and one for each class', () => {
     const refused = new core.LockBackendError(undefined, 'redis: out of memory');
     const all = [
-      new core.LockUnavailableError('order:42', { waitedMs: 0, ahead: 1 }),
+      new core.LockNotAcquiredError('order:42', { waitedMs: 0, ahead: 1 }),
       new core.LockReentrancyError('order:42', 'Set reentrant: true.'),
       asLockError(refused, { key: 'order:42', backend: 'redis' }),
       ...reasons.map((reason) => new core.LockLostError('order:42', reason)),

@@ -20,7 +20,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   core: ['errors'],
   diagnostics: CORE,
   'backends/memory': CORE,
-  'backends/redis': [...CORE, 'ioredis'],
+  'backends/redis': [...CORE, 'ioredis', 'redis'],
   'backends/zookeeper': [...CORE, 'diagnostics', 'zookeeper'],
   'backends/cas': [...CORE, 'diagnostics'],
   // The entry point for authors of backends.

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, jest } from '@jest/globals';
 import { type INestApplication, type Logger, type ModuleMetadata, type Type } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { LockConfigError, type LockManager, LockModule, LockService, type QueueReport } from 'nestjs-locked';
+import { LockConfigError, type LockManager, LockModule, LockService, type LockInfo } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
 
 type Level = 'log' | 'warn' | 'error';
@@ -67,7 +67,7 @@ export async function startWith<Instance>(type: Type<Instance>): Promise<[Instan
 
 /** Takes the key from an application of `startWith`. */
 export function lose(locks: LockService, key: string): Promise<void> {
-  return (locks.backend as TestingBackend).lose(key);
+  return (locks.backend as TestingBackend).revoke(key);
 }
 
 /** Returns the lines of the LockConfigError with which the application fails to start. */
@@ -155,7 +155,7 @@ export async function until(condition: () => boolean | Promise<boolean>): Promis
 
 /** Returns how many claims hold the key, and how many callers wait for it, in the queue or in memory. */
 export async function queueOf(locks: LockManager, key: string): Promise<{ holders: number; waiters: number }> {
-  const report: QueueReport = await locks.inspect(key);
+  const report: LockInfo = await locks.inspect(key);
   const claims = [...report.holders, ...report.waiters];
   const behind = claims.reduce((sum, { callersBehind }) => sum + callersBehind, 0);
   return { holders: report.holders.length, waiters: report.waiters.length + behind };

@@ -28,7 +28,7 @@ export async function expectExclusion(module: Type): Promise<void> {
   await within(module, (app) =>
     within(module, async (other) => {
       const lock = await app.get(LockService).acquire('wallet:ann', patient);
-      expect(await other.get(LockService).tryAcquire('wallet:ann', { answerWithinMs: 120_000 })).toBeNull();
+      expect(await other.get(LockService).tryAcquire('wallet:ann', { backendTimeoutMs: 120_000 })).toBeNull();
       await lock.release();
       await Promise.all([app, other].map((each) => each.get(Wallets).deposit('ann', 5)));
       // The application releases this lock before it closes its connections.

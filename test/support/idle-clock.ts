@@ -28,7 +28,7 @@ export class IdleClock implements Clock {
     return this.time;
   }
 
-  alarm(delayMs: number, ring: () => void): ReturnType<Clock['alarm']> {
+  setTimeout(ring: () => void, delayMs: number): ReturnType<Clock['setTimeout']> {
     // A timer of Node takes at least 1 ms, too. With a shorter delay, time could stand still.
     const alarm = { due: this.time + Math.max(1, delayMs), ring };
     const later = this.alarms.findIndex(({ due }) => due > alarm.due);
@@ -36,13 +36,14 @@ export class IdleClock implements Clock {
     this.run();
     return {
       cancel: () => void (this.alarms = this.alarms.filter((each) => each !== alarm)),
-      keepAlive: () => undefined,
+      ref: () => undefined,
+      unref: () => undefined,
     };
   }
 
   /** Resolves after this many milliseconds. */
   after(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.alarm(ms, resolve));
+    return new Promise((resolve) => void this.setTimeout(resolve, ms));
   }
 
   /** Lets time pass without an alarm, as it does for a process that is paused. */

@@ -1,5 +1,5 @@
 import { afterEach, expect } from '@jest/globals';
-import type { CasStore, Version, Written } from '../../lib/backends/index.js';
+import type { CasStore, Version, WriteResult } from '../../lib/backends/index.js';
 import { TcpProxy } from './tcp-proxy.js';
 
 export const A = Buffer.from('a');
@@ -50,7 +50,7 @@ export async function expectAdvice(work: Promise<unknown>, advice: string): Prom
   expect(JSON.stringify([error, error.message, error.cause, String(error.cause)])).not.toContain('swordfish');
 }
 
-export async function versionOf(writing: Promise<Written>): Promise<Version> {
+export async function versionOf(writing: Promise<WriteResult>): Promise<Version> {
   const written = await writing;
   if (!written.ok) throw new Error('the value had another version');
   return written.version;

@@ -19,10 +19,10 @@ export class VirtualClock implements Clock {
     return this.time + this.offset;
   }
 
-  alarm(delayMs: number, ring: () => void): { cancel: () => void; keepAlive: () => void } {
+  setTimeout(ring: () => void, delayMs: number): { cancel: () => void; ref: () => void; unref: () => void } {
     const alarm = { due: this.time + Math.max(0, delayMs), ring };
     this.pending.add(alarm);
-    return { cancel: () => void this.pending.delete(alarm), keepAlive: () => undefined };
+    return { cancel: () => void this.pending.delete(alarm), ref: () => undefined, unref: () => undefined };
   }
 
   /** Lets time pass. Fires the alarms that become due, in order, and lets all promises settle after each of them. */

@@ -1,6 +1,6 @@
 import { type LockEvent, LockManager, type LockManagerOptions } from '../../lib/core/index.js';
 import type {
-  Answer,
+  MaybePromise,
   BackendClaim,
   ClaimRequest,
   LockBackend,
@@ -55,7 +55,7 @@ export class Network implements LockBackend {
     return this.calls.filter((each) => each === call).length;
   }
 
-  private async send<T>(call: Call, execute: () => Answer<T>): Promise<T> {
+  private async send<T>(call: Call, execute: () => MaybePromise<T>): Promise<T> {
     this.calls.push(call);
     const fate = this.fate(call);
     if (fate === 'not sent') throw new Error('connection refused');
@@ -95,7 +95,7 @@ export class World {
 
   /** Resolves after this many milliseconds of virtual time. */
   after(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.clock.alarm(ms, resolve));
+    return new Promise((resolve) => void this.clock.setTimeout(resolve, ms));
   }
 }
 

@@ -1,7 +1,7 @@
 // `npm run typecheck` compiles this file, which is never run. An @ts-expect-error without an error is an error.
 import { applyDecorators, SetMetadata } from '@nestjs/common';
 import { EMPTY, type Observable, of } from 'rxjs';
-import { type Busy, Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
+import { type LockBusyContext, Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 
 interface Order {
   readonly id: string;
@@ -196,7 +196,7 @@ export class Orders {
   }
 
   // @ts-expect-error: onBusy returns another type than the method
-  @Locked('answered', { onBusy: (busy: Busy) => busy.key })
+  @Locked('answered', { onBusy: (busy: LockBusyContext) => busy.key })
   async answeredOtherwise(): Promise<number> {
     return 1;
   }

@@ -20,7 +20,7 @@ import type { ConformanceSelection } from 'nestjs-locked/conformance';
 import type { LockDashboardExtras, LockDashboardOptions } from 'nestjs-locked/dashboard';
 import type { LockTelemetryOptions } from 'nestjs-locked/opentelemetry';
 import type { RedisBackendOptions } from 'nestjs-locked/redis';
-import type { LockPing } from 'nestjs-locked/terminus';
+import type { LockPingCheckSettings } from 'nestjs-locked/terminus';
 import type { FencedTransactionsOptions, FenceOptions } from 'nestjs-locked/transactions';
 import type { ZooKeeperBackendOptions } from 'nestjs-locked/zookeeper';
 
@@ -65,6 +65,6 @@ export type Accepted = [
   None<Refusing<LockDashboardOptions>>,
   None<Refusing<LockDashboardExtras>>,
   None<Refusing<LockTelemetryOptions>>,
-  None<Refusing<LockPing>>,
+  None<Refusing<LockPingCheckSettings>>,
   None<Refusing<ConformanceSelection>>,
 ];

@@ -1,5 +1,5 @@
 import { type Clock, type Random } from '../../../lib/backends/index.js';
-import { LockManager, type QueueReport } from '../../../lib/core/index.js';
+import { LockManager, type LockInfo } from '../../../lib/core/index.js';
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 import type { RedisPort } from '../../../lib/backends/redis/redis-transport.interface.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
@@ -51,7 +51,7 @@ export class Redis {
   }
 
   /** Returns the queue of a key as the server has it now. */
-  inspect(key: string): Promise<QueueReport> {
+  inspect(key: string): Promise<LockInfo> {
     return this.observer.inspect(key);
   }
 

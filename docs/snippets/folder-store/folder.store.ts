@@ -2,7 +2,7 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { mkdir, mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type CasStore, type Version, type Versioned, type Written } from 'nestjs-locked/backend';
+import { type CasStore, type Version, type VersionedValue, type WriteResult } from 'nestjs-locked/backend';
 
 /**
  * Keeps a folder for each key, with one file `<version>.<name of the file with the value>`. A write renames that file.
@@ -13,14 +13,14 @@ export class FolderStore implements CasStore {
 
   constructor(private readonly root: string) {}
 
-  async read(key: string): Promise<Versioned | null> {
+  async read(key: string): Promise<VersionedValue | null> {
     const { folder, version, file } = await this.latest(key);
     if (file === '') return null;
     const found = await Promise.all([readFile(join(folder, file)), stat(join(folder, file))]).catch(nullIfGone);
     return found === null ? this.read(key) : { version, value: found[0], ageMs: Date.now() - found[1].mtimeMs };
   }
 
-  async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<Written> {
+  async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
     const { folder, version, file } = await this.latest(key);
     if ((file === '' ? null : version) !== expected) return { ok: false, current: await this.read(key) };
     const nextFile = next === null ? '' : `value-${randomUUID()}`;

@@ -1,4 +1,4 @@
-import type { BackendClaim, ClaimRequest, ClaimStatus, Renewal } from '../../core/lock-backend.interface.js';
+import type { BackendClaim, ClaimRequest, ClaimStatus, RenewResult } from '../../core/lock-backend.interface.js';
 import type { Clock, Random } from '../../core/clock.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import { type Entry, THIS_WRITE } from './queue-codec.js';
@@ -88,8 +88,8 @@ export class CasClaim implements BackendClaim, WritingClaim {
     return status;
   }
 
-  renew(leaseMs: number): Promise<Renewal> {
-    const decide = (draft: QueueDraft): Decision<Renewal> => this.keep(draft, leaseMs);
+  renew(leaseMs: number): Promise<RenewResult> {
+    const decide = (draft: QueueDraft): Decision<RenewResult> => this.keep(draft, leaseMs);
     return this.parts.writer.settle(this.request.key, { kind: 'renew', claim: this, decide });
   }
 
@@ -209,7 +209,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
     return this.leave(draft, () => ({ held: false, ahead, retryAfterMs: this.request.leaseMs }));
   }
 
-  private keep(draft: QueueDraft, leaseMs: number): Decision<Renewal> {
+  private keep(draft: QueueDraft, leaseMs: number): Decision<RenewResult> {
     const { id } = this.request;
     if (draft.isEvicted(id)) return () => 'evicted';
     const entry = draft.get(id);
@@ -217,10 +217,10 @@ export class CasClaim implements BackendClaim, WritingClaim {
       // With another sequence, a late write has put the claim back after it had been dropped and others were granted
       // the key.
       draft.remove(id);
-      return () => 'gone';
+      return () => 'lost';
     }
     draft.renew(id, leaseMs);
-    return () => 'kept';
+    return () => 'renewed';
   }
 
   /** Takes the claim out of the queue, so that no earlier write can put it back. */

@@ -1,7 +1,7 @@
 import { REPORT_LIFETIME_MS, type StoredReport } from '../../core/lock-backend.interface.js';
 import type { Clock } from '../../core/clock.js';
 import { ReportAges } from '../../diagnostics/report-ages.js';
-import { type CasStore, REPORT_PREFIX, type Version, type Versioned } from './cas-store.interface.js';
+import { type CasStore, REPORT_PREFIX, type Version, type VersionedValue } from './cas-store.interface.js';
 
 /** The reports of processes. Each is a value of its own, so that processes never wait for each other to write one. */
 export class CasReports {
@@ -35,7 +35,7 @@ export class CasReports {
   /** Returns the reports of living processes, and deletes the others. */
   async read(): Promise<readonly StoredReport[]> {
     this.hasRead = true;
-    const found: (Versioned & { readonly key: string })[] = [];
+    const found: (VersionedValue & { readonly key: string })[] = [];
     // One by one, so that no lock has to wait for a connection.
     for await (const key of this.store.list?.(REPORT_PREFIX) ?? []) {
       const current = await this.store.read(key);

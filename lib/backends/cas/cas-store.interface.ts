@@ -14,7 +14,7 @@ export interface CasStore {
   readonly name: string;
 
   /** Returns the value of a key, or null if it has none. */
-  read(key: string): Promise<Versioned | null>;
+  read(key: string): Promise<VersionedValue | null>;
 
   /**
    * Sets the value of a key to `next`, or deletes it if `next` is null; but only if the present value has the version
@@ -33,7 +33,7 @@ export interface CasStore {
     expected: Version | null,
     notify?: boolean,
     deadAfterMs?: number,
-  ): Promise<Written>;
+  ): Promise<WriteResult>;
 
   /**
    * Calls `changed` when the value of the key may have changed, until the returned function is called. Such a call
@@ -61,7 +61,7 @@ export const REPORT_PREFIX = '\0report:';
  */
 export type Version = bigint;
 
-export interface Versioned {
+export interface VersionedValue {
   readonly version: Version;
   readonly value: Uint8Array;
   /**
@@ -73,5 +73,5 @@ export interface Versioned {
 }
 
 /** `version` is that of the written value. After a deletion it is not used. */
-export type Written =
-  { readonly ok: true; readonly version: Version } | { readonly ok: false; readonly current: Versioned | null };
+export type WriteResult =
+  { readonly ok: true; readonly version: Version } | { readonly ok: false; readonly current: VersionedValue | null };

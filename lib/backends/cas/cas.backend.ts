@@ -42,17 +42,17 @@ export interface CasBackendOptions extends ClockDriftOptions {
  */
 export class CasBackend implements LockBackend {
   readonly name: string;
-  readonly publish?: NonNullable<LockBackend['publish']>;
-  readonly reports?: NonNullable<LockBackend['reports']>;
+  readonly writeReport?: NonNullable<LockBackend['writeReport']>;
+  readonly readReports?: NonNullable<LockBackend['readReports']>;
   private readonly parts: CasParts;
   private isClosed = false;
 
-  /** `ports` are for tests and simulations. @throws LockConfigError if an option is wrong. */
-  constructor(options: CasBackendOptions, ports: { readonly clock?: Clock; readonly random?: Random } = {}) {
+  /** `dependencies` are for tests and simulations. @throws LockConfigError if an option is wrong. */
+  constructor(options: CasBackendOptions, dependencies: { readonly clock?: Clock; readonly random?: Random } = {}) {
     checkNames(options, { store: true, driftRatio: true });
     const { store, driftRatio = 0.01 } = options;
     if (!(driftRatio >= 0 && driftRatio <= 0.5)) throw new LockConfigError('driftRatio must be a number from 0 to 0.5');
-    const { clock = systemClock, random = systemRandom } = ports;
+    const { clock = systemClock, random = systemRandom } = dependencies;
     const leases = new Leases(clock, driftRatio);
     const writer = new QueueWriter(store, leases, clock);
     this.name = store.name;
@@ -61,14 +61,14 @@ export class CasBackend implements LockBackend {
     if (store.list === undefined) return;
     const reports = new CasReports(store, clock);
     let sweepAt = clock.now() + FIRST_SWEEP_MS;
-    this.publish = (id, report) => {
+    this.writeReport = (id, report) => {
       if (report !== undefined && clock.now() >= sweepAt) {
         sweepAt = clock.now() + SWEEP_EVERY_MS;
         this.sweep().catch(() => undefined);
       }
       return reports.publish(id, report);
     };
-    this.reports = () => reports.read();
+    this.readReports = () => reports.read();
   }
 
   claim(request: ClaimRequest): BackendClaim {

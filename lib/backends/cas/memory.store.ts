@@ -1,4 +1,4 @@
-import type { CasStore, Version, Versioned, Written } from './cas-store.interface.js';
+import type { CasStore, Version, VersionedValue, WriteResult } from './cas-store.interface.js';
 
 /**
  * A store in the memory of one process, for tests of `CasBackend`, and as the shortest example of a store. An
@@ -6,21 +6,21 @@ import type { CasStore, Version, Versioned, Written } from './cas-store.interfac
  */
 export class MemoryStore implements CasStore {
   readonly name = 'memory-store';
-  private readonly values = new Map<string, Versioned & { readonly writtenAt: number }>();
+  private readonly values = new Map<string, VersionedValue & { readonly writtenAt: number }>();
   private readonly watchers = new Map<string, Set<() => void>>();
   private lastVersion: Version = BigInt(Date.now()) * 1_000n;
 
   /** `now` returns the time in milliseconds, for tests with a clock of their own. Default: the time of the machine. */
   constructor(private readonly now: () => number = () => performance.now()) {}
 
-  async read(key: string): Promise<Versioned | null> {
+  async read(key: string): Promise<VersionedValue | null> {
     const present = this.values.get(key);
     if (present === undefined) return null;
     const { version, value, writtenAt } = present;
     return { version, value, ageMs: this.now() - writtenAt };
   }
 
-  async write(key: string, next: Uint8Array | null, expected: Version | null, notify = true): Promise<Written> {
+  async write(key: string, next: Uint8Array | null, expected: Version | null, notify = true): Promise<WriteResult> {
     if ((this.values.get(key)?.version ?? null) !== expected) return { ok: false, current: await this.read(key) };
     const version = (this.lastVersion += 1n);
     if (next === null) this.values.delete(key);

@@ -1,6 +1,6 @@
 import type { Clock } from '../../core/clock.js';
 import { decodeQueue, type Entry } from './queue-codec.js';
-import type { Version, Versioned } from './cas-store.interface.js';
+import type { Version, VersionedValue } from './cas-store.interface.js';
 
 /** A call to the store: when it was sent and when its answer arrived, by the clock of this process. */
 export interface Exchange {
@@ -47,7 +47,7 @@ export class KnownQueues {
   }
 
   /** Remembers the queue that the store has just returned. */
-  learn(key: string, current: Versioned | null, seen: Exchange): KnownQueue {
+  learn(key: string, current: VersionedValue | null, seen: Exchange): KnownQueue {
     return this.keep(key, current?.version ?? null, current === null ? [] : decodeQueue(key, current), seen);
   }
 

@@ -1,5 +1,5 @@
 import { LockBackendError } from '../../errors/lock-backend.error.js';
-import type { Version, Versioned } from './cas-store.interface.js';
+import type { Version, VersionedValue } from './cas-store.interface.js';
 
 /** One claim in the queue of a key, as the store has it. */
 export interface Entry {
@@ -81,7 +81,7 @@ export function asWritten(entry: Entry, version: Version): Entry {
 }
 
 /** @throws LockBackendError if the value is no queue. */
-export function decodeQueue(key: string, { version, value, ageMs = 0 }: Versioned): readonly Entry[] {
+export function decodeQueue(key: string, { version, value, ageMs = 0 }: VersionedValue): readonly Entry[] {
   try {
     const rows = JSON.parse(Buffer.from(value).toString()) as Row[];
     return rows.map(([id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat, silentMs, extra]) => {

@@ -1,4 +1,4 @@
-import type { Alarm, Clock } from '../../core/clock.js';
+import type { TimerHandle, Clock } from '../../core/clock.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import type { ClaimRequest } from '../../core/lock-backend.interface.js';
@@ -71,7 +71,7 @@ class PendingCall {
 interface PendingCalls {
   readonly calls: PendingCall[];
   /** Writes them without waiting any longer, because the write before them may hang. */
-  overtaking?: Alarm | undefined;
+  overtaking?: TimerHandle | undefined;
 }
 
 function take(pending: PendingCalls): readonly PendingCall[] {
@@ -118,7 +118,7 @@ export class QueueWriter {
       // An eviction is not about a claim of this process.
       const leaseMs = call.claim?.request.leaseMs ?? 10_000;
       // The two writes may conflict. Then one of them is decided again.
-      pending.overtaking ??= this.clock.alarm(leaseMs * OVERTAKES_AFTER, () => this.begin(key, take(pending)));
+      pending.overtaking ??= this.clock.setTimeout(() => this.begin(key, take(pending)), leaseMs * OVERTAKES_AFTER);
     });
   }
 

@@ -1,4 +1,4 @@
-import type { Alarm, Clock } from '../../core/clock.js';
+import type { TimerHandle, Clock } from '../../core/clock.js';
 
 /** How long a change may stay unread, in milliseconds for each claim that has to leave first. */
 const READ_AFTER_MS = 100;
@@ -28,7 +28,7 @@ export class TurnWatch {
   private readAt = 0;
   /** The number of changes after which the claim may hold the key. Infinity: an attempt is under way. */
   private turnAt = Infinity;
-  private alarm: Alarm | undefined;
+  private alarm: TimerHandle | undefined;
 
   constructor(
     private readonly clock: Clock,
@@ -70,11 +70,11 @@ export class TurnWatch {
       this.notify();
       return;
     }
-    this.alarm ??= this.clock.alarm(departures * READ_AFTER_MS, () => {
+    this.alarm ??= this.clock.setTimeout(() => {
       this.alarm = undefined;
       this.notify();
-    });
+    }, departures * READ_AFTER_MS);
     // The waiting caller has a timer that keeps the process alive.
-    this.alarm.keepAlive(false);
+    this.alarm.unref();
   }
 }

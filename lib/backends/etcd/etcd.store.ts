@@ -1,6 +1,6 @@
 import { checkNames } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
-import type { CasStore, Version, Versioned, Written } from '../cas/cas-store.interface.js';
+import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { EtcdGateway, type EtcdTls } from './etcd-gateway.js';
 import { BEHIND_ALL, listInPages } from '../cas/utils/paginate.js';
 import { EtcdLeases } from './etcd-leases.js';
@@ -82,7 +82,7 @@ export class EtcdStore implements CasStore {
     this.watchers = new Watchers(this.changes.receive);
   }
 
-  async read(key: string): Promise<Versioned | null> {
+  async read(key: string): Promise<VersionedValue | null> {
     return valueIn(await this.gateway.call<Range>('/v3/kv/range', { key: base64(this.prefix, key) }));
   }
 
@@ -92,7 +92,7 @@ export class EtcdStore implements CasStore {
     expected: Version | null,
     notify = true,
     deadAfterMs?: number,
-  ): Promise<Written> {
+  ): Promise<WriteResult> {
     const name = base64(this.prefix, key);
     const mark = base64(this.marks, key);
     const put = async (value: Uint8Array): Promise<object[]> => {
@@ -139,7 +139,7 @@ export class EtcdStore implements CasStore {
   }
 }
 
-function valueIn({ kvs }: Range): Versioned | null {
+function valueIn({ kvs }: Range): VersionedValue | null {
   const [kv] = kvs ?? [];
   if (kv === undefined) return null;
   return { version: BigInt(kv.mod_revision), value: Buffer.from(kv.value ?? '', 'base64') };

@@ -4,7 +4,7 @@ import {
   type ClaimStatus,
   type LockBackend,
   type QueueEntry,
-  type Renewal,
+  type RenewResult,
   REPORT_LIFETIME_MS,
   type StoredReport,
 } from '../../core/lock-backend.interface.js';
@@ -49,12 +49,12 @@ export class MemoryBackend implements LockBackend {
   private lastSequence = 0;
 
   /**
-   * `ports` are for tests and simulations. With `expires: true`, claims expire after their lease, as on a server.
+   * `dependencies` are for tests and simulations. With `expires: true`, claims expire after their lease, as on a server.
    * Default: false.
    */
-  constructor(ports: { readonly clock?: Clock; readonly expires?: boolean } = {}) {
-    this.clock = ports.clock ?? systemClock;
-    this.expires = ports.expires ?? false;
+  constructor(dependencies: { readonly clock?: Clock; readonly expires?: boolean } = {}) {
+    this.clock = dependencies.clock ?? systemClock;
+    this.expires = dependencies.expires ?? false;
   }
 
   claim(request: ClaimRequest): BackendClaim {
@@ -100,12 +100,12 @@ export class MemoryBackend implements LockBackend {
     return true;
   }
 
-  async publish(id: string, report: string | undefined): Promise<void> {
+  async writeReport(id: string, report: string | undefined): Promise<void> {
     if (report === undefined) this.written.delete(id);
     else this.written.set(id, { report, at: this.clock.now() });
   }
 
-  async reports(): Promise<readonly StoredReport[]> {
+  async readReports(): Promise<readonly StoredReport[]> {
     const now = this.clock.now();
     const all = [...this.written.values()].map(({ report, at }) => ({ report, ageMs: now - at }));
     return all.filter(({ ageMs }) => ageMs < REPORT_LIFETIME_MS);
@@ -122,11 +122,11 @@ export class MemoryBackend implements LockBackend {
     return status;
   }
 
-  private renew(request: ClaimRequest, leaseMs: number): Renewal {
+  private renew(request: ClaimRequest, leaseMs: number): RenewResult {
     const entry = this.living(request.key)?.entries.get(request.id);
-    if (entry === undefined) return this.evicted.has(request.id) ? 'evicted' : 'gone';
+    if (entry === undefined) return this.evicted.has(request.id) ? 'evicted' : 'lost';
     entry.leaseEndsAt = this.clock.now() + this.leaseOf(leaseMs);
-    return 'kept';
+    return 'renewed';
   }
 
   private withdraw({ key, id }: ClaimRequest): boolean {

@@ -1,7 +1,7 @@
 import type { Pool } from 'mysql2';
 import type { Pool as PromisePool } from 'mysql2/promise';
 import { checkNames } from '../../core/utils/validate-options.js';
-import type { CasStore, Version, Versioned, Written } from '../cas/cas-store.interface.js';
+import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { readPoolSettings, TABLE_OPTIONS, type TableOptions } from '../cas/utils/store-options.js';
 import { isRolledBack, MysqlConnections } from './mysql-pool.js';
@@ -43,14 +43,14 @@ export class MysqlStore implements CasStore {
     this.pool = new MysqlConnections(settings);
   }
 
-  async read(key: string): Promise<Versioned | null> {
+  async read(key: string): Promise<VersionedValue | null> {
     const text = `SELECT value, CAST(version AS CHAR) AS version, ${NOW} / 1000 - UNIX_TIMESTAMP(written_at) * 1000 AS age
       FROM ${this.table} WHERE lock_key = ? AND value IS NOT NULL`;
     const [row] = await this.pool.run<Rows>({ name: 'read', text, values: [Buffer.from(key)] });
     return row === undefined ? null : { version: BigInt(row.version), value: row.value, ageMs: Number(row.age) };
   }
 
-  async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<Written> {
+  async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
     const version = await this.replace(key, next, expected);
     return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
   }

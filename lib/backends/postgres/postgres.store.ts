@@ -2,7 +2,7 @@ import type { Pool } from 'pg';
 import { checkNames } from '../../core/utils/validate-options.js';
 import { Batches } from '../cas/utils/batcher.js';
 import type { Statement } from '../cas/utils/sql-pool.js';
-import type { CasStore, Version, Versioned, Written } from '../cas/cas-store.interface.js';
+import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { factsOf } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { readPoolSettings, TABLE_OPTIONS, type TableOptions } from '../cas/utils/store-options.js';
@@ -65,7 +65,7 @@ export class PostgresStore implements CasStore {
     this.watch = (key, changed) => watchers.add(Buffer.from(key).toString('hex'), changed);
   }
 
-  async read(key: string): Promise<Versioned | null> {
+  async read(key: string): Promise<VersionedValue | null> {
     const text = `SELECT version::text AS version, encode(value, 'base64') AS value,
       (extract(epoch FROM clock_timestamp() - written_at) * 1000)::text AS age FROM ${this.table.name} WHERE key = $1`;
     const [row] = (await this.pool.run<Rows>({ name: 'read', text, values: [Buffer.from(key)] })).rows;
@@ -73,7 +73,7 @@ export class PostgresStore implements CasStore {
     return { version: BigInt(row.version), value: Buffer.from(row.value, 'base64'), ageMs: Number(row.age) };
   }
 
-  async write(key: string, next: Uint8Array | null, expected: Version | null, notify = true): Promise<Written> {
+  async write(key: string, next: Uint8Array | null, expected: Version | null, notify = true): Promise<WriteResult> {
     const version = await this.replace(key, next, expected, notify && this.watchers !== undefined);
     return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
   }

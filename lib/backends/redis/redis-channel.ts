@@ -1,10 +1,10 @@
-import type { Held } from '../../core/lock-backend.interface.js';
+import type { HeldStatus } from '../../core/lock-backend.interface.js';
 import type { RedisPort } from './redis-transport.interface.js';
 
 /** A claim that gets notifications. */
 interface Listener {
   /** `held` and `epoch`: it was granted in this epoch. Without them, it should ask. */
-  notified(held?: Held, epoch?: string): void;
+  notified(held?: HeldStatus, epoch?: string): void;
 }
 
 /** The channel on which this process gets the notifications about the keys of one bucket. */

@@ -1,4 +1,10 @@
-import type { BackendClaim, ClaimRequest, ClaimStatus, Held, Renewal } from '../../core/lock-backend.interface.js';
+import type {
+  BackendClaim,
+  ClaimRequest,
+  ClaimStatus,
+  HeldStatus,
+  RenewResult,
+} from '../../core/lock-backend.interface.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import type { RedisBucket } from './redis-bucket.js';
 
@@ -60,11 +66,11 @@ export class RedisClaim implements BackendClaim {
     return (enqueue ? this.ready : this.ready.catch(() => undefined)).then(() => this.ask(enqueue));
   }
 
-  renew(leaseMs: number): Promise<Renewal> {
+  renew(leaseMs: number): Promise<RenewResult> {
     const call = `${Math.ceil(leaseMs)} ${this.sequence} ${this.name}`;
     return this.bucket.call('renew', this.queue, call, (reply) => {
-      if (reply === 1) return 'kept';
-      return reply === 0 ? 'gone' : 'evicted';
+      if (reply === 1) return 'renewed';
+      return reply === 0 ? 'lost' : 'evicted';
     });
   }
 
@@ -85,7 +91,7 @@ export class RedisClaim implements BackendClaim {
    * which the claim waits. While an attempt is not answered, no notification does, because the answer may bring another
    * sequence. After a notification that grants nothing, the claim asks.
    */
-  notified(held?: Held, epoch?: string): void {
+  notified(held?: HeldStatus, epoch?: string): void {
     const { sequence, waitedWith } = this;
     const isOfEpoch = sequence !== waitedWith.sequence || epoch === waitedWith.epoch;
     const isGrant = this.answered === this.sent && isOfEpoch && held?.sequence === BigInt(sequence);

@@ -42,13 +42,13 @@ export class RedisBackend implements LockBackend {
   private readonly warned = new Set<string>();
 
   /**
-   * Connects when the first lock is acquired. `ports` are for tests and simulations.
+   * Connects when the first lock is acquired. `dependencies` are for tests and simulations.
    *
    * @throws LockConfigError if an option is wrong.
    */
   constructor(
     options: RedisBackendOptions,
-    ports: {
+    dependencies: {
       readonly clock?: Clock;
       readonly random?: Random;
       readonly connection?: (listeners: RedisPortListeners) => RedisPort;
@@ -56,24 +56,24 @@ export class RedisBackend implements LockBackend {
   ) {
     const { connection, prefix, commandTimeoutMs, onWarning } = readOptions(options);
     this.warn = onWarning;
-    this.process = (ports.random ?? systemRandom).id().slice(0, PROCESS_ID_CHARACTERS);
+    this.process = (dependencies.random ?? systemRandom).id().slice(0, PROCESS_ID_CHARACTERS);
     const listeners: RedisPortListeners = {
       message: (name, message) => this.channelOf(name)?.heard(message),
       unsubscribed: (name) => void this.channelOf(name)?.subscribeAgain(),
       commandsReady: () => void this.checkServer(),
     };
     this.connection =
-      ports.connection?.(listeners) ??
+      dependencies.connection?.(listeners) ??
       new RedisServers(driverOf(connection, commandTimeoutMs), commandTimeoutMs, listeners);
     this.prefix = prefix;
     this.buckets = Array.from({ length: this.connection.cluster ? CLUSTER_BUCKETS : 1 }, (_, number) => {
       const name = `${this.prefix}:{${number}}:`;
       const channel = new RedisChannel(`${name}notify:${this.process}`, this.connection);
-      return new RedisBucket(name, channel, this.connection, ports.clock ?? systemClock, commandTimeoutMs);
+      return new RedisBucket(name, channel, this.connection, dependencies.clock ?? systemClock, commandTimeoutMs);
     });
   }
 
-  get withdrawsAtOnce(): boolean {
+  get flushesReleases(): boolean {
     return this.connection.writesAtOnce;
   }
 
@@ -119,19 +119,19 @@ export class RedisBackend implements LockBackend {
   }
 
   /** In a Cluster, all reports are in the first bucket. */
-  async publish(id: string, report = ''): Promise<void> {
+  async writeReport(id: string, report = ''): Promise<void> {
     const bucket = this.buckets[0]!;
     await bucket.call('publish', bucket.reports, `${id} ${report}`, () => undefined);
   }
 
-  async reports(): Promise<readonly StoredReport[]> {
+  async readReports(): Promise<readonly StoredReport[]> {
     const bucket = this.buckets[0]!;
     const fields = await bucket.call('reports', bucket.reports, '', (reply) => reply as (string | number)[]);
     const reports: StoredReport[] = [];
     for (let index = 0; index < fields.length; index += 3) {
       const [key, ageMs, report] = fields.slice(index, index + 3) as [string, number, string];
       const prefix = key.slice(0, key.lastIndexOf(':{0}:'));
-      reports.push({ report, ageMs, ...(prefix !== this.prefix && { place: `prefix ${prefix}` }) });
+      reports.push({ report, ageMs, ...(prefix !== this.prefix && { namespace: `prefix ${prefix}` }) });
     }
     return reports;
   }

@@ -1,6 +1,6 @@
 import { checkNames } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
-import type { CasStore, Version, Versioned, Written } from '../cas/cas-store.interface.js';
+import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { Buckets, type Item, type Snapshot } from './buckets.js';
 
 /** The options of a `SharedMemoryBackend`, the same in all threads. */
@@ -23,12 +23,12 @@ export class SharedMemoryStore implements CasStore {
     this.buckets = new Buckets(options.buffer);
   }
 
-  async read(key: string): Promise<Versioned | null> {
+  async read(key: string): Promise<VersionedValue | null> {
     const bytes = Buffer.from(key);
     return versioned(itemOf(this.buckets.read(this.buckets.headOf(bytes)), bytes));
   }
 
-  async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<Written> {
+  async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
     const bytes = Buffer.from(key);
     const index = this.buckets.headOf(bytes);
     for (;;) {
@@ -74,7 +74,7 @@ function itemOf({ content }: Snapshot, key: Buffer): Item | undefined {
   return content.find((item) => item.key.equals(key));
 }
 
-function versioned(item: Item | undefined): Versioned | null {
+function versioned(item: Item | undefined): VersionedValue | null {
   if (item === undefined) return null;
   const { version, value, writtenAt } = item;
   return { version, value, ageMs: Number(process.hrtime.bigint() - writtenAt) / 1e6 };

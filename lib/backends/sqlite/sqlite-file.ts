@@ -1,7 +1,7 @@
 import { statfsSync, statSync } from 'node:fs';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
-import type { Version, Versioned, Written } from '../cas/cas-store.interface.js';
+import type { Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import type { OpenSqlite, SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
 
 /** Marks the file as one of this store: "nlck" in ASCII. */
@@ -76,13 +76,13 @@ export class SqliteFile {
     return this.statements.latestWrite.get()!.data_version + this.writes;
   }
 
-  read(key: string): Versioned | null {
+  read(key: string): VersionedValue | null {
     const row = this.statements.read.get(Buffer.from(key));
     if (row === undefined) return null;
     return { version: BigInt(row.version), value: Buffer.from(row.value), ageMs: ageOf(row.writtenAt) };
   }
 
-  write(key: string, next: Uint8Array | null, expected: Version | null): Written {
+  write(key: string, next: Uint8Array | null, expected: Version | null): WriteResult {
     const { nextVersion, put, remove } = this.statements;
     const bytes = Buffer.from(key);
     return this.transaction(() => {

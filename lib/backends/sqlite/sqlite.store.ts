@@ -6,7 +6,7 @@ import { quote } from '../../errors/messages.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import { checkNames } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
-import type { CasStore, Version, Versioned, Written } from '../cas/cas-store.interface.js';
+import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { classified, type FinalErrors } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { loadSqlite } from './sqlite.driver.js';
@@ -76,11 +76,11 @@ export class SqliteStore implements CasStore {
     this.path = resolve(file);
   }
 
-  read(key: string): Promise<Versioned | null> {
+  read(key: string): Promise<VersionedValue | null> {
     return this.run((file) => file.read(key));
   }
 
-  write(key: string, next: Uint8Array | null, expected: Version | null): Promise<Written> {
+  write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
     return this.run((file) => file.write(key, next, expected));
   }
 

@@ -1,4 +1,4 @@
-import type { Alarm, Clock } from '../../core/clock.js';
+import type { TimerHandle, Clock } from '../../core/clock.js';
 import { flights } from './zookeeper-client.js';
 import type { SessionPool } from './session-pool.js';
 import { within } from './session-dependencies.js';
@@ -22,7 +22,7 @@ export class UnusedQueues {
   /** Paths of the queues that were left since the latest check, and of those that were left before it. */
   private recent = new Set<string>();
   private older = new Set<string>();
-  private timer: Alarm | undefined;
+  private timer: TimerHandle | undefined;
 
   constructor(
     private readonly sessions: SessionPool,
@@ -48,15 +48,15 @@ export class UnusedQueues {
     await within(this.clock, CLOSE_WITHIN_MS, deleting).catch(() => undefined);
   }
 
-  private checkLater(): Alarm {
-    const alarm = this.clock.alarm(CHECK_EVERY_MS, () => {
+  private checkLater(): TimerHandle {
+    const alarm = this.clock.setTimeout(() => {
       const unused = [...this.older];
       this.older = this.recent;
       this.recent = new Set();
       this.timer = this.older.size > 0 ? this.checkLater() : undefined;
       this.delete(unused).catch(() => undefined);
-    });
-    alarm.keepAlive(false);
+    }, CHECK_EVERY_MS);
+    alarm.unref();
     return alarm;
   }
 

@@ -4,7 +4,7 @@ import type { OpenDriver } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
 
 /** What a session uses of its environment. A simulation replaces it. */
-export interface SessionPorts {
+export interface SessionDependencies {
   readonly clock: SessionClock;
   readonly openDriver: OpenDriver;
   readonly makeRelay: (settings: ZooKeeperSettings, clock: SessionClock) => Relay;
@@ -48,7 +48,7 @@ export interface Relay {
 export const MAX_SILENCE = 0.6;
 
 /** The clocks and the event loop of this machine. */
-export const systemTime: Pick<SessionPorts, 'clock' | 'nextTurn'> = {
+export const systemTime: Pick<SessionDependencies, 'clock' | 'nextTurn'> = {
   clock: {
     ...systemClock,
     // Other systems than Linux may report the uptime in whole seconds. Their monotonic clock goes on during a sleep.
@@ -65,7 +65,7 @@ export const systemTime: Pick<SessionPorts, 'clock' | 'nextTurn'> = {
 export async function within<T>(clock: Clock, ms: number, promise: Promise<T>, problem = 'no answer'): Promise<T> {
   let cancel = (): void => undefined;
   const timeout = new Promise<never>((_, reject) => {
-    ({ cancel } = clock.alarm(ms, () => reject(new Error(`${problem} within ${Math.round(ms)} ms`))));
+    ({ cancel } = clock.setTimeout(() => reject(new Error(`${problem} within ${Math.round(ms)} ms`)), ms));
   });
   try {
     return await Promise.race([promise, timeout]);

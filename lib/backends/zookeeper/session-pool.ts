@@ -1,5 +1,5 @@
 import type { ZooKeeperSettings } from './zookeeper.options.js';
-import type { SessionPorts } from './session-dependencies.js';
+import type { SessionDependencies } from './session-dependencies.js';
 import { ZooKeeperSession } from './zookeeper-session.js';
 
 /**
@@ -19,7 +19,7 @@ export class SessionPool {
 
   constructor(
     private readonly settings: ZooKeeperSettings,
-    private readonly ports: SessionPorts,
+    private readonly dependencies: SessionDependencies,
   ) {}
 
   /** A session that is connected now. undefined: there is none. */
@@ -60,7 +60,7 @@ export class SessionPool {
   }
 
   private async open(): Promise<void> {
-    const session = await ZooKeeperSession.open(this.settings, this.ports);
+    const session = await ZooKeeperSession.open(this.settings, this.dependencies);
     if (this.closed !== undefined) session.end(this.closed);
     this.sessions.add(session);
     void session.ended.then(() => this.sessions.delete(session));

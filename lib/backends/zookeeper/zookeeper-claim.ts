@@ -1,4 +1,4 @@
-import type { BackendClaim, ClaimRequest, ClaimStatus, Renewal } from '../../core/lock-backend.interface.js';
+import type { BackendClaim, ClaimRequest, ClaimStatus, RenewResult } from '../../core/lock-backend.interface.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import { countHolders } from '../../core/lock-mode.js';
 import { type NodeTerms, ZooKeeperNode } from './zookeeper-node.js';
@@ -65,11 +65,11 @@ export class ZooKeeperClaim implements BackendClaim {
     });
   }
 
-  renew(leaseMs: number): Promise<Renewal> {
+  renew(leaseMs: number): Promise<RenewResult> {
     return this.inOrder(async () => {
       const node = this.liveNode();
       if (this.isEvicted) return 'evicted';
-      if (node?.path === undefined) return 'gone';
+      if (node?.path === undefined) return 'lost';
       const { path, session } = node;
       // The lease is that of the session. So with another duration, the claim has to be withdrawn.
       if (leaseMs !== this.request.leaseMs) session.keepFor(leaseMs, this.withdrawAgain);
@@ -79,7 +79,7 @@ export class ZooKeeperClaim implements BackendClaim {
       const exists =
         this.watchNode(node, path) ?? session.ask(async (client) => (await client.read(path)) !== undefined);
       this.isEvicted = !(await session.inTime(exists));
-      return this.isEvicted ? 'evicted' : 'kept';
+      return this.isEvicted ? 'evicted' : 'renewed';
     });
   }
 

@@ -1,7 +1,7 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import type { Done, DriverHandle, Stat } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
-import type { SessionPorts } from './session-dependencies.js';
+import type { SessionDependencies } from './session-dependencies.js';
 
 // Codes of the driver. From the first one of the server down, they are answers of the server.
 const FIRST_OF_SERVER = -100;
@@ -66,7 +66,7 @@ export class ZooKeeperClient {
   /** Begins to connect to the relay. `handle` must be new. */
   constructor(
     private readonly handle: DriverHandle,
-    private readonly ports: Pick<SessionPorts, 'nextTurn'>,
+    private readonly dependencies: Pick<SessionDependencies, 'nextTurn'>,
     private readonly settings: ZooKeeperSettings,
     relayAddress: string,
     listeners: ClientListeners,
@@ -201,7 +201,7 @@ export class ZooKeeperClient {
   private callLater(call: () => void): void {
     this.calls.push(call);
     if (this.calls.length > 1) return;
-    this.ports.nextTurn(() => {
+    this.dependencies.nextTurn(() => {
       const { calls } = this;
       this.calls = [];
       for (const each of calls) each();

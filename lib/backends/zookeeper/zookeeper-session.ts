@@ -1,8 +1,8 @@
-import type { Alarm } from '../../core/clock.js';
+import type { TimerHandle } from '../../core/clock.js';
 import { ZooKeeperClient } from './zookeeper-client.js';
 import type { DriverHandle } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
-import { MAX_SILENCE, type Relay, type SessionPorts, within } from './session-dependencies.js';
+import { MAX_SILENCE, type Relay, type SessionDependencies, within } from './session-dependencies.js';
 import { HEARTBEATS_PER_TIMEOUT, SessionLease } from './session-lease.js';
 import { SessionWatches } from './session-watches.js';
 
@@ -31,7 +31,7 @@ export class ZooKeeperSession {
   private hasEnded = false;
   /** Until when a claim stays although this process closes. */
   private keptUntil = -Infinity;
-  private heartbeatTimer: Alarm | undefined;
+  private heartbeatTimer: TimerHandle | undefined;
   /** When the event loop was last seen to run. */
   private lastRunAt: number;
   /** Resolve at the next change of the session. */
@@ -40,24 +40,24 @@ export class ZooKeeperSession {
   private confirming: Promise<void> | undefined;
 
   /** Begins to connect. @throws LockConfigError if the driver cannot be used. */
-  static async open(settings: ZooKeeperSettings, ports: SessionPorts): Promise<ZooKeeperSession> {
-    const driver = await ports.openDriver();
-    const relay = ports.makeRelay(settings, ports.clock);
-    return new ZooKeeperSession(settings, ports, relay, await relay.open(), driver);
+  static async open(settings: ZooKeeperSettings, dependencies: SessionDependencies): Promise<ZooKeeperSession> {
+    const driver = await dependencies.openDriver();
+    const relay = dependencies.makeRelay(settings, dependencies.clock);
+    return new ZooKeeperSession(settings, dependencies, relay, await relay.open(), driver);
   }
 
   private constructor(
     settings: ZooKeeperSettings,
-    private readonly ports: SessionPorts,
+    private readonly dependencies: SessionDependencies,
     private readonly relay: Relay,
     address: string,
     driver: DriverHandle,
   ) {
     this.ended = new Promise((resolve) => (this.resolveEnded = resolve));
-    this.lastRunAt = ports.clock.now();
+    this.lastRunAt = dependencies.clock.now();
     // Nothing is granted with this lease, because the leader has not heard of the session yet.
-    this.lease = new SessionLease(ports.clock, settings.sessionTimeoutMs, -Infinity);
-    this.client = new ZooKeeperClient(driver, ports, settings, address, {
+    this.lease = new SessionLease(dependencies.clock, settings.sessionTimeoutMs, -Infinity);
+    this.client = new ZooKeeperClient(driver, dependencies, settings, address, {
       connected: () => this.onConnected(),
       disconnected: () => (this.connected = false),
       closed: (reason) => this.end(reason),
@@ -100,7 +100,7 @@ export class ZooKeeperSession {
   checkAlive(): boolean {
     if (this.hasEnded) return false;
     const { lease } = this;
-    const now = this.ports.clock.now();
+    const now = this.dependencies.clock.now();
     const blockedMs = now - Math.min(this.lastRunAt, this.relay.heardAt);
     this.lastRunAt = now;
     if (blockedMs >= lease.timeoutMs * MAX_SILENCE) {
@@ -144,9 +144,9 @@ export class ZooKeeperSession {
 
   /** Calls `done` after so many milliseconds. If the session is closed before, it ends then. */
   keepFor(ms: number, done: () => void): void {
-    const { clock } = this.ports;
+    const { clock } = this.dependencies;
     this.keptUntil = Math.max(this.keptUntil, clock.now() + ms);
-    clock.alarm(ms, done).keepAlive(false);
+    clock.setTimeout(done, ms).unref();
   }
 
   /**
@@ -154,11 +154,11 @@ export class ZooKeeperSession {
    * after a lease. Its connection keeps the process alive until then.
    */
   async close(reason: Error): Promise<void> {
-    const { clock } = this.ports;
+    const { clock } = this.dependencies;
     const keptMs = Math.min(this.keptUntil - clock.now(), this.leaseMs);
     if (this.connected && keptMs > 0) {
       this.closeReason = reason;
-      clock.alarm(keptMs, () => this.end(reason));
+      clock.setTimeout(() => this.end(reason), keptMs);
     } else {
       this.end(reason);
       await this.ended;
@@ -186,11 +186,11 @@ export class ZooKeeperSession {
   /** Returns what `answer` settles to. @throws Error if that takes too long. `problem` says what has not happened. */
   inTime<T>(answer: Promise<T>, problem = 'ZooKeeper did not answer'): Promise<T> {
     const patienceMs = Math.min(4_000, Math.max(1_000, this.lease.timeoutMs / 2));
-    return within(this.ports.clock, patienceMs, answer, problem);
+    return within(this.dependencies.clock, patienceMs, answer, problem);
   }
 
   private onConnected(): void {
-    const { clock } = this.ports;
+    const { clock } = this.dependencies;
     const { timeoutMs } = this.client;
     this.relay.timeoutMs = timeoutMs;
     // The server has asked the leader about the session, or for a new one. So the leader has heard of it.
@@ -205,12 +205,12 @@ export class ZooKeeperSession {
   /** Sends a heartbeat now if there is a connection, and at regular intervals from now on. */
   private sendHeartbeats(): void {
     const { lease } = this;
-    const { clock } = this.ports;
+    const { clock } = this.dependencies;
     this.heartbeatTimer?.cancel();
-    this.heartbeatTimer = clock.alarm(lease.timeoutMs / HEARTBEATS_PER_TIMEOUT, () => {
+    this.heartbeatTimer = clock.setTimeout(() => {
       if (this.checkAlive()) this.sendHeartbeats();
-    });
-    this.heartbeatTimer.keepAlive(false);
+    }, lease.timeoutMs / HEARTBEATS_PER_TIMEOUT);
+    this.heartbeatTimer.unref();
     if (!this.connected) return;
     const sentAt = clock.uptime();
     const answered = (): void => {

@@ -12,7 +12,7 @@ import { ZooKeeperClaim, type ZooKeeperParts } from './zookeeper-claim.js';
 import { flights } from './zookeeper-client.js';
 import { openDriver } from './zookeeper.driver.js';
 import { readOptions, type ZooKeeperBackendOptions } from './zookeeper.options.js';
-import { type SessionPorts, systemTime } from './session-dependencies.js';
+import { type SessionDependencies, systemTime } from './session-dependencies.js';
 import { claimPrefix, decode, encode, readClaimData, readQueue } from './node-names.js';
 import { ZooKeeperRelay } from './zookeeper-relay.js';
 import { SessionPool } from './session-pool.js';
@@ -41,23 +41,23 @@ export class ZooKeeperBackend implements LockBackend {
    * The driver reads one answer in each turn of the event loop, so renewals and releases wait behind all requests that
    * were sent before. More attempts at a time are not faster.
    */
-  readonly maxAttempts = 100;
+  readonly maxConcurrentAttempts = 100;
   private readonly parts: ZooKeeperParts;
   private readonly clock: Clock;
   private readonly reportAges = new ReportAges();
 
   /**
-   * Connects when the first lock is acquired. `ports` are for tests and simulations.
+   * Connects when the first lock is acquired. `dependencies` are for tests and simulations.
    *
    * @throws LockConfigError if an option is wrong.
    */
-  constructor(options: ZooKeeperBackendOptions, ports: Partial<SessionPorts> = {}) {
+  constructor(options: ZooKeeperBackendOptions, dependencies: Partial<SessionDependencies> = {}) {
     const settings = readOptions(options);
-    const allPorts: SessionPorts = {
+    const allPorts: SessionDependencies = {
       ...systemTime,
       openDriver,
       makeRelay: (...terms) => new ZooKeeperRelay(...terms),
-      ...ports,
+      ...dependencies,
     };
     this.clock = allPorts.clock;
     const sessions = new SessionPool(settings, allPorts);
@@ -117,7 +117,7 @@ export class ZooKeeperBackend implements LockBackend {
    * Each report is a new ephemeral node, so it ends with its process. The previous one stays until the next report,
    * because another process may be about to read it.
    */
-  async publish(id: string, report: string | undefined): Promise<void> {
+  async writeReport(id: string, report: string | undefined): Promise<void> {
     const { root, sessions } = this.parts;
     const path = `${root}/${REPORTS}`;
     const session = await sessions.reserve();
@@ -131,7 +131,7 @@ export class ZooKeeperBackend implements LockBackend {
     );
     if (!hasRoot) {
       await session.ask((client) => client.createRoot());
-      return this.publish(id, report);
+      return this.writeReport(id, report);
     }
     const own = readQueue(children?.names ?? []).filter((node) => node.id === id);
     const outdated = report === undefined ? own : own.slice(0, -2);
@@ -140,7 +140,7 @@ export class ZooKeeperBackend implements LockBackend {
     if (report === undefined) await session.ask((client) => client.delete(path));
   }
 
-  async reports(): Promise<readonly StoredReport[]> {
+  async readReports(): Promise<readonly StoredReport[]> {
     const { root, sessions } = this.parts;
     const path = `${root}/${REPORTS}`;
     const session = await sessions.reserve();

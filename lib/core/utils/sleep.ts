@@ -7,11 +7,11 @@ import { whenAborted } from './abort.js';
  */
 export function pause({ clock }: Runtime, forMs: number, signal?: AbortSignal, keepAlive = false): Promise<boolean> {
   return new Promise((resolve) => {
-    const alarm = clock.alarm(forMs, () => {
+    const alarm = clock.setTimeout(() => {
       stopListening?.();
       resolve(true);
-    });
-    alarm.keepAlive(keepAlive);
+    }, forMs);
+    if (!keepAlive) alarm.unref();
     const aborted = (): void => {
       alarm.cancel();
       resolve(false);

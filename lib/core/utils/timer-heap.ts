@@ -1,4 +1,4 @@
-import type { Alarm, Clock } from '../clock.js';
+import type { TimerHandle, Clock } from '../clock.js';
 
 export interface Timer {
   readonly due: number;
@@ -25,7 +25,7 @@ export class Timers {
   private cancelled = 0;
   /** How many timers keep the process alive. -Infinity: none ever will. */
   private keepingAlive = 0;
-  private alarm: Alarm | undefined;
+  private alarm: TimerHandle | undefined;
   private alarmDue = Infinity;
   private isRinging = false;
   /** How late the latest alarm rang, in milliseconds. For so long, the process was paused or its event loop blocked. */
@@ -50,7 +50,7 @@ export class Timers {
     heap[index] = timer;
     if (keepAlive) this.keepingAlive += 1;
     if (due < this.alarmDue) this.arm();
-    else if (keepAlive && this.keepingAlive === 1) this.alarm?.keepAlive(true);
+    else if (keepAlive && this.keepingAlive === 1) this.alarm?.ref();
     return timer;
   }
 
@@ -59,7 +59,7 @@ export class Timers {
     if (timer?.ring === undefined) return false;
     timer.ring = undefined;
     this.cancelled += 1;
-    if (timer.keepAlive && (this.keepingAlive -= 1) === 0) this.alarm?.keepAlive(false);
+    if (timer.keepAlive && (this.keepingAlive -= 1) === 0) this.alarm?.unref();
     if (this.cancelled > MAX_CANCELLED && this.cancelled > this.heap.length / 2) this.dropCancelled();
     return true;
   }
@@ -76,7 +76,7 @@ export class Timers {
   /** Lets the process end although timers are set. */
   letProcessEnd(): void {
     this.keepingAlive = -Infinity;
-    this.alarm?.keepAlive(false);
+    this.alarm?.unref();
   }
 
   private ring(): void {
@@ -110,10 +110,11 @@ export class Timers {
     if (first !== undefined && first.due < this.alarmDue) {
       this.alarm?.cancel();
       const delayMs = first.due - this.clock.now();
-      this.alarm = this.clock.alarm(delayMs, () => this.ring());
+      this.alarm = this.clock.setTimeout(() => this.ring(), delayMs);
       this.alarmDue = first.due;
     }
-    this.alarm?.keepAlive(this.keepingAlive > 0);
+    if (this.keepingAlive > 0) this.alarm?.ref();
+    else this.alarm?.unref();
   }
 
   /** Returns the timer that is due first, without the cancelled ones before it. */

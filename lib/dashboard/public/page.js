@@ -147,7 +147,7 @@ function runs(all) {
     make(
       'span',
       /^(running|done|skipped)$/.test(outcome) ? {} : { class: 'problem' },
-      outcome.replace('died', 'died with its replica'),
+      outcome.replace('crashed', 'crashed with its replica'),
     ),
     visible(process),
     ranMs === undefined ? '' : duration(ranMs),
@@ -198,8 +198,8 @@ function queue(selected) {
 }
 
 function callerText(caller) {
-  const { process, site } = caller;
-  return visible([site ?? 'a caller', process].filter(Boolean).join(' on '));
+  const { process, operation } = caller;
+  return visible([operation ?? 'a caller', process].filter(Boolean).join(' on '));
 }
 
 function serviceText(service) {

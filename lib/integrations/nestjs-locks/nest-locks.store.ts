@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import type { Answer, BackendClaim, LockBackend } from '../../core/lock-backend.interface.js';
+import type { MaybePromise, BackendClaim, LockBackend } from '../../core/lock-backend.interface.js';
 import type { Timer } from '../../core/utils/timer-heap.js';
 import { asLockError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
@@ -71,9 +71,9 @@ export class NestLocksStore {
     });
     // It may have been released meanwhile.
     if (this.held.get(nameOf(key, owner))?.claim !== claim) return false;
-    if (renewal === 'kept') this.keep(key, owner, claim, ttl);
+    if (renewal === 'renewed') this.keep(key, owner, claim, ttl);
     else this.release(key, owner).catch(() => undefined);
-    return renewal === 'kept';
+    return renewal === 'renewed';
   }
 
   /** Frees the lock. Returns false if the owner no longer held it. After a failure, it goes on trying for some seconds. */
@@ -116,7 +116,7 @@ export class NestLocksStore {
     throw error;
   }
 
-  private ask<T>(key: string | undefined, call: () => Answer<T>): Promise<T> {
+  private ask<T>(key: string | undefined, call: () => MaybePromise<T>): Promise<T> {
     return answerTo(runtimeOf(this.locks), call).catch((error: unknown) => {
       throw asLockError(error, { key, backend: this.locks.backend.name });
     });

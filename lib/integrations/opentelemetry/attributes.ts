@@ -7,7 +7,7 @@ export const NAME = 'nestjs-locked';
 
 /** Returns the attributes of a lock, from one of its events or traces. */
 export type AttributesOf = (
-  origin: EventOrigin & { readonly site?: string | undefined },
+  origin: EventOrigin & { readonly operation?: string | undefined },
   keys: readonly string[],
 ) => Attributes;
 
@@ -21,12 +21,12 @@ export function attributesWith(keyTemplate: (key: string) => string | undefined 
       return undefined;
     }
   };
-  return ({ service, backend, site }, keys) => {
+  return ({ service, backend, operation }, keys) => {
     const template = templateOf(keys);
     return {
       'lock.system': backend,
       'lock.service': service,
-      ...(site !== undefined && { 'lock.site': site }),
+      ...(operation !== undefined && { 'lock.operation': operation }),
       ...(template !== undefined && { 'lock.key.template': template }),
     };
   };

@@ -22,7 +22,7 @@ function observation(options: LockTelemetryOptions, modules: ModulesContainer): 
  * ```
  *
  * Keys are not reported, because there may be any number of them. Locks are told apart by `lock.service` (the name of
- * the LockModule), `lock.system` (such as `redis`) and `lock.site` (the locked method, such as `Orders.ship`). The
+ * the LockModule), `lock.system` (such as `redis`) and `lock.operation` (the locked method, such as `Orders.ship`). The
  * option `keyTemplate` adds `lock.key.template`.
  */
 @Module({})

@@ -5,7 +5,7 @@ import { wasPaused } from '../../errors/lock-lost.error.js';
 import type { LockEvent } from '../../core/lock-event.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { acquiring, type LockTrace } from '../../core/tracing.js';
-import { sitesOfJobs } from '../../scheduling/scheduled-job.js';
+import { operationsOfJobs } from '../../scheduling/scheduled-job.js';
 import { contendedHolds } from '../../diagnostics/contended-holds.js';
 import { type AttributesOf, attributesWith, errorTypeOf, NAME } from './attributes.js';
 import { listen } from './safe-subscribe.js';
@@ -51,7 +51,7 @@ export function observeMetrics(meter: Meter, attributesOf: AttributesOf, stopped
     const attributes = (): Attributes => attributesOf(event, [event.key]);
     switch (event.type) {
       case 'acquired':
-      case 'handed-over':
+      case 'handed-off':
         held.set(idOf(event), attributes());
         return instruments.held.add(1, attributes());
       case 'released':
@@ -79,9 +79,9 @@ export function observeMetrics(meter: Meter, attributesOf: AttributesOf, stopped
 }
 
 /** A job that another replica runs already is skipped. That is no contention. */
-function failureOf({ error, site }: LockTrace): string {
+function failureOf({ error, operation }: LockTrace): string {
   const type = errorTypeOf(error);
-  return type === 'busy' && site !== undefined && sitesOfJobs.has(site) ? 'skipped' : type;
+  return type === 'busy' && operation !== undefined && operationsOfJobs.has(operation) ? 'skipped' : type;
 }
 
 function withError(attributes: Attributes, errorType: string | undefined): Attributes {
@@ -89,7 +89,7 @@ function withError(attributes: Attributes, errorType: string | undefined): Attri
 }
 
 /**
- * Reports how long callers of this process have held keys for which others wait: for each site the longest time. Reads the
+ * Reports how long callers of this process have held keys for which others wait: for each operation the longest time. Reads the
  * reports of all processes when the metrics are collected. Returns how to stop that.
  */
 export function observeContendedHolds(services: readonly LockManager[]): () => void {
@@ -101,11 +101,11 @@ export function observeContendedHolds(services: readonly LockManager[]): () => v
   const observe = async (result: ObservableResult): Promise<void> => {
     for (const { backend, name } of services) {
       const longest = new Map<string | undefined, number>();
-      for (const { forMs, site } of await contendedHolds(backend)) {
-        longest.set(site, Math.max(forMs, longest.get(site) ?? 0));
+      for (const { forMs, operation } of await contendedHolds(backend)) {
+        longest.set(operation, Math.max(forMs, longest.get(operation) ?? 0));
       }
-      for (const [site, forMs] of longest) {
-        result.observe(forMs / 1_000, attributesOf({ service: name, backend: backend.name, site }, []));
+      for (const [operation, forMs] of longest) {
+        result.observe(forMs / 1_000, attributesOf({ service: name, backend: backend.name, operation }, []));
       }
     }
   };
@@ -115,7 +115,7 @@ export function observeContendedHolds(services: readonly LockManager[]): () => v
 
 /** Returns why the lease of a lost lock was not renewed. */
 function causeOf(event: LockEvent & { readonly type: 'lost' }): Attributes {
-  return event.reason === 'lease-ended' ? { 'lock.loss.cause': wasPaused(event) ? 'process' : 'backend' } : {};
+  return event.reason === 'lease-expired' ? { 'lock.loss.cause': wasPaused(event) ? 'process' : 'backend' } : {};
 }
 
 function idOf({ claim, fencingToken }: { readonly claim: string; readonly fencingToken: bigint }): string {

@@ -28,7 +28,7 @@ export function observeSpans(tracer: Tracer, attributesOf: AttributesOf, stopped
 
   const start = (what: string, trace: LockTrace, parent: Context): Span => {
     const attributes = attributesOf(trace, trace.keys);
-    const name = attributes['lock.site'] ?? attributes['lock.key.template'] ?? trace.service;
+    const name = attributes['lock.operation'] ?? attributes['lock.key.template'] ?? trace.service;
     return tracer.startSpan(`${what} ${String(name)}`, { attributes }, parent);
   };
   /** Returns the context for the call, so that spans of the backend's client are children of `lock.acquire`. */

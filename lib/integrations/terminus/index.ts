@@ -1,1 +1,1 @@
-export { LockHealthIndicator, type LockPing } from './lock.health.js';
+export { LockHealthIndicator, type LockPingCheckSettings } from './lock.health.js';

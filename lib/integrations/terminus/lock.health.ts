@@ -11,7 +11,7 @@ import { DEFAULT_NAME } from '../../lock.constants.js';
 import { LockService } from '../../lock.service.js';
 
 /** Options of `LockHealthIndicator.pingCheck`. */
-export interface LockPing {
+export interface LockPingCheckSettings {
   /** Name of the LockModule to check, if there are several. Default: `'default'`. */
   readonly service?: string | undefined;
   /** How long to wait for the lock, in milliseconds. After that, the result is `down`. Default: 1 000. */
@@ -64,7 +64,7 @@ export class LockHealthIndicator implements OnModuleDestroy {
    */
   async pingCheck<const Key extends string>(
     key: Key,
-    { service = DEFAULT_NAME, timeoutMs = 1_000 }: LockPing = {},
+    { service = DEFAULT_NAME, timeoutMs = 1_000 }: LockPingCheckSettings = {},
   ): Promise<HealthResult<Key>> {
     if (typeof timeoutMs !== 'number' || !(timeoutMs > 0 && timeoutMs <= 2 ** 31 - 1)) {
       throw new LockConfigError(`timeoutMs must be a number of milliseconds above 0, not ${String(timeoutMs)}`);
@@ -123,7 +123,7 @@ async function probe(locks: LockManager, signal: AbortSignal): Promise<number> {
   // backend.
   const mode = { limit: MAX_PROBES };
   // null: another caller holds the key exclusively. The backend has answered, so the check succeeds.
-  const lock = await locks.tryAcquire(PROBE_KEY, { mode, signal, site: LockHealthIndicator.name });
+  const lock = await locks.tryAcquire(PROBE_KEY, { mode, signal, operation: LockHealthIndicator.name });
   const latencyMs = performance.now() - startedAt;
   await lock?.release();
   return Math.round(latencyMs * 100) / 100;

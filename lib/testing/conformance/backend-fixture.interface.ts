@@ -26,13 +26,13 @@ export interface BackendFixture {
    * Needed only if claims live as long as the session of their client. Otherwise a claim expires when no attempt or
    * renewal of that claim is sent, and the suite just sends none.
    */
-  silence?(backend: LockBackend): Promise<() => Promise<void>>;
+  partition?(backend: LockBackend): Promise<() => Promise<void>>;
 
   /**
    * Returns how many records, nodes, queues and subscriptions are left in the store, 0 when no claim is left. Do not
    * count data that keeps fencing tokens rising. Default: the suite only inspects the keys that a case has used.
    */
-  residue?(): number | Promise<number>;
+  countLeftovers?(): number | Promise<number>;
 
   /**
    * Lease duration in milliseconds of the claims that a case lets expire. It must be several times as long as a call to

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { format } from 'node:util';
 import type {
-  Answer,
+  MaybePromise,
   BackendClaim,
   ClaimRequest,
   ClaimStatus,
-  Held,
+  HeldStatus,
   LockBackend,
-  Renewal,
-  Waiting,
+  RenewResult,
+  WaitingStatus,
 } from '../../core/lock-backend.interface.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
@@ -23,7 +23,7 @@ interface ClaimTestContext {
   becomes<T>(expected: T, read: () => T | Promise<T>, what: string): Promise<void>;
   bystanders(key: string): number;
   untilAnswered<T>(
-    call: () => Answer<T>,
+    call: () => MaybePromise<T>,
     mayReject: boolean,
   ): Promise<{ readonly answer: T; readonly repeated: boolean }>;
 }
@@ -60,12 +60,12 @@ export class CheckedClaim {
   }
 
   /** Attempts, and must be granted. */
-  async holds(): Promise<Held> {
+  async holds(): Promise<HeldStatus> {
     return this.assertHeld(await this.attempts());
   }
 
   /** Attempts, and must wait behind this number of claims. Bystanders of the trial do not count. */
-  async waits(ahead: number): Promise<Waiting> {
+  async waits(ahead: number): Promise<WaitingStatus> {
     return this.assertWaiting(await this.attempts(), ahead);
   }
 
@@ -83,7 +83,7 @@ export class CheckedClaim {
   }
 
   /** Attempts with `enqueue: false`, and must be granted. */
-  async holdsWithoutWaiting(): Promise<Held> {
+  async holdsWithoutWaiting(): Promise<HeldStatus> {
     return this.assertHeld(await this.send({ enqueue: false }));
   }
 
@@ -98,7 +98,7 @@ export class CheckedClaim {
   }
 
   /** Attempts until it is granted, at least as often as the backend demands. */
-  async acquires(withinMs: number = this.trial.patienceMs): Promise<Held> {
+  async acquires(withinMs: number = this.trial.patienceMs): Promise<HeldStatus> {
     const { trial } = this;
     const deadline = trial.now() + withinMs;
     for (;;) {
@@ -111,12 +111,12 @@ export class CheckedClaim {
 
   /** Renews, and must still be held. */
   async renews(): Promise<void> {
-    assert.equal(await this.renew(), 'kept', `the renewal of claim ${this.id}`);
+    assert.equal(await this.renew(), 'renewed', `the renewal of claim ${this.id}`);
   }
 
   /** Renews, and must be lost. */
   async cannotRenew(): Promise<void> {
-    assert.equal(await this.renew(), 'gone', `the renewal of claim ${this.id}, which is lost`);
+    assert.equal(await this.renew(), 'lost', `the renewal of claim ${this.id}, which is lost`);
   }
 
   /** Withdraws, and must have been in the queue. */
@@ -158,13 +158,13 @@ export class CheckedClaim {
 
   /** Renews for the last time, so that the claim ends after `afterMs`. */
   async endsAfter(afterMs: number): Promise<void> {
-    assert.equal(await this.renew(afterMs), 'kept', `the last renewal of claim ${this.id}`);
+    assert.equal(await this.renew(afterMs), 'renewed', `the last renewal of claim ${this.id}`);
   }
 
   /** Sends an attempt, and a withdrawal before the attempt is answered. */
   async withdrawsDuringAttempt(): Promise<void> {
     const attempt = Promise.allSettled([this.claim.attempt({ enqueue: true })]);
-    let sent: Answer<boolean> | undefined = this.claim.withdraw();
+    let sent: MaybePromise<boolean> | undefined = this.claim.withdraw();
     await this.untilAnswered(() => {
       const withdrawal = sent ?? this.claim.withdraw();
       sent = undefined;
@@ -197,7 +197,7 @@ export class CheckedClaim {
     await this.untilAnswered(() => this.claim.withdraw());
   }
 
-  private untilAnswered<T>(call: () => Answer<T>): Promise<{ readonly answer: T; readonly repeated: boolean }> {
+  private untilAnswered<T>(call: () => MaybePromise<T>): Promise<{ readonly answer: T; readonly repeated: boolean }> {
     return this.trial.untilAnswered(call, this.mayReject);
   }
 
@@ -209,10 +209,10 @@ export class CheckedClaim {
     return answer;
   }
 
-  private async renew(leaseMs = this.request.leaseMs): Promise<Renewal> {
+  private async renew(leaseMs = this.request.leaseMs): Promise<RenewResult> {
     const sentAt = this.trial.now();
     const { answer } = await this.untilAnswered(() => this.claim.renew(leaseMs));
-    if (answer === 'kept') this.renewedAt = sentAt;
+    if (answer === 'renewed') this.renewedAt = sentAt;
     return answer;
   }
 
@@ -227,12 +227,12 @@ export class CheckedClaim {
     if (!repeated) assert.equal(answer, wasQueued, `whether claim ${id} was in the queue when it was evicted`);
   }
 
-  private assertHeld(status: ClaimStatus): Held {
+  private assertHeld(status: ClaimStatus): HeldStatus {
     if (!status.held) assert.fail(`claim ${this.id} should hold the key, but waits behind ${status.ahead}`);
     return status;
   }
 
-  private assertWaiting(status: ClaimStatus, ahead: number): Waiting {
+  private assertWaiting(status: ClaimStatus, ahead: number): WaitingStatus {
     if (status.held) assert.fail(`claim ${this.id} should wait behind ${ahead}, but holds the key`);
     const counted = status.ahead - this.trial.bystanders(this.request.key);
     assert.equal(counted, ahead, `number of claims ahead of claim ${this.id}`);

@@ -1,11 +1,11 @@
-import type { Alarm, Clock } from '../../core/clock.js';
+import type { TimerHandle, Clock } from '../../core/clock.js';
 
 const CHECK_EVERY_MS = 25;
 
 /** Finds the longest delay during a trial: a pause of this process, or the duration of a call to the backend. */
 export class DelayMeter {
   longestMs = 0;
-  private alarm: Alarm | undefined;
+  private alarm: TimerHandle | undefined;
 
   constructor(private readonly clock: Clock) {}
 
@@ -19,10 +19,10 @@ export class DelayMeter {
     let dueAt = 0;
     const scheduleCheck = (): void => {
       dueAt = this.clock.now() + CHECK_EVERY_MS;
-      this.alarm = this.clock.alarm(CHECK_EVERY_MS, () => {
+      this.alarm = this.clock.setTimeout(() => {
         this.recordSince(dueAt);
         scheduleCheck();
-      });
+      }, CHECK_EVERY_MS);
     };
     scheduleCheck();
     try {

@@ -107,7 +107,7 @@ async function runCase(trial: LockTrial, { run }: CaseInMode): Promise<void> {
 async function withinLimit({ fixture, limitMs }: LockTrial, work: Promise<void>): Promise<void> {
   const { clock = systemClock } = fixture;
   await new Promise<void>((resolve, reject) => {
-    const alarm = clock.alarm(limitMs, () => reject(new Error(`the case did not end within ${limitMs} ms`)));
+    const alarm = clock.setTimeout(() => reject(new Error(`the case did not end within ${limitMs} ms`)), limitMs);
     void work.then(resolve, reject).finally(() => alarm.cancel());
   });
 }

@@ -1,5 +1,5 @@
 import type {
-  Answer,
+  MaybePromise,
   BackendClaim,
   ClaimRequest,
   ClaimStatus,
@@ -60,7 +60,7 @@ export class FaultyBackend implements LockBackend {
     const { key, id } = request;
     let turn = Promise.resolve();
     // A delayed call delays the next ones until it is sent, and not until it is answered.
-    const inTurn = <T>(method: FaultyCall['method'], execute: () => Answer<T>): Promise<T> => {
+    const inTurn = <T>(method: FaultyCall['method'], execute: () => MaybePromise<T>): Promise<T> => {
       const before = turn;
       let sent!: () => void;
       turn = new Promise((resolve) => (sent = resolve));
@@ -103,7 +103,7 @@ export class FaultyBackend implements LockBackend {
 
   private async call<T>(
     call: FaultyCall,
-    execute: () => Answer<T>,
+    execute: () => MaybePromise<T>,
     before?: Promise<void>,
     sent: () => void = () => undefined,
   ): Promise<T> {
@@ -115,7 +115,7 @@ export class FaultyBackend implements LockBackend {
       return fault === 'hang' ? never<T>() : Promise.reject(new InjectedFaultError(call));
     }
     const sentAt = this.clock.now();
-    let answers: Answer<T>[];
+    let answers: MaybePromise<T>[];
     try {
       answers = fault === 'duplicate' ? [execute(), execute()] : [execute()];
     } finally {
@@ -146,7 +146,7 @@ export class FaultyBackend implements LockBackend {
   }
 
   private sleep(forMs: number): Promise<void> {
-    return new Promise((resolve) => void this.clock.alarm(forMs, resolve));
+    return new Promise((resolve) => void this.clock.setTimeout(resolve, forMs));
   }
 }
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import type { LockBackend } from '../../core/lock-backend.interface.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
-import { LockUnavailableError } from '../../errors/lock-not-acquired.error.js';
+import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import type { Lock } from '../../core/lock.interface.js';
-import type { AcquireOptions, Keys, LockManagerOptions } from '../../core/lock-options.interface.js';
+import type { AcquireOptions, LockKeys, LockManagerOptions } from '../../core/lock-options.interface.js';
 import { LockManager } from '../../core/lock-manager.js';
 import { type FaultPlan, noFaults, seededChance } from './fault-plan.js';
 import { FaultyBackend } from './faulty.backend.js';
@@ -52,8 +52,8 @@ export class LockTrial extends Trial {
   }
 
   /** Calls `tryAcquire` in the mode of this run. Returns null if a key is held. */
-  async tryAcquire(manager: LockManager, keys: Keys, options: AcquireOptions = {}): Promise<Lock | null> {
-    const defaults = { mode: this.mutex.mode, answerWithinMs: this.patienceMs };
+  async tryAcquire(manager: LockManager, keys: LockKeys, options: AcquireOptions = {}): Promise<Lock | null> {
+    const defaults = { mode: this.mutex.mode, backendTimeoutMs: this.patienceMs };
     const { answer } = await this.untilAnswered(() => manager.tryAcquire(keys, { ...defaults, ...options }));
     return answer;
   }
@@ -62,7 +62,7 @@ export class LockTrial extends Trial {
    * Acquires keys that must be free, in the mode of this run. Only if the fixture allows that calls reject, a key may
    * become free a little later.
    */
-  async acquireFree(manager: LockManager, keys: Keys, options?: AcquireOptions): Promise<Lock> {
+  async acquireFree(manager: LockManager, keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
     const deadline = this.now() + (this.fixture.mayReject === true ? this.patienceMs : 0);
     for (;;) {
       const lock = await this.tryAcquire(manager, keys, options);
@@ -73,21 +73,21 @@ export class LockTrial extends Trial {
   }
 
   /** Asserts that `tryAcquire` returns null in the mode of this run. */
-  async assertRefused(manager: LockManager, keys: Keys, options?: AcquireOptions): Promise<void> {
+  async assertRefused(manager: LockManager, keys: LockKeys, options?: AcquireOptions): Promise<void> {
     const lock = await this.tryAcquire(manager, keys, options);
     assert.equal(lock, null, `${JSON.stringify(keys)} should be held, but is free`);
   }
 
   /**
-   * Asserts that the call rejects with LockUnavailableError. It gets options that end the wait after `waitMs`, but give
+   * Asserts that the call rejects with LockNotAcquiredError. It gets options that end the wait after `waitMs`, but give
    * the backend time for its last answer.
    */
   async assertUnavailable(waitMs: number, acquire: (options: AcquireOptions) => Promise<unknown>): Promise<void> {
-    const options = { mode: this.mutex.mode, waitMs, answerWithinMs: this.patienceMs };
+    const options = { mode: this.mutex.mode, waitMs, backendTimeoutMs: this.patienceMs };
     for (;;) {
       const error = await rejectionOf(acquire(options));
       if (this.fixture.mayReject === true && error instanceof LockBackendError) continue;
-      return assertInstance(error, LockUnavailableError);
+      return assertInstance(error, LockNotAcquiredError);
     }
   }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Answer, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
+import type { MaybePromise, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
 import { type Clock, systemClock } from '../../core/clock.js';
 import { isForced } from '../../errors/lock-lost.error.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
@@ -69,7 +69,7 @@ export class Trial implements CaseTimes {
 
   /** Rejects after the end of the trial, so that a case that has timed out does not go on. */
   async sleep(forMs: number): Promise<void> {
-    await new Promise<void>((resolve) => void this.clock.alarm(forMs, resolve));
+    await new Promise<void>((resolve) => void this.clock.setTimeout(resolve, forMs));
     if (this.over) throw new Error('the case is over');
   }
 
@@ -135,7 +135,7 @@ export class Trial implements CaseTimes {
   async connect(leaseMs = this.longMs): Promise<LockBackend> {
     const backend = await this.open(leaseMs);
     this.backends.add(backend);
-    if (this.fixture.silence !== undefined && leaseMs < this.steadyMs) this.shortSessions.add(backend);
+    if (this.fixture.partition !== undefined && leaseMs < this.steadyMs) this.shortSessions.add(backend);
     return backend;
   }
 
@@ -174,7 +174,7 @@ export class Trial implements CaseTimes {
    * case must not use the claims of this client.
    */
   async silence(backend: LockBackend): Promise<() => Promise<void>> {
-    const reconnect = await this.fixture.silence?.(backend);
+    const reconnect = await this.fixture.partition?.(backend);
     const reconnectOnce = async (): Promise<void> => {
       if (this.silent.delete(reconnectOnce)) await reconnect?.();
     };
@@ -187,7 +187,7 @@ export class Trial implements CaseTimes {
    * allows it, or the call may have timed out. Then the call is repeated.
    */
   async untilAnswered<T>(
-    call: () => Answer<T>,
+    call: () => MaybePromise<T>,
     mayReject = false,
   ): Promise<{ readonly answer: T; readonly repeated: boolean }> {
     let isRepeatable = mayReject || this.fixture.mayReject === true;
@@ -262,7 +262,7 @@ export class Trial implements CaseTimes {
 
   /** Returns 0 while other trials run, because their records are no residue. The last trial counts for all. */
   private async residue(): Promise<number> {
-    return this.running.size === 0 ? ((await this.fixture.residue?.()) ?? 0) : 0;
+    return this.running.size === 0 ? ((await this.fixture.countLeftovers?.()) ?? 0) : 0;
   }
 
   protected async cleanUp(): Promise<void> {

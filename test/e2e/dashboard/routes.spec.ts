@@ -266,14 +266,14 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
       { imports: [LockModule.forRoot({ owner: { application: 'shop' } }), LockDashboardModule.forRoot({ guard })] },
       { platform, prepare: (application) => application.useLogger(log) },
     );
-    await app.get(LockService).acquire('a', { site: 'Orders.ship' });
+    await app.get(LockService).acquire('a', { operation: 'Orders.ship' });
     const { holders } = await app.get(LockService).inspect('a');
     const { claim } = holders[0]!;
     await post(`${url}/locks/release`, { ...RELEASE, claim });
     const start = '[LockDashboard] Lock "a" of service default: "ann@shop.test" at ';
     expect(log.warnings).toEqual([expect.stringContaining(start)]);
     expect(log.warnings[0]).toContain(`was claim ${claim} of {"application":"shop",`);
-    expect(log.warnings[0]).toContain(`"pid":${process.pid},"site":"Orders.ship"`);
+    expect(log.warnings[0]).toContain(`"pid":${process.pid},"operation":"Orders.ship"`);
   });
 
   it('reports a release without effect, and explains an invalid one', async () => {

@@ -43,11 +43,14 @@ it.each([
     await get.app.startAllMicroservices();
     await get.app.get(LockService).acquire('key');
     const answer = await get('/');
-    expect([answer.status, await answer.json()]).toEqual([423, { statusCode: 423, message, code: 'LOCK_UNAVAILABLE' }]);
+    expect([answer.status, await answer.json()]).toEqual([
+      423,
+      { statusCode: 423, message, code: 'LOCK_NOT_ACQUIRED' },
+    ]);
 
     const { port } = service.unwrap<Server>().address() as AddressInfo;
     const client = new ClientTCP({ host: '127.0.0.1', port });
-    const error = { status: 'error', code: 'LOCK_UNAVAILABLE', message, retryAfterSeconds: 1 };
+    const error = { status: 'error', code: 'LOCK_NOT_ACQUIRED', message, retryAfterSeconds: 1 };
     expect(await outcome(() => lastValueFrom(client.send<unknown>('work', {}).pipe(timeout(20_000))))).toEqual({
       error,
     });

@@ -116,7 +116,7 @@ describe('after the password of Redis has changed, the locks log in with the new
     const killClients = () => server.admin.call('CLIENT', 'KILL', 'USER', username);
     await setUser('reset', 'on', '>first', '+@all', '~*', '&*');
     const { via, changePassword } = connect(server.port, 'first');
-    const locks = redis.manager({ via, leaseMs: 30_000, localHandOffs: 0 });
+    const locks = redis.manager({ via, leaseMs: 30_000, maxLocalHandOffs: 0 });
     /** Needs both connections: one for commands and one for messages. */
     const handOver = async (): Promise<void> => {
       const lock = await locks.acquire('a');

@@ -36,7 +36,7 @@ describe('locks on Redis when the clock of the server is set', () => {
     const since = performance.now();
     const third = open();
     while (performance.now() - since < 1.5 * LEASE_MS) {
-      expect(await third.tryAcquire('a', { answerWithinMs: 60_000 })).toBeNull();
+      expect(await third.tryAcquire('a', { backendTimeoutMs: 60_000 })).toBeNull();
     }
     expect(lock.held).toBe(true);
     expect(await lock.release()).toBe(true);
@@ -55,5 +55,5 @@ async function withMovableClock(redis: OwnRedis) {
     const [seconds] = await server.admin.time();
     expect(Math.abs(Number(seconds) - Date.now() / 1_000 - offsetSeconds)).toBeLessThan(HOUR_S / 10);
   };
-  return { setClock, open: () => redis.manager({ via: server, localHandOffs: 0, leaseMs: LEASE_MS }) };
+  return { setClock, open: () => redis.manager({ via: server, maxLocalHandOffs: 0, leaseMs: LEASE_MS }) };
 }

@@ -68,7 +68,7 @@ describe('clients of a Cluster', () => {
       await before.attempt({ enqueue: true });
       await Promise.all(setUp.nodes.map(({ admin }) => admin.config('RESETSTAT')));
       const { end } = await beginMove('before');
-      expect(await before.renew(60_000)).toBe('kept');
+      expect(await before.renew(60_000)).toBe('renewed');
       const during = other!.acquire(inBucketOf('before'));
       await until('a node answers TRYAGAIN', async () => {
         const stats = await Promise.all(setUp.nodes.map(({ admin }) => admin.info('errorstats')));
@@ -84,11 +84,11 @@ describe('clients of a Cluster', () => {
     const [holder, other] = openTwo('ioredis', { commandTimeoutMs: PATIENT_MS });
     const lock = await holder!.acquire('a');
     // Connects, and subscribes.
-    expect(await other!.tryAcquire('a', { answerWithinMs: PATIENT_MS })).toBeNull();
+    expect(await other!.tryAcquire('a', { backendTimeoutMs: PATIENT_MS })).toBeNull();
     await lock.release();
     const again = await holder!.acquire('a');
     const { end } = await beginMove('a');
-    expect(await other!.tryAcquire('a', { answerWithinMs: PATIENT_MS })).toBeNull();
+    expect(await other!.tryAcquire('a', { backendTimeoutMs: PATIENT_MS })).toBeNull();
     const next = other!.acquire('a', { waitMs: LEASE });
     await untilWaiting(holder!);
     expect(await again.release()).toBe(true);

@@ -185,7 +185,7 @@ describe('the Redis backend, during a temporary error', () => {
     await (await manager.acquire('a')).release();
     for (let flush = 0; flush < 5; flush += 1) {
       await redis.admin.script('FLUSH');
-      await (await manager.acquire('a', { waitMs: 0, answerWithinMs: 30_000 })).release();
+      await (await manager.acquire('a', { waitMs: 0, backendTimeoutMs: 30_000 })).release();
     }
   });
 });

@@ -28,7 +28,7 @@ describe('a half-open connection to Redis, which loses messages without an error
       order.push(`next, the first is ${lock.held ? 'held' : 'not held'}`);
       trying.abort();
       expect((await attempts).every((lock) => lock === null)).toBe(true);
-      expect(order).toEqual(['lease-ended', 'next, the first is not held']);
+      expect(order).toEqual(['lease-expired', 'next, the first is not held']);
       expect(performance.now() - cutAt).toBeLessThan(60_000);
       expect(next.fencingToken > lock.fencingToken).toBe(true);
       proxy[direction].pass();
@@ -42,7 +42,7 @@ describe('a half-open connection to Redis, which loses messages without an error
 async function tryRepeatedly(manager: LockManager, signal: AbortSignal): Promise<(Lock | null)[]> {
   const answers: (Lock | null)[] = [];
   while (!signal.aborted) {
-    answers.push(await manager.tryAcquire('a', { answerWithinMs: 60_000 }));
+    answers.push(await manager.tryAcquire('a', { backendTimeoutMs: 60_000 }));
     await sleep(10);
   }
   return answers;

@@ -47,7 +47,7 @@ describe('the page of one of three replicas', () => {
     try {
       replicas.push(...(await Promise.all([0, 1, 2].map(() => Replica.start(program, (proxy ?? server).port)))));
       for (const [index, replica] of replicas.entries()) {
-        replica.does({ type: 'nest', site: 'Jobs.work', keys: [`job:${index}`] });
+        replica.does({ type: 'nest', operation: 'Jobs.work', keys: [`job:${index}`] });
       }
       const { page, complaints } = (open = await browser.open(`${replicas[0]!.url}/locks`));
       await page.getByText(/^Nothing is wrong\. 3 keys locked\./).waitFor();
@@ -64,28 +64,28 @@ describe('the page of one of three replicas', () => {
   }
 
   incident('names a holder that hangs', async ({ replicas, says, server }) => {
-    replicas[1]!.does({ type: 'nest', site: 'Payments.capture', keys: ['payment:1'] });
+    replicas[1]!.does({ type: 'nest', operation: 'Payments.capture', keys: ['payment:1'] });
     await untilLocked(server, 'payment:1');
-    replicas[2]!.does({ type: 'nest', site: 'Orders.cancel', keys: ['payment:1'] });
+    replicas[2]!.does({ type: 'nest', operation: 'Orders.cancel', keys: ['payment:1'] });
     await says('`Payments.capture` on', replicas[1]!.name, 'has held payment:1 for', 'while 1 caller waits');
   });
 
   incident('names a lock that is never released', async ({ replicas, says, server }) => {
-    replicas[1]!.does({ type: 'leak', site: 'Payments.capture', keys: ['payment:1'] });
+    replicas[1]!.does({ type: 'leak', operation: 'Payments.capture', keys: ['payment:1'] });
     await untilLocked(server, 'payment:1');
-    replicas[2]!.does({ type: 'nest', site: 'Orders.cancel', keys: ['payment:1'] });
+    replicas[2]!.does({ type: 'nest', operation: 'Orders.cancel', keys: ['payment:1'] });
     await says('has not released it', '`Payments.capture` on', replicas[1]!.name, 'acquired payment:1');
   });
 
   incident('names a deadlock between two processes', async ({ replicas, says }) => {
-    replicas[1]!.does({ type: 'nest', site: 'Orders.ship', keys: ['order:7', 'stock:3'] });
-    replicas[2]!.does({ type: 'nest', site: 'Stock.move', keys: ['stock:3', 'order:7'] });
+    replicas[1]!.does({ type: 'nest', operation: 'Orders.ship', keys: ['order:7', 'stock:3'] });
+    replicas[2]!.does({ type: 'nest', operation: 'Stock.move', keys: ['stock:3', 'order:7'] });
     await says('Deadlock: ', `${replicas[1]!.name} holds order:7 and waits for stock:3`, '`Stock.move` on');
   });
 
   incident('names a deadlock among three processes', async ({ replicas, says }) => {
     for (const [index, replica] of replicas.entries()) {
-      replica.does({ type: 'nest', site: 'Rooms.swap', keys: [`room:${index}`, `room:${(index + 1) % 3}`] });
+      replica.does({ type: 'nest', operation: 'Rooms.swap', keys: [`room:${index}`, `room:${(index + 1) % 3}`] });
     }
     await says('Deadlock: `Rooms.swap`', 'waits for room:0', 'waits for room:1', 'waits for room:2');
   });
@@ -106,7 +106,7 @@ describe('the page of one of three replicas', () => {
   });
 
   incident('names a queue of 2,000 callers, and says when it will be empty', async ({ page, replicas, says }) => {
-    replicas[1]!.does({ type: 'crowd', site: 'Rooms.book', key: 'room:4', callers: 2_000 });
+    replicas[1]!.does({ type: 'crowd', operation: 'Rooms.book', key: 'room:4', callers: 2_000 });
     await says('callers wait for room:4.');
     await page
       .getByText(/^[\d,]+ callers wait for room:4\. At this pace, its queue will be empty in \d+ s\.$/)
@@ -116,7 +116,7 @@ describe('the page of one of three replicas', () => {
   incident('names a replica with another prefix', async ({ replicas, says, server }) => {
     const other = await Replica.start(program, server.port, 'other');
     replicas.push(other);
-    other.does({ type: 'nest', site: 'Jobs.work', keys: ['job:1'] });
+    other.does({ type: 'nest', operation: 'Jobs.work', keys: ['job:1'] });
     await says('keeps its locks elsewhere (prefix other)', other.name);
   });
 
@@ -125,7 +125,7 @@ describe('the page of one of three replicas', () => {
     await page.locator('#jobs').getByRole('cell', { name: 'running' }).waitFor();
     replicas[2]!.does({ type: 'job' });
     await replicas[1]!.stop();
-    await page.locator('#jobs').getByText('died with its replica').waitFor();
+    await page.locator('#jobs').getByText('crashed with its replica').waitFor();
     await says('`Reports.sendDaily` of 00:00 UTC died with', replicas[1]!.name);
   });
 
@@ -145,7 +145,7 @@ describe('the page of one of three replicas', () => {
   async function staysCalm({ page, replicas }: Shop): Promise<void> {
     for (const replica of replicas) replica.does({ type: 'lead', key: 'mail' });
     const keys = Array.from({ length: 20_000 }, (_, number) => `seat:${number}`);
-    replicas[1]!.does({ type: 'leak', site: 'Seats.keep', keys });
+    replicas[1]!.does({ type: 'leak', operation: 'Seats.keep', keys });
     await page.getByText('mail', { exact: true }).waitFor();
     await page.getByText('(leader)').first().waitFor();
     const endsAt = performance.now() + CALM_MS;

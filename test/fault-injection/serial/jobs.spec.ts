@@ -116,11 +116,11 @@ it.concurrent.each(['redis', 'postgres'] as const)(
       const has = (key: string, ...whats: string[]): boolean => whats.some((what) => replicas.count(key, what) > 0);
       // The first job repeats a run that has died.
       const runsOf = (key: string): string[] =>
-        key.startsWith('job 0@') && has(key, 'died') ? [key, `${key}#2`] : [key];
+        key.startsWith('job 0@') && has(key, 'crashed') ? [key, `${key}#2`] : [key];
       const open = (): string[] =>
         keysOf(ticks)
           .flatMap(runsOf)
-          .filter((key) => !has(key, 'ended', 'died', 'missed'));
+          .filter((key) => !has(key, 'ended', 'crashed', 'missed'));
       await until('each tick has an outcome', () => sleep(500).then(() => open().length === 0), 120_000).catch(
         () => undefined,
       );
@@ -129,14 +129,15 @@ it.concurrent.each(['redis', 'postgres'] as const)(
       const long = gaps.filter((gap) => gap.fault === 'crash of all' || gap.until - gap.from > 20 * SECOND);
       const hadReplica = ticks.filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until));
       const all = [...replicas.told.keys()].filter((key) => key.startsWith('job'));
-      const died = all.filter((key) => has(key, 'died'));
+      const died = all.filter((key) => has(key, 'crashed'));
       console.log(
         `${kind}, seed ${seed}: ${ticks.length * JOBS} ticks, ${died.length} died, ${all.filter((key) => has(key, 'missed')).length} missed`,
       );
       expect({
         withoutOutcome: open(),
         twice: all.filter(
-          (key) => replicas.count(key, 'began') + replicas.count(key, 'missed') > 1 || replicas.count(key, 'died') > 1,
+          (key) =>
+            replicas.count(key, 'began') + replicas.count(key, 'missed') > 1 || replicas.count(key, 'crashed') > 1,
         ),
         missed: keysOf(hadReplica).filter((key) => has(key, 'missed', 'unknown')),
         hasDeaths: died.length > 0,
@@ -158,10 +159,10 @@ it.concurrent('the job at the start runs once, although all replicas are busy th
   ]);
   try {
     await replicas.start();
-    await until('the job has ended', () => replicas.count('Start.migrate@start', 'done') > 0);
+    await until('the job has ended', () => replicas.count('Start.migrate@start', 'completed') > 0);
     // The other replica could run it now.
     await sleep(3 * SECOND);
-    expect([...replicas.told]).toEqual([['Start.migrate@start', ['began', 'ended', 'done']]]);
+    expect([...replicas.told]).toEqual([['Start.migrate@start', ['began', 'ended', 'completed']]]);
   } finally {
     await replicas.end();
     await server.stop();

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockUnavailableError } from '../../../lib/core/index.js';
+import { LockNotAcquiredError } from '../../../lib/core/index.js';
 import { OwnZooKeeper } from '../../support/own-zookeeper.js';
 
 const CALLS = 4_000;
@@ -33,9 +33,9 @@ describe('thousands of calls for different keys at once', () => {
     // Each caller has to join its queue before it stops waiting. The acquisitions above show how fast the machine is.
     const waitMs = Math.round(5_000 + 3 * (performance.now() - startedAt));
     // On a busy machine, ZooKeeper may be silent for more than a second.
-    const patience = { waitMs, answerWithinMs: 60_000 };
+    const patience = { waitMs, backendTimeoutMs: 60_000 };
     const refused = await Promise.all(keys.map((key) => locks.acquire(key, patience).catch((error: unknown) => error)));
-    expect(refused.filter((error) => !(error instanceof LockUnavailableError)).map(String)).toEqual([]);
+    expect(refused.filter((error) => !(error instanceof LockNotAcquiredError)).map(String)).toEqual([]);
     let ran = 0;
     const calls = keys.map((key) => locks.run(key, () => void (ran += 1)));
     await Promise.all(held.map((lock) => lock.release()));

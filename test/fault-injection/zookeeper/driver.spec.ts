@@ -22,7 +22,7 @@ describe('a process with the ZooKeeper driver', () => {
     ['other sockets after the event loop was blocked', 9],
     ['an address that cannot be reached, beside a server that answers', 8],
     ['a server that closes one connection after the other, as during an election', 'acquired'],
-    ['requests after closing, and closing again', [2, 'rejected', 'gone', true, 'rejected']],
+    ['requests after closing, and closing again', [2, 'rejected', 'lost', true, 'rejected']],
     ['a long answer in small pieces', [1, 300, true]],
     ['a host name without an address, and a port without a server', ['LOCK_BACKEND', 'LOCK_BACKEND']],
     ['a server that does not answer when the session is closed', 'closed'],

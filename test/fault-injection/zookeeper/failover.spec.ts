@@ -16,7 +16,7 @@ describe('a follower that has lost the other servers', () => {
     try {
       const claim = backend.claim({ key: 'a', id: 'x', maxHolders: 1, leaseMs: 1_000 });
       await claim.attempt({ enqueue: true });
-      expect(await claim.renew(1_000)).toBe('kept');
+      expect(await claim.renew(1_000)).toBe('renewed');
       for (const server of ensemble.servers) if (server !== follower) server.pause();
       // A server may still answer what it had received before the signal stopped it.
       const failure = await until('a renewal fails', () =>

@@ -9,7 +9,7 @@ import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
 import { OwnZooKeeper } from '../../support/own-zookeeper.js';
 
 /** A single attempt may have to connect first, which takes long on a busy machine. */
-const PATIENT = { answerWithinMs: 60_000 };
+const PATIENT = { backendTimeoutMs: 60_000 };
 
 describe('sessions on ZooKeeper with many paths', () => {
   const zooKeeper = new OwnZooKeeper();
@@ -31,7 +31,7 @@ describe('sessions on ZooKeeper with many paths', () => {
     const proxies = new ZooKeeperProxies();
     try {
       const port = await proxies.open(zooKeeper.server.port);
-      const holder = zooKeeper.manager({ sessionTimeoutMs: 30_000, localHandOffs: 0 });
+      const holder = zooKeeper.manager({ sessionTimeoutMs: 30_000, maxLocalHandOffs: 0 });
       const manager = zooKeeper.manager({ connect: `127.0.0.1:${port}`, sessionTimeoutMs: 15_000 });
       const lock = await manager.acquire('held');
       // The manager watches 1.5 MB of paths, for callers that have timed out.

@@ -13,8 +13,8 @@ const HOSTILE = `<img src=x onerror="document.title='taken'">\u202e&amp;<script>
 
 /** Lets a caller hold the key, and another one wait for it until the page says so. */
 async function hang(locks: LockService, key: string, page: Page): Promise<void> {
-  void locks.run(key, { site: 'Orders.ship' }, () => new Promise(() => undefined)).catch(() => undefined);
-  void locks.acquire(key, { site: 'Orders.look', waitMs: 600_000 }).catch(() => undefined);
+  void locks.run(key, { operation: 'Orders.ship' }, () => new Promise(() => undefined)).catch(() => undefined);
+  void locks.acquire(key, { operation: 'Orders.look', waitMs: 600_000 }).catch(() => undefined);
   await page.getByText(/^`Orders\.ship` on .+ has held .+ while 1 caller waits\.$/).waitFor();
 }
 
@@ -72,7 +72,7 @@ describe('the page', () => {
   it.concurrent('opens a link to one key', async () => {
     const key = 'order:47/11 50% #1&2';
     const { app, url } = await run({ imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()] });
-    await app.get(LockService).acquire(key, { site: 'Orders.pack' });
+    await app.get(LockService).acquire(key, { operation: 'Orders.pack' });
     const { page, complaints, close } = await browser.open(`${url}/locks`);
     await page.locator('#keys').getByRole('link', { name: key }).click();
     await page.locator('#queue').getByText('Orders.pack').waitFor();
@@ -94,7 +94,7 @@ describe('the page', () => {
       ],
     });
     const locks = app.get<LockService>(getLockServiceToken(HOSTILE));
-    void locks.run(HOSTILE, { site: HOSTILE }, () => new Promise(() => undefined)).catch(() => undefined);
+    void locks.run(HOSTILE, { operation: HOSTILE }, () => new Promise(() => undefined)).catch(() => undefined);
     void locks.acquire(HOSTILE, { waitMs: 600_000 }).catch(() => undefined);
     const { page, complaints, close } = await browser.open(`${url}/locks`);
     await page.locator('.finding').getByRole('link').click();

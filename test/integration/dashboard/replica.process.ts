@@ -12,11 +12,11 @@ import { RedisBackend } from '../../../lib/backends/redis/index.js';
 /** An order to a replica. All work goes on until the process ends. */
 export type Order =
   /** Locks the keys one inside the other. Asks for an inner key when another replica holds it, to cause a deadlock. */
-  | { readonly type: 'nest'; readonly site: string; readonly keys: readonly string[] }
+  | { readonly type: 'nest'; readonly operation: string; readonly keys: readonly string[] }
   /** Locks the keys and never releases them. */
-  | { readonly type: 'leak'; readonly site: string; readonly keys: readonly string[] }
+  | { readonly type: 'leak'; readonly operation: string; readonly keys: readonly string[] }
   /** Begins so many calls for the key, each of which holds it for 20 ms. */
-  | { readonly type: 'crowd'; readonly site: string; readonly key: string; readonly callers: number }
+  | { readonly type: 'crowd'; readonly operation: string; readonly key: string; readonly callers: number }
   | { readonly type: 'lead'; readonly key: string }
   /** Begins a tick of a job, or watches the replica that has begun it. */
   | { readonly type: 'job' }
@@ -62,16 +62,17 @@ locks.subscribe(({ type }) => void (type === 'lost' && (lost += 1)));
 process.send!({ url: await app.getUrl(), name: `(pid ${process.pid})` });
 
 async function obey(order: Order): Promise<void> {
-  if (order.type === 'nest') await nest(order.site, order.keys);
-  else if (order.type === 'leak') await leak(order.site, order.keys);
-  else if (order.type === 'lead') await locks.lead(order.key, () => sleep(3_600_000), { site: 'Mail.send' });
+  if (order.type === 'nest') await nest(order.operation, order.keys);
+  else if (order.type === 'leak') await leak(order.operation, order.keys);
+  else if (order.type === 'lead')
+    await locks.runAsLeader(order.key, () => sleep(3_600_000), { operation: 'Mail.send' });
   else if (order.type === 'job') await app.get(Reports).sendDaily();
   else if (order.type === 'costs') {
     const { system, user } = process.cpuUsage();
     process.send!({ cpuMs: (system + user) / 1_000, lost });
   } else if (order.type === 'crowd') {
-    const { callers, key, site } = order;
-    const call = (): Promise<void> => locks.run(key, { site }, () => sleep(20));
+    const { callers, key, operation } = order;
+    const call = (): Promise<void> => locks.run(key, { operation }, () => sleep(20));
     await Promise.all(Array.from({ length: callers }, call));
   } else {
     for (;;) {
@@ -82,9 +83,9 @@ async function obey(order: Order): Promise<void> {
   }
 }
 
-async function leak(site: string, keys: readonly string[]): Promise<void> {
+async function leak(operation: string, keys: readonly string[]): Promise<void> {
   for (let from = 0; from < keys.length; from += 100) {
-    await Promise.all(keys.slice(from, from + 100).map((key) => locks.acquire(key, { site })));
+    await Promise.all(keys.slice(from, from + 100).map((key) => locks.acquire(key, { operation })));
   }
 }
 
@@ -95,11 +96,11 @@ function isLocked(key: string): Promise<boolean> {
   );
 }
 
-async function nest(site: string, [key, ...others]: readonly string[]): Promise<void> {
+async function nest(operation: string, [key, ...others]: readonly string[]): Promise<void> {
   if (key === undefined) return sleep(3_600_000);
-  await locks.run(key, { site }, async () => {
+  await locks.run(key, { operation }, async () => {
     const [next] = others;
     if (next !== undefined) while (!(await isLocked(next))) await sleep(20);
-    await nest(site, others);
+    await nest(operation, others);
   });
 }

@@ -49,7 +49,7 @@ async function expectExclusion(module: Type): Promise<void> {
   try {
     const lock = await one.get(LockService).acquire('order:7');
     // A busy machine may need long for the first connection.
-    expect(await other.get(LockService).tryAcquire('order:7', { answerWithinMs: 60_000 })).toBeNull();
+    expect(await other.get(LockService).tryAcquire('order:7', { backendTimeoutMs: 60_000 })).toBeNull();
     await lock.release();
     await other.get(LockService).run('order:7', () => undefined);
   } finally {

@@ -15,7 +15,7 @@ describe('etcd', () => {
     {
       name: 'compare-and-swap on etcd',
       connect: () => new EtcdBackend({ url: server.url }),
-      residue: async () => {
+      countLeftovers: async () => {
         const everything = { key: 'AA==', range_end: 'AA==', count_only: true };
         const { count = 0 } = await server.ask<{ count?: string }>('/v3/kv/range', everything);
         return Number(count);

@@ -72,7 +72,7 @@ describe('a value in etcd', () => {
     let isDeleted = false;
     const keepRenewing = async (): Promise<void> => {
       for (let renewals = 0; renewals < 600; renewals += 1) {
-        expect(await living.renew(2_000)).toBe('kept');
+        expect(await living.renew(2_000)).toBe('renewed');
         if (isDeleted) return;
         await sleep(250);
       }

@@ -21,7 +21,7 @@ describe('MariaDB', () => {
     {
       name: 'compare-and-swap on MariaDB',
       connect: () => new MysqlBackend({ url: server.url, createTable: true }),
-      residue: async () => {
+      countLeftovers: async () => {
         const [rows] = await admin.query<RowDataPacket[]>(
           'SELECT count(*) AS count FROM nestjs_locks WHERE value IS NOT NULL',
         );

@@ -141,11 +141,11 @@ export function describeStore(address: () => Address): void {
       const locks = new LockManager({ backend: await openBackend(address(), 5_000) });
       ends.push(() => locks.close());
       const token = await tokenOf(store.acquire(key, 'a', LONG));
-      expect(await locks.tryAcquire(key, { answerWithinMs: 60_000 })).toBeNull();
+      expect(await locks.tryAcquire(key, { backendTimeoutMs: 60_000 })).toBeNull();
       const [holder] = (await locks.inspect(key)).holders;
       expect(holder).toMatchObject({
         fencingToken: BigInt(token) << 10n,
-        owner: { pid: process.pid, site: '@nestjs/locks' },
+        owner: { pid: process.pid, operation: '@nestjs/locks' },
       });
       const waiting = locks.acquire(key, { waitMs: 60_000 });
       expect([await locks.forceRelease(key, holder!), await store.renew(key, 'a', LONG)]).toEqual([true, false]);

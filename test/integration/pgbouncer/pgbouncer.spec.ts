@@ -41,7 +41,7 @@ describe('callers behind a pooler in transaction mode', () => {
     afterTest(() => pooler.stop());
     const processes = Array.from({ length: 2 }, () => {
       const backend = new CasBackend({ store: open({ url: pooler.url }) });
-      return opened(new LockManager({ backend, localHandOffs: 0, leaseMs: 60_000, waitMs: 120_000 }));
+      return opened(new LockManager({ backend, maxLocalHandOffs: 0, leaseMs: 60_000, waitMs: 120_000 }));
     });
     let sum = 0;
     const add = async (): Promise<void> => {

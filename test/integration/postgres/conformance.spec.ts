@@ -21,7 +21,7 @@ describe('PostgreSQL', () => {
     {
       name: 'compare-and-swap on PostgreSQL',
       connect: () => new PostgresBackend({ pool, createTable: true, commandTimeoutMs: 30_000 }),
-      residue: async () => {
+      countLeftovers: async () => {
         const { rows } = await server.admin.query<{ count: number }>('SELECT count(*)::int AS count FROM nestjs_locks');
         return rows[0]!.count;
       },

@@ -60,7 +60,7 @@ describe('the alert rules', () => {
     class AppModule {}
     app = await start({ imports: [AppModule] });
     locks = app.get(LockService);
-    await locks.run('a', { site: 'Orders.ship' }, () => sleep(3_000));
+    await locks.run('a', { operation: 'Orders.ship' }, () => sleep(3_000));
     expect(await prometheus.alerts()).toEqual([]);
   }
 
@@ -71,8 +71,8 @@ describe('the alert rules', () => {
   it('each fire after their incident, and not before', async () => {
     await calm();
     const never = new Promise<never>(() => undefined);
-    void locks.run('hangs', { site: 'Payments.capture' }, () => never).catch(() => undefined);
-    void locks.run('hangs', { site: 'Orders.cancel', waitMs: 600_000 }, () => never).catch(() => undefined);
+    void locks.run('hangs', { operation: 'Payments.capture' }, () => never).catch(() => undefined);
+    void locks.run('hangs', { operation: 'Orders.cancel', waitMs: 600_000 }, () => never).catch(() => undefined);
     await fires('LockHolderHangs');
     expect(await prometheus.alerts()).toEqual(['LockHolderHangs']);
 
@@ -81,7 +81,7 @@ describe('the alert rules', () => {
     await fires('JobDidNotRun');
 
     const tries = async (): Promise<unknown> =>
-      Promise.all(Array.from({ length: 20 }, () => locks.tryAcquire('hangs', { site: 'Orders.look' })));
+      Promise.all(Array.from({ length: 20 }, () => locks.tryAcquire('hangs', { operation: 'Orders.look' })));
     // The calls go on until the alert fires, because a rate needs two measurements that differ.
     await until('LocksBusy fires', async () => {
       await tries();

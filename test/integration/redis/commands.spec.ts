@@ -24,7 +24,7 @@ describe('a lock manager on Redis', () => {
   });
 
   it('sends at most 2 commands, and gets at most 1 notification, for each lock that two processes take in turn', async (redis) => {
-    const both = [await connected(redis, { localHandOffs: 0 }), await connected(redis, { localHandOffs: 0 })];
+    const both = [await connected(redis, { maxLocalHandOffs: 0 }), await connected(redis, { maxLocalHandOffs: 0 })];
     const watch = await redis.watch();
     const inTurn: number[] = [];
     const callers = Array.from({ length: 100 }, (_, index) => index % 2);

@@ -4,7 +4,7 @@ import { it, untilWaiting } from '../../support/own-redis.js';
 
 describe('the Redis backend', () => {
   it('serves the waiters soon after Redis was restarted without its data', async (redis) => {
-    const locks = redis.manager({ leaseMs: 600_000, localHandOffs: 0 });
+    const locks = redis.manager({ leaseMs: 600_000, maxLocalHandOffs: 0 });
     const lock = await locks.acquire('a');
     const waiting = Array.from({ length: 10 }, () => locks.run('a', () => undefined));
     await untilWaiting(locks, waiting.length);

@@ -38,7 +38,7 @@ describe('a claim on Redis when a server becomes the primary', () => {
     await holder!.withdraw();
     await beginEpoch(redis);
     await redis.admin.call(lastAttempt.name, ...lastAttempt.args);
-    expect(await next!.renew(60_000)).toBe('kept');
+    expect(await next!.renew(60_000)).toBe('renewed');
     expect(await next!.withdraw()).toBe(true);
   });
 
@@ -48,9 +48,9 @@ describe('a claim on Redis when a server becomes the primary', () => {
     for (const claim of [before!, next!]) await claim.attempt({ enqueue: true });
     // Simulates a grant by another server, which has failed since.
     await expect(next!.renew(60_000)).rejects.toThrow('does not know yet');
-    expect(await before!.renew(60_000)).toBe('kept');
+    expect(await before!.renew(60_000)).toBe('renewed');
     expect(await before!.withdraw()).toBe(true);
-    expect(await next!.renew(60_000)).toBe('kept');
+    expect(await next!.renew(60_000)).toBe('renewed');
     expect(await next!.withdraw()).toBe(true);
   });
 
@@ -62,7 +62,7 @@ describe('a claim on Redis when a server becomes the primary', () => {
     await redis.admin.set(queue, [BigInt(sequence!) - 1n, ...claim].join(' '), 'KEEPTTL');
     // The holder learns of its loss from its next renewal.
     await redis.time.pass(30_000);
-    expect(lock.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'claim-gone' });
+    expect(lock.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'not-found' });
     expect(await redis.backend().inspect('d')).toEqual([]);
     expect(await lock.release()).toBe(false);
   });

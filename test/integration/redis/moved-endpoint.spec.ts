@@ -11,7 +11,7 @@ describe('a primary that is replaced behind its address', () => {
     await before.admin.config('SET', 'repl-diskless-sync', 'no');
     const after = await redis.other({ 'repl-diskless-sync': 'no', replicaof: `127.0.0.1 ${before.port}` });
     const address = await redis.proxy();
-    const options = { localHandOffs: 0 };
+    const options = { maxLocalHandOffs: 0 };
     const mover = redis.manager({ via: address, ...options });
     // An attempt that may wait subscribes.
     await (await mover.acquire('warm')).release();

@@ -30,11 +30,11 @@ it('the store of docs/moving/nestjs-locks.md registers itself, shows on the dash
   const refused = errorOf(request.app.get(Stock).count('7'));
   await Promise.race([queued, refused]);
   await pass(2);
-  expect(await refused).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+  expect(await refused).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
   await until('the method has left the queue', async () => (await queueOf(locks, 'stock:7')).waiters === 0);
-  const headers = { 'content-type': 'application/json', 'sec-fetch-site': 'same-origin' };
+  const headers = { 'content-type': 'application/json', 'sec-fetch-operation': 'same-origin' };
   const page = await request('/locks/state', { method: 'POST', headers, body: '{"prefix":"","key":"stock:7"}' });
-  expect(await page.json()).toMatchObject({ state: { queue: { holder: { site: '@nestjs/locks' } } } });
+  expect(await page.json()).toMatchObject({ state: { queue: { holder: { operation: '@nestjs/locks' } } } });
   await store.release('stock:7', 'a');
   const token = (await request.app.get(Stock).count('7')).split(' ').at(-1)!;
   expect(BigInt(token)).toBeGreaterThan(converted(fencingToken));

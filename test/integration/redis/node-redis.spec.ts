@@ -51,7 +51,7 @@ describe('a lock manager with a client of node-redis', () => {
     await other.release();
     const lock = await acquiring;
     expect(lock.fencingToken > other.fencingToken).toBe(true);
-    expect(await near.tryAcquire('a', { answerWithinMs: 60_000 })).toBeNull();
+    expect(await near.tryAcquire('a', { backendTimeoutMs: 60_000 })).toBeNull();
     expect(await lock.release()).toBe(true);
     expect(await near.inspect('a')).toMatchObject({ holders: [], waiters: [] });
   });

@@ -38,9 +38,9 @@ describe('Redis that is out of memory, and must not evict keys,', () => {
     await untilWaiting(second);
     await runOutOfMemory(redis);
     // The lease becomes short only now, so it cannot expire before the memory is full.
-    expect(await dead.renew(200)).toBe('kept');
+    expect(await dead.renew(200)).toBe('renewed');
     const lock = await waiting;
-    expect(await dead.renew(200)).toBe('gone');
+    expect(await dead.renew(200)).toBe('lost');
     expect(await lock.release()).toBe(true);
   });
 

@@ -27,7 +27,7 @@ describe('a thin lock on Redis', () => {
       const backend = redis.backend();
       const first = claim(backend, 'one', { maxHolders, owner: 'me', leaseMs: 600_000 });
       const sequence = await sequenceOf(first);
-      expect(await first.renew(200_000)).toBe('kept');
+      expect(await first.renew(200_000)).toBe('renewed');
       const status = await claim(backend, 'two', { maxHolders }).attempt({ enqueue: true });
       expect(status.held).toBe(maxHolders === 2);
       expect(status.sequence).toBeGreaterThan(sequence);
@@ -36,7 +36,7 @@ describe('a thin lock on Redis', () => {
       expect(queue).toMatchObject([{ id: 'one', held: true, sequence, owner: 'me' }, { id: 'two' }]);
       expect(queue[0]!.leaseLeftMs).toBeGreaterThan(150_000);
       expect(queue[0]!.leaseLeftMs).toBeLessThanOrEqual(200_000);
-      expect(await first.renew(60_000)).toBe('kept');
+      expect(await first.renew(60_000)).toBe('renewed');
       expect(await first.withdraw()).toBe(true);
       expect(await backend.inspect('a')).toMatchObject([{ id: 'two', held: true }]);
     });
@@ -48,13 +48,13 @@ describe('a thin lock on Redis', () => {
     await first.attempt({ enqueue: true });
     for (const leaseMs of [30_000, 90_000, 20_000]) {
       const sentAt = performance.now();
-      expect(await first.renew(leaseMs)).toBe('kept');
+      expect(await first.renew(leaseMs)).toBe('renewed');
       const left = await redis.admin.pttl(QUEUE);
       expect(left).toBeGreaterThanOrEqual(leaseMs - (performance.now() - sentAt) - 2);
       expect(left).toBeLessThanOrEqual(leaseMs);
     }
     expect(await Promise.all([first.withdraw(), first.withdraw()])).toEqual([true, false]);
-    expect(await first.renew(60_000)).toBe('gone');
+    expect(await first.renew(60_000)).toBe('lost');
     expect(await redis.admin.keys('lock:*')).toEqual(['lock:{0}:last']);
   });
 
@@ -97,7 +97,7 @@ describe('a thin lock on Redis', () => {
     await first.attempt({ enqueue: true });
     const other = claim(redis.backend({ url: `redis://partly:password@127.0.0.1:${redis.server.port}` }), 'two');
     await expect(other.attempt({ enqueue: true })).rejects.toThrow('permission denied');
-    expect(await first.renew(60_000)).toBe('kept');
+    expect(await first.renew(60_000)).toBe('renewed');
 
     const waiting = claim(backend, 'three');
     expect(await waiting.attempt({ enqueue: true })).toMatchObject({ held: false, ahead: 1 });
@@ -119,7 +119,7 @@ describe('a renewal on Redis', () => {
     expect(await redis.admin.keys('*:evicted:*')).toEqual([]);
     const { sent } = await watch.take();
     expect(sent.map(({ name }) => name)).toEqual(['evalsha', 'evalsha']);
-    expect(await evicted.renew(60_000)).toBe('gone');
+    expect(await evicted.renew(60_000)).toBe('lost');
   });
 
   it('for a shorter time lets the first waiter ask again, which learns when to come back', async (redis) => {
@@ -130,8 +130,8 @@ describe('a renewal on Redis', () => {
     claims.forEach((each, index) => each.watch!((status) => void notified.push([index, status])));
     for (const each of claims) await each.attempt({ enqueue: true });
 
-    expect(await holder!.renew(60_000)).toBe('kept');
-    expect(await holder!.renew(20_000)).toBe('kept');
+    expect(await holder!.renew(60_000)).toBe('renewed');
+    expect(await holder!.renew(20_000)).toBe('renewed');
     await until('a waiter is notified', () => notified.length > 0);
     expect(notified).toEqual([[1, undefined]]);
     const status = await first!.attempt({ enqueue: true });

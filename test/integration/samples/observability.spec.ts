@@ -36,15 +36,15 @@ describe('sample 08-observability', () => {
     const statuses = (await Promise.all([first.answer, ...others])).map(({ status }) => status);
     expect(statuses.toSorted()).toEqual([201, 201, 201, 423, 423]);
 
-    const site = { lock_site: 'Orders.ship', lock_service: 'default', lock_system: 'redis' };
-    const busy = { ...site, error_type: 'busy' };
+    const operation = { lock_operation: 'Orders.ship', lock_service: 'default', lock_system: 'redis' };
+    const busy = { ...operation, error_type: 'busy' };
     await until('all locks are released', async () => (await happened('lock_held')) === 0);
     const series = await scrape();
-    expect(total(series, 'lock_wait_duration_count', site)).toBe(5);
+    expect(total(series, 'lock_wait_duration_count', operation)).toBe(5);
     expect(total(series, 'lock_wait_duration_count', busy)).toBe(2);
     expect(total(series, 'lock_unavailable_total', busy)).toBe(2);
-    expect(total(series, 'lock_hold_duration_count', site)).toBe(3);
-    expect(total(series, 'lock_hold_duration_sum', site)).toBeGreaterThan(3.9);
+    expect(total(series, 'lock_hold_duration_count', operation)).toBe(3);
+    expect(total(series, 'lock_hold_duration_sum', operation)).toBeGreaterThan(3.9);
     await agreesWithEvents();
   });
 
@@ -104,10 +104,10 @@ describe('sample 08-observability', () => {
     const counts = body as Record<string, number>;
     const count = (...types: string[]): number => types.reduce((sum, type) => sum + (counts[type] ?? 0), 0);
     const series = await scrape();
-    const acquired = count('acquired', 'handed-over');
+    const acquired = count('acquired', 'handed-off');
     expect(total(series, 'lock_hold_duration_count')).toBe(count('released'));
-    expect(total(series, 'lock_unavailable_total')).toBe(count('timed-out'));
-    expect(total(series, 'lock_wait_duration_count')).toBe(acquired + count('timed-out'));
+    expect(total(series, 'lock_unavailable_total')).toBe(count('acquire-failed'));
+    expect(total(series, 'lock_wait_duration_count')).toBe(acquired + count('acquire-failed'));
     expect(total(series, 'lock_held')).toBe(acquired - count('released'));
     expect(total(series, 'lock_waiting')).toBe(0);
   }

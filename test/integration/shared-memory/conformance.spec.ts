@@ -11,7 +11,7 @@ describeBackendConformance(
   {
     name: 'compare-and-swap in shared memory',
     connect: () => new SharedMemoryBackend({ buffer }),
-    residue: () => keysOf({ list: () => new SharedMemoryStore({ buffer }).list('') }),
+    countLeftovers: () => keysOf({ list: () => new SharedMemoryStore({ buffer }).list('') }),
     leaseMs: 200,
   },
   { only: ONE_MODE },

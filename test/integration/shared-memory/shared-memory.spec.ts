@@ -36,7 +36,7 @@ describe('worker threads', () => {
   }
 
   it('go through a hundred thousand critical sections each, and lose no update', async () => {
-    const plan = { callers: 64, localHandOffs: 1_023, leaseMs: 10_000, forMs: Infinity, sections: 100_000 };
+    const plan = { callers: 64, maxLocalHandOffs: 1_023, leaseMs: 10_000, forMs: Infinity, sections: 100_000 };
     const { counter, done } = await run(plan);
     expect(done).toEqual(Array.from({ length: THREADS }, () => 100_000));
     expect(counter).toBe(800_000);
@@ -44,7 +44,7 @@ describe('worker threads', () => {
   });
 
   it('all get their share if the queue orders all callers of all threads', async () => {
-    const { done } = await run({ callers: 1, localHandOffs: 0, leaseMs: 10_000, forMs: 10_000, sections: 100_000 });
+    const { done } = await run({ callers: 1, maxLocalHandOffs: 0, leaseMs: 10_000, forMs: 10_000, sections: 100_000 });
     const fair = done.reduce((sum, each) => sum + each) / THREADS;
     expect(fair).toBeGreaterThan(10);
     expect(Math.min(...done)).toBeGreaterThan(fair / 4);
@@ -65,7 +65,14 @@ describe('worker threads', () => {
   });
 
   it('acquire the lock of a terminated thread when its lease has ended', async () => {
-    const plan = { callers: 2, localHandOffs: 16, leaseMs: 10_000, forMs: Infinity, sections: 50, deadLeaseMs: 1_000 };
+    const plan = {
+      callers: 2,
+      maxLocalHandOffs: 16,
+      leaseMs: 10_000,
+      forMs: Infinity,
+      sections: 50,
+      deadLeaseMs: 1_000,
+    };
     const { done, tookMs } = await run(plan);
     expect(done).toEqual(Array.from({ length: THREADS }, () => 50));
     expect(tookMs).toBeGreaterThan(990);
@@ -110,7 +117,7 @@ describe('the buffer', () => {
       };
       if (!(await joined(first!))) continue;
       if (await joined(second!)) expect(await second!.withdraw()).toBe(true);
-      expect(await first!.renew(10_000)).toBe('kept');
+      expect(await first!.renew(10_000)).toBe('renewed');
       expect(await first!.withdraw()).toBe(true);
     }
     expect(refused).toEqual(new Set([false, true]));

@@ -22,7 +22,7 @@ describeWithSqlite(import.meta.filename, 'SQLite', () => {
     {
       name: 'compare-and-swap on SQLite',
       connect: () => new SqliteBackend({ file }),
-      residue: () => keysOf({ list: () => observer.list('') }),
+      countLeftovers: () => keysOf({ list: () => observer.list('') }),
       leaseMs: 800,
     },
     { it: it.concurrent, only: ONE_MODE },

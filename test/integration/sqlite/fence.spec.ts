@@ -104,7 +104,7 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
     expect(await Promise.race([outcome, 'waits'])).toBe('waits');
     await jest.advanceTimersByTimeAsync(2000);
     expect(await outcome).toMatchObject({
-      name: 'LockUnavailableError',
+      name: 'LockNotAcquiredError',
       key: 'inner',
       message: expect.stringContaining('SQLite runs one transaction at a time'),
     });

@@ -15,7 +15,7 @@ export interface Counting {
 
 const { file, counter, times, leaseMs } = JSON.parse(process.argv[2]!) as Counting;
 const backend = new SqliteBackend({ file });
-const manager = new LockManager({ backend, waitMs: 120_000, leaseMs, localHandOffs: 0 });
+const manager = new LockManager({ backend, waitMs: 120_000, leaseMs, maxLocalHandOffs: 0 });
 
 process.on('disconnect', () => process.exit());
 for (let added = 0; added < times; added += 1) {

@@ -224,7 +224,7 @@ async function deposits(replicas, deposit) {
       counts.committed += 1;
     } catch (error) {
       // A process also notices by itself that its key was granted twice.
-      if (!['fenced', 'claim-gone'].includes(error.reason)) throw error;
+      if (!['fenced', 'not-found'].includes(error.reason)) throw error;
       counts.refused += 1;
     }
   };

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { Controller, Sse } from '@nestjs/common';
 import { Observable, of } from 'rxjs';
-import { type LockErrorAnswer, type LockModuleOptions, LockService } from 'nestjs-locked';
-import { Locked, LockModule, LockUnavailableError } from 'nestjs-locked';
+import { type LockErrorResponse, type LockModuleOptions, LockService } from 'nestjs-locked';
+import { Locked, LockModule, LockNotAcquiredError } from 'nestjs-locked';
 import { type Client, Log, serve, until } from '../../support/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { Cell } from '../../e2e/entry-points/cell.js';
@@ -26,7 +26,7 @@ afterAll(() => redis?.stop());
 type Otherwise = 'the error itself' | 'nothing' | 'an event in a response that has begun';
 
 /** Expected answer of each entry point, in the format of its transport. */
-const answers: Record<EntryPointName, ((answer: LockErrorAnswer) => unknown) | Otherwise> = {
+const answers: Record<EntryPointName, ((answer: LockErrorResponse) => unknown) | Otherwise> = {
   'HTTP on Express': http,
   'HTTP on Fastify': http,
   'server-sent events on Express': 'an event in a response that has begun',
@@ -54,12 +54,12 @@ const answers: Record<EntryPointName, ((answer: LockErrorAnswer) => unknown) | O
 
 const LOGGED = 'Could not acquire lock';
 
-function http({ status, code, message, retryAfterSeconds, details }: LockErrorAnswer): unknown {
+function http({ status, code, message, retryAfterSeconds, details }: LockErrorResponse): unknown {
   const body = JSON.stringify({ statusCode: status, message, code, ...details });
   return { status, type: 'application/json; charset=utf-8', retryAfter: String(retryAfterSeconds), body };
 }
 
-function graphql(...path: string[]): (answer: LockErrorAnswer) => unknown {
+function graphql(...path: string[]): (answer: LockErrorResponse) => unknown {
   return ({ code, message, retryAfterSeconds, details }) => {
     const locations = expect.any(Array) as unknown;
     const extensions = { code, retryAfterSeconds, ...details };
@@ -67,23 +67,23 @@ function graphql(...path: string[]): (answer: LockErrorAnswer) => unknown {
   };
 }
 
-function report({ code, message, retryAfterSeconds, details }: LockErrorAnswer): object {
+function report({ code, message, retryAfterSeconds, details }: LockErrorResponse): object {
   return { status: 'error', code, message, retryAfterSeconds, ...details };
 }
 
-function exception(answer: LockErrorAnswer): unknown {
+function exception(answer: LockErrorResponse): unknown {
   const cause = { pattern: 'work', data: { item: 7, by: 'friend' } };
   return { event: 'exception', data: { cause, ...report(answer) } };
 }
 
-const busy: LockErrorAnswer = {
+const busy: LockErrorResponse = {
   status: 423,
-  code: 'LOCK_UNAVAILABLE',
+  code: 'LOCK_NOT_ACQUIRED',
   message: 'This resource is locked by another request. Try again later.',
   retryAfterSeconds: 1,
 };
 
-const other: LockErrorAnswer = {
+const other: LockErrorResponse = {
   status: 409,
   code: 'MINE',
   message: 'mine',
@@ -99,14 +99,14 @@ for (const name of entryPoints.filter((each) => answers[each] !== 'an event in a
 
     if (typeof answers[name] !== 'function' || name === 'BullMQ processor') return;
 
-    it('reports the answer of answerError', async () => {
-      await expectAnswer(name, { waitMs: 0, answerError: () => other }, other);
+    it('reports the answer of errorResponseFactory', async () => {
+      await expectAnswer(name, { waitMs: 0, errorResponseFactory: () => other }, other);
     });
   });
 }
 
 /** Calls the method while another caller holds its lock. */
-async function expectAnswer(name: EntryPointName, locks: LockModuleOptions, answer: LockErrorAnswer): Promise<void> {
+async function expectAnswer(name: EntryPointName, locks: LockModuleOptions, answer: LockErrorResponse): Promise<void> {
   const entryPoint = entries[name];
   const [workshop, log] = [new Workshop(entryPoint.failure?.()), new Log()];
   const hasLogged = (): boolean => String([...log.errors, ...log.warnings]).includes(LOGGED);
@@ -119,7 +119,7 @@ async function expectAnswer(name: EntryPointName, locks: LockModuleOptions, answ
     const got = await door.call();
     const expected = answers[name];
     if (typeof expected === 'function') expect(got).toEqual(expected(answer));
-    else if (expected === 'the error itself') expect(got).toEqual({ error: expect.any(LockUnavailableError) });
+    else if (expected === 'the error itself') expect(got).toEqual({ error: expect.any(LockNotAcquiredError) });
     // Without a caller to answer, the error is logged.
     else await until(hasLogged);
     expect(workshop.visits).toBe(visits);
@@ -163,6 +163,6 @@ describe('server-sent events', () => {
     const answer = await send('/observable');
     expect(answer.status).toBe(200);
     expect(await answer.text()).toContain('event: error');
-    expect(log.errors).toEqual([expect.any(LockUnavailableError)]);
+    expect(log.errors).toEqual([expect.any(LockNotAcquiredError)]);
   });
 });

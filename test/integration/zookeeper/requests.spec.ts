@@ -18,7 +18,7 @@ const clock: SessionClock = {
   ...systemTime.clock,
   now: () => systemTime.clock.now() / SLOWDOWN,
   uptime: () => systemTime.clock.uptime() / SLOWDOWN,
-  alarm: (delayMs, ring) => systemTime.clock.alarm(SLOWDOWN * delayMs, ring),
+  setTimeout: (ring, delayMs) => systemTime.clock.setTimeout(ring, SLOWDOWN * delayMs),
 };
 
 /** A client whose requests are counted. */
@@ -68,10 +68,10 @@ describe('the ZooKeeper backend', () => {
     const claims = ['a', 'b', 'c'].map((key) => client.backend.claim({ key, id: 'x', maxHolders: 1, leaseMs: 1_000 }));
     for (const claim of claims) await claim.attempt({ enqueue: true });
     client.requests.length = 0;
-    expect(await Promise.all(claims.map((claim) => claim.renew(1_000)))).toEqual(['kept', 'kept', 'kept']);
+    expect(await Promise.all(claims.map((claim) => claim.renew(1_000)))).toEqual(['renewed', 'renewed', 'renewed']);
     expect(client.requests).toEqual(['sync', ...Array(3).fill('getChildren2')]);
     client.requests.length = 0;
-    expect(await Promise.all(claims.map((claim) => claim.renew(1_000)))).toEqual(['kept', 'kept', 'kept']);
+    expect(await Promise.all(claims.map((claim) => claim.renew(1_000)))).toEqual(['renewed', 'renewed', 'renewed']);
     expect(client.requests).toEqual(['sync']);
   });
 

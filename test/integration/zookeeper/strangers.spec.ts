@@ -8,7 +8,7 @@ import { ZooKeeperStranger } from '../../support/zookeeper-stranger.js';
 import { OwnZooKeeper } from '../../support/own-zookeeper.js';
 
 /** Gives a call that does not wait for a lock enough time for the answer of a slow server. */
-const PATIENT = { answerWithinMs: 60_000 };
+const PATIENT = { backendTimeoutMs: 60_000 };
 
 describe('another client on the same ZooKeeper', () => {
   const zooKeeper = new OwnZooKeeper();
@@ -19,7 +19,7 @@ describe('another client on the same ZooKeeper', () => {
   afterEach(() => stranger.close());
 
   it('writes to the node of a holder: the waiter is not granted the lock', async () => {
-    const [holder, waiter] = [0, 1].map(() => zooKeeper.manager({ localHandOffs: 0 }));
+    const [holder, waiter] = [0, 1].map(() => zooKeeper.manager({ maxLocalHandOffs: 0 }));
     const first = await holder!.acquire('written');
     const second = waiter!.acquire('written');
     let isGranted = false;
@@ -59,7 +59,7 @@ describe('another client on the same ZooKeeper', () => {
   });
 
   it('adds nodes with other names to the queue: they do not count as claims', async () => {
-    const manager = zooKeeper.manager({ localHandOffs: 0 });
+    const manager = zooKeeper.manager({ maxLocalHandOffs: 0 });
     const first = await manager.acquire('foreign');
     for (const name of ['%zz,1,0000000001', 'a,0,0000000001', 'a,1', 'notes', '%2e,1,0000000001']) {
       await stranger.make(`/nestjs-locked/foreign/${name}`);

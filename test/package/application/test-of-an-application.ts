@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { Injectable, Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
-import { Locked, LockModule, LockUnavailableError } from 'nestjs-locked';
+import { Locked, LockModule, LockNotAcquiredError } from 'nestjs-locked';
 import * as cas from 'nestjs-locked/backend';
 import * as etcd from 'nestjs-locked/etcd';
 import * as postgres from 'nestjs-locked/postgres';
@@ -53,7 +53,7 @@ it('tests a module with locks', async () => {
   const module = await Test.createTestingModule({ imports, providers: [Orders] }).compile();
   const orders = module.get(Orders);
   expect(await orders.ship('7')).toBe('7 shipped');
-  await testing.busy('order:7');
-  await expect(orders.ship('7')).rejects.toThrow(LockUnavailableError);
+  await testing.hold('order:7');
+  await expect(orders.ship('7')).rejects.toThrow(LockNotAcquiredError);
   await module.close();
 });

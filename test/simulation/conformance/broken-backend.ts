@@ -11,7 +11,7 @@ import { IdleClock } from '../../support/idle-clock.js';
 import { keysOf } from '../../support/memory.fixture.js';
 
 /** The parts of a correct backend that a mistake replaces. The other parts stay as they are. */
-export interface Changes extends Partial<Pick<LockBackend, 'list' | 'evict' | 'publish'>> {
+export interface Changes extends Partial<Pick<LockBackend, 'list' | 'evict' | 'writeReport'>> {
   /** Changes the request that the store gets. */
   request?(request: ClaimRequest): ClaimRequest;
   /** Replaces methods of a claim. `claim` is the claim of the store. */
@@ -47,9 +47,9 @@ export function brokenFixture(name: string, mistake: Mistake, clock = new IdleCl
     },
     list: (options) => store.list(options),
     evict: (key, id) => store.evict(keyOf(key), id),
-    publish: (id, report) => store.publish(id, report),
-    reports: () => store.reports(),
+    writeReport: (id, report) => store.writeReport(id, report),
+    readReports: () => store.readReports(),
     ...methods,
   };
-  return { name, connect: () => backend, residue: () => keysOf(store), clock };
+  return { name, connect: () => backend, countLeftovers: () => keysOf(store), clock };
 }

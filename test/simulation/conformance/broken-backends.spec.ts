@@ -1,6 +1,6 @@
 import { posix } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, type Held } from '../../../lib/backends/index.js';
+import { type BackendClaim, type HeldStatus } from '../../../lib/backends/index.js';
 import { brokenFixture, type Changes, type Mistake } from './broken-backend.js';
 import { casesOf } from '../../support/suites/cases-of.js';
 
@@ -81,7 +81,7 @@ const MISTAKES: Readonly<Record<string, Mistake>> = {
 
   // How people take claims out of the queue
   'the renewal of an evicted claim does not say that it was evicted': () => ({
-    claim: (claim) => ({ renew: async (leaseMs) => ((await claim.renew(leaseMs)) === 'kept' ? 'kept' : 'gone') }),
+    claim: (claim) => ({ renew: async (leaseMs) => ((await claim.renew(leaseMs)) === 'renewed' ? 'renewed' : 'lost') }),
   }),
   'an evicted claim stays in the queue': (store) => ({
     evict: async (key, id) => (await store.inspect(key)).some((entry) => entry.id === id),
@@ -133,11 +133,12 @@ const MISTAKES: Readonly<Record<string, Mistake>> = {
   'a lease ends early': () => withLease((leaseMs) => leaseMs * 0.8),
   'a renewal does not restart the lease': (store) => ({
     claim: (_, { key, id }) => ({
-      renew: async () => ((await store.inspect(key)).some((entry) => entry.id === id && entry.held) ? 'kept' : 'gone'),
+      renew: async () =>
+        (await store.inspect(key)).some((entry) => entry.id === id && entry.held) ? 'renewed' : 'lost',
     }),
   }),
   'a renewal always says that the claim was kept': () => ({
-    claim: (claim) => ({ renew: async (leaseMs) => (await claim.renew(leaseMs), 'kept' as const) }),
+    claim: (claim) => ({ renew: async (leaseMs) => (await claim.renew(leaseMs), 'renewed' as const) }),
   }),
   'an attempt does not restart the lease of a waiter': (store) => ({
     claim: (claim, { key, id }) => ({
@@ -161,7 +162,7 @@ const MISTAKES: Readonly<Record<string, Mistake>> = {
     status: (status) => (status.held ? status : { ...status, retryAfterMs: 0 }),
   }),
   'every attempt notifies its claim that it holds the key': () => {
-    const watchers = new Map<string, (status: Held) => void>();
+    const watchers = new Map<string, (status: HeldStatus) => void>();
     return {
       claim: (claim, { id }) => ({
         attempt: async (options) => {
@@ -195,7 +196,7 @@ const MISTAKES: Readonly<Record<string, Mistake>> = {
   }),
   'list ignores the prefix': (store) => ({ list: () => store.list() }),
   'a report takes the place of that of another process': (store) => ({
-    publish: (_id, report) => store.publish('one', report),
+    writeReport: (_id, report) => store.writeReport('one', report),
   }),
 
   // Different keys that are taken for the same
@@ -218,7 +219,7 @@ const MISTAKES: Readonly<Record<string, Mistake>> = {
 };
 
 /** The grant of a claim that holds nothing. Its sequence is plausible, so that only the grant itself is wrong. */
-const falselyHeld: Held = { held: true, sequence: 1_900_000_000_000_000n, leaseMs: 10_000 };
+const falselyHeld: HeldStatus = { held: true, sequence: 1_900_000_000_000_000n, leaseMs: 10_000 };
 
 function withMaxHolders(change: (maxHolders: number) => number): Changes {
   return { request: (request) => ({ ...request, maxHolders: change(request.maxHolders) }) };
@@ -262,7 +263,7 @@ describe('the cases of claims in the conformance suite', () => {
   it('can each fail', () => expect([...unfailed]).toEqual([]));
 
   it('notice a record that is left behind', async () => {
-    const [first] = casesOf({ ...brokenFixture('correct', () => ({})), residue: () => 1 }, { only });
+    const [first] = casesOf({ ...brokenFixture('correct', () => ({})), countLeftovers: () => 1 }, { only });
     await expect(first!.run()).rejects.toThrow('records left in the store');
   });
 });

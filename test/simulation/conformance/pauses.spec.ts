@@ -22,11 +22,11 @@ class PausingClock extends IdleClock {
     super();
   }
 
-  override alarm(delayMs: number, ring: () => void): ReturnType<IdleClock['alarm']> {
-    return super.alarm(delayMs, () => {
+  override setTimeout(ring: () => void, delayMs: number): ReturnType<IdleClock['setTimeout']> {
+    return super.setTimeout(() => {
       if (this.now() >= this.nextPauseAt && this.chance() < 0.1) this.pause();
       ring();
-    });
+    }, delayMs);
   }
 
   private pause(): void {
@@ -65,7 +65,7 @@ describe('the conformance suite in a process that pauses for longer than a lease
 
   it('fails a backend whose renewals do not restart the lease', async () => {
     const clock = new PausingClock(seededChance(1));
-    const fixture = brokenFixture('broken', () => ({ claim: () => ({ renew: () => 'kept' }) }), clock);
+    const fixture = brokenFixture('broken', () => ({ claim: () => ({ renew: () => 'renewed' }) }), clock);
     const [renewals] = casesOf(fixture, { only: 'renewals keep a claim held for longer than its lease' });
     await expect(renewals!.run()).rejects.toThrow('was granted, and should have been refused');
   });

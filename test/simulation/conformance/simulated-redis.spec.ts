@@ -21,6 +21,6 @@ describeBackendConformance({
       { url: 'redis://simulated' },
       { clock, connection: (listeners) => new RedisConnections(server, clock, nearBy, listeners) },
     ),
-  residue: () => server.keys().filter((key) => !key.endsWith('}:last')).length,
+  countLeftovers: () => server.keys().filter((key) => !key.endsWith('}:last')).length,
   clock,
 });

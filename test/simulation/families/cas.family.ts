@@ -1,4 +1,4 @@
-import { CasBackend, type CasStore, MemoryStore, type Versioned } from '../../../lib/backends/index.js';
+import { CasBackend, type CasStore, MemoryStore, type VersionedValue } from '../../../lib/backends/index.js';
 import { type Nature } from '../world/nature.js';
 import { type Network } from '../world/network.js';
 import { type Family, type Store } from './family.js';
@@ -62,7 +62,8 @@ export function casFamily(settings: Partial<CasSettings> = {}): Family {
 
 /** Returns the store with a special key. The clock that decides about its deletion is as fast as the drift allows. */
 function deletes(store: CasStore, { simulation }: Nature, drift: number): CasStore {
-  const withoutAge = (current: Versioned | null): Versioned | null => current && { ...current, ageMs: undefined };
+  const withoutAge = (current: VersionedValue | null): VersionedValue | null =>
+    current && { ...current, ageMs: undefined };
   const special: CasStore = Object.create(store);
   special.read = async (key) => (key === DELETED_KEY ? withoutAge(await store.read(key)) : store.read(key));
   special.write = async (key, next, expected, notify, deadAfterMs) => {

@@ -56,7 +56,7 @@ function trueClock(simulation: Simulation): Clock {
   return {
     now: () => simulation.time,
     wall: () => 1_800_000_000_000 + simulation.time,
-    alarm: () => {
+    setTimeout: () => {
       throw new Error('the clock of the store has no timers');
     },
   };

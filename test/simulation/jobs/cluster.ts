@@ -1,5 +1,5 @@
 import type { CronTime } from 'cron';
-import { type Answer, type LockBackend } from '../../../lib/backends/index.js';
+import { type MaybePromise, type LockBackend } from '../../../lib/backends/index.js';
 import { type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { MissedTicks } from '../../../lib/scheduling/catch-up.js';
 import { currentRun, TickRunner } from '../../../lib/scheduling/job-runner.js';
@@ -80,7 +80,7 @@ export class Cluster {
     };
     const runner = new TickRunner(locks, {
       name: 'job',
-      site: 'job',
+      operation: 'job',
       crashRetries: job.crashRetries ?? 0,
       waitsForCompletion: false,
       isActive: () => true,
@@ -91,14 +91,17 @@ export class Cluster {
     const timetable = timetableOf(job.cronTime);
     const schedule = (): void => {
       const dueAt = job.cronTime.getNextDateFrom(new Date(machine.wall()), job.cronTime.timeZone).toMillis();
-      machine.alarm(Math.max(1_000, dueAt - machine.wall()) + 1, () => {
-        if (locks.isClosing) return;
-        schedule();
-        void runner.run(missed.called(timetable, missed.latest(timetable, Math.floor(machine.wall()))), call);
-      });
+      machine.setTimeout(
+        () => {
+          if (locks.isClosing) return;
+          schedule();
+          void runner.run(missed.called(timetable, missed.latest(timetable, Math.floor(machine.wall()))), call);
+        },
+        Math.max(1_000, dueAt - machine.wall()) + 1,
+      );
     };
     schedule();
-    machine.alarm(100, () => void missed.start(timetable));
+    machine.setTimeout(() => void missed.start(timetable), 100);
     this.replicas[at] = { machine, locks };
   }
 
@@ -113,7 +116,7 @@ export class Cluster {
     const { dice, memory, simulation } = this;
     const later = (step: () => void): void => void simulation.at(simulation.time + 1 + dice.fraction(), step);
     let arrivesAt = 0;
-    const send = <T>(execute: () => Answer<T>): Promise<T> =>
+    const send = <T>(execute: () => MaybePromise<T>): Promise<T> =>
       new Promise((resolve, reject) => {
         const answer = (value: T): void => (this.isBackendUp ? resolve(value) : fail());
         const fail = (): void => machine.whenAwake(() => reject(new Error('no connection')));

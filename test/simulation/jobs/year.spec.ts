@@ -126,7 +126,7 @@ it.each(SCENARIOS)(
     const wrong = ticks.flatMap((tick, index) => {
       const own = runs.filter(({ plannedAt }) => plannedAt === tick);
       const outcomes = events.filter(({ plannedAt }) => Number(plannedAt) === tick).map(({ outcome }) => outcome);
-      const deaths = outcomes.filter((outcome) => outcome === 'died').length;
+      const deaths = outcomes.filter((outcome) => outcome === 'crashed').length;
       const worthUntil = tick + Math.max(30 * SECOND, Math.min(catchUpMs, (ticks[index + 1] ?? Infinity) - tick));
       const slackMs = CLOCK_ERROR_MS + 2 * SECOND;
       const gap = gaps.find((each) => each.from < tick + slackMs + scenario.runMs + MINUTE && each.until > tick);
@@ -154,9 +154,9 @@ it.each(SCENARIOS)(
     });
     const count = (outcome: string): number => events.filter((event) => event.outcome === outcome).length;
     console.log(
-      `${cron} in ${zone}: ${ticks.length} ticks, ${['done', 'died', 'missed', 'unknown'].map((each) => `${count(each)} ${each}`).join(', ')}`,
+      `${cron} in ${zone}: ${ticks.length} ticks, ${['completed', 'crashed', 'missed', 'unknown'].map((each) => `${count(each)} ${each}`).join(', ')}`,
     );
     expect(wrong).toEqual([]);
-    if (ticks.length > 100) expect(Math.min(count('died'), count('missed'))).toBeGreaterThan(0);
+    if (ticks.length > 100) expect(Math.min(count('crashed'), count('missed'))).toBeGreaterThan(0);
   },
 );

@@ -1,4 +1,4 @@
-import { type Alarm, type Clock } from '../../../lib/backends/index.js';
+import { type TimerHandle, type Clock } from '../../../lib/backends/index.js';
 import { type Dice } from './dice.js';
 import { type Simulation } from './simulation.js';
 
@@ -42,7 +42,7 @@ export class Machine implements Clock {
     return this.rate * this.simulation.time;
   }
 
-  alarm(delayMs: number, ring: () => void): Alarm {
+  setTimeout(ring: () => void, delayMs: number): TimerHandle {
     const due = this.now() + max(0, delayMs);
     let cancelled = false;
     let callOff = (): void => undefined;
@@ -61,7 +61,7 @@ export class Machine implements Clock {
       cancelled = true;
       callOff();
     };
-    return { cancel, keepAlive: () => undefined };
+    return { cancel, ref: () => undefined, unref: () => undefined };
   }
 
   get awake(): boolean {
@@ -90,7 +90,7 @@ export class Machine implements Clock {
 
   /** Resolves after this many milliseconds of its own clock. */
   after(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.alarm(ms, resolve));
+    return new Promise((resolve) => void this.setTimeout(resolve, ms));
   }
 
   /** Blocks its event loop. */

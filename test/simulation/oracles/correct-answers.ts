@@ -18,7 +18,7 @@ export const correctAnswers: Oracle = {
     };
     const wrong = all(history, 'refused').filter((refused) => {
       const { caller, code, suspect, clocksInOrder } = refused;
-      if (code === 'LOCK_UNAVAILABLE') return byCaller.get(caller)!.waitMs === Infinity || isAlone(refused);
+      if (code === 'LOCK_NOT_ACQUIRED') return byCaller.get(caller)!.waitMs === Infinity || isAlone(refused);
       return !['LOCK_LOST', 'LOCK_BACKEND'].includes(code) || (suspect && clocksInOrder);
     });
     const lost = new Set(all(history, 'givenBack').flatMap(({ caller, lost }) => (lost ? [caller] : [])));

@@ -1,4 +1,4 @@
-import { type Held } from '../../../lib/core/lock-backend.interface.js';
+import { type HeldStatus } from '../../../lib/core/lock-backend.interface.js';
 import { type Entry } from '../history.js';
 
 /** A lease as the owner of the claim knows it. */
@@ -43,7 +43,7 @@ export class Leases {
    * another sequence.
    */
   private readonly stayOf = new Map<string, string>();
-  private readonly notifications = new Map<string, Held>();
+  private readonly notifications = new Map<string, HeldStatus>();
   private readonly queues = new Map<string, string>();
   private readonly stayOfLock = new Map<string, string>();
 
@@ -89,7 +89,7 @@ export class Leases {
   }
 
   /** Ignores late answers. Some of them are about an earlier stay in the queue. */
-  private granted(process: string, key: string, claim: string, held: Held, asked: Asked): void {
+  private granted(process: string, key: string, claim: string, held: HeldStatus, asked: Asked): void {
     const id = stay(process, key, held);
     const present = this.byStay.get(this.stayOf.get(claim) ?? id);
     if (asked.from <= (present?.from ?? -1)) return;
@@ -130,6 +130,10 @@ export class Leases {
   }
 }
 
-function stay(process: string, key: string, { sequence, ordinal = 0 }: Pick<Held, 'sequence' | 'ordinal'>): string {
+function stay(
+  process: string,
+  key: string,
+  { sequence, ordinal = 0 }: Pick<HeldStatus, 'sequence' | 'ordinal'>,
+): string {
   return `${process} ${key} ${sequence} ${ordinal}`;
 }

@@ -10,8 +10,8 @@ const MOMENT_MS = MOST_LATE_MS + 0.6;
 /**
  * A loss is reported by the end of the lease, even if a call hangs. If the process was paused then, the loss is
  * reported as soon as the process runs. It is reported only for a true reason:
- * - `lease-ended`: no more of the lease is left than the margin for drift.
- * - `claim-gone`: the store reported it, because the lease had ended, the machine was suspended, or the store forgot.
+ * - `lease-expired`: no more of the lease is left than the margin for drift.
+ * - `not-found`: the store reported it, because the lease had ended, the machine was suspended, or the store forgot.
  * - `max-hold`: the lock had a limit, and was held for that long.
  * - `closed`: its lock manager is closing.
  * - `released`: its caller has released it.
@@ -36,9 +36,9 @@ export const losses: Oracle = {
       const lease = leases.of(caller, key);
       const early = lease !== undefined && endOf(lease) - now > margin(lease) + ROUNDING_MS;
       switch (reason) {
-        case 'lease-ended':
+        case 'lease-expired':
           return !early;
-        case 'claim-gone': {
+        case 'not-found': {
           if (lease === undefined) return true;
           const slept = (sleptAt.get(process) ?? -1) >= lease.fromAt;
           return lease.gone && (!early || slept || forgotten.some((when) => when >= lease.fromAt));
@@ -64,7 +64,7 @@ export const losses: Oracle = {
         const { caller, key, at } = entry;
         const what = `at ${at.toFixed(1)} ms the loss of ${key}`;
         // `leases` does not have this entry yet, because a loss ends what it knows.
-        const isReport = entry.event === 'told' && entry.reason === 'lease-ended';
+        const isReport = entry.event === 'told' && entry.reason === 'lease-expired';
         if ((isReport || (entry.event === 'looked' && !entry.told)) && isLate(entry))
           found.push(`${what} was reported to ${caller} too late`);
         if (isReport) reported.add(`${caller} ${key}`);

@@ -72,7 +72,7 @@ export const coreBugs: readonly PlantedBug[] = [
     plant: () =>
       replaceMethod(Lease.prototype, 'answered', (original) => {
         return function (this: never, sent: never, renewal: never, error: never) {
-          original.call(this, sent, (renewal ?? 'gone') as never, error);
+          original.call(this, sent, (renewal ?? 'lost') as never, error);
         };
       }),
   },
@@ -156,7 +156,7 @@ export const coreBugs: readonly PlantedBug[] = [
     plant: () =>
       replaceMethod(KeyQueue.prototype, 'reject', (original) => {
         return function (this: never, caller: never, reason: unknown) {
-          if (reason instanceof LockBackendError) Object.assign(reason, { code: 'LOCK_UNAVAILABLE' });
+          if (reason instanceof LockBackendError) Object.assign(reason, { code: 'LOCK_NOT_ACQUIRED' });
           original.call(this, caller, reason as never);
         };
       }),
@@ -165,7 +165,7 @@ export const coreBugs: readonly PlantedBug[] = [
 
 interface PrivateClaim {
   readonly runtime: {
-    readonly clock: { now(): number; wall(): number; alarm: never };
+    readonly clock: { now(): number; wall(): number; setTimeout: never };
     readonly timers: { cancel(timer: never): void };
   };
   readonly failure: unknown;

@@ -59,7 +59,7 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
       replaceMethod(ZooKeeperClaim.prototype, 'renew', (original) => {
         return async function (this: never, ...given) {
           await (original.apply(this, given) as Promise<unknown>).catch(() => undefined);
-          return 'kept';
+          return 'renewed';
         };
       }),
   },

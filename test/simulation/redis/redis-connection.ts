@@ -36,7 +36,7 @@ class Connection {
     const { order, underWay } = this;
     return new Promise<T>((resolve, reject) => {
       underWay.add(reject);
-      const silence = this.clock.alarm(COMMAND_TIMEOUT_MS, () => this.fail(order, new Error('no answer')));
+      const silence = this.clock.setTimeout(() => this.fail(order, new Error('no answer')), COMMAND_TIMEOUT_MS);
       this.way
         .ask(execute, { order, silenceMs: 2 * COMMAND_TIMEOUT_MS })
         .then(resolve, (error: Error) => {
@@ -74,23 +74,23 @@ class Connection {
         this.waiting.delete(go);
         resolve();
       };
-      const patience = this.clock.alarm(COMMAND_TIMEOUT_MS, () => {
+      const patience = this.clock.setTimeout(() => {
         this.waiting.delete(go);
         reject(new Error('no connection'));
-      });
+      }, COMMAND_TIMEOUT_MS);
       this.waiting.add(go);
     });
   }
 
   private reconnect(afterMs: number): void {
     if (this.closed) return;
-    this.clock.alarm(afterMs, () => {
+    this.clock.setTimeout(() => {
       if (this.closed) return;
       if (!this.way.open) return this.reconnect(RECONNECT_AFTER_MS);
       this.up = true;
       for (const go of [...this.waiting]) go();
       this.opened();
-    });
+    }, afterMs);
   }
 }
 

@@ -1,10 +1,10 @@
 import {
   type AcquireOptions,
   isLockError,
-  type Keys,
+  type LockKeys,
   type Lock,
   LockLostError,
-  LockUnavailableError,
+  LockNotAcquiredError,
   type RunOptions,
 } from '../../../lib/core/index.js';
 import { type Nature } from './nature.js';
@@ -19,7 +19,7 @@ const LATEST_WRITE_MS = 400;
 /** A caller with a random request, a random time of work and a random end. One of a crowd shares the key `a`. */
 export class Caller {
   private readonly kind: Kind;
-  private readonly keys: Keys;
+  private readonly keys: LockKeys;
   private readonly maxHolders: number;
   private readonly options: AcquireOptions;
   private readonly workMs: number;
@@ -93,7 +93,7 @@ export class Caller {
     const method = this.kind === 'try' ? process.locks.tryAcquire : process.locks.acquire;
     const lock = await method.call(process.locks, keys, options);
     if (lock === null) {
-      this.refused(new LockUnavailableError(String(keys), { waitedMs: 0, ahead: 1 }));
+      this.refused(new LockNotAcquiredError(String(keys), { waitedMs: 0, ahead: 1 }));
       return;
     }
     const releaseTwice = dice.chance(0.2);
@@ -161,7 +161,7 @@ export class Caller {
     if (error === OWN) return;
     if (error === this.abort) return history.record('aborted', { caller, lateMs: simulation.time - this.abortedAt });
     const code = isLockError(error) ? error.code : 'not a LockError';
-    const suspect = error instanceof LockLostError && error.reason === 'clock-suspect';
+    const suspect = error instanceof LockLostError && error.reason === 'clock-jump';
     history.record('refused', {
       caller,
       code,

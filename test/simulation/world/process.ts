@@ -26,7 +26,7 @@ export function startProcess(nature: Nature, family: Family, store: Store, name:
     backend,
     leaseMs: dice.oneOf(...family.leasesMs),
     waitMs: 2_000,
-    localHandOffs: dice.oneOf(0, 1, 3, 16),
+    maxLocalHandOffs: dice.oneOf(0, 1, 3, 16),
     drainMs: 500,
   };
   const locks = new LockManager(options, { clock: machine, random });

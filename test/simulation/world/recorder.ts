@@ -1,10 +1,10 @@
 import {
-  type Answer,
+  type MaybePromise,
   type BackendClaim,
   type ClaimRequest,
   type LockBackend,
   type QueueEntry,
-  type Renewal,
+  type RenewResult,
   type ClaimStatus,
 } from '../../../lib/backends/index.js';
 import { type Call, type History } from '../history.js';
@@ -58,10 +58,10 @@ export class Recorder implements LockBackend {
     await this.behind.close?.();
   }
 
-  private async call<T extends ClaimStatus | Renewal | boolean>(
+  private async call<T extends ClaimStatus | RenewResult | boolean>(
     call: Call,
     { key, id: claim, leaseMs, maxHolders }: ClaimRequest,
-    execute: () => Answer<T>,
+    execute: () => MaybePromise<T>,
     { enqueue } = { enqueue: true },
   ): Promise<T> {
     const { history, machine } = this;
@@ -71,7 +71,7 @@ export class Recorder implements LockBackend {
     history.record('sent', { now: sentNow, leaseMs, maxHolders, enqueue, ...common });
     try {
       const answer = await execute();
-      const facts = typeof answer === 'object' ? { status: answer } : { kept: answer === true || answer === 'kept' };
+      const facts = typeof answer === 'object' ? { status: answer } : { kept: answer === true || answer === 'renewed' };
       history.record('answered', { now: machine.now(), sentAt, sentNow, ...common, ...facts });
       return answer;
     } catch (error) {

@@ -121,7 +121,7 @@ export class SimulatedDriver implements DriverHandle {
     if (this.connected) this.emit('connecting', undefined);
     this.connected = false;
     this.fail(CONNECTION_LOSS);
-    this.way.clock.alarm(RECONNECTS_AFTER_MS, () => this.connect());
+    this.way.clock.setTimeout(() => this.connect(), RECONNECTS_AFTER_MS);
   }
 
   private end(code: number, why: number): void {

@@ -71,11 +71,11 @@ export class SimulatedRelay implements Relay {
         lost: () => {
           late.cancel();
           if (welcome) lost();
-          else clock.alarm(RETRY_MS, attempt);
+          else clock.setTimeout(attempt, RETRY_MS);
         },
       });
       this.current = wire;
-      const late = clock.alarm(until - clock.now(), () => wire.lose());
+      const late = clock.setTimeout(() => wire.lose(), until - clock.now());
       wire.open(hello);
     };
     attempt();
@@ -98,8 +98,8 @@ export class SimulatedRelay implements Relay {
       const silentMs = clock.now() - wire.heardAt;
       if (silentMs >= this.patienceMs) return wire.lose();
       if (silentMs >= this.patienceMs / 2) wire.send({ kind: 'ping' });
-      clock.alarm(this.patienceMs / 2, look);
+      clock.setTimeout(look, this.patienceMs / 2);
     };
-    clock.alarm(this.patienceMs / 2, look);
+    clock.setTimeout(look, this.patienceMs / 2);
   }
 }

@@ -36,7 +36,7 @@ export function conformanceOnRedis(
         connect: () =>
           // No case wants a command to time out, and a busy machine can need more than the default.
           new RedisBackend({ ...started.connection(), commandTimeoutMs: 30_000, onWarning: () => undefined }),
-        residue: async () => {
+        countLeftovers: async () => {
           const keys = await Promise.all(started.primaries().map((primary) => primary.keys('*')));
           return keys.flat().filter((key) => !key.endsWith('}:last')).length;
         },

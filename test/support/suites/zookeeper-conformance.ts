@@ -63,13 +63,13 @@ export function conformanceOnZooKeeper(name: string, start: () => Promise<Starte
           ports.set(backend, own);
           return backend;
         },
-        silence: async (backend) => {
+        partition: async (backend) => {
           const own = ports.get(backend)!;
           await Promise.all(own.map((port) => proxies.turn(port, 'blackHole')));
           return async () => void (await Promise.all(own.map((port) => proxies.turn(port, 'pass'))));
         },
         // The root node is created once and stays.
-        residue: async () => Math.max(0, (await countNodes()) - empty - 1),
+        countLeftovers: async () => Math.max(0, (await countNodes()) - empty - 1),
       },
       { it: it.concurrent, only: ONE_MODE },
     );

@@ -59,7 +59,7 @@ describe('a store without notifications', () => {
     const { read, write } = store;
     const silent: CasStore = { name: 'silent', read: read.bind(store), write: write.bind(store) };
     const backend = new CasBackend({ store: silent }, { clock, random });
-    return new LockManager({ backend, localHandOffs: 0, waitMs: 60_000 }, { clock, random });
+    return new LockManager({ backend, maxLocalHandOffs: 0, waitMs: 60_000 }, { clock, random });
   }
 
   it('delays no waiter whose turn comes with a release of its own process', async () => {
@@ -79,7 +79,7 @@ describe('a store without notifications', () => {
     const replicas = Array.from({ length: 3 }, async () => {
       const locks = manager(clock, store);
       for (let turn = 0; turn < 10; turn += 1) {
-        await locks.run('k', () => new Promise<void>((resolve) => void clock.alarm(heldMs, resolve)));
+        await locks.run('k', () => new Promise<void>((resolve) => void clock.setTimeout(resolve, heldMs)));
         served += 1;
       }
     });
@@ -119,10 +119,10 @@ describe('a holder that others wait for', () => {
     await waiter.attempt(enqueue);
     let changes = 0;
     store.watch('k', () => (changes += 1));
-    expect(await holder.renew(10_000)).toBe('kept');
+    expect(await holder.renew(10_000)).toBe('renewed');
     await settled();
     expect(changes).toBe(0);
-    expect(await holder.renew(1_000)).toBe('kept');
+    expect(await holder.renew(1_000)).toBe('renewed');
     await settled();
     expect(changes).toBe(1);
   });
@@ -131,12 +131,12 @@ describe('a holder that others wait for', () => {
 describe('the claims of a process', () => {
   it('leave no timer behind when their calls are answered', async () => {
     const alarms = new Set<object>();
-    const alarm: Clock['alarm'] = () => {
-      const set = { cancel: () => void alarms.delete(set), keepAlive: () => undefined };
+    const alarm: Clock['setTimeout'] = () => {
+      const set = { cancel: () => void alarms.delete(set), ref: () => undefined, unref: () => undefined };
       alarms.add(set);
       return set;
     };
-    const clock = { ...systemClock, alarm };
+    const clock = { ...systemClock, setTimeout: alarm };
     const backend = new CasBackend({ store: new MemoryStore() }, { clock, random });
     const locks = new LockManager({ backend, leaseMs: 200_000 });
     const run = (): Promise<void> => locks.run('k', { mode: { limit: 2 } }, async () => undefined);

@@ -100,12 +100,12 @@ describe('a lock that is held', () => {
       await holder.attempt({ enqueue: true });
       for (let leases = 0; leases < heldFor; leases += 0.5) {
         await world.clock.pass(LEASE / 2);
-        expect(await holder.renew(LEASE)).toBe('kept');
+        expect(await holder.renew(LEASE)).toBe('renewed');
       }
       world.aheadMs = setBy * LEASE;
       await world.clock.pass(LEASE / 2);
       expect(await world.try()).toBe(false);
-      expect(await holder.renew(LEASE)).toBe('kept');
+      expect(await holder.renew(LEASE)).toBe('renewed');
     }
   });
 });
@@ -114,11 +114,11 @@ it('the report of a process that has crashed is deleted by the first one that re
   let now = 0;
   const store = new MemoryStore(() => now);
   const [crashed, reader] = [new CasBackend({ store }), new CasBackend({ store })];
-  await crashed.publish!('crashed', 'its report');
+  await crashed.writeReport!('crashed', 'its report');
   now = 29_000;
-  expect(await reader.reports!()).toEqual([{ report: 'its report', ageMs: 29_000 }]);
+  expect(await reader.readReports!()).toEqual([{ report: 'its report', ageMs: 29_000 }]);
   now = 31_000;
-  expect(await reader.reports!()).toEqual([]);
+  expect(await reader.readReports!()).toEqual([]);
   expect(await keysOf({ list: () => store.list('') })).toBe(0);
 });
 
@@ -131,7 +131,7 @@ it('the queue of a key that no process asks for again is deleted by a process th
   await crashed.claim({ key: 'dead', id: '1', maxHolders: 1, leaseMs: LEASE }).attempt({ enqueue: false });
   await crashed.claim({ key: 'kept', id: '2', maxHolders: 1, leaseMs: 600 * LEASE }).attempt({ enqueue: false });
   await clock.pass(60_000);
-  await living.publish!('living', 'its report');
+  await living.writeReport!('living', 'its report');
   await clock.pass(0);
   expect([await keysOf(living), await living.inspect('kept')]).toEqual([1, [expect.anything()]]);
 });

@@ -1,4 +1,10 @@
-import { type CasStore, MemoryStore, type Version, type Versioned, type Written } from '../../../lib/backends/index.js';
+import {
+  type CasStore,
+  MemoryStore,
+  type Version,
+  type VersionedValue,
+  type WriteResult,
+} from '../../../lib/backends/index.js';
 
 type Call = 'read' | 'write';
 
@@ -23,11 +29,11 @@ export class GatedStore implements CasStore {
     this.fates.push({ call, fate });
   }
 
-  read(key: string): Promise<Versioned | null> {
+  read(key: string): Promise<VersionedValue | null> {
     return this.send('read', () => this.behind.read(key));
   }
 
-  write(key: string, next: Uint8Array | null, expected: Version | null, notify?: boolean): Promise<Written> {
+  write(key: string, next: Uint8Array | null, expected: Version | null, notify?: boolean): Promise<WriteResult> {
     return this.send('write', () => this.behind.write(key, next, expected, notify));
   }
 

@@ -92,7 +92,7 @@ describe('two claims', () => {
     await waiter.renew(LEASE);
     const attempting = waiter.attempt(enqueue);
     await settled();
-    expect(await holder.renew(LEASE)).toBe('kept');
+    expect(await holder.renew(LEASE)).toBe('renewed');
     await world.clock.pass(LEASE * 0.04);
     reply.open();
     expect((await attempting).held).toBe(false);
@@ -108,7 +108,7 @@ describe('two claims', () => {
     await settled();
     const renewed = holder.renew(LEASE);
     await world.clock.pass(LEASE / 10);
-    expect(await renewed).toBe('kept');
+    expect(await renewed).toBe('renewed');
     expect(await holder.withdraw()).toBe(true);
     expect(await world.queue()).toEqual([]);
   });
@@ -232,7 +232,7 @@ describe('a withdrawn claim', () => {
     await holder.attempt(enqueue);
     late.open();
     expect(await inspected).toEqual([]);
-    expect(await holder.renew(LEASE)).toBe('kept');
+    expect(await holder.renew(LEASE)).toBe('renewed');
     expect(await holder.withdraw()).toBe(true);
     expect(await world.queue()).toEqual([]);
   });
@@ -262,12 +262,12 @@ describe('a renewal that is answered after a later one', () => {
     await world.clock.pass(600);
     const secondRenewal = holder.renew(LEASE);
     await world.clock.pass(LEASE / 10);
-    expect(await secondRenewal).toBe('kept');
+    expect(await secondRenewal).toBe('renewed');
     late.open();
-    expect(await firstRenewal).toBe('kept');
+    expect(await firstRenewal).toBe('renewed');
 
     await world.clock.pass(600);
-    expect(await holder.renew(LEASE)).toBe('kept');
+    expect(await holder.renew(LEASE)).toBe('renewed');
   });
 });
 

@@ -10,6 +10,6 @@ const store = new MemoryStore(() => clock.now());
 describeBackendConformance({
   name: 'compare-and-swap in memory, in virtual time',
   connect: () => new CasBackend({ store }, { clock, random }),
-  residue: () => keysOf({ list: () => store.list('') }),
+  countLeftovers: () => keysOf({ list: () => store.list('') }),
   clock,
 });

@@ -15,7 +15,12 @@ describeBackendConformance(behindFaults());
 function ofTesting(): BackendFixture {
   const clock = new IdleClock();
   const store = new TestingBackend({ clock });
-  return { name: 'the backend of nestjs-locked/testing', connect: () => store, residue: () => keysOf(store), clock };
+  return {
+    name: 'the backend of nestjs-locked/testing',
+    connect: () => store,
+    countLeftovers: () => keysOf(store),
+    clock,
+  };
 }
 
 /** Each client has faults of its own between itself and the store. The suite and the core both call through it. */
@@ -27,7 +32,7 @@ function behindFaults(): BackendFixture {
   return {
     name: 'memory behind random faults',
     connect: () => new FaultyBackend(store, { plan: randomFaults(chance() * 2 ** 32, rates), clock }),
-    residue: () => keysOf(store),
+    countLeftovers: () => keysOf(store),
     clock,
     mayReject: true,
     skip: [

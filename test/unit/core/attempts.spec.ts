@@ -1,5 +1,5 @@
 import { expect, it } from '@jest/globals';
-import { type Lock, LockBackendError, LockManager, LockUnavailableError } from '../../../lib/core/index.js';
+import { type Lock, LockBackendError, LockManager, LockNotAcquiredError } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { Network, outcome, World } from '../../support/world.js';
 
@@ -70,7 +70,7 @@ it('reports contention if a caller that was refused before gets no turn for its 
   await settled();
   const underWay = delayAttempts(world, network, 800);
   await world.clock.pass(1_600);
-  for (const { error } of callers) expect(error).toBeInstanceOf(LockUnavailableError);
+  for (const { error } of callers) expect(error).toBeInstanceOf(LockNotAcquiredError);
   expect(underWay.most).toBe(2);
   for (const key of KEYS) expect(await world.queueLength(key)).toBe(1);
 });

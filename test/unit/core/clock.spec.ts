@@ -67,7 +67,7 @@ function asNode(clock: VirtualClock): Clock {
   return {
     now: () => clock.now(),
     wall: () => clock.wall(),
-    alarm: (delayMs, ring) => clock.alarm(delayMs, AsyncResource.bind(ring)),
+    setTimeout: (ring, delayMs) => clock.setTimeout(AsyncResource.bind(ring), delayMs),
   };
 }
 

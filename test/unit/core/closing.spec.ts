@@ -109,7 +109,7 @@ describe('closing a manager', () => {
       const untilLost = (lock: Lock): Promise<void> => new Promise((end) => whenAborted(lock.signal, () => end()));
       const calls = [
         locks.run('ending', () => world.after(100)),
-        locks.lead('leader', untilLost),
+        locks.runAsLeader('leader', untilLost),
         ...Array.from({ length: 5 }, () => locks.run('busy', () => undefined)),
       ];
       await settled();
@@ -145,7 +145,7 @@ describe('closing a manager', () => {
 
   it('hands no key to a waiter when it takes the locks after drainMs, even if the backend answers at once', async () => {
     const world = new World();
-    const { locks, events } = world.process({ backend: world.memory, localHandOffs: 0, drainMs: LEASE });
+    const { locks, events } = world.process({ backend: world.memory, maxLocalHandOffs: 0, drainMs: LEASE });
     const mode = 'shared';
     await locks.acquire('a', { mode });
     const waiting = [outcome(locks.acquire('a')), outcome(locks.acquire('a', { mode }))];
@@ -154,7 +154,7 @@ describe('closing a manager', () => {
     void locks.close();
     await world.clock.pass(LEASE);
     expect(waiting.map(({ state }) => state)).toEqual(['rejected', 'rejected']);
-    expect(events.slice(before).map(({ type }) => type)).toEqual(['timed-out', 'timed-out', 'lost']);
+    expect(events.slice(before).map(({ type }) => type)).toEqual(['acquire-failed', 'acquire-failed', 'lost']);
   });
 
   it('rejects with the error of the backend if closing the backend fails', async () => {

@@ -7,24 +7,24 @@ import { settled } from '../../support/virtual-clock.js';
 import { NOTHING, outcome, remains, World } from '../../support/world.js';
 
 describe('an event', () => {
-  it('names the service, the key, the claim, the site, the duration and the fencing token', async () => {
+  it('names the service, the key, the claim, the operation, the duration and the fencing token', async () => {
     const world = new World();
     const { locks, events } = world.process({ name: 'orders' });
-    const lock = await locks.acquire('a', { site: 'Orders.ship' });
-    const second = locks.acquire('a', { site: 'Orders.cancel' });
+    const lock = await locks.acquire('a', { operation: 'Orders.ship' });
+    const second = locks.acquire('a', { operation: 'Orders.cancel' });
     await world.clock.pass(40);
     await lock.release();
     const successor = await second;
     await settled();
     const [{ claim } = { claim: '' }] = (await locks.inspect('a')).holders;
     const common = { service: 'orders', backend: 'memory', key: 'a' };
-    const shipped = { ...common, site: 'Orders.ship' };
-    const cancelled = { ...common, site: 'Orders.cancel' };
+    const shipped = { ...common, operation: 'Orders.ship' };
+    const cancelled = { ...common, operation: 'Orders.cancel' };
     expect(events).toEqual([
       { ...shipped, type: 'acquired', claim, fencingToken: lock.fencingToken, waitedMs: 0 },
       { ...cancelled, type: 'queued', ahead: 1 },
       { ...shipped, type: 'released', claim, fencingToken: lock.fencingToken, heldMs: 40 },
-      { ...cancelled, type: 'handed-over', claim, fencingToken: successor.fencingToken, waitedMs: 40 },
+      { ...cancelled, type: 'handed-off', claim, fencingToken: successor.fencingToken, waitedMs: 40 },
     ]);
     await successor.release();
   });
@@ -32,13 +32,13 @@ describe('an event', () => {
   it('names a lost lock, and how long it was held', async () => {
     const world = new World();
     const { locks, events } = world.process({ leaseMs: 300 });
-    const { fencingToken } = await locks.acquire('a', { site: 'Orders.ship' });
+    const { fencingToken } = await locks.acquire('a', { operation: 'Orders.ship' });
     await world.clock.pass(30);
     await world.vanish('a');
     await world.clock.pass(100);
     await settled();
     expect(events.filter(({ type }) => type === 'lost')).toMatchObject([
-      { site: 'Orders.ship', fencingToken, heldMs: 100, reason: 'claim-gone' },
+      { operation: 'Orders.ship', fencingToken, heldMs: 100, reason: 'not-found' },
     ]);
   });
 
@@ -48,7 +48,7 @@ describe('an event', () => {
     await locks.run('a', { minHoldMs: 5_000 }, () => undefined);
     await world.vanish('a');
     await world.clock.pass(5_000);
-    expect(events.filter(({ type }) => type === 'lost')).toMatchObject([{ key: 'a', reason: 'claim-gone' }]);
+    expect(events.filter(({ type }) => type === 'lost')).toMatchObject([{ key: 'a', reason: 'not-found' }]);
   });
 
   it('reports that a caller was aborted, even if its signal is that of a lost lock', async () => {
@@ -133,13 +133,13 @@ describe('a listener of events', () => {
     const [one, { locks, events }] = [world.process(), world.process()];
     await one.locks.acquire('a');
     const abort = new AbortController();
-    locks.subscribe(({ type }) => type === 'timed-out' && abort.abort('no'));
+    locks.subscribe(({ type }) => type === 'acquire-failed' && abort.abort('no'));
     const waiting = [outcome(locks.acquire('a')), outcome(locks.acquire('a', { signal: abort.signal }))];
     await settled();
     void locks.close();
     await world.clock.pass(10);
     for (const { error } of waiting) expect(error).toBeInstanceOf(LockBackendError);
-    expect(events.map(({ type }) => type)).toEqual(['queued', 'queued', 'timed-out', 'timed-out']);
+    expect(events.map(({ type }) => type)).toEqual(['queued', 'queued', 'acquire-failed', 'acquire-failed']);
   });
 });
 

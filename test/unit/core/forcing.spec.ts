@@ -11,7 +11,7 @@ describe('forceRelease', () => {
   it('takes the lock from its holder at once, grants the next waiter a larger token, and both processes report it', async () => {
     const world = new World();
     const [one, two, three] = [world.process(), world.process(), world.process()];
-    const lock = await one.locks.acquire('a', { site: 'Orders.ship' });
+    const lock = await one.locks.acquire('a', { operation: 'Orders.ship' });
     const next = two.locks.acquire('a');
     const [entry] = (await three.locks.inspect('a')).holders;
     expect(await three.locks.forceRelease('a', entry!)).toBe(true);
@@ -24,9 +24,9 @@ describe('forceRelease', () => {
       type: 'lost',
       reason: 'forced',
       claim: entry!.claim,
-      site: 'Orders.ship',
+      operation: 'Orders.ship',
     });
-    expect(three.events).toMatchObject([{ type: 'forced', claim: entry!.claim, owner: { site: 'Orders.ship' } }]);
+    expect(three.events).toMatchObject([{ type: 'forced', claim: entry!.claim, owner: { operation: 'Orders.ship' } }]);
     expect(await lock.release()).toBe(false);
     expect(gained.held).toBe(true);
     expect(await three.locks.forceRelease('a', entry!)).toBe(false);
@@ -79,7 +79,7 @@ describe('forceRelease', () => {
     const [entry] = (await one.locks.inspect('a')).waiters;
     expect(await one.locks.forceRelease('a', entry!)).toBe(true);
     await settled();
-    expect(front).toMatchObject({ state: 'rejected', error: { code: 'LOCK_UNAVAILABLE', reason: 'forced' } });
+    expect(front).toMatchObject({ state: 'rejected', error: { code: 'LOCK_NOT_ACQUIRED', reason: 'forced' } });
     const { waiters } = await one.locks.inspect('a');
     expect(waiters).toMatchObject([{ position: 2 }]);
     expect(waiters[0]!.claim).not.toBe(entry!.claim);
@@ -111,7 +111,7 @@ describe('forceRelease', () => {
     arrive();
     await settled();
     expect(next.held).toBe(true);
-    expect(evicted).toMatchObject({ state: 'rejected', error: { code: 'LOCK_UNAVAILABLE', reason: 'forced' } });
+    expect(evicted).toMatchObject({ state: 'rejected', error: { code: 'LOCK_NOT_ACQUIRED', reason: 'forced' } });
   });
   it('does not affect a lock that another caller of the same process acquires afterwards', async () => {
     const world = new World();
@@ -153,17 +153,17 @@ describe('forceRelease', () => {
 });
 
 describe('the owner of a claim', () => {
-  const ownerOf = async (options: object, site?: string) => {
+  const ownerOf = async (options: object, operation?: string) => {
     const { locks } = new World().process(options);
-    await locks.acquire('a', site === undefined ? {} : { site });
+    await locks.acquire('a', operation === undefined ? {} : { operation });
     return (await locks.inspect('a')).holders[0]!.owner;
   };
 
-  it('names the application, the host, the process and the site', async () => {
+  it('names the application, the host, the process and the operation', async () => {
     const owner = await ownerOf({ owner: { application: 'shop' } }, 'Orders.ship');
     // A long host name is cut.
     const host = hostname().length > 50 ? expect.stringContaining(hostname().slice(0, 50)) : hostname();
-    expect(owner).toEqual({ application: 'shop', host, pid: process.pid, site: 'Orders.ship' });
+    expect(owner).toEqual({ application: 'shop', host, pid: process.pid, operation: 'Orders.ship' });
   });
 
   it('is not stored if the option owner is false', async () => {
@@ -175,14 +175,14 @@ describe('the owner of a claim', () => {
     async (long) => {
       const world = new World();
       const { locks } = world.process({ owner: { application: long } });
-      await locks.acquire('a', { site: long });
+      await locks.acquire('a', { operation: long });
       const [{ owner = '' } = {}] = await world.memory.inspect('a');
       expect(Buffer.byteLength(owner)).toBeLessThanOrEqual(200);
       expect(owner.isWellFormed() && !owner.includes('\n')).toBe(true);
       const [entry] = (await locks.inspect('a')).holders;
-      const { application, site } = entry!.owner!;
+      const { application, operation } = entry!.owner!;
       expect(application!.endsWith('…') && long.startsWith(application!.slice(0, -1))).toBe(true);
-      expect(site!.length).toBeGreaterThan(10);
+      expect(operation!.length).toBeGreaterThan(10);
     },
   );
 
@@ -193,9 +193,10 @@ describe('the owner of a claim', () => {
       const { locks } = new World().process({ backend: memory });
       await memory.claim({ key: 'a', id: 'b', maxHolders: 1, leaseMs: 10_000, owner }).attempt({ enqueue: true });
       const [entry] = (await locks.inspect('a')).holders;
-      expect([undefined, { application: undefined, host: undefined, pid: undefined, site: undefined }]).toContainEqual(
-        entry!.owner,
-      );
+      expect([
+        undefined,
+        { application: undefined, host: undefined, pid: undefined, operation: undefined },
+      ]).toContainEqual(entry!.owner);
     },
   );
 });

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type ClaimRequest } from '../../../lib/core/lock-backend.interface.js';
 import { type BackendClaim } from '../../../lib/backends/index.js';
-import { LockBackendError, LockUnavailableError } from '../../../lib/core/index.js';
+import { LockBackendError, LockNotAcquiredError } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { type Network, outcome, World } from '../../support/world.js';
 
@@ -23,7 +23,7 @@ function connectionIsClosed(): never {
 
 describe('a backend that hangs', () => {
   it.each([
-    { caller: 'was told to wait', others: 'answers others', error: LockUnavailableError },
+    { caller: 'was told to wait', others: 'answers others', error: LockNotAcquiredError },
     { caller: 'was told to wait', others: 'is silent', error: LockBackendError },
     { caller: 'had no answer yet', others: 'answers others', error: LockBackendError },
   ])('causes $error.name if it $others, and the caller $caller', async ({ caller, others, error }) => {
@@ -122,7 +122,7 @@ describe('a backend that breaks its contract', () => {
         if ((attempts += 1) > 1_000) throw new Error('more than 1,000 attempts');
         return { held: true, sequence: BigInt(attempts), leaseMs: LEASE };
       },
-      renew: () => 'kept',
+      renew: () => 'renewed',
       withdraw: () => true,
     });
     const world = new World();

@@ -1,12 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockBackendError, LockUnavailableError } from '../../../lib/core/index.js';
+import { LockBackendError, LockNotAcquiredError } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { NOTHING, outcome, remains, World } from '../../support/world.js';
 
 const LEASE = 1_000;
 
 describe('the callers of one key in a process', () => {
-  it.each([{ mode: { limit: 3 } }, { mode: 'exclusive' as const, localHandOffs: 0 }])(
+  it.each([{ mode: { limit: 3 } }, { mode: 'exclusive' as const, maxLocalHandOffs: 0 }])(
     'leave nothing behind when maxWaiters rejects one of them ($mode)',
     async ({ mode, ...options }) => {
       const world = new World();
@@ -14,7 +14,7 @@ describe('the callers of one key in a process', () => {
       const first = await locks.acquire('a', { mode });
       const [second, third] = [1, 2].map(() => outcome(locks.acquire('a', { mode })));
       await settled();
-      expect(third!.error).toBeInstanceOf(LockUnavailableError);
+      expect(third!.error).toBeInstanceOf(LockNotAcquiredError);
       await first.release();
       await settled();
       await second!.value!.release();
@@ -25,7 +25,7 @@ describe('the callers of one key in a process', () => {
 
   it('do not take over a claim that has failed', async () => {
     const world = new World();
-    const { locks, network } = world.process({ localHandOffs: 0, leaseMs: LEASE });
+    const { locks, network } = world.process({ maxLocalHandOffs: 0, leaseMs: LEASE });
     let end = (): void => undefined;
     const running = outcome(locks.run('a', () => new Promise<void>((resolve) => (end = resolve))));
     await settled();

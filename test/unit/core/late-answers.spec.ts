@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
 import type { ClaimStatus } from '../../../lib/core/lock-backend.interface.js';
 import { type Clock } from '../../../lib/backends/index.js';
-import { type Lock, LockBackendError, LockManager, LockUnavailableError } from '../../../lib/core/index.js';
+import { type Lock, LockBackendError, LockManager, LockNotAcquiredError } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { withoutStacks } from '../../simulation/quietly.js';
 import { settled } from '../../support/virtual-clock.js';
@@ -174,13 +174,13 @@ it('a caller that is put back behind a body without a lock is reported as queued
     const made = claim(request);
     return (claims += 1) > 1 ? made : { ...made, attempt: (options) => gate.then(() => made.attempt(options)) };
   };
-  void outcome(locks.run('k', { site: 'first' }, () => 'ran'));
+  void outcome(locks.run('k', { operation: 'first' }, () => 'ran'));
   void outcome(locks.run('k', { waitMs: 0 }, () => world.after(5_000)));
   await world.clock.pass(100);
   await world.vanish('k');
   open();
   await world.clock.pass(10_000);
-  const types = events.filter((event) => 'site' in event && event.site === 'first').map(({ type }) => type);
+  const types = events.filter((event) => 'operation' in event && event.operation === 'first').map(({ type }) => type);
   expect(types).toEqual(['queued', 'acquired', 'released']);
 });
 
@@ -188,7 +188,7 @@ it('a leader that is told to stop while it pauses leaves no timer', async () => 
   const world = new World();
   const { locks } = world.process();
   const stop = new AbortController();
-  const leading = outcome(locks.lead('k', async (lock) => void (await lock.release()), { signal: stop.signal }));
+  const leading = outcome(locks.runAsLeader('k', async (lock) => void (await lock.release()), { signal: stop.signal }));
   await world.clock.pass(10);
   stop.abort();
   await settled();
@@ -329,7 +329,7 @@ it('callers whose waitMs ends one after the other do not make the claim before t
   void outcome(two.locks.acquire('k', { waitMs: Infinity }));
   const calls = Array.from({ length: 500 }, (_, index) => outcome(two.locks.acquire('k', { waitMs: 1_000 + index })));
   await world.clock.pass(2_000);
-  expect(calls.every(({ error }) => error instanceof LockUnavailableError)).toBe(true);
+  expect(calls.every(({ error }) => error instanceof LockNotAcquiredError)).toBe(true);
   expect(two.network.count('attempt')).toBeLessThan(50);
 });
 
@@ -364,7 +364,7 @@ it('a process closes while more callers share a key than a function can have arg
   const cramped: Clock = {
     now: () => clock.now(),
     wall: () => clock.wall(),
-    alarm: (delayMs, ring) => clock.alarm(delayMs, () => callWithRoomFor(0.8 * callers, ring)),
+    setTimeout: (ring, delayMs) => clock.setTimeout(() => callWithRoomFor(0.8 * callers, ring), delayMs),
   };
   // Its time stands still, so all of them share one claim.
   const locks = new LockManager({ backend: new MemoryBackend(), drainMs: 100 }, { clock: cramped });

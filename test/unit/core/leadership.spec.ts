@@ -26,7 +26,7 @@ describe('lead', () => {
   it('runs one body at a time, and the next one after the leader has stopped', async () => {
     const steps: string[] = [];
     const lead = (name: string, locks: LockManager): Promise<void> =>
-      locks.lead('one', async (lock) => {
+      locks.runAsLeader('one', async (lock) => {
         steps.push(`${name} leads`);
         await untilTold(lock);
         await sleep(20);
@@ -45,9 +45,9 @@ describe('lead', () => {
 
   it('ends when its body returns, and rejects with the error of its body', async () => {
     const locks = open();
-    await locks.lead('ends', () => 'done');
+    await locks.runAsLeader('ends', () => 'done');
     const own = new Error('of the body');
-    await expect(locks.lead('ends', () => Promise.reject(own))).rejects.toBe(own);
+    await expect(locks.runAsLeader('ends', () => Promise.reject(own))).rejects.toBe(own);
     expect((await locks.inspect('ends')).holders).toEqual([]);
   });
 
@@ -56,7 +56,7 @@ describe('lead', () => {
     const { locks } = world.process();
     let terms = 0;
     const leading = outcome(
-      locks.lead('a', async (lock) => {
+      locks.runAsLeader('a', async (lock) => {
         await using _ = lock;
         terms += 1;
       }),
@@ -67,8 +67,10 @@ describe('lead', () => {
 
   it('ends when its signal aborts, while it leads and while it waits', async () => {
     const [leader, waiter] = [new AbortController(), new AbortController()];
-    const leading = open().lead('aborted', untilTold, { signal: leader.signal });
-    const waiting = open().lead('aborted', () => expect('this one').toBe('never leading'), { signal: waiter.signal });
+    const leading = open().runAsLeader('aborted', untilTold, { signal: leader.signal });
+    const waiting = open().runAsLeader('aborted', () => expect('this one').toBe('never leading'), {
+      signal: waiter.signal,
+    });
     waiter.abort();
     await waiting;
     leader.abort();
@@ -80,7 +82,7 @@ describe('lead', () => {
     const { locks, network } = world.process();
     network.fate = () => 'not sent';
     const stop = new AbortController();
-    const leading = outcome(locks.lead('a', () => undefined, { signal: stop.signal }));
+    const leading = outcome(locks.runAsLeader('a', () => undefined, { signal: stop.signal }));
     await world.clock.pass(10_000);
     expect(leading.state).toBe('pending');
     stop.abort();
@@ -91,7 +93,7 @@ describe('lead', () => {
   it('competes again after a loss', async () => {
     const locks = open();
     const terms: Lock[] = [];
-    const leading = locks.lead('lost', async (lock) => {
+    const leading = locks.runAsLeader('lost', async (lock) => {
       terms.push(lock);
       await sleep(60_000, undefined, { signal: lock.signal });
     });
@@ -110,7 +112,7 @@ describe('lead', () => {
     const names = ['first', 'second'];
     const all = names.map(() => open());
     const leading = all.map((locks, n) =>
-      locks.lead('resign', async (lock) => {
+      locks.runAsLeader('resign', async (lock) => {
         leaders.push({ name: names[n]!, lock });
         await untilTold(lock);
       }),
@@ -129,7 +131,7 @@ describe('lead', () => {
   });
 
   it('rejects an invalid key or option at once', async () => {
-    await expect(open().lead('', () => undefined)).rejects.toThrow(LockConfigError);
-    await expect(open().lead('a', () => undefined, { waitMs: 1 } as object)).rejects.toThrow(LockConfigError);
+    await expect(open().runAsLeader('', () => undefined)).rejects.toThrow(LockConfigError);
+    await expect(open().runAsLeader('a', () => undefined, { waitMs: 1 } as object)).rejects.toThrow(LockConfigError);
   });
 });

@@ -35,7 +35,7 @@ describe('a held lock', () => {
     await world.clock.pass(LEASE);
     expect(signal.aborted).toBe(true);
     expect(signal.reason).toBeInstanceOf(LockLostError);
-    expect(signal.reason).toMatchObject({ code: 'LOCK_LOST', key: 'a', reason: 'lease-ended' });
+    expect(signal.reason).toMatchObject({ code: 'LOCK_LOST', key: 'a', reason: 'lease-expired' });
     await world.clock.pass(LEASE);
     expect((await next).fencingToken).toBeGreaterThan(lock.fencingToken);
     expect(events.filter(({ type }) => type === 'lost')).toHaveLength(1);
@@ -89,7 +89,7 @@ describe('a held lock', () => {
     expect(() => lock.assertHeld()).toThrow(/slept/);
     expect(lock.signal.aborted).toBe(false);
     await settled();
-    expect(lock.signal.reason).toMatchObject({ reason: 'claim-gone' });
+    expect(lock.signal.reason).toMatchObject({ reason: 'not-found' });
   });
 
   it.each([3_600_000, -3_600_000])('survives a wall clock that jumps alone by %i ms', async (jump) => {

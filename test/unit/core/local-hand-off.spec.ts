@@ -17,22 +17,22 @@ async function servedInOrder(world: World, callers: [string, Process][]): Promis
 }
 
 describe('local hand-off', () => {
-  it('passes a claim on without a request to the backend, up to localHandOffs times in a row', async () => {
+  it('passes a claim on without a request to the backend, up to maxLocalHandOffs times in a row', async () => {
     const world = new World();
-    const process = world.process({ localHandOffs: 2 });
+    const process = world.process({ maxLocalHandOffs: 2 });
     // Three of them take 30 ms, so the count ends the hand-offs, and not the time.
     const callers = Array.from({ length: 6 }, (_, index): [string, Process] => [`${index}`, process]);
     expect(await servedInOrder(world, callers)).toEqual(callers.map(([name]) => name));
     expect(process.network.count('attempt')).toBe(2);
     expect(process.network.count('withdraw')).toBe(2);
-    expect(process.events.filter(({ type }) => type === 'handed-over')).toHaveLength(4);
+    expect(process.events.filter(({ type }) => type === 'handed-off')).toHaveLength(4);
   });
 
   it.each([false, true])(
     'serves callers of several processes in order of arrival while a claim is being withdrawn (after a call of tryAcquire: %s)',
     async (isAfterTry) => {
       const world = new World();
-      const [one, two] = [world.process({ localHandOffs: 0 }), world.process({ localHandOffs: 0 })];
+      const [one, two] = [world.process({ maxLocalHandOffs: 0 }), world.process({ maxLocalHandOffs: 0 })];
       const served: string[] = [];
       const run = ({ locks }: Process, name: string): void =>
         void locks.run('a', () => world.after(10).then(() => served.push(name)));

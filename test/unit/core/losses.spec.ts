@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockManager, LockUnavailableError } from '../../../lib/core/index.js';
+import { LockManager, LockNotAcquiredError } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { NOTHING, outcome, remains, World } from '../../support/world.js';
 
@@ -74,7 +74,7 @@ it('a caller that waits for an overrunning body after its grant still has its de
   open();
   await world.clock.pass(60_000);
   expect(patient.state).toBe('rejected');
-  expect(patient.error).toBeInstanceOf(LockUnavailableError);
+  expect(patient.error).toBeInstanceOf(LockNotAcquiredError);
 });
 
 /** Counts how many bodies run at once. */

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { LockConfigError, LockUnavailableError } from '../../../lib/core/index.js';
+import { LockConfigError, LockNotAcquiredError } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { outcome, World } from '../../support/world.js';
 
@@ -29,7 +29,7 @@ describe('a lock of several keys', () => {
     await world.clock.pass(399);
     expect(waiting.state).toBe('pending');
     await world.clock.pass(1);
-    expect(waiting.error).toBeInstanceOf(LockUnavailableError);
+    expect(waiting.error).toBeInstanceOf(LockNotAcquiredError);
     expect(waiting.error).toMatchObject({ key: 'b', waitedMs: 1_000 });
     await settled();
     expect(await world.queueLength('a')).toBe(0);
@@ -55,7 +55,7 @@ describe('a lock of several keys', () => {
     network.fate = () => 'answered';
     answer();
     await settled();
-    expect(acquiring.error).toMatchObject({ key: 'a', cause: { reason: 'claim-gone' } });
+    expect(acquiring.error).toMatchObject({ key: 'a', cause: { reason: 'not-found' } });
   });
 
   it('is lost when one of its keys is lost', async () => {
@@ -66,7 +66,7 @@ describe('a lock of several keys', () => {
     await world.vanish('b');
     await world.clock.pass(500);
     expect(signal.aborted).toBe(true);
-    expect(signal.reason).toMatchObject({ key: 'b', reason: 'claim-gone' });
+    expect(signal.reason).toMatchObject({ key: 'b', reason: 'not-found' });
     expect(lock.held).toBe(false);
     expect(await lock.release()).toBe(false);
     expect(await world.queueLength('a')).toBe(0);
@@ -120,7 +120,7 @@ describe('a caller of several keys that waits for the rest of them', () => {
     await holder.release();
     await world.clock.pass(10);
     // Not LockLostError, which says that the work may have been done.
-    expect(got.error).toMatchObject({ code: 'LOCK_BACKEND', key: 'a', cause: { reason: 'claim-gone' } });
+    expect(got.error).toMatchObject({ code: 'LOCK_BACKEND', key: 'a', cause: { reason: 'not-found' } });
     expect(await world.queueLength('b')).toBe(0);
   });
 
@@ -135,7 +135,7 @@ describe('a caller of several keys that waits for the rest of them', () => {
       await one.locks.forceRelease(forced, (waiters[0] ?? holders[0])!);
       await holder.release();
       await world.clock.pass(10);
-      expect(got.error).toMatchObject({ code: 'LOCK_UNAVAILABLE', key: forced, reason: 'forced' });
+      expect(got.error).toMatchObject({ code: 'LOCK_NOT_ACQUIRED', key: forced, reason: 'forced' });
     }
   });
 
@@ -145,7 +145,7 @@ describe('a caller of several keys that waits for the rest of them', () => {
     await one.locks.acquire('b');
     let ran = false;
     const running = two.locks.run(['a', 'b'], { minHoldMs: 60_000, waitMs: 0 }, () => void (ran = true));
-    await expect(running).rejects.toBeInstanceOf(LockUnavailableError);
+    await expect(running).rejects.toBeInstanceOf(LockNotAcquiredError);
     await settled();
     expect(ran).toBe(false);
     expect(await world.queueLength('a')).toBe(0);

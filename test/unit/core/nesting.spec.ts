@@ -7,7 +7,7 @@ import {
   LockLostError,
   LockManager,
   LockReentrancyError,
-  LockUnavailableError,
+  LockNotAcquiredError,
 } from '../../../lib/core/index.js';
 import { settled } from '../../support/virtual-clock.js';
 import { outcome, World } from '../../support/world.js';
@@ -97,7 +97,7 @@ describe('a call chain that holds a key', () => {
     abort.abort('enough');
     await world.clock.pass(100);
     expect(await done).toBe('next');
-    expect(results[0]!.error).toBeInstanceOf(LockUnavailableError);
+    expect(results[0]!.error).toBeInstanceOf(LockNotAcquiredError);
     expect(results[1]!.error).toBe('enough');
   });
 
@@ -178,7 +178,7 @@ describe('a reentrant lock', () => {
     });
     await world.vanish('a');
     await world.clock.pass(2 * LEASE);
-    expect(inner!.error).toMatchObject({ code: 'LOCK_LOST', reason: 'claim-gone' });
+    expect(inner!.error).toMatchObject({ code: 'LOCK_LOST', reason: 'not-found' });
   });
 
   it('is refused to a second nested call as soon as the outer lock is lost', async () => {

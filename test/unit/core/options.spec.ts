@@ -78,8 +78,8 @@ describe('invalid input', () => {
 
   const badManagers: [string, object][] = [
     ['no backend', { backend: undefined }],
-    ['localHandOffs over 1023', { localHandOffs: 1024 }],
-    ['fractional localHandOffs', { localHandOffs: 0.5 }],
+    ['maxLocalHandOffs over 1023', { maxLocalHandOffs: 1024 }],
+    ['fractional maxLocalHandOffs', { maxLocalHandOffs: 0.5 }],
     ['maxWaiters 0', { maxWaiters: 0 }],
     ['a lease under 100 ms', { leaseMs: 1 }],
     ['negative drainMs', { drainMs: -1 }],

@@ -24,7 +24,7 @@ const SEEDS = { first: 1, last: 100 };
 /** In this order, so that callers of both do not wait for each other. */
 const KEYS = ['a', 'b'];
 const DRAIN_MS = 3_000;
-/** How much later than `waitMs` a caller may be rejected: `answerWithinMs`, and the time to see that it is over. */
+/** How much later than `waitMs` a caller may be rejected: `backendTimeoutMs`, and the time to see that it is over. */
 const LATEST_REJECTION_MS = 1_400;
 /** After these losses, other bodies of the process may start while the one that lost its lock runs on. */
 const GIVEN_UP: readonly LossReason[] = ['max-hold', 'closed', 'released'];
@@ -103,7 +103,7 @@ class RandomRun {
     // The backend in memory answers at once, and not with a promise.
     const backend = dice.chance(0.3) ? world.memory : network;
     const random = { id: () => `${name} ${dice.fraction()}`, fraction: () => dice.fraction() };
-    const options = { backend, leaseMs, localHandOffs: dice.oneOf(0, 1, 16), drainMs: DRAIN_MS };
+    const options = { backend, leaseMs, maxLocalHandOffs: dice.oneOf(0, 1, 16), drainMs: DRAIN_MS };
     const locks = new LockManager(options, { clock: world.clock, random });
     if (faults === 'none') locks.subscribe((event) => this.checkEvent(name, event));
     return { name, locks, drainedAt: Infinity };
@@ -145,7 +145,7 @@ class RandomRun {
       if (dice.chance(0.2)) await lock.release();
     };
     const name = this.nameOf(process, `lead ${key}`);
-    const leading = process.locks.lead(key, body, { signal: this.abortWithin(2_000) });
+    const leading = process.locks.runAsLeader(key, body, { signal: this.abortWithin(2_000) });
     this.calls.push({ name, result: outcome(leading) });
     leading.catch((error: unknown) => this.problems.push(`${name} failed: ${String(error)}`));
   }

@@ -9,7 +9,7 @@ describe('run', () => {
   it('returns the result without the answer to the release if the backend sends that at once, and close waits for it', async () => {
     const world = new World();
     const { locks, network, events } = world.process();
-    Object.assign(network, { withdrawsAtOnce: true });
+    Object.assign(network, { flushesReleases: true });
     let answer!: () => void;
     const answered = new Promise<void>((resolve) => (answer = resolve));
     network.fate = (call) => (call === 'withdraw' ? answered : 'answered');
@@ -27,15 +27,15 @@ describe('run', () => {
   it('waits for the answer to the release while it is in doubt whether the lock was held', async () => {
     const world = new World();
     const { locks, network } = world.process({ leaseMs: 1_000 });
-    Object.assign(network, { withdrawsAtOnce: true });
+    Object.assign(network, { flushesReleases: true });
     network.fate = (call) => (call === 'renew' ? 'not sent' : 'answered');
     const late = outcome(locks.run('a', () => world.after(2_000)));
     const gone = outcome(locks.run('b', () => world.after(500)));
     await world.clock.pass(100);
     await world.vanish('b');
     await world.clock.pass(2_000);
-    expect(late.error).toMatchObject({ reason: 'lease-ended' });
-    expect(gone.error).toMatchObject({ reason: 'claim-gone' });
+    expect(late.error).toMatchObject({ reason: 'lease-expired' });
+    expect(gone.error).toMatchObject({ reason: 'not-found' });
   });
 
   it('rejects with the error of the body, although the lock was lost', async () => {
@@ -56,7 +56,7 @@ describe('run', () => {
   it('rejects with LockLostError when only the release shows the loss', async () => {
     const world = new World();
     const { locks, events } = world.process();
-    await expect(locks.run('a', () => world.vanish('a'))).rejects.toMatchObject({ reason: 'claim-gone' });
+    await expect(locks.run('a', () => world.vanish('a'))).rejects.toMatchObject({ reason: 'not-found' });
     expect(events.filter(({ type }) => type === 'lost')).toHaveLength(1);
   });
 

@@ -99,7 +99,7 @@ describe('a process whose clocks are unreliable', () => {
     const slow: Clock = {
       now: () => 0.99 * (world.clock.now() - sleptMs),
       wall: () => 0.99 * world.clock.wall(),
-      alarm: (delayMs, ring) => world.clock.alarm(delayMs, ring),
+      setTimeout: (ring, delayMs) => world.clock.setTimeout(ring, delayMs),
     };
     const sleeper = new LockManager({ backend: world.memory, leaseMs }, { clock: slow, random: world.random });
     const { locks } = world.process({ leaseMs });
@@ -186,7 +186,7 @@ describe('a lease that ends between two statements', () => {
           return world.clock.now();
         },
         wall: () => world.clock.wall(),
-        alarm: (delayMs, ring) => world.clock.alarm(delayMs, ring),
+        setTimeout: (ring, delayMs) => world.clock.setTimeout(ring, delayMs),
       };
       const claim = world.memory.claim.bind(world.memory);
       world.memory.claim = (request) => {

@@ -193,14 +193,14 @@ describe('when the outcome of a call is not known', () => {
     expect(await world.queueLength('a')).toBe(1);
   });
 
-  it.each([{ answerWithinMs: undefined }, { answerWithinMs: 30_000 }])(
-    'a single try without an answer rejects after $answerWithinMs ms or 1 s, and withdraws the claim that it may have left',
-    async ({ answerWithinMs = 1_000 }) => {
+  it.each([{ backendTimeoutMs: undefined }, { backendTimeoutMs: 30_000 }])(
+    'a single try without an answer rejects after $backendTimeoutMs ms or 1 s, and withdraws the claim that it may have left',
+    async ({ backendTimeoutMs = 1_000 }) => {
       const world = new World();
       const { locks, network } = world.process();
       network.fate = (call) => (call === 'attempt' ? 'reply lost' : 'answered');
-      const trying = outcome(locks.tryAcquire('a', answerWithinMs === 1_000 ? {} : { answerWithinMs }));
-      await world.clock.pass(answerWithinMs - 1);
+      const trying = outcome(locks.tryAcquire('a', backendTimeoutMs === 1_000 ? {} : { backendTimeoutMs }));
+      await world.clock.pass(backendTimeoutMs - 1);
       expect(trying.state).toBe('pending');
       await world.clock.pass(1);
       expect(trying.error).toBeInstanceOf(LockBackendError);

@@ -8,7 +8,7 @@ const calm: Situation = { at: 100_000, backend: 'redis', problem: undefined, pro
 function process(host: string, facts: Partial<SeenProcess> = {}): SeenProcess {
   return {
     version: '0.1.0',
-    owner: { application: 'shop', host, pid: 1, site: undefined },
+    owner: { application: 'shop', host, pid: 1, operation: undefined },
     waiting: [],
     holding: [],
     losses: [],
@@ -22,27 +22,35 @@ function process(host: string, facts: Partial<SeenProcess> = {}): SeenProcess {
   };
 }
 
-function waits(key: string, site: string, facts: Partial<WaitingCaller> = {}): WaitingCaller {
-  return { key, site, forMs: 8_000, callers: 1, holds: [], isPatient: false, ...facts };
+function waits(key: string, operation: string, facts: Partial<WaitingCaller> = {}): WaitingCaller {
+  return { key, operation, forMs: 8_000, callers: 1, holds: [], isPatient: false, ...facts };
 }
 
-function holds(key: string, site: string, facts: Partial<HoldingCaller> = {}): HoldingCaller {
-  return { key, site, forMs: 9_000, hasBody: true, isPatient: false, ...facts };
+function holds(key: string, operation: string, facts: Partial<HoldingCaller> = {}): HoldingCaller {
+  return { key, operation, forMs: 9_000, hasBody: true, isPatient: false, ...facts };
 }
 
 function lost(key: string, facts: Partial<ReportedLoss> = {}): ReportedLoss {
-  return { key, site: 'Orders.ship', reason: 'lease-ended', agoMs: 5_000, lateMs: 0, unconfirmedMs: 9_900, ...facts };
+  return {
+    key,
+    operation: 'Orders.ship',
+    reason: 'lease-expired',
+    agoMs: 5_000,
+    lateMs: 0,
+    unconfirmedMs: 9_900,
+    ...facts,
+  };
 }
 
 /** The queue of a key that web-1 holds. */
 function queue(key: string, facts: Partial<SeenQueue> = {}): SeenQueue {
-  const owner = { application: 'shop', host: 'web-1', pid: 1, site: 'Orders.ship' };
+  const owner = { application: 'shop', host: 'web-1', pid: 1, operation: 'Orders.ship' };
   return { key, owner, heldMs: 9_000, waiters: 1, waitingMs: 8_000, ...facts };
 }
 
 /** A run of long ago, on web-3. */
 function run(day: number, outcome: SeenRun['outcome'], facts: Partial<SeenRun> = {}): SeenRun {
-  const owner = { application: 'shop', host: 'web-3', pid: 1, site: undefined };
+  const owner = { application: 'shop', host: 'web-3', pid: 1, operation: undefined };
   return {
     job: 'Reports.sendDaily',
     tick: `2020-12-${day}T06:00:00Z`,
@@ -61,16 +69,16 @@ const move = waits('order:7', 'Stock.move', { holds: ['stock:3'] });
 const incidents: readonly [name: string, now: Partial<Situation>, sentences: readonly string[]][] = [
   [
     'a run that died',
-    { runs: [run(25, 'running'), run(24, 'died'), run(23, 'done')] },
+    { runs: [run(25, 'running'), run(24, 'crashed'), run(23, 'completed')] },
     ['`Reports.sendDaily` of 2020-12-24 06:00 UTC died with web-3 after 40 s.'],
   ],
   [
     'a tick that was missed just now',
-    { runs: [run(25, 'done'), run(24, 'missed', { begunAt: Date.now() })] },
+    { runs: [run(25, 'completed'), run(24, 'missed', { begunAt: Date.now() })] },
     ['`Reports.sendDaily` of 2020-12-24 06:00 UTC ran on no replica.'],
   ],
-  ['a run that died and was repeated', { runs: [run(24, 'done', { number: 2 }), run(24, 'died')] }, []],
-  ['a run that failed long before one that is done', { runs: [run(25, 'done'), run(24, 'failed')] }, []],
+  ['a run that died and was repeated', { runs: [run(24, 'completed', { number: 2 }), run(24, 'crashed')] }, []],
+  ['a run that failed long before one that is done', { runs: [run(25, 'completed'), run(24, 'failed')] }, []],
   [
     'a holder that hangs',
     { processes: [process('web-1', { holding: [holds('order:7', 'Orders.ship')] })], queues: [queue('order:7')] },
@@ -143,7 +151,7 @@ const incidents: readonly [name: string, now: Partial<Situation>, sentences: rea
     'a backend that restarted without its data',
     {
       processes: ['web-1', 'web-2'].map((host) =>
-        process(host, { losses: [lost('order:7', { reason: 'claim-gone', unconfirmedMs: 3_000 })], lossCount: 1 }),
+        process(host, { losses: [lost('order:7', { reason: 'not-found', unconfirmedMs: 3_000 })], lossCount: 1 }),
       ),
     },
     ['Redis has forgotten 2 locks that were held, such as that on order:7.'],
@@ -200,7 +208,7 @@ const healthy: readonly [name: string, now: Partial<Situation>][] = [
         process('web-1'),
         process('web-2', {
           place: 'prefix other',
-          owner: { application: 'bank', host: 'web-2', pid: 1, site: undefined },
+          owner: { application: 'bank', host: 'web-2', pid: 1, operation: undefined },
         }),
       ],
     },

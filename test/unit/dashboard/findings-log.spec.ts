@@ -1,7 +1,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
-import { LockModule, LockService, LockUnavailableError } from 'nestjs-locked';
+import { LockModule, LockService, LockNotAcquiredError } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { Polling } from '../../../lib/dashboard/lock-dashboard.service.js';
 import { Log, pass, stopTime } from '../../support/apps.js';
@@ -19,15 +19,15 @@ it('the log and a channel say once why callers have waited in vain', async () =>
   await module.init();
   const locks = module.get(LockService);
   try {
-    void outcome(locks.run('order:7', { site: 'Orders.ship' }, () => new Promise(() => undefined)));
+    void outcome(locks.run('order:7', { operation: 'Orders.ship' }, () => new Promise(() => undefined)));
     const waits = [5_500, 6_500, 60_000].map((waitMs) =>
-      outcome(locks.acquire('order:7', { site: 'Orders.look', waitMs })),
+      outcome(locks.acquire('order:7', { operation: 'Orders.look', waitMs })),
     );
     for (let seconds = 0; seconds < 8; seconds += 0.5) {
       await pass(0.5);
       look(locks);
     }
-    const refused = expect.any(LockUnavailableError);
+    const refused = expect.any(LockNotAcquiredError);
     expect(waits.map(({ error }) => error)).toEqual([refused, refused, undefined]);
     expect(log.warnings).toEqual([
       expect.stringMatching(/`Orders\.ship` on .+ has held order:7 for \d+ s, while .+ free the key/),

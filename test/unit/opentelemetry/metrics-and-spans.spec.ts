@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { context, diag, type DiagLogger, SpanStatusCode, trace } from '@opentelemetry/api';
 import { type ReadableSpan } from '@opentelemetry/sdk-trace-base';
-import { LockLostError, LockManager, LockReentrancyError, LockUnavailableError } from 'nestjs-locked';
+import { LockLostError, LockManager, LockReentrancyError, LockNotAcquiredError } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { observeLocks } from 'nestjs-locked/opentelemetry';
 import { TestingBackend } from 'nestjs-locked/testing';
@@ -13,8 +13,8 @@ import { pass, stopTime } from '../../support/apps.js';
 import { Telemetry } from '../../support/telemetry.js';
 import { World } from '../../support/world.js';
 
-const SITE = { site: 'Orders.ship' };
-const SUBJECT = { 'lock.system': 'memory', 'lock.service': 'orders', 'lock.site': 'Orders.ship' };
+const SITE = { operation: 'Orders.ship' };
+const SUBJECT = { 'lock.system': 'memory', 'lock.service': 'orders', 'lock.operation': 'Orders.ship' };
 
 const tracer = () => trace.getTracer('test');
 
@@ -34,7 +34,7 @@ afterEach(async () => {
 });
 
 describe('the metrics of locks', () => {
-  it('measure how long callers wait for locks and hold them, by service, system and site, and not by key', async () => {
+  it('measure how long callers wait for locks and hold them, by service, system and operation, and not by key', async () => {
     await locks.run('order:1', SITE, () => undefined);
     await locks.run('order:2', SITE, () => undefined);
     for (const name of ['lock.wait.duration', 'lock.hold.duration'])
@@ -64,7 +64,7 @@ describe('the metrics of locks', () => {
   it('count the callers that get no lock, by reason', async () => {
     const lock = await locks.acquire('a');
     expect(await locks.tryAcquire('a', SITE)).toBeNull();
-    await expect(locks.acquire('a', { waitMs: 20 })).rejects.toThrow(LockUnavailableError);
+    await expect(locks.acquire('a', { waitMs: 20 })).rejects.toThrow(LockNotAcquiredError);
     await expect(locks.acquire('a', { signal: AbortSignal.timeout(20) })).rejects.toThrow('timeout');
     await expect(locks.run('b', () => locks.acquire('b'))).rejects.toThrow(LockReentrancyError);
     expect(await telemetry.total('lock.unavailable', { 'error.type': 'busy', ...SUBJECT })).toBe(1);
@@ -84,13 +84,13 @@ describe('the metrics of locks', () => {
   it('count a lost lock once, by reason, which its span shows, too', async () => {
     const backend = new TestingBackend();
     const own = new LockManager({ backend, name: 'orders' });
-    await expect(own.run('a', SITE, () => backend.lose('a'))).rejects.toThrow(LockLostError);
-    const lost = { ...SUBJECT, 'lock.system': 'testing', 'error.type': 'claim-gone' };
+    await expect(own.run('a', SITE, () => backend.revoke('a'))).rejects.toThrow(LockLostError);
+    const lost = { ...SUBJECT, 'lock.system': 'testing', 'error.type': 'not-found' };
     expect(await telemetry.points('lock.losses')).toEqual([{ attributes: lost, value: 1 }]);
     expect(await telemetry.points('lock.hold.duration')).toMatchObject([{ attributes: lost, value: 1 }]);
     expect(await telemetry.total('lock.held')).toBe(0);
     const { attributes, status } = telemetry.span('lock.hold Orders.ship');
-    expect([attributes['error.type'], status.code]).toEqual(['claim-gone', SpanStatusCode.ERROR]);
+    expect([attributes['error.type'], status.code]).toEqual(['not-found', SpanStatusCode.ERROR]);
     await own.close();
   });
 
@@ -188,7 +188,7 @@ describe('observeLocks', () => {
 describe('the spans of a lock', () => {
   it('are children of the request span, and the spans of the body are children of the hold span', async () => {
     const lock = await inSpan('GET /orders', () =>
-      locks.run('order:1', { site: 'Orders.ship' }, async (lock) => {
+      locks.run('order:1', { operation: 'Orders.ship' }, async (lock) => {
         tracer().startSpan('INSERT').end();
         return lock;
       }),
@@ -201,7 +201,7 @@ describe('the spans of a lock', () => {
     expect(hold.attributes).toEqual({
       'lock.system': 'memory',
       'lock.service': 'orders',
-      'lock.site': 'Orders.ship',
+      'lock.operation': 'Orders.ship',
       'lock.fencing_tokens': [String(lock.fencingToken)],
     });
     expect(acquire.attributes).toEqual(hold.attributes);
@@ -230,8 +230,8 @@ describe('the spans of a lock', () => {
   });
 
   it('show the wait and the hold separately, as the metrics do in seconds', async () => {
-    const first = await locks.acquire('a', { site: 'first' });
-    const second = locks.acquire('a', { site: 'second' });
+    const first = await locks.acquire('a', { operation: 'first' });
+    const second = locks.acquire('a', { operation: 'second' });
     await sleep(200);
     expect(telemetry.spans.map(({ name }) => name)).toEqual(['lock.acquire first']);
     await first.release();
@@ -253,13 +253,15 @@ describe('the spans of a lock', () => {
     await lock.release();
     expect(telemetry.spans).toHaveLength(2);
     expect(telemetry.span('lock.hold orders').attributes['lock.fencing_tokens']).toHaveLength(2);
-    await locks.run('c', { site: 'outer' }, () => locks.run('c', { site: 'inner', reentrant: true }, () => undefined));
+    await locks.run('c', { operation: 'outer' }, () =>
+      locks.run('c', { operation: 'inner', reentrant: true }, () => undefined),
+    );
     expect(parentOf(telemetry.span('lock.hold inner'))).toBe(idOf(telemetry.span('lock.hold outer')));
   });
 
   it('show why a lock was not acquired, and include no hold span', async () => {
     const lock = await locks.acquire('secret');
-    await expect(locks.acquire('secret', { site: 'late', waitMs: 10 })).rejects.toThrow(LockUnavailableError);
+    await expect(locks.acquire('secret', { operation: 'late', waitMs: 10 })).rejects.toThrow(LockNotAcquiredError);
     await lock.release();
     const { attributes, status } = telemetry.span('lock.acquire late');
     expect([attributes['error.type'], status]).toEqual(['busy', { code: SpanStatusCode.ERROR }]);

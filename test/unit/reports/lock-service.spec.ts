@@ -12,10 +12,10 @@ class WatchedBackend extends MemoryBackend {
   readonly calls: string[] = [];
   isSilent = false;
 
-  override async publish(id: string, report: string | undefined): Promise<void> {
+  override async writeReport(id: string, report: string | undefined): Promise<void> {
     if (this.isSilent) await new Promise(() => undefined);
     this.calls.push(report === undefined ? 'delete' : 'publish');
-    return super.publish(id, report);
+    return super.writeReport(id, report);
   }
 
   async close(): Promise<void> {
@@ -38,9 +38,9 @@ describe('a lock service', () => {
     await app.get(LockService).acquire('a');
     // The last look before the report is left to the timer of the service.
     look(app.get(LockService), 5);
-    await until('there is a report', async () => (await backend.reports()).length === 1);
+    await until('there is a report', async () => (await backend.readReports()).length === 1);
     await app.close();
-    expect(await backend.reports()).toEqual([]);
+    expect(await backend.readReports()).toEqual([]);
     expect(backend.calls.slice(-2)).toEqual(['delete', 'close']);
   });
 
@@ -50,7 +50,7 @@ describe('a lock service', () => {
     const app = await start({ backend, drainMs: 0 });
     await app.get(LockService).acquire('a');
     look(app.get(LockService), 6);
-    expect(await backend.reports()).toHaveLength(1);
+    expect(await backend.readReports()).toHaveLength(1);
     backend.isSilent = true;
     const closing = outcome(app.close());
     await pass(4);

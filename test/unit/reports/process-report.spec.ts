@@ -7,7 +7,7 @@ import { createSeededRandom } from '../../support/seeded-random.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 import { packageJson } from '../../support/source.js';
 
-const OWNER = { application: 'shop', host: 'web-1', pid: 1, site: undefined };
+const OWNER = { application: 'shop', host: 'web-1', pid: 1, operation: undefined };
 
 /** Reports as a LockService does, in virtual time. */
 class ReportingManager extends LockManager {
@@ -25,10 +25,10 @@ class ReportingManager extends LockManager {
   }
 
   lookRegularly(): void {
-    this.runtime.clock.alarm(LOOK_MS, () => {
+    this.runtime.clock.setTimeout(() => {
       this.reporter.look();
       this.lookRegularly();
-    });
+    }, LOOK_MS);
   }
 }
 
@@ -56,7 +56,7 @@ async function close(...all: readonly LockManager[]): Promise<void> {
 }
 
 async function reports(): Promise<(ProcessReport | undefined)[]> {
-  return (await memory.reports()).map(({ report }) => readReport(report));
+  return (await memory.readReports()).map(({ report }) => readReport(report));
 }
 
 describe('the report of a process', () => {
@@ -67,15 +67,17 @@ describe('the report of a process', () => {
   it('names the callers that wait, and the keys that they hold meanwhile', async () => {
     const locks = open();
     const other = open();
-    void other.run('b', { site: 'B.b' }, () => never).catch(() => undefined);
-    void locks.run('a', { site: 'A.a' }, () => locks.run('b', { site: 'A.b' }, () => never)).catch(() => undefined);
+    void other.run('b', { operation: 'B.b' }, () => never).catch(() => undefined);
+    void locks
+      .run('a', { operation: 'A.a' }, () => locks.run('b', { operation: 'A.b' }, () => never))
+      .catch(() => undefined);
     await clock.pass(4_000);
     const [first, second] = (await reports()).toSorted((a, b) => b!.waiting.length - a!.waiting.length);
     expect(first).toMatchObject({
-      waiting: [{ key: 'b', site: 'A.b', callers: 1, holds: ['a'], isPatient: false }],
-      holding: [{ key: 'a', site: 'A.a', hasBody: true }],
+      waiting: [{ key: 'b', operation: 'A.b', callers: 1, holds: ['a'], isPatient: false }],
+      holding: [{ key: 'a', operation: 'A.a', hasBody: true }],
     });
-    expect(second).toMatchObject({ waiting: [], holding: [{ key: 'b', site: 'B.b' }], losses: [] });
+    expect(second).toMatchObject({ waiting: [], holding: [{ key: 'b', operation: 'B.b' }], losses: [] });
     await close(locks, other);
   });
 
@@ -83,10 +85,10 @@ describe('the report of a process', () => {
     const locks = open();
     const other = open();
     void other.run('c', () => never).catch(() => undefined);
-    void locks.run(['c', 'a', 'b'], { site: 'A.all' }, () => never).catch(() => undefined);
+    void locks.run(['c', 'a', 'b'], { operation: 'A.all' }, () => never).catch(() => undefined);
     await clock.pass(4_000);
     const waiting = (await reports()).flatMap((report) => report!.waiting);
-    expect(waiting).toMatchObject([{ key: 'c', site: 'A.all', holds: ['b', 'a'] }]);
+    expect(waiting).toMatchObject([{ key: 'c', operation: 'A.all', holds: ['b', 'a'] }]);
     await close(locks, other);
   });
 
@@ -103,14 +105,14 @@ describe('the report of a process', () => {
 
   it('says for how long the process did not run, and which locks that cost', async () => {
     const locks = open();
-    const lock = await locks.acquire('a', { site: 'A.a' });
+    const lock = await locks.acquire('a', { operation: 'A.a' });
     await clock.pass(1_000);
     clock.stall(12_000);
     await clock.pass(4_000);
     const [report] = await reports();
     expect(report).toMatchObject({
       lossCount: 1,
-      losses: [{ key: 'a', site: 'A.a', reason: 'lease-ended' }],
+      losses: [{ key: 'a', operation: 'A.a', reason: 'lease-expired' }],
       pauses: { count: 1 },
     });
     expect(report!.pauses.longestMs).toBeGreaterThan(11_000);
@@ -127,7 +129,14 @@ describe('the report of a process', () => {
       owner: OWNER,
       waiting: entries({ key, forMs: 1, callers: 1, holds: [key], isPatient: false }),
       holding: entries({ key, forMs: 1, hasBody: true, isPatient: false }),
-      losses: entries({ key, site: undefined, reason: 'lease-ended', agoMs: 1, lateMs: 1, unconfirmedMs: 1 } as const),
+      losses: entries({
+        key,
+        operation: undefined,
+        reason: 'lease-expired',
+        agoMs: 1,
+        lateMs: 1,
+        unconfirmedMs: 1,
+      } as const),
       lossCount: 40,
       pauses: { count: 0, longestMs: 0 },
     });

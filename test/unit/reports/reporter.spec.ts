@@ -39,20 +39,20 @@ describe('the report of a process', () => {
   it('is one, even if its deletion has failed', async () => {
     const world = new World();
     const { locks, look } = await idle(world);
-    const publish = world.memory.publish.bind(world.memory);
-    world.memory.publish = () => Promise.reject(new Error('connection reset'));
+    const publish = world.memory.writeReport.bind(world.memory);
+    world.memory.writeReport = () => Promise.reject(new Error('connection reset'));
     await look();
-    world.memory.publish = publish;
+    world.memory.writeReport = publish;
     await locks.acquire('k');
     await look();
-    expect(await world.memory.reports()).toHaveLength(1);
+    expect(await world.memory.readReports()).toHaveLength(1);
   });
 
   it('is deleted before the backend is closed', async () => {
     const world = new World();
     const { locks, look } = await idle(world);
     const order: string[] = [];
-    world.memory.publish = () => world.after(20).then(() => void order.push('deleted'));
+    world.memory.writeReport = () => world.after(20).then(() => void order.push('deleted'));
     Object.assign(world.memory, { close: async () => void order.push('closed') });
     await look();
     locks.reporter.end();

@@ -34,11 +34,11 @@ describe('a TestingBackend that several applications share', () => {
   it('works on after one of them closes, and releases the keys that were made busy', async () => {
     const backend = new TestingBackend();
     const first = new LockManager({ backend });
-    await backend.busy('a');
+    await backend.hold('a');
     await first.close();
     const second = new LockManager({ backend });
     await (await second.acquire('a', { waitMs: 0 })).release();
-    const busy = await backend.busy('a');
+    const busy = await backend.hold('a');
     expect(await second.tryAcquire('a')).toBeNull();
     await busy.release();
     await second.close();
@@ -48,7 +48,7 @@ describe('a TestingBackend that several applications share', () => {
     const backend = new TestingBackend();
     const manager = new LockManager({ backend });
     const lock = await manager.acquire('a');
-    await Promise.allSettled([backend.lose('a'), backend.lose('a')]);
+    await Promise.allSettled([backend.revoke('a'), backend.revoke('a')]);
     expect(lock.signal.aborted).toBe(true);
     await manager.close();
   });
@@ -58,8 +58,8 @@ describe('TestingBackend', () => {
   it('makes a key busy, and frees it again', async () => {
     const { orders, service, backend } = await application();
     room.current.open();
-    const busy = await backend.busy('order:1');
-    expect(await errorOf(orders.ship('1'))).toMatchObject({ code: 'LOCK_UNAVAILABLE', key: 'order:1' });
+    const busy = await backend.hold('order:1');
+    expect(await errorOf(orders.ship('1'))).toMatchObject({ code: 'LOCK_NOT_ACQUIRED', key: 'order:1' });
     expect(await orders.ship('2')).toBe('shipped');
     expect((await service.inspect('order:1')).holders).toHaveLength(1);
     await busy.release();
@@ -68,13 +68,13 @@ describe('TestingBackend', () => {
 
   it('makes a key busy in a mode, and rejects a key that is already held', async () => {
     const { orders, backend } = await application();
-    const reader = await backend.busy('stock', { mode: 'shared' });
+    const reader = await backend.hold('stock', { mode: 'shared' });
     expect(await orders.count()).toBe(1);
     await reader.release();
-    await using _ = await backend.busy('stock');
-    expect(await errorOf(orders.count())).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
-    expect(await errorOf(backend.busy('stock'))).toMatchObject({
-      message: expect.stringContaining('busy("stock") failed'),
+    await using _ = await backend.hold('stock');
+    expect(await errorOf(orders.count())).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
+    expect(await errorOf(backend.hold('stock'))).toMatchObject({
+      message: expect.stringContaining('hold("stock") failed'),
     });
   });
 
@@ -83,9 +83,9 @@ describe('TestingBackend', () => {
     const shipping = errorOf(orders.ship('1'));
     await until(() => room.current.inside === 1);
     const next = service.acquire('order:1');
-    await backend.lose('order:1');
+    await backend.revoke('order:1');
     expect(locks[0]!.signal.reason).toBeInstanceOf(LockLostError);
-    expect(locks[0]!.signal.reason).toMatchObject({ reason: 'claim-gone' });
+    expect(locks[0]!.signal.reason).toMatchObject({ reason: 'not-found' });
     room.current.open();
     expect(await shipping).toBe(locks[0]!.signal.reason);
     expect((await next).fencingToken).toBeGreaterThan(locks[0]!.fencingToken);
@@ -97,11 +97,11 @@ describe('TestingBackend', () => {
     const shipping = errorOf(orders.ship('1'));
     await pass(1);
     await backend.expire('order:1');
-    const other = await backend.busy('order:1');
+    const other = await backend.hold('order:1');
     expect([locks[0]!.held, other.held]).toEqual([true, true]);
     expect(other.fencingToken).toBeGreaterThan(locks[0]!.fencingToken);
     await pass(25);
-    expect(locks[0]!.signal.reason).toMatchObject({ reason: 'claim-gone' });
+    expect(locks[0]!.signal.reason).toMatchObject({ reason: 'not-found' });
     room.current.open();
     expect(await shipping).toBeInstanceOf(LockLostError);
     expect(other.held).toBe(true);
@@ -120,18 +120,18 @@ describe('TestingBackend', () => {
 
   it('names the held keys if a test takes a key that the application does not hold', async () => {
     const { orders, backend } = await application();
-    expect(await errorOf(backend.lose('order:1'))).toMatchObject({
+    expect(await errorOf(backend.revoke('order:1'))).toMatchObject({
       message: expect.stringContaining('Locked keys: none'),
     });
     const shipping = orders.ship('1');
     await until(() => room.current.inside === 1);
-    for (const wrong of [backend.lose('order'), backend.expire('order')]) {
+    for (const wrong of [backend.revoke('order'), backend.expire('order')]) {
       expect(await errorOf(wrong)).toMatchObject({
         message: 'The application does not hold "order". Locked keys: "order:1".',
       });
     }
-    await using _ = await backend.busy('mine');
-    expect(await errorOf(backend.lose('mine'))).toMatchObject({ message: expect.stringContaining('does not hold') });
+    await using _ = await backend.hold('mine');
+    expect(await errorOf(backend.revoke('mine'))).toMatchObject({ message: expect.stringContaining('does not hold') });
     room.current.open();
     await shipping;
   });

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { getLockServiceToken, type Lock, LockConfigError, Locked, LockModule, LockService } from 'nestjs-locked';
-import { giveLocks, TestingBackend, UnlockedLockService } from 'nestjs-locked/testing';
+import { attachLockService, TestingBackend, NoopLockService } from 'nestjs-locked/testing';
 import { filesUnder } from '../../support/source.js';
 import { errorOf, Room, start } from '../../support/apps.js';
 
@@ -23,7 +23,7 @@ class Visits {
   async of(_key: string): Promise<void> {}
 }
 
-/** Makes two visits at once. With locks, one of them rejects with LockUnavailableError. */
+/** Makes two visits at once. With locks, one of them rejects with LockNotAcquiredError. */
 async function both(visits: Visits): Promise<(Lock | undefined)[]> {
   const visiting = [visits.visit(), visits.visit()];
   visits.room.open();
@@ -35,9 +35,9 @@ afterEach(() => {
   process.env = { ...environment };
 });
 
-describe('UnlockedLockService', () => {
+describe('NoopLockService', () => {
   it('runs all bodies at once, each with a lock object of its own', async () => {
-    const visits = giveLocks(new Visits(new Room()), new UnlockedLockService());
+    const visits = attachLockService(new Visits(new Room()), new NoopLockService());
     const [one, other] = await both(visits);
     expect(visits.room.most).toBe(2);
     expect([one?.key, other?.key]).toEqual(['room', 'room']);
@@ -45,7 +45,7 @@ describe('UnlockedLockService', () => {
   });
 
   it('grants every call of acquire, tryAcquire and run, even nested ones', async () => {
-    const locks = new UnlockedLockService();
+    const locks = new NoopLockService();
     const held = [await locks.acquire('a'), await locks.tryAcquire('a'), await locks.acquire(['a', 'b'])];
     expect(held.map((lock) => lock?.held)).toEqual([true, true, true]);
     expect(await locks.run('a', () => locks.run('a', { waitMs: 0 }, ({ key }) => key))).toBe('a');
@@ -53,11 +53,11 @@ describe('UnlockedLockService', () => {
   });
 
   it('runs code with transaction: true without a transaction', async () => {
-    expect(await new UnlockedLockService().run('a', { transaction: true }, () => 'done')).toBe('done');
+    expect(await new NoopLockService().run('a', { transaction: true }, () => 'done')).toBe('done');
   });
 
   it('gives fencing tokens that rise with every call', async () => {
-    const locks = new UnlockedLockService();
+    const locks = new NoopLockService();
     let last = 0n;
     for (let count = 0; count < 1_000; count += 1) {
       const { fencingToken } = await locks.acquire('a');
@@ -67,8 +67,8 @@ describe('UnlockedLockService', () => {
   });
 
   it('rejects invalid keys and options, as LockService does', async () => {
-    const locks = new UnlockedLockService();
-    expect(await errorOf(giveLocks(new Visits(new Room()), locks).of(''))).toBeInstanceOf(LockConfigError);
+    const locks = new NoopLockService();
+    expect(await errorOf(attachLockService(new Visits(new Room()), locks).of(''))).toBeInstanceOf(LockConfigError);
     expect(await errorOf(locks.run('a', { waitMs: -1 }, () => undefined))).toBeInstanceOf(LockConfigError);
   });
 
@@ -78,9 +78,9 @@ describe('UnlockedLockService', () => {
       providers: [Visits, Room],
     })
       .overrideProvider(LockService)
-      .useValue(new UnlockedLockService())
+      .useValue(new NoopLockService())
       .overrideProvider(getLockServiceToken('other'))
-      .useValue(new UnlockedLockService())
+      .useValue(new NoopLockService())
       .compile();
     const visits = module.get(Visits);
     await both(visits);
@@ -100,10 +100,10 @@ describe('a mock in the place of LockService', () => {
   });
 });
 
-describe('UnlockedLockService outside of tests', () => {
+describe('NoopLockService outside of tests', () => {
   it('throws LockConfigError in production', () => {
     process.env['NODE_ENV'] = 'production';
-    expect(() => new UnlockedLockService()).toThrow(LockConfigError);
+    expect(() => new NoopLockService()).toThrow(LockConfigError);
   });
 
   it('is not mentioned in the rest of the package', () => {
@@ -118,22 +118,22 @@ describe('UnlockedLockService outside of tests', () => {
   });
 
   it('does not affect other services and applications', async () => {
-    giveLocks(new Visits(new Room()), new UnlockedLockService());
+    attachLockService(new Visits(new Room()), new NoopLockService());
     const app = await start({ imports: [LockModule.forRoot()] });
-    const visits = giveLocks(new Visits(new Room()), app.get(LockService));
-    expect(await errorOf(both(visits))).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+    const visits = attachLockService(new Visits(new Room()), app.get(LockService));
+    expect(await errorOf(both(visits))).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
     expect(await errorOf(new Visits(new Room()).visit())).toBeInstanceOf(LockConfigError);
   });
 });
 
-describe('giveLocks', () => {
+describe('attachLockService', () => {
   it('gives real locks to an instance that was created with new', async () => {
     const backend = new TestingBackend();
     const locks = new LockService({ backend });
-    const visits = giveLocks(new Visits(new Room()), locks);
-    const busy = await backend.busy('room');
+    const visits = attachLockService(new Visits(new Room()), locks);
+    const busy = await backend.hold('room');
     for (const visiting of [visits.visit(), visits.visitOther()]) {
-      expect(await errorOf(visiting)).toMatchObject({ code: 'LOCK_UNAVAILABLE' });
+      expect(await errorOf(visiting)).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
     }
     await busy.release();
     await visits.visitOther();
@@ -143,7 +143,7 @@ describe('giveLocks', () => {
   it('accepts inherited @Locked methods, and rejects an instance without any', () => {
     class Special extends Visits {}
     const special = new Special(new Room());
-    expect(giveLocks(special, new UnlockedLockService())).toBe(special);
-    expect(() => giveLocks(new Room(), new UnlockedLockService())).toThrow(/Room has no @Locked method/);
+    expect(attachLockService(special, new NoopLockService())).toBe(special);
+    expect(() => attachLockService(new Room(), new NoopLockService())).toThrow(/Room has no @Locked method/);
   });
 });

@@ -59,7 +59,7 @@ it('a claim that was renewed for some time keeps its key for so long after the b
   const request = { key: 'a', maxHolders: 1, leaseMs: 1_000 };
   const claim = closing.claim({ ...request, id: 'kept' });
   expect(await claim.attempt({ enqueue: true })).toMatchObject({ held: true });
-  expect(await claim.renew(500)).toBe('kept');
+  expect(await claim.renew(500)).toBe('renewed');
   await closing.close();
   const next = other.claim({ ...request, id: 'next' });
   await zooKeeper.sleep(400);

@@ -50,7 +50,7 @@ export class VirtualZooKeeper {
 
   /** Passes virtual time. */
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.clock.alarm(ms, resolve));
+    return new Promise((resolve) => void this.clock.setTimeout(resolve, ms));
   }
 
   /**
@@ -67,6 +67,6 @@ function timelineOf(clock: IdleClock): Timeline {
     get time() {
       return clock.now();
     },
-    at: (due, happen) => clock.alarm(due - clock.now(), happen).cancel,
+    at: (due, happen) => clock.setTimeout(happen, due - clock.now()).cancel,
   };
 }

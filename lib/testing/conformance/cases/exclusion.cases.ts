@@ -21,8 +21,8 @@ export const exclusionCases = [
     const { mode } = trial.mutex;
     const managers = [
       await trial.manager(),
-      await trial.manager({ localHandOffs: 2 }),
-      await trial.manager({ localHandOffs: 0 }),
+      await trial.manager({ maxLocalHandOffs: 2 }),
+      await trial.manager({ maxLocalHandOffs: 0 }),
     ];
     const counter = new GuardedCounter(trial);
     const additions = managers.flatMap((manager) =>

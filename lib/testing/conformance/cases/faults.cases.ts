@@ -20,7 +20,7 @@ export const faultsCases = [
     const { mode } = trial.mutex;
     const key = await trial.mutexKey();
     const node = await trial.faultyNode({ leaseMs: trial.longMs }, first(1, 'attempt', 'lose-reply'));
-    const lock = await node.manager.tryAcquire(key, { mode, answerWithinMs: trial.longMs });
+    const lock = await node.manager.tryAcquire(key, { mode, backendTimeoutMs: trial.longMs });
     assert.ok(lock?.held);
     await trial.assertRefused(await trial.manager(), key);
     await lock.release();
@@ -32,7 +32,7 @@ export const faultsCases = [
       const { mode } = trial.mutex;
       const key = await trial.mutexKey();
       const node = await trial.faultyNode({ leaseMs: trial.longMs }, always(['attempt'], 'lose-reply'));
-      await trial.assertBackendError(node.manager.tryAcquire(key, { mode, answerWithinMs: 100 }));
+      await trial.assertBackendError(node.manager.tryAcquire(key, { mode, backendTimeoutMs: 100 }));
       const other = await trial.manager();
       await other.run(key, { mode }, () => undefined);
     },
@@ -46,7 +46,7 @@ export const faultsCases = [
       const tries = (['hang', 'no-reply'] as const).map(async (fault) => {
         const key = await trial.mutexKey();
         const node = await trial.faultyNode({ leaseMs: trial.leaseMs }, always('attempt', fault));
-        await trial.assertBackendError(node.manager.acquire(key, { mode, waitMs: 50, answerWithinMs: 50 }));
+        await trial.assertBackendError(node.manager.acquire(key, { mode, waitMs: 50, backendTimeoutMs: 50 }));
         await other.run(key, { mode }, () => undefined);
       });
       await Promise.all(tries.map((each) => trial.inBackground(each)));
@@ -95,7 +95,7 @@ export const faultsCases = [
   mutexCase('calls that arrive twice take effect once', async (trial) => {
     const key = await trial.mutexKey();
     const twice = always(['attempt', 'renew', 'withdraw', 'notify'], 'duplicate');
-    const nodes = [await trial.faultyNode({}, twice), await trial.faultyNode({ localHandOffs: 0 }, twice)];
+    const nodes = [await trial.faultyNode({}, twice), await trial.faultyNode({ maxLocalHandOffs: 0 }, twice)];
     const managers = nodes.map(({ manager }) => manager);
     const events = managers.map(eventsOf);
     await countTogether(trial, key, managers);
@@ -109,7 +109,7 @@ export const faultsCases = [
     let ran = false;
     const body = (): void => void (ran = true);
     for (const waitMs of [0, 200]) {
-      await trial.assertBackendError(node.manager.run(key, { mode, waitMs, answerWithinMs: 100 }, body));
+      await trial.assertBackendError(node.manager.run(key, { mode, waitMs, backendTimeoutMs: 100 }, body));
     }
     await trial.assertBackendError(node.manager.inspect(key));
     assert.ok(!ran, 'the body ran without the lock');
@@ -129,9 +129,9 @@ export const faultsCases = [
       const lock = await holder.acquire(key, { mode });
       await trial.queueHas(key, { holders: 1, waiters: 0 });
       const events = eventsOf(node.manager);
-      const options = { mode, waitMs: 2 * trial.leaseMs, answerWithinMs: 100 };
+      const options = { mode, waitMs: 2 * trial.leaseMs, backendTimeoutMs: 100 };
       const waiting = trial.inBackground(node.manager.acquire(key, options));
-      await trial.becomesTrue('the caller waits', () => events.has('queued') || events.has('timed-out'));
+      await trial.becomesTrue('the caller waits', () => events.has('queued') || events.has('acquire-failed'));
       assert.equal((await trial.queue(key)).length, 2, 'number of claims in the queue');
       node.faults.plan = always(['attempt', 'withdraw'], 'fail');
       await trial.assertBackendError(waiting);
@@ -145,10 +145,10 @@ export const faultsCases = [
     const key = await trial.mutexKey();
     const rates = { fail: 0.1, loseReply: 0.1, duplicate: 0.1, delay: 0.2, drop: 0.3 };
     const managers: LockManager[] = [];
-    for (const localHandOffs of [0, 2, 16]) {
+    for (const maxLocalHandOffs of [0, 2, 16]) {
       // The lease is short, because a waiter whose notification is dropped may ask again only after a whole lease.
-      const options = { localHandOffs, leaseMs: 2 * trial.leaseMs };
-      managers.push((await trial.faultyNode(options, randomFaults(localHandOffs, rates))).manager);
+      const options = { maxLocalHandOffs, leaseMs: 2 * trial.leaseMs };
+      managers.push((await trial.faultyNode(options, randomFaults(maxLocalHandOffs, rates))).manager);
     }
     await countTogether(trial, key, managers);
   }),

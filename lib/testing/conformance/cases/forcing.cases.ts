@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { LockLostError } from '../../../errors/lock-lost.error.js';
-import { LockUnavailableError } from '../../../errors/lock-not-acquired.error.js';
+import { LockNotAcquiredError } from '../../../errors/lock-not-acquired.error.js';
 import type { LockManager } from '../../../core/lock-manager.js';
 import { timedCase } from '../conformance-case.js';
 import { type LockTrial, rejectionOf } from '../lock-test-context.js';
@@ -38,7 +38,7 @@ export const forcingCases = [
     await trial.queueHas(key, { holders: 1, waiters: 2 });
     await force(trial, holder, key, 1);
     const error = await rejectionOf(forced);
-    assert.ok(error instanceof LockUnavailableError, String(error));
+    assert.ok(error instanceof LockNotAcquiredError, String(error));
     assert.equal(error.reason, 'forced');
     await trial.queueHas(key, { holders: 1, waiters: 1 });
     assert.ok(lock.held, 'the holder keeps the lock');

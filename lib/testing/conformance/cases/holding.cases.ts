@@ -51,7 +51,7 @@ export const holdingCases = [
   mutexCase('a lock whose renewals are not answered is lost when its lease ends, and is free then', async (trial) => {
     const { key, node, lock } = await heldByNode(trial, trial.leaseMs);
     node.faults.plan = always('renew', 'hang');
-    await assertLost(trial, lock, 'lease-ended');
+    await assertLost(trial, lock, 'lease-expired');
     node.faults.plan = noFaults;
     const other = await trial.manager();
     await other.acquire(key, { mode: trial.mutex.mode });
@@ -61,7 +61,7 @@ export const holdingCases = [
     const { key, node, lock } = await heldByNode(trial, trial.leaseMs);
     const leaseMs = lock.remainingMs;
     node.faults.plan = always('renew', { replyDelayMs: leaseMs });
-    await assertLost(trial, lock, 'lease-ended');
+    await assertLost(trial, lock, 'lease-expired');
     await trial.sleep(leaseMs / 2);
     assert.ok(!lock.held);
     const other = await trial.manager();
@@ -73,7 +73,7 @@ export const holdingCases = [
     const { key, node, lock } = await heldByNode(trial, 2 * trial.leaseMs);
     const [entry] = await trial.queue(key);
     await trial.claim(node.backend, key, { id: entry!.id }).withdraws();
-    await assertLost(trial, lock, 'claim-gone');
+    await assertLost(trial, lock, 'not-found');
     assert.equal(await lock.release(), false, 'whether the lock was held until its release');
     await trial.acquireFree(node.manager, key);
   }),
@@ -96,7 +96,7 @@ export const holdingCases = [
   mutexCase('fencing tokens rise over releases, hand-offs and an empty queue', async (trial) => {
     const { mode } = trial.mutex;
     const key = await trial.mutexKey();
-    const managers = [await trial.manager(), await trial.manager({ localHandOffs: 0 })];
+    const managers = [await trial.manager(), await trial.manager({ maxLocalHandOffs: 0 })];
     const tokens: bigint[] = [];
     const run = (manager: LockManager): Promise<void> =>
       manager.run(key, { mode }, async ({ fencingToken }) => void tokens.push(fencingToken));

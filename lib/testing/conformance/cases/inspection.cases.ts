@@ -21,7 +21,7 @@ const hostileOwners = [
   'x'.repeat(200),
 ];
 
-/** `inspect` and `list` report queues, and `reports` has what processes say of themselves. */
+/** `inspect` and `list` report queues, and `readReports` has what processes say of themselves. */
 export const inspectionCases = [
   mutexCase('inspect returns holders and waiters in order, with the maxHolders of each', async (trial) => {
     const key = await trial.mutexKey();
@@ -107,13 +107,13 @@ export const inspectionCases = [
 
   singleCase('reports returns the latest report of each process, if the backend keeps any', async (trial) => {
     const [client, other] = await trial.connectTwo();
-    if (client.publish === undefined) return;
+    if (client.writeReport === undefined) return;
     const [first, second] = [randomUUID(), randomUUID()];
     const publish = (from: LockBackend, id: string, report: string | undefined): Promise<unknown> =>
-      trial.untilAnswered(() => from.publish!(id, report));
+      trial.untilAnswered(() => from.writeReport!(id, report));
     const reportsAre = async (expected: readonly string[]): Promise<void> => {
       const read = async (): Promise<readonly string[]> => {
-        const { answer } = await trial.untilAnswered(() => client.reports!());
+        const { answer } = await trial.untilAnswered(() => client.readReports!());
         const own = answer.filter(({ report, ageMs }) => report.includes(first) && ageMs >= 0 && ageMs < 30_000);
         return own.map(({ report }) => report).toSorted();
       };

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { Held } from '../../../core/lock-backend.interface.js';
+import type { HeldStatus } from '../../../core/lock-backend.interface.js';
 import { mutexCase, singleCase } from '../conformance-case.js';
 
 /** Claims get sequences, of which fencing tokens are made. */
@@ -95,7 +95,7 @@ export const sequencesCases = [
 class RisingSequences {
   private last: bigint | undefined;
 
-  add({ sequence }: Held): void {
+  add({ sequence }: HeldStatus): void {
     if (this.last !== undefined) assert.ok(sequence > this.last, `sequence ${sequence} after ${this.last}`);
     this.last = sequence;
   }

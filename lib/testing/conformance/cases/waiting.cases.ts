@@ -9,7 +9,7 @@ import type { LockTrial } from '../lock-test-context.js';
 export const waitingCases = [
   mutexCase('callers of all managers acquire the lock in order of arrival without local hand-offs', async (trial) => {
     const key = await trial.mutexKey();
-    const [one, other] = [await trial.manager({ localHandOffs: 0 }), await trial.manager({ localHandOffs: 0 })];
+    const [one, other] = [await trial.manager({ maxLocalHandOffs: 0 }), await trial.manager({ maxLocalHandOffs: 0 })];
     const lock = await one.acquire(key, { mode: trial.mutex.mode });
     const served: number[] = [];
     const callers: Promise<void>[] = [];
@@ -22,9 +22,9 @@ export const waitingCases = [
     assert.deepEqual(served, [0, 1, 2, 3, 4, 5]);
   }),
 
-  singleCase('a manager passes the lock to another one after localHandOffs turns', async (trial) => {
+  singleCase('a manager passes the lock to another one after maxLocalHandOffs turns', async (trial) => {
     const key = trial.key();
-    const [busy, other] = [await trial.manager({ localHandOffs: 2 }), await trial.manager()];
+    const [busy, other] = [await trial.manager({ maxLocalHandOffs: 2 }), await trial.manager()];
     const lock = await busy.acquire(key);
     const served: string[] = [];
     const run = (manager: LockManager, name: string): Promise<void> =>
@@ -39,7 +39,7 @@ export const waitingCases = [
   }),
 
   mutexCase(
-    'acquire rejects with LockUnavailableError after waitMs, not before, and leaves no claim behind',
+    'acquire rejects with LockNotAcquiredError after waitMs, not before, and leaves no claim behind',
     async (trial) => {
       const { key, lock, other } = await held(trial);
       const startedAt = trial.now();
@@ -133,7 +133,7 @@ export const waitingCases = [
     const { mode } = trial.mutex;
     const key = await trial.mutexKey();
     const { leaseMs } = trial;
-    const nodes = [await trial.faultyNode({ leaseMs }), await trial.faultyNode({ leaseMs, localHandOffs: 0 })];
+    const nodes = [await trial.faultyNode({ leaseMs }), await trial.faultyNode({ leaseMs, maxLocalHandOffs: 0 })];
     for (const { faults } of nodes) faults.plan = always('notify', 'fail');
     let served = 0;
     // The lease is short so that the waiter asks again soon. A pause of the process may end it while a body runs.

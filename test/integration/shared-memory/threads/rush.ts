@@ -10,7 +10,7 @@ export interface Job {
   readonly thread: number;
   /** How many callers of the thread acquire the lock at the same time. */
   readonly callers: number;
-  readonly localHandOffs: number;
+  readonly maxLocalHandOffs: number;
   readonly leaseMs: number;
   /** How many threads begin together. */
   readonly threads: number;
@@ -22,7 +22,7 @@ export interface Job {
   readonly die?: boolean;
 }
 
-export interface Plan extends Pick<Job, 'callers' | 'localHandOffs' | 'leaseMs' | 'sections' | 'threads' | 'forMs'> {
+export interface Plan extends Pick<Job, 'callers' | 'maxLocalHandOffs' | 'leaseMs' | 'sections' | 'threads' | 'forMs'> {
   /** Before the threads start, another one acquires the lock with this lease and is terminated. */
   readonly deadLeaseMs?: number;
 }

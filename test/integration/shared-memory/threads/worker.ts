@@ -4,7 +4,8 @@ import { SharedMemoryBackend } from '../../../../lib/backends/shared-memory/inde
 import { LockManager } from '../../../../lib/core/index.js';
 import type { Job } from './rush.js';
 
-const { buffer, results, thread, threads, callers, localHandOffs, leaseMs, forMs, sections, die } = workerData as Job;
+const { buffer, results, thread, threads, callers, maxLocalHandOffs, leaseMs, forMs, sections, die } =
+  workerData as Job;
 
 /**
  * Shared by all threads: a counter that only a lock keeps right, the token of the latest holder, and the number of
@@ -12,7 +13,7 @@ const { buffer, results, thread, threads, callers, localHandOffs, leaseMs, forMs
  */
 const shared = new BigInt64Array(results);
 const backend = new SharedMemoryBackend({ buffer });
-const locks = new LockManager({ backend, localHandOffs, leaseMs, waitMs: Infinity });
+const locks = new LockManager({ backend, maxLocalHandOffs, leaseMs, waitMs: Infinity });
 
 let done = 0;
 let begun = 0;
