@@ -13,6 +13,8 @@ const SHARED_CHUNKS = {
   memory: /^backends\/memory\//,
   nest: /^(lock[^/]+$|(decorators|discovery|filters|interceptors|invocation|scheduling|shutdown)\/)/,
 };
+/** A private member in a declaration file, with its comment. */
+const PRIVATE_MEMBER = /^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\n)? +private (?!constructor).*;\n/gm;
 
 /** The modules that `exports` in package.json names, such as `redis/index`. */
 const entries = Object.values(JSON.parse(readFileSync('package.json', 'utf8')).exports).flatMap(
@@ -85,8 +87,8 @@ function emitBothModuleFormats() {
 }
 
 /**
- * Copies the declaration files that the entry points import. CommonJS gets its own copies, because TypeScript takes the
- * module format from the folder.
+ * Copies the declaration files that the entry points import, without private members. CommonJS gets its own copies,
+ * because TypeScript takes the module format from the folder.
  */
 function emitDeclarations() {
   return {
@@ -95,7 +97,7 @@ function emitDeclarations() {
       const modules = new Set(entries);
       // The loop also visits the modules that it adds to the set.
       for (const module of modules) {
-        const source = readFileSync(`${COMPILED}/${module}.d.ts`, 'utf8');
+        const source = readFileSync(`${COMPILED}/${module}.d.ts`, 'utf8').replace(PRIVATE_MEMBER, '');
         for (const folder of ['', 'commonjs/']) {
           this.emitFile({ type: 'asset', fileName: `${folder}${module}.d.ts`, source });
         }

@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { Injectable, Logger, SetMetadata } from '@nestjs/common';
+import { INTERNALS } from './core/internals.js';
 import { LockManager } from './core/lock-manager.js';
-import { readOwner } from './core/lock-owner.js';
 import { Reporter } from './diagnostics/process-reporter.js';
 import { LOCK_SERVICE } from './lock.constants.js';
 
@@ -25,9 +25,7 @@ const logger = new Logger('LockService');
 @Injectable()
 export class LockService extends LockManager {
   private readonly reporter = new Reporter({
-    runtime: this.runtime,
-    queues: this.queues,
-    owner: readOwner(this.defaults.ownerAt(undefined)),
+    ...this[INTERNALS],
     warn: (text) => logger.warn(text),
   }).start();
 

@@ -1,60 +1,69 @@
 import type { MaybePromise } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';
 
-/** How long the core waits for any answer of a backend, in milliseconds. A backend should answer or fail sooner. */
+/** The longest time that the core waits for a response, in milliseconds. A backend's own timeout should be shorter. */
 export const CALL_TIMEOUT_MS = 5_000;
 
-/** The backend did not answer in time. It is not known whether the call took effect. */
-export class NoAnswerError extends Error {
-  constructor(backend: string, withinMs: number) {
-    super(`no answer from ${backend} within ${Math.round(withinMs)} ms`);
-    this.name = 'NoAnswerError';
+/** The backend did not respond in time, so it is not known whether the request took effect. */
+export class BackendTimeoutError extends Error {
+  constructor(backend: string, timeoutMs: number) {
+    super(`no response from ${backend} within ${Math.round(timeoutMs)} ms`);
+    this.name = 'BackendTimeoutError';
   }
 }
 
-/** A question to the backend, with what becomes of the answer. */
-export interface Question<T> {
+/** A request to the backend, with the callbacks for its result. */
+export interface BackendCall<T> {
   send(): MaybePromise<T>;
-  answered(value: T): void;
-  failed(error: unknown): void;
+  onSuccess(value: T): void;
+  onError(error: unknown): void;
 }
 
 /**
- * Sends a question at the time `now`, and then calls its `answered` or `failed`, once. `failed` gets a NoAnswerError after
- * `withinMs`. With `keepAlive`, the process does not end before. An answer that is there at once needs no timer.
+ * Sends a request, and then calls exactly one of its callbacks. If no response arrives within `timeoutMs` after `now`,
+ * `onError` receives a BackendTimeoutError. A synchronous response is handled at once, without a timer or a promise.
+ *
+ * @param keepsProcessAlive Whether the timeout's timer prevents the process from exiting.
  */
-export function ask<T>(
+export function callWithTimeout<T>(
   runtime: Runtime,
-  question: Question<T>,
+  call: BackendCall<T>,
   now: number,
-  withinMs: number,
-  keepAlive = false,
+  timeoutMs: number,
+  keepsProcessAlive = false,
 ): void {
   const { timers } = runtime;
-  let answer: MaybePromise<T>;
+  let response: MaybePromise<T>;
   try {
-    answer = question.send();
+    response = call.send();
   } catch (error) {
-    question.failed(error);
+    call.onError(error);
     return;
   }
-  if (typeof (answer as Promise<T> | undefined)?.then !== 'function') {
-    question.answered(answer as T);
+  if (!isPromise(response)) {
+    call.onSuccess(response);
     return;
   }
-  const unanswered = (): void => question.failed(new NoAnswerError(runtime.backend.name, withinMs));
-  const timer = timers.set(now + withinMs, keepAlive, unanswered);
-  (answer as Promise<T>).then(
+  const onTimeout = (): void => call.onError(new BackendTimeoutError(runtime.backend.name, timeoutMs));
+  const timer = timers.set(now + timeoutMs, keepsProcessAlive, onTimeout);
+  response.then(
     (value) => {
-      if (timers.cancel(timer)) question.answered(value);
+      if (timers.cancel(timer)) call.onSuccess(value);
     },
     (error: unknown) => {
-      if (timers.cancel(timer)) question.failed(error);
+      if (timers.cancel(timer)) call.onError(error);
     },
   );
 }
 
-/** Returns the answer to a call. @throws its error, or NoAnswerError after `withinMs`. */
-export function answerTo<T>(runtime: Runtime, send: () => MaybePromise<T>, withinMs = CALL_TIMEOUT_MS): Promise<T> {
-  return new Promise((answered, failed) => ask(runtime, { send, answered, failed }, runtime.clock.now(), withinMs));
+/** Resolves to the result of `send`. @throws the error of `send`, or BackendTimeoutError after `timeoutMs`. */
+export function withTimeout<T>(runtime: Runtime, send: () => MaybePromise<T>, timeoutMs = CALL_TIMEOUT_MS): Promise<T> {
+  return new Promise((onSuccess, onError) => {
+    callWithTimeout(runtime, { send, onSuccess, onError }, runtime.clock.now(), timeoutMs);
+  });
+}
+
+/** Checks for `then` instead of using `instanceof`, because a backend may return a promise of another library. */
+function isPromise<T>(value: MaybePromise<T>): value is Promise<T> {
+  return typeof (value as Partial<Promise<T>> | undefined)?.then === 'function';
 }

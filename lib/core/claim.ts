@@ -1,316 +1,404 @@
+/*
+ * The states of a claim, and the events that it reports to its ClaimListener:
+ *
+ * | From               | To        | When                                                   | Event             |
+ * | ------------------ | --------- | ------------------------------------------------------ | ----------------- |
+ * | acquiring, waiting | held      | a response or a notification grants the claim          | onGranted         |
+ * | acquiring, waiting | waiting   | the backend queues the claim behind others             | onRefused         |
+ * | acquiring, waiting | releasing | the final attempt is refused                           | onRefused         |
+ * | acquiring, waiting | (same)    | an attempt fails, and will be retried                  | onFailed          |
+ * | acquiring, waiting | releasing | an attempt fails, and will not be retried              | onFailed          |
+ * | all of the above   | releasing | `release` is called                                    |                   |
+ * | held               | releasing | `release` is called                                    |                   |
+ * | held               | releasing | the lease expires, or the claim is revoked or evicted  | onLost, afterLoss |
+ * | releasing          | closed    | the claim has left the queue, or will expire by itself | onClosed          |
+ */
+import { isLockError } from '../errors/lock.error.js';
+import type { LossReason } from '../errors/lock-lost.error.js';
+import { NotSentError } from '../errors/not-sent.error.js';
+import { type BackendCall, CALL_TIMEOUT_MS, callWithTimeout } from './backend-call.js';
+import { type Instant, NEVER, readClocks } from './clock.js';
+import { getLeaseDeadline, Lease } from './lease.js';
 import {
-  type MaybePromise,
   type BackendClaim,
-  claimNameOf,
   type ClaimRequest,
   type ClaimStatus,
+  getClaimName,
   type HeldStatus,
+  type MaybePromise,
   type RenewResult,
   type WaitingStatus,
 } from './lock-backend.interface.js';
-import { type Instant, NEVER, readClocks } from './clock.js';
-import type { Timer } from './utils/timer-heap.js';
-import type { LossReason } from '../errors/lock-lost.error.js';
-import { isLockError } from '../errors/lock.error.js';
-import { NotSentError } from '../errors/not-sent.error.js';
-import { Lease, leaseEnd } from './lease.js';
-import { ask, CALL_TIMEOUT_MS, type Question } from './backend-call.js';
 import type { Runtime } from './runtime.js';
-import { retryDelayMs } from './utils/backoff.js';
+import { getRetryDelayMs } from './utils/backoff.js';
+import type { Timer } from './utils/timer-heap.js';
 
-/**
- * ```text
- * asking ─▶ waiting ─▶ held ─▶ leaving ─▶ gone
- * ```
- *
- * `docs/glossary.md` says what they mean. A claim may skip states: most are granted at the first attempt, and a last attempt
- * that is refused leaves nothing to withdraw.
- */
-export type ClaimState = 'asking' | 'waiting' | 'held' | 'leaving' | 'gone';
+type ClaimState = 'acquiring' | 'waiting' | 'held' | 'releasing' | 'closed';
 
-export interface ClaimTerms extends ClaimRequest {
+/** The states that may follow each state. */
+const TRANSITIONS: Readonly<Record<ClaimState, readonly ClaimState[]>> = {
+  acquiring: ['held', 'waiting', 'releasing'],
+  waiting: ['held', 'waiting', 'releasing'],
+  held: ['releasing'],
+  releasing: ['closed'],
+  closed: [],
+};
+
+/** The request for the backend, with the name of the operation for events. */
+export interface ClaimSpec extends ClaimRequest {
   readonly operation: string | undefined;
 }
 
-/** Learns whether a claim that left was held until then. undefined: not known yet. */
-type Left = (wasHeld: boolean | undefined) => void;
+/** Receives the events of a claim. A backend may respond synchronously, so any method of a claim may call these. */
+export interface ClaimListener<C> {
+  /** The claim holds the key now. */
+  onGranted(claim: C): void;
+  /** Other claims hold the key. The claim keeps waiting, unless this was its final attempt. */
+  onRefused(claim: C, position: WaitingStatus): void;
+  /** An attempt failed. The claim retries if it is still pending. */
+  onFailed(claim: C, error: unknown): void;
+  /** The claim no longer holds the key. Called before the claim is withdrawn from the backend. */
+  onLost(claim: C, reason: LossReason): void;
+  /** The withdrawal of a lost claim has started, so a new claim would be sent to the backend after it. */
+  afterLoss(): void;
+  /** The claim sends no more requests. Called exactly once. */
+  onClosed(): void;
+}
 
-/** So that a backend which notifies at every answer does not keep a claim asking without a pause. */
-const SHORTEST_PAUSE_MS = 1;
-/** How old a grant may be, in leases. The lease of an older one may end before it can be renewed. */
-const OLDEST_GRANT = 0.75;
-/** A waiting claim may stay in the queue for longer than its lease: on Redis for 1.6 of them. */
-const WITHDRAWN_FOR_LEASES = 2;
+/** Receives whether a claim was still held when it was released, or undefined if that is not known. */
+type ReleaseCallback = (wasHeld: boolean | undefined) => void;
+
+/** The shortest delay between two attempts. It prevents a busy loop if a backend notifies during every attempt. */
+const MIN_ATTEMPT_DELAY_MS = 1;
+/** A grant is ignored if this fraction of its lease has passed, because the rest may be too short for a renewal. */
+const MAX_GRANT_AGE = 0.75;
+/** A failed withdrawal is retried for this many leases. On Redis, a waiting claim stays queued for 1.6 leases. */
+const WITHDRAWAL_RETRY_LEASES = 2;
+/** The delay between retries of a withdrawal stops growing after this many failures, at 400 ms. */
+const MAX_WITHDRAWAL_BACKOFF_STEPS = 4;
 
 /**
- * One claim of this process, from the first attempt to the last withdrawal. It speaks with the backend. `KeyQueue`
- * decides which callers it is for.
+ * One entry of this process in the backend's queue of a key, from the first attempt to the withdrawal. A claim sends
+ * the requests to the backend. It knows nothing about callers: `LocalQueue` decides which caller it is for.
  *
- * A call that fails may have taken effect. So it is repeated, because calls are idempotent, until the backend answers,
- * says that a retry is pointless, or was silent for too long.
+ * A request that fails may still have taken effect. All requests are idempotent, so the claim retries until the backend
+ * responds, reports a permanent error, or has failed for too long.
  */
-export class Claim implements Question<ClaimStatus> {
+export abstract class Claim implements BackendCall<ClaimStatus> {
   readonly maxHolders: number;
-  state: ClaimState = 'asking';
-  /** The latest answer that told it to wait. */
-  position: WaitingStatus | undefined = undefined;
-  /** Why the latest attempt failed; undefined if it was answered. */
-  failure: unknown = undefined;
-  /** Why it was lost after it had been held. */
-  loss: LossReason | undefined = undefined;
-  sequence = 0n;
-  ordinal = 0;
-  grantedAt = 0;
-  /** Whether an attempt is under way, or waits for its turn. From the start, because `ask` follows. */
-  isAttempting = true;
-
-  readonly port: BackendClaim;
-  /** How long it waits for an answer to an attempt or a withdrawal. */
+  readonly backendClaim: BackendClaim;
+  /** How long the claim waits for the response to an attempt or a withdrawal, in milliseconds. */
   readonly timeoutMs: number;
-  private readonly unwatch: (() => void) | undefined;
-  private pauseEnd: Timer | undefined = undefined;
-  /** Whether a notification came during an attempt. */
-  private wasNotified = false;
-  /** When the latest attempt was sent. */
-  private sent: Instant = NEVER;
-  /** Whether the backend may have it in the queue, as far as the answered and failed attempts tell. */
-  private mayBeQueued = false;
-  /** How many attempts have failed in a row, and since when. */
-  private failures = 0;
-  private failingSince = 0;
-  /** When the last answered attempt was sent. The lease of a notification counts from then. */
-  private answeredAt = NEVER;
   readonly lease: Lease;
+  /** The subclass provides the listener, so that the listener receives the type of that subclass. */
+  protected abstract readonly listener: ClaimListener<this>;
 
-  /**
-   * `isLast`: the claim leaves the queue if it is not granted at once. `queue.changed` is called when the claim is granted,
-   * refused or lost, and after each attempt that failed; `queue.gone` once, when it is gone.
-   */
+  private state: ClaimState = 'acquiring';
+  private grant: HeldStatus | undefined = undefined;
+  private grantTime = 0;
+  private lastPosition: WaitingStatus | undefined = undefined;
+  private lastError: unknown = undefined;
+  /** Starts as true, because the creator of a claim calls `attempt` at once. */
+  private attemptInFlight = true;
+  private readonly stopWatching: (() => void) | undefined;
+  private nextAttemptTimer: Timer | undefined = undefined;
+  private wasNotifiedDuringAttempt = false;
+  private attemptSentAt: Instant = NEVER;
+  /** When the last attempt that got a response was sent. The lease of a grant counts from that time. */
+  private successfulAttemptSentAt: Instant = NEVER;
+  /** Whether the claim may be in the backend's queue, judging by the attempts that have ended. */
+  private mayBeQueued = false;
+  private consecutiveFailures = 0;
+  private failingSince = 0;
+
+  /** @param finalAttempt Whether the first attempt is also the final one. See `isFinalAttempt`. */
   constructor(
-    private readonly runtime: Runtime,
-    readonly terms: ClaimTerms,
-    public isLast: boolean,
-    private readonly queue: { changed(claim: Claim): void; gone(): void; serve(): void },
+    protected readonly runtime: Runtime,
+    readonly spec: ClaimSpec,
+    private finalAttempt: boolean,
   ) {
-    this.maxHolders = terms.maxHolders;
-    this.timeoutMs = Math.min(terms.leaseMs, CALL_TIMEOUT_MS);
+    this.maxHolders = spec.maxHolders;
+    this.timeoutMs = Math.min(spec.leaseMs, CALL_TIMEOUT_MS);
     this.lease = new Lease(runtime, this);
-    this.port = runtime.backend.claim(terms);
-    this.unwatch = this.port.watch?.((status) => this.notified(status));
+    this.backendClaim = runtime.backend.claim(spec);
+    this.stopWatching = this.backendClaim.watch?.((status) => this.onNotification(status));
   }
 
-  /** Whether it may still be granted. */
-  get isWanted(): boolean {
-    return this.state === 'asking' || this.state === 'waiting';
+  /** Whether the claim may still be granted. */
+  get isPending(): boolean {
+    return this.state === 'acquiring' || this.state === 'waiting';
   }
 
-  ask(): void {
-    const { turns } = this.runtime;
-    this.isAttempting = true;
-    if (turns === undefined) this.begin();
-    else turns.take(this, () => this.begin());
+  get isHeld(): boolean {
+    return this.state === 'held';
   }
 
-  /** Asks at once, instead of after the pause. An attempt that is under way counts as well. */
-  hurry(isLast = this.isLast): void {
-    if (this.isAttempting) return;
-    this.isLast = isLast;
-    this.runtime.timers.cancel(this.pauseEnd);
-    this.ask();
+  /** Whether an attempt is in flight, or waits for the semaphore that limits concurrent attempts. */
+  get isAttempting(): boolean {
+    return this.attemptInFlight;
   }
 
-  leave(left?: Left): void {
-    const { turns } = this.runtime;
+  /** Whether the backend removes the claim from its queue if the current attempt does not get the key. */
+  get isFinalAttempt(): boolean {
+    return this.finalAttempt;
+  }
+
+  /** The claim's place in the backend's queue when it was last refused, or undefined if it was never refused. */
+  get position(): WaitingStatus | undefined {
+    return this.lastPosition;
+  }
+
+  /** The error of the last attempt, or undefined if that attempt got a response. */
+  get error(): unknown {
+    return this.lastError;
+  }
+
+  /** The sequence number of the grant, or 0 before the grant. */
+  get sequence(): bigint {
+    return this.grant?.sequence ?? 0n;
+  }
+
+  /** The index of this claim among the claims that were granted with the same sequence number. */
+  get ordinal(): number {
+    return this.grant?.ordinal ?? 0;
+  }
+
+  /** The monotonic time of the grant, in milliseconds. */
+  get grantedAt(): number {
+    return this.grantTime;
+  }
+
+  /** The fields that identify this claim in an event. */
+  get eventFields() {
+    return { key: this.spec.key, claim: getClaimName(this.spec.id), operation: this.spec.operation };
+  }
+
+  /** Sends an attempt to acquire the key, as soon as the backend's limit of concurrent attempts allows it. */
+  attempt(): void {
+    const { attemptSemaphore } = this.runtime;
+    this.attemptInFlight = true;
+    if (attemptSemaphore === undefined) this.startAttempt();
+    else attemptSemaphore.acquire(this, () => this.startAttempt());
+  }
+
+  /** Sends the next attempt now instead of after its delay. Does nothing if an attempt is already in flight. */
+  retryNow(isFinalAttempt = this.finalAttempt): void {
+    if (this.attemptInFlight) return;
+    this.finalAttempt = isFinalAttempt;
+    this.runtime.timers.cancel(this.nextAttemptTimer);
+    this.attempt();
+  }
+
+  /** Releases a held claim or cancels a pending one, and withdraws it from the backend. */
+  release(onReleased?: ReleaseCallback): void {
     if (this.state === 'held') {
-      this.stop();
-      this.withdraw(left);
-    } else {
-      left?.(false);
-      if (!this.isWanted) return;
-      this.stop();
-      // The answer to an attempt that is under way decides what there is to withdraw.
-      if (!this.isAttempting || turns?.leave(this) === true) this.withdrawIfQueued();
-    }
-  }
-
-  /**
-   * Takes a held claim from its callers, and withdraws it: now, or after `keepMs`. A process that closes does not free a key
-   * early, and sends nothing later. So its last renewal lets the claim end by itself.
-   */
-  lose(reason: LossReason, keepMs = 0): void {
-    if (this.state !== 'held') return;
-    this.loss = reason;
-    this.stop();
-    this.queue.changed(this);
-    // The backend may still count it as held while others wait for it, or remember that it was evicted.
-    this.withdraw(undefined, keepMs);
-    // The next claim of this process joins the queue of the backend after this one has left it.
-    this.queue.serve();
-  }
-
-  // Attempts.
-
-  private begin(): void {
-    const { runtime } = this;
-    this.sent = readClocks(runtime.clock);
-    // A caller waits for the answer, so the timer of the call keeps the process alive.
-    runtime.detached(() => ask(runtime, this, this.sent.monotonic, this.timeoutMs, true));
-  }
-
-  send(): MaybePromise<ClaimStatus> {
-    return this.port.attempt({ enqueue: !this.isLast });
-  }
-
-  answered(status: ClaimStatus): void {
-    const { runtime, sent } = this;
-    const now = runtime.clock.now();
-    // Too late: the machine was suspended, or the backend is too slow for the lease. The next attempt restarts it.
-    if (status.held && this.state !== 'leaving' && now >= leaseEnd(sent, OLDEST_GRANT * status.leaseMs)) {
-      this.failed(new Error(`the backend answered too late for a lease of ${status.leaseMs} ms`));
+      this.startReleasing();
+      this.withdraw(onReleased);
       return;
     }
-    this.attemptEnded();
-    runtime.answers += 1;
-    this.answeredAt = sent;
-    this.failure = undefined;
-    this.failures = 0;
-    this.mayBeQueued = status.held || !this.isLast;
-    if (this.state === 'leaving') this.withdrawIfQueued();
-    else if (status.held) this.hold(status, now);
-    else this.refused(status);
+    onReleased?.(false);
+    if (!this.isPending) return;
+    this.startReleasing();
+    // If an attempt has been sent, its response decides whether there is anything to withdraw.
+    if (!this.attemptInFlight || this.runtime.attemptSemaphore?.cancel(this) === true) this.withdrawIfQueued();
   }
 
-  private refused(position: WaitingStatus): void {
-    const { isLast, queue } = this;
-    this.position = position;
-    if (isLast) this.stop();
-    else this.state = 'waiting';
-    queue.changed(this);
-    if (isLast) this.end();
-    // Up to a tenth shorter, at random, so that claims which began to wait together do not ask together.
-    this.pause(position.retryAfterMs * (1 - this.runtime.random.fraction() / 10));
+  /**
+   * Reports a held claim as lost, and withdraws it.
+   *
+   * @param keepLockedMs If above 0, the claim is renewed for this time instead, and then expires by itself. A process
+   * that shuts down uses this to honor `minHoldMs`, because it cannot send a withdrawal later.
+   */
+  markLost(reason: LossReason, keepLockedMs = 0): void {
+    if (this.state !== 'held') return;
+    this.startReleasing();
+    this.listener.onLost(this, reason);
+    // Even a lost claim is withdrawn, because the backend may still count it as held, or remember its eviction.
+    this.withdraw(undefined, keepLockedMs);
+    this.listener.afterLoss();
   }
 
-  failed(error: unknown): void {
+  // The next three methods implement BackendCall for an attempt, which saves an allocation for each attempt.
+
+  send(): MaybePromise<ClaimStatus> {
+    return this.backendClaim.attempt({ enqueue: !this.finalAttempt });
+  }
+
+  onSuccess(status: ClaimStatus): void {
+    const { runtime, attemptSentAt } = this;
+    const now = runtime.clock.now();
+    // A grant can arrive too late if the machine was suspended or the backend is slow. A retry restarts the lease.
+    if (status.held && this.state !== 'releasing' && isGrantTooOld(status, attemptSentAt, now)) {
+      this.onError(new Error(`the backend responded too late for a lease of ${status.leaseMs} ms`));
+      return;
+    }
+    this.finishAttempt();
+    runtime.recordResponse();
+    this.successfulAttemptSentAt = attemptSentAt;
+    this.lastError = undefined;
+    this.consecutiveFailures = 0;
+    this.mayBeQueued = status.held || !this.finalAttempt;
+    if (this.state === 'releasing') this.withdrawIfQueued();
+    else if (status.held) this.handleGrant(status, now);
+    else this.handleRefusal(status);
+  }
+
+  onError(error: unknown): void {
     if (!(error instanceof NotSentError)) this.mayBeQueued = true;
-    this.attemptEnded();
-    if (this.state === 'leaving') {
+    this.finishAttempt();
+    if (this.state === 'releasing') {
       this.withdrawIfQueued();
       return;
     }
-    this.failure = error;
-    this.failures += 1;
-    if (this.failures === 1) this.failingSince = this.runtime.clock.now();
+    this.lastError = error;
+    this.consecutiveFailures += 1;
+    if (this.consecutiveFailures === 1) this.failingSince = this.runtime.clock.now();
+    if (isLockError(error) || this.hasFailedForTooLong()) this.release();
+    this.listener.onFailed(this, error);
+    this.scheduleAttempt(getRetryDelayMs(this.runtime, this.consecutiveFailures));
+  }
+
+  private transition(to: ClaimState): void {
+    if (!TRANSITIONS[this.state].includes(to)) {
+      throw new Error(`This is a bug in nestjs-locked: a claim cannot change from ${this.state} to ${to}.`);
+    }
+    this.state = to;
+  }
+
+  private startAttempt(): void {
+    const { runtime } = this;
+    this.attemptSentAt = readClocks(runtime.clock);
+    // A caller waits for the response, so the timeout of this call keeps the process alive.
+    runtime.runDetached(() => callWithTimeout(runtime, this, this.attemptSentAt.monotonic, this.timeoutMs, true));
+  }
+
+  private finishAttempt(): void {
+    // Release the semaphore before the flag is cleared. The next claim's attempt may complete synchronously, and the
+    // flag prevents its listener from starting another attempt of this claim.
+    this.runtime.attemptSemaphore?.release();
+    this.attemptInFlight = false;
+  }
+
+  /**
+   * Returns whether the claim should stop retrying. A single failure is never enough, because a blocked event loop may
+   * have caused it. A final attempt is retried until its caller's `backendTimeoutMs` ends the wait.
+   */
+  private hasFailedForTooLong(): boolean {
     const failingMs = this.runtime.clock.now() - this.failingSince;
-    // Not after one failure, which a blocked event loop may have caused. The caller of a last attempt has a time limit of its
-    // own.
-    const isOver = !this.isLast && this.failures > 1 && failingMs >= Math.max(this.terms.leaseMs, CALL_TIMEOUT_MS);
-    if (isLockError(error) || isOver) this.leave();
-    this.queue.changed(this);
-    this.pause(retryDelayMs(this.runtime, this.failures));
+    const limitMs = Math.max(this.spec.leaseMs, CALL_TIMEOUT_MS);
+    return !this.finalAttempt && this.consecutiveFailures > 1 && failingMs >= limitMs;
   }
 
-  private attemptEnded(): void {
-    // In this order: the next attempt in line may be answered at once, and must not make this claim ask again.
-    this.runtime.turns?.end();
-    this.isAttempting = false;
+  private handleGrant(status: HeldStatus, now: number): void {
+    this.transition('held');
+    this.grant = status;
+    this.grantTime = now;
+    this.lease.start(this.successfulAttemptSentAt, status.leaseMs);
+    this.listener.onGranted(this);
   }
 
-  /** Asks again after so long, or at the next notification, unless the claim does so already, or leaves. */
-  private pause(forMs: number): void {
-    const { runtime, wasNotified } = this;
-    this.wasNotified = false;
-    if (this.isAttempting || !this.isWanted) return;
-    const pauseMs = wasNotified ? SHORTEST_PAUSE_MS : forMs;
-    this.pauseEnd = runtime.timers.set(runtime.clock.now() + pauseMs, true, () => this.ask());
+  private handleRefusal(position: WaitingStatus): void {
+    const { finalAttempt } = this;
+    this.lastPosition = position;
+    if (finalAttempt) this.startReleasing();
+    else this.transition('waiting');
+    this.listener.onRefused(this, position);
+    // The backend has already removed the claim of a final attempt, so there is nothing to withdraw.
+    if (finalAttempt) this.close();
+    // Jitter shortens the delay by up to 10 %, so that claims which were queued together do not poll together.
+    this.scheduleAttempt(position.retryAfterMs * (1 - this.runtime.random.fraction() / 10));
   }
 
-  private notified(status?: ClaimStatus): void {
-    if (status === undefined) this.lease.confirm();
-    if (!this.isWanted) return;
-    this.wasNotified = this.isAttempting;
-    if (this.isAttempting) return;
-    this.runtime.timers.cancel(this.pauseEnd);
-    if (this.isGrant(status)) this.hold(status);
-    else this.ask();
+  /** Schedules the next attempt of a pending claim. A notification may start that attempt earlier. */
+  private scheduleAttempt(delayMs: number): void {
+    const { runtime, wasNotifiedDuringAttempt } = this;
+    this.wasNotifiedDuringAttempt = false;
+    if (this.attemptInFlight || !this.isPending) return;
+    const dueAt = runtime.clock.now() + (wasNotifiedDuringAttempt ? MIN_ATTEMPT_DELAY_MS : delayMs);
+    this.nextAttemptTimer = runtime.timers.set(dueAt, true, () => this.attempt());
+  }
+
+  private onNotification(status?: ClaimStatus): void {
+    // A notification without a status may mean that a held claim was evicted. A renewal finds out.
+    if (status === undefined) this.lease.renewNow();
+    if (!this.isPending) return;
+    this.wasNotifiedDuringAttempt = this.attemptInFlight;
+    if (this.attemptInFlight) return;
+    this.runtime.timers.cancel(this.nextAttemptTimer);
+    if (this.isValidGrant(status)) this.handleGrant(status, this.runtime.clock.now());
+    else this.attempt();
   }
 
   /**
-   * Returns whether a notification grants the claim. A late one may be about a stay in the queue that ended with the
-   * lease of the claim. It only ends the pause.
+   * Returns whether a notification grants the claim without another request. It must name the current sequence number,
+   * because a late notification may be about an earlier entry of this claim that has expired since.
    */
-  private isGrant(notice: ClaimStatus | undefined): notice is HeldStatus {
-    const isHeld = notice?.held === true && notice.sequence === this.position?.sequence;
-    return isHeld && this.runtime.clock.now() < leaseEnd(this.answeredAt, OLDEST_GRANT * notice.leaseMs);
+  private isValidGrant(status: ClaimStatus | undefined): status is HeldStatus {
+    const isCurrent = status?.held === true && status.sequence === this.lastPosition?.sequence;
+    return isCurrent && !isGrantTooOld(status, this.successfulAttemptSentAt, this.runtime.clock.now());
   }
 
-  private hold({ sequence, ordinal = 0, leaseMs }: HeldStatus, now: number = this.runtime.clock.now()): void {
-    this.state = 'held';
-    this.sequence = sequence;
-    this.ordinal = ordinal;
-    this.grantedAt = now;
-    this.lease.start(this.answeredAt, leaseMs);
-    this.queue.changed(this);
-  }
-
-  // The end.
-
-  private stop(): void {
-    this.state = 'leaving';
+  /** Enters the state `releasing`, and stops renewals, attempts and notifications. */
+  private startReleasing(): void {
+    this.transition('releasing');
     this.lease.stop();
-    if (this.pauseEnd !== undefined) this.runtime.timers.cancel(this.pauseEnd);
-    this.unwatch?.();
+    if (this.nextAttemptTimer !== undefined) this.runtime.timers.cancel(this.nextAttemptTimer);
+    this.stopWatching?.();
   }
 
-  end(): void {
-    this.state = 'gone';
-    this.queue.gone();
-  }
-
-  /** Thousands of callers may stop waiting at once, and renewals would wait behind their withdrawals. */
-  private withdrawIfQueued(): void {
-    const { withdrawals } = this.runtime;
-    if (!this.mayBeQueued) this.end();
-    else if (withdrawals === undefined) this.withdraw();
-    else withdrawals.take(this, () => this.withdraw(() => withdrawals.end()));
+  private close(): void {
+    this.transition('closed');
+    this.listener.onClosed();
   }
 
   /**
-   * Takes it out of the queue: now, or after the renewal that is under way. `left` gets the result of the first try. If that
-   * fails, the withdrawal is repeated until it is certain, until the backend says that a retry is pointless, or until the
-   * claim has surely expired. One try is not enough, because whatever lost the last answer is likely to lose the next call,
-   * too.
+   * Withdraws a claim that was canceled before its grant. A semaphore limits these withdrawals, because thousands of
+   * callers may time out at once, and the renewals of held locks would have to wait behind them.
    */
-  private withdraw(left?: Left, keepMs = 0): void {
-    const { lease, port, runtime, terms, timeoutMs } = this;
+  private withdrawIfQueued(): void {
+    const { withdrawalSemaphore } = this.runtime;
+    if (!this.mayBeQueued) this.close();
+    else if (withdrawalSemaphore === undefined) this.withdraw();
+    else withdrawalSemaphore.acquire(this, () => this.withdraw(() => withdrawalSemaphore.release()));
+  }
+
+  /**
+   * Removes the claim from the backend's queue, after the renewal that may be in flight. `onReleased` receives the
+   * result of the first request. If that request fails, the withdrawal is retried in the background until it succeeds,
+   * the backend reports a permanent error, or the claim has certainly expired.
+   */
+  private withdraw(onReleased?: ReleaseCallback, keepLockedMs = 0): void {
+    const { backendClaim, lease, runtime, spec, timeoutMs } = this;
     const { clock, events, timers } = runtime;
     const startedAt = clock.now();
-    // A claim in memory would never end by itself.
-    const isKept = keepMs > 0 && lease.leaseMs !== Infinity;
+    // A claim in memory never expires, so it must be withdrawn in any case.
+    const shouldExpire = keepLockedMs > 0 && lease.durationMs !== Infinity;
     let failures = 0;
-    const begin = (): void => ask(runtime, withdrawal, clock.now(), timeoutMs);
-    const withdrawal: Question<boolean | RenewResult> = {
-      send: () => (isKept ? port.renew(keepMs) : port.withdraw()),
-      answered: (answer) => {
-        runtime.answers += 1;
-        this.end();
-        if (failures === 0) left?.(answer !== false);
+    const sendWithdrawal = (): void => callWithTimeout(runtime, withdrawal, clock.now(), timeoutMs);
+    const withdrawal: BackendCall<boolean | RenewResult> = {
+      send: () => (shouldExpire ? backendClaim.renew(keepLockedMs) : backendClaim.withdraw()),
+      onSuccess: (result) => {
+        runtime.recordResponse();
+        this.close();
+        if (failures === 0) onReleased?.(result !== false);
       },
-      failed: (error) => {
-        if (events.observed) events.emit({ type: 'release-failed', error, ...this.subject });
+      onError: (error) => {
+        if (events.hasListeners) events.emit({ type: 'release-failed', error, ...this.eventFields });
         failures += 1;
-        const isExpired = clock.now() - startedAt >= WITHDRAWN_FOR_LEASES * terms.leaseMs;
-        if (isLockError(error) || isExpired || runtime.stage === 'closed') this.end();
-        // At most 0.4 s, because others wait for the key.
-        else timers.set(clock.now() + retryDelayMs(runtime, Math.min(failures, 4)), true, begin);
-        if (failures === 1) left?.(undefined);
+        const hasExpired = clock.now() - startedAt >= WITHDRAWAL_RETRY_LEASES * spec.leaseMs;
+        if (isLockError(error) || hasExpired || runtime.stage === 'closed') this.close();
+        else {
+          const delayMs = getRetryDelayMs(runtime, Math.min(failures, MAX_WITHDRAWAL_BACKOFF_STEPS));
+          timers.set(clock.now() + delayMs, true, sendWithdrawal);
+        }
+        if (failures === 1) onReleased?.(undefined);
       },
     };
-    if (lease.renewal === undefined) ask(runtime, withdrawal, startedAt, timeoutMs);
-    else lease.afterRenewal(begin);
+    if (lease.isRenewing) lease.afterRenewal(sendWithdrawal);
+    else callWithTimeout(runtime, withdrawal, startedAt, timeoutMs);
   }
+}
 
-  get subject() {
-    return { key: this.terms.key, claim: claimNameOf(this.terms.id), operation: this.terms.operation };
-  }
+function isGrantTooOld({ leaseMs }: HeldStatus, sentAt: Instant, now: number): boolean {
+  return now >= getLeaseDeadline(sentAt, MAX_GRANT_AGE * leaseMs);
 }

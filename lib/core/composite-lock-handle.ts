@@ -1,30 +1,30 @@
-import type { LossReason } from '../errors/lock-lost.error.js';
 import type { LockError } from '../errors/lock.error.js';
-import { OwnedLock } from './lock-handle.js';
+import type { LossReason } from '../errors/lock-lost.error.js';
+import { LockHandle } from './lock-handle.js';
 import type { Runtime } from './runtime.js';
 
 /**
- * A lock that is held as long as its parts are: several keys that were acquired together, or a lock that a nested call has
- * entered again.
+ * A lock that consists of other locks, and is held as long as all of them are. It has two uses: a lock on several keys,
+ * and the lock of a nested call, whose only part is the lock of the outer call.
  */
-export class JoinedLock extends OwnedLock {
+export class CompositeLockHandle extends LockHandle {
   override readonly isReentered: boolean;
-  private readonly stops: readonly (() => void)[];
+  private readonly listenerRemovers: readonly (() => void)[];
 
   /**
-   * `keys`: those of the parts that this lock is for. `endTurn`: ends the turn of a nested call. Without it, the parts are
-   * released.
+   * @param keys The keys that the caller requested. The outer lock of a nested call may have more keys.
+   * @param finishNestedCall Given for a nested call. A release then calls it instead of releasing the parts.
    */
   constructor(
     runtime: Runtime,
-    private readonly parts: readonly OwnedLock[],
+    private readonly parts: readonly LockHandle[],
     readonly keys: readonly string[],
     readonly waitedMs: number,
-    private readonly endTurn?: () => void,
+    private readonly finishNestedCall?: () => void,
   ) {
     super(runtime);
-    this.isReentered = endTurn !== undefined || parts.every(({ isReentered }) => isReentered);
-    this.stops = parts.map((part) => part.onEnd((loss) => loss && this.lose(loss)));
+    this.isReentered = finishNestedCall !== undefined || parts.every(({ isReentered }) => isReentered);
+    this.listenerRemovers = parts.map((part) => part.onEnd((loss) => loss && this.markLost(loss)));
   }
 
   get fencingTokens(): ReadonlyMap<string, bigint> {
@@ -32,48 +32,48 @@ export class JoinedLock extends OwnedLock {
     return new Map(all.filter(([key]) => this.keys.includes(key)));
   }
 
-  maxHoldersOf(key: string): number {
-    return this.parts.find((part) => part.keys.includes(key))!.maxHoldersOf(key);
+  get isHealthy(): boolean {
+    return this.parts.every(({ isHealthy }) => isHealthy);
   }
 
-  override errorBeforeUse(): LockError {
-    const outer = this.parts.find(({ isReentered, loss }) => isReentered && loss !== undefined);
-    return outer?.loss ?? super.errorBeforeUse();
+  getMaxHolders(key: string): number {
+    return this.parts.find((part) => part.keys.includes(key))!.getMaxHolders(key);
   }
 
-  /** Its caller keeps the keys that it held before. */
-  take(reason: LossReason): void {
-    for (const part of this.parts) if (!part.isReentered) part.take(reason);
+  override createEarlyLossError(): LockError {
+    const lostOuterLock = this.parts.find(({ isReentered, loss }) => isReentered && loss !== undefined);
+    return lostOuterLock?.loss ?? super.createEarlyLossError();
   }
 
-  keep(minHoldMs: number): void {
-    for (const part of this.parts) if (!part.isReentered) part.keep(minHoldMs);
+  /** Revokes only the keys that this call has acquired. The outer call keeps the keys that it held before. */
+  revoke(reason: LossReason): void {
+    for (const part of this.parts) if (!part.isReentered) part.revoke(reason);
   }
 
-  get isCertain(): boolean {
-    return this.parts.every(({ isCertain }) => isCertain);
+  setMinHold(minHoldMs: number): void {
+    for (const part of this.parts) if (!part.isReentered) part.setMinHold(minHoldMs);
   }
 
-  async confirmed(): Promise<void> {
-    await Promise.all(this.parts.map((part) => part.confirmed()));
+  async renewAndWait(): Promise<void> {
+    await Promise.all(this.parts.map((part) => part.renewAndWait()));
   }
 
-  protected leaseLeftMs(): number {
-    return Math.min(...this.parts.map(({ leftMs }) => leftMs));
+  protected checkLeaseMs(): number {
+    return Math.min(...this.parts.map((part) => part.checkRemainingMs()));
   }
 
-  protected giveBack(): void {
-    const wasHeld = this.leftMs > 0;
-    for (const stop of this.stops) stop();
-    if (this.endTurn !== undefined) {
-      this.endTurn();
-      this.givenBack(wasHeld);
+  protected doRelease(): void {
+    const wasHeld = this.checkRemainingMs() > 0;
+    for (const removeListener of this.listenerRemovers) removeListener();
+    if (this.finishNestedCall !== undefined) {
+      this.finishNestedCall();
+      this.resolveRelease(wasHeld);
       return;
     }
-    void Promise.all(this.parts.map((part) => part.release())).then((held) => {
-      // The release may have found that the backend no longer had a claim.
-      for (const { loss } of this.parts) if (loss !== undefined) this.lose(loss);
-      this.givenBack(!held.includes(false));
+    void Promise.all(this.parts.map((part) => part.release())).then((results) => {
+      // A release may reveal a loss, if the backend no longer had the claim.
+      for (const { loss } of this.parts) if (loss !== undefined) this.markLost(loss);
+      this.resolveRelease(!results.includes(false));
     });
   }
 }

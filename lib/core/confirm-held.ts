@@ -1,26 +1,27 @@
-import type { OwnedLock } from './lock-handle.js';
+import type { LockHandle } from './lock-handle.js';
 import type { LockRequest } from './options.js';
 import type { Runtime } from './runtime.js';
-import { Caller } from './waiter.js';
+import { Waiter } from './waiter.js';
 
 /**
- * Asks the backend about a new lock whose lease the clocks make suspect. That alone must not fail a body that has not begun.
+ * Renews a new lock that does not count as held, for example after a clock jump, and resolves if it is held after all.
+ * So a clock jump alone does not fail a call whose body has not started.
  *
- * @throws an error that tells the caller whether to retry, if the lock is lost or the time of the call is over; or the reason
- * of the signal if it aborts first. The lock is released then.
+ * @throws the reason of the signal if it aborts, or else the error of `createEarlyLossError` if the lock is lost or the
+ * caller's time is over. The lock is released in both cases.
  */
-export async function confirmHeld(runtime: Runtime, lock: OwnedLock, request: LockRequest): Promise<void> {
+export async function confirmHeld(runtime: Runtime, lock: LockHandle, request: LockRequest): Promise<void> {
   await new Promise<void>((resolve, reject) => {
     const waitMs = Math.max(0, request.waitMs - lock.waitedMs);
-    const caller = new Caller(runtime, { ...request, waitMs }, resolve, reject);
-    const end = (): void => caller.resolve();
-    caller.limitWait(end, (isOver) => isOver && end());
-    lock.onEnd(end);
-    // The answer to a renewal that was under way does not tell what happened after it was sent.
-    void lock.confirmed().then(() => (lock.held ? end() : lock.confirmed().then(end)));
+    const waiter = new Waiter(runtime, { ...request, waitMs }, resolve, reject);
+    const stopWaiting = (): void => waiter.resolve();
+    waiter.startTimeout(stopWaiting, (isGraceOver) => isGraceOver && stopWaiting());
+    lock.onEnd(stopWaiting);
+    // A renewal that was already in flight may have been sent before the clock jump, so a second one may be needed.
+    void lock.renewAndWait().then(() => (lock.held ? stopWaiting() : lock.renewAndWait().then(stopWaiting)));
   });
   if (lock.held && !request.signal?.aborted) return;
   void lock.release();
   request.signal?.throwIfAborted();
-  throw lock.errorBeforeUse();
+  throw lock.createEarlyLossError();
 }

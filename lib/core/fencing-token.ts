@@ -13,6 +13,6 @@ export const MAX_HAND_OFFS = 2 ** 10 - 1;
  * So a resource that remembers the largest token can refuse a write of an earlier holder. A token fits a signed 64-bit
  * column.
  */
-export function fencingTokenOf(sequence: bigint, offset: number): bigint {
+export function createFencingToken(sequence: bigint, offset: number): bigint {
   return (sequence << 10n) | BigInt(offset);
 }

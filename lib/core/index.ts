@@ -7,7 +7,7 @@ export { LockReentrancyError } from '../errors/lock-reentrancy.error.js';
 export { isLockError, LockError, type LockErrorCode } from '../errors/lock.error.js';
 export type { LockEvent, LockListener, LockOwner, TickOutcome } from './lock-event.interface.js';
 export type { ClaimInfo, LockInfo } from './inspection.js';
-export type { LeaderOptions } from './run-as-leader.js';
+export type { LeaderOptions } from './lock-options.interface.js';
 export type { Lock } from './lock.interface.js';
 export { LockManager } from './lock-manager.js';
 export type {

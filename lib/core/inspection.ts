@@ -1,7 +1,7 @@
-import { fencingTokenOf } from './fencing-token.js';
-import { claimNameOf, type QueueEntry } from './lock-backend.interface.js';
+import { createFencingToken } from './fencing-token.js';
+import { getClaimName, type QueueEntry } from './lock-backend.interface.js';
 import type { LockOwner } from './lock-event.interface.js';
-import { readOwner } from './lock-owner.js';
+import { parseOwner } from './lock-owner.js';
 
 /** A claim in the queue of a key. */
 export interface ClaimInfo {
@@ -35,17 +35,17 @@ export interface LockInfo {
 }
 
 /** Returns the report of a queue. `callersBehind` knows the callers of this process. */
-export function report(key: string, queue: readonly QueueEntry[], callersBehind: (id: string) => number): LockInfo {
+export function toLockInfo(key: string, queue: readonly QueueEntry[], callersBehind: (id: string) => number): LockInfo {
   const reports = queue.map((entry, ahead): ClaimInfo => {
     const { id, maxHolders, sequence, ordinal = 0, leaseLeftMs, since, owner } = entry;
     return {
-      claim: claimNameOf(id),
+      claim: getClaimName(id),
       position: ahead + 1,
       maxHolders,
-      fencingToken: sequence === undefined ? undefined : fencingTokenOf(sequence, ordinal),
+      fencingToken: sequence === undefined ? undefined : createFencingToken(sequence, ordinal),
       leaseLeftMs,
       since,
-      owner: readOwner(owner),
+      owner: parseOwner(owner),
       callersBehind: callersBehind(id),
     };
   });

@@ -5,7 +5,7 @@ import type { LockKeys } from './lock-options.interface.js';
 export const MAX_KEY_BYTES = 1024;
 
 /** Checks the keys of one call and returns each once. They are sorted, so that two calls never wait for each other. */
-export function readKeys(keys: LockKeys): readonly string[] {
+export function normalizeKeys(keys: LockKeys): readonly string[] {
   // Not `map`, which skips the holes of a sparse list.
   const checked = Array.isArray(keys) ? Array.from(keys, readKey) : [readKey(keys)];
   if (checked.length === 0) throw new LockConfigError('keys must not be an empty list. Give at least one key.');

@@ -1,83 +1,108 @@
-import type { BackendClaim, RenewResult } from './lock-backend.interface.js';
-import { type Clock, type Instant, NEVER, readClocks } from './clock.js';
-import type { Timer } from './utils/timer-heap.js';
 import type { LossReason } from '../errors/lock-lost.error.js';
-import { ask, CALL_TIMEOUT_MS } from './backend-call.js';
+import { CALL_TIMEOUT_MS, callWithTimeout } from './backend-call.js';
+import { type Clock, type Instant, NEVER, readClocks } from './clock.js';
+import type { BackendClaim, RenewResult } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';
-import { retryDelayMs } from './utils/backoff.js';
+import { getRetryDelayMs } from './utils/backoff.js';
+import type { Timer } from './utils/timer-heap.js';
 
 const RENEWALS_PER_LEASE = 3;
-/** With less than this left of a lease, another renewal is not worth it. */
-const LAST_RENEWAL_MS = 20;
+/** No further renewal is sent if less than this time is left of a lease, because it could not complete in time. */
+const MIN_RENEWAL_TIME_MS = 20;
 
 /**
- * Returns when a lease ends that was confirmed by a call sent then, by the monotonic clock.
+ * Returns the monotonic time at which this process treats a lease as expired.
  *
- * A lease counts from **before** that call was sent, less a margin. So this process stops believing in it before the
- * backend grants the next claim, however late the answer came. The margin is for clocks that drift apart: 1 % and 2 ms, as
- * in the description of Redlock.
+ * A lease counts from the moment **before** its request was sent, less a margin. So this process stops using the lock
+ * before the backend grants it to another claim, however late the response arrived. The margin allows for clock drift:
+ * 1 % plus 2 ms, as in the description of Redlock.
  */
-export function leaseEnd(sent: Instant, leaseMs: number): number {
-  return leaseMs === Infinity ? Infinity : sent.monotonic + leaseMs - leaseMs / 100 - 2;
+export function getLeaseDeadline(sentAt: Instant, leaseMs: number): number {
+  return leaseMs === Infinity ? Infinity : sentAt.monotonic + leaseMs - leaseMs / 100 - 2;
 }
 
 /**
- * Returns how much is left of a lease that was confirmed by a call sent then, in milliseconds. undefined: the clocks
- * disagree by more than the margin. Then the machine was suspended or the wall clock was set, and only the backend knows
- * whether the lease still runs.
+ * Returns the remaining time of a lease whose request was sent at `sentAt`, in milliseconds.
+ *
+ * Returns undefined if the monotonic clock and the wall clock disagree by more than the margin. In that case the
+ * machine was suspended or its wall clock was set, and only the backend knows whether the lease is still valid.
  */
-export function leaseLeftMs(clock: Clock, sent: Instant, leaseMs: number): number | undefined {
+export function getRemainingLeaseMs(clock: Clock, sentAt: Instant, leaseMs: number): number | undefined {
   if (leaseMs === Infinity) return Infinity;
-  const end = leaseEnd(sent, leaseMs);
-  const marginMs = sent.monotonic + leaseMs - end;
-  // The process may also have been stopped after one clock was read and before the other was. So they are read again.
+  const deadline = getLeaseDeadline(sentAt, leaseMs);
+  const marginMs = sentAt.monotonic + leaseMs - deadline;
+  // If the clocks disagree, read them once more, because the process may have been paused between the two readings.
   for (let readings = 1; readings <= 2; readings += 1) {
     const now = clock.now();
-    const suspendedMs = clock.wall() - sent.wall - (now - sent.monotonic);
-    // A suspension too short to be told from drift has used up what it lasted.
-    if (Math.abs(suspendedMs) <= marginMs) return Math.max(0, end - now - Math.max(0, suspendedMs));
+    const suspendedMs = clock.wall() - sentAt.wall - (now - sentAt.monotonic);
+    // A small difference is either drift or a short suspend. Assume a suspend, and subtract it from the lease.
+    if (Math.abs(suspendedMs) <= marginMs) return Math.max(0, deadline - now - Math.max(0, suspendedMs));
   }
   return undefined;
 }
 
-/** What a lease needs of its claim. */
-interface Leaseholder {
-  readonly port: BackendClaim;
-  /** The duration that renewals ask for, in milliseconds. */
-  readonly terms: { readonly leaseMs: number };
-  /** The lease has ended, or the backend no longer has the claim. */
-  lose(reason: LossReason): void;
-  /** For events. */
-  readonly subject: { readonly key: string; readonly claim: string; readonly operation: string | undefined };
+/** The members of a claim that its lease uses. */
+interface LeasedClaim {
+  readonly backendClaim: BackendClaim;
+  /** `leaseMs` is the duration that each renewal requests. */
+  readonly spec: { readonly leaseMs: number };
+  readonly eventFields: { readonly key: string; readonly claim: string; readonly operation: string | undefined };
+  /** Called when the lease has expired, or the backend no longer has the claim. */
+  markLost(reason: LossReason): void;
 }
 
 /**
- * The lease of a claim, from its grant on. It is renewed after a third of its duration, and soon again if that failed, until it
- * is stopped or the claim is lost.
+ * Keeps the lease of a granted claim alive. It renews the lease after a third of its duration, retries a renewal that
+ * fails, and marks the claim as lost if the lease expires first.
  */
 export class Lease {
-  /** Duration that the backend granted, in milliseconds. */
-  leaseMs = Infinity;
-  /** The latest renewal, until it is answered. */
-  renewal: Promise<void> | undefined = undefined;
+  private grantedMs = Infinity;
   private isRunning = false;
-  /** When the call was sent that confirmed it. */
-  private sent: Instant = NEVER;
+  /** When the request was sent that last confirmed the lease. */
+  private confirmedAt: Instant = NEVER;
   private deadline = Infinity;
   private timer: Timer | undefined = undefined;
-  private failures = 0;
-  /** When another grant has shown that the claim may be gone. -Infinity: never, or a later renewal has told otherwise. */
-  private doubtedAt = -Infinity;
+  private renewalInFlight: Promise<void> | undefined = undefined;
+  private consecutiveFailures = 0;
+  /** When `markSuspect` was called, or -Infinity if the lease is not suspect. */
+  private suspectSince = -Infinity;
 
   constructor(
     private readonly runtime: Runtime,
-    private readonly claim: Leaseholder,
+    private readonly claim: LeasedClaim,
   ) {}
 
-  start(sent: Instant, leaseMs: number): void {
+  /** The duration that the backend granted, in milliseconds. Infinity if the claim never expires. */
+  get durationMs(): number {
+    return this.grantedMs;
+  }
+
+  get isRenewing(): boolean {
+    return this.renewalInFlight !== undefined;
+  }
+
+  /**
+   * Whether there is no sign of trouble: the last renewal succeeded, no renewal is in flight, and at least a quarter of
+   * the lease is left. Renewals start after a third of the lease, so less than that means that they do not get through.
+   */
+  get isHealthy(): boolean {
+    return !this.isRenewing && this.consecutiveFailures === 0 && this.checkRemainingMs() >= this.grantedMs / 4;
+  }
+
+  /** The time since the backend last confirmed the lease, in milliseconds. */
+  get unconfirmedMs(): number {
+    return this.runtime.clock.now() - this.confirmedAt.monotonic;
+  }
+
+  private get hasExpired(): boolean {
+    return this.runtime.clock.now() >= this.deadline;
+  }
+
+  /** Starts the lease that the backend granted in response to a request that was sent at `sentAt`. */
+  start(sentAt: Instant, leaseMs: number): void {
     this.isRunning = true;
-    this.leaseMs = leaseMs;
-    this.restart(sent);
+    this.grantedMs = leaseMs;
+    this.restart(sentAt);
   }
 
   stop(): void {
@@ -85,129 +110,114 @@ export class Lease {
     this.runtime.timers.cancel(this.timer);
   }
 
-  /** Whether it has ended, which a timer reports soon. */
-  private get hasEnded(): boolean {
-    return this.runtime.clock.now() >= this.deadline;
+  /**
+   * Returns how long the lease lasts if no renewal succeeds, in milliseconds. It reads the clocks, so the result is
+   * correct even after a blocked event loop. Returns 0 if the lease is suspect. If the two clocks disagree, it also
+   * returns 0, and starts a renewal to find out whether the lease is still valid.
+   */
+  checkRemainingMs(): number {
+    if (!this.isRunning || this.suspectSince > -Infinity) return 0;
+    const remainingMs = getRemainingLeaseMs(this.runtime.clock, this.confirmedAt, this.grantedMs);
+    // After a failed renewal, a retry is already scheduled.
+    if (remainingMs === undefined && this.consecutiveFailures === 0 && !this.hasExpired) this.renewNow();
+    return remainingMs ?? 0;
+  }
+
+  /** Sends a renewal, unless one is in flight. */
+  renewNow(): void {
+    if (this.isRunning && !this.isRenewing) this.renew();
+  }
+
+  /** Treats the lease as invalid until a renewal that is sent after this call succeeds. */
+  markSuspect(): void {
+    this.suspectSince = this.runtime.clock.now();
+    this.renewNow();
   }
 
   /**
-   * Whether it runs for certain: its last renewal did not fail, and none is under way, which might tell otherwise. With less
-   * than a quarter left, renewals are not answered.
+   * Calls `callback` when no renewal is in flight, because the requests of one claim must not overlap. Waits at most
+   * for `CALL_TIMEOUT_MS`, and not beyond the deadline of the lease.
    */
-  get isSound(): boolean {
-    return this.renewal === undefined && this.failures === 0 && this.leftMs >= this.leaseMs / 4;
-  }
-
-  /**
-   * How much of it is left if no renewal succeeds, in milliseconds. Reads both clocks, so it is right even if no timer has
-   * run for a while. 0 in doubt, or if the clocks disagree, and then the backend is asked.
-   */
-  get leftMs(): number {
-    if (!this.isRunning || this.doubtedAt > -Infinity) return 0;
-    const leftMs = leaseLeftMs(this.runtime.clock, this.sent, this.leaseMs);
-    // After a failure, the timer asks again soon.
-    if (leftMs === undefined && this.failures === 0 && !this.hasEnded) this.confirm();
-    return leftMs ?? 0;
-  }
-
-  /** For how long the backend has not confirmed it, in milliseconds. */
-  get unconfirmedMs(): number {
-    return this.runtime.clock.now() - this.sent.monotonic;
-  }
-
-  /** Renews it now, unless a renewal is under way. */
-  confirm(): void {
-    if (this.isRunning && this.renewal === undefined) this.renew();
-  }
-
-  /** The claim may be gone. So the lease does not count until a renewal is answered that is sent from now on. */
-  doubt(): void {
-    this.doubtedAt = this.runtime.clock.now();
-    this.confirm();
-  }
-
-  /**
-   * Calls `next` when the renewal that is under way is answered, because the calls of one claim must not overlap. It waits
-   * for `CALL_TIMEOUT_MS` and for the end of the lease at most.
-   */
-  afterRenewal(next: () => void): void {
-    const { renewal, runtime } = this;
-    if (renewal === undefined) {
-      next();
+  afterRenewal(callback: () => void): void {
+    const { renewalInFlight, runtime } = this;
+    if (renewalInFlight === undefined) {
+      callback();
       return;
     }
     const now = runtime.clock.now();
-    const answer = { send: () => renewal, answered: next, failed: next };
-    ask(runtime, answer, now, Math.min(this.deadline - now, CALL_TIMEOUT_MS));
+    const call = { send: () => renewalInFlight, onSuccess: callback, onError: callback };
+    callWithTimeout(runtime, call, now, Math.min(this.deadline - now, CALL_TIMEOUT_MS));
   }
 
-  private restart(sent: Instant): void {
-    const { leaseMs } = this;
-    this.sent = sent;
-    if (leaseMs === Infinity) return;
-    this.deadline = leaseEnd(sent, leaseMs);
-    // Claims with the same lease are renewed at the same times, so that many of them need few requests.
-    const periodMs = leaseMs / RENEWALS_PER_LEASE;
-    const due = (Math.floor(sent.monotonic / periodMs) + 1) * periodMs;
-    // A lock that is released soon needs no renewal.
-    this.wakeAt(due - sent.monotonic < periodMs / 4 ? due + periodMs : due);
+  /** Lets the lease count from `sentAt`, and schedules its next renewal. */
+  private restart(sentAt: Instant): void {
+    const { grantedMs } = this;
+    this.confirmedAt = sentAt;
+    if (grantedMs === Infinity) return;
+    this.deadline = getLeaseDeadline(sentAt, grantedMs);
+    // Renewals are aligned to multiples of the period, so that a backend can batch those of many claims.
+    const periodMs = grantedMs / RENEWALS_PER_LEASE;
+    const dueAt = (Math.floor(sentAt.monotonic / periodMs) + 1) * periodMs;
+    // If that time is very close, skip it, so that a lock which is held only briefly needs no renewal.
+    this.scheduleRenewalAt(dueAt - sentAt.monotonic < periodMs / 4 ? dueAt + periodMs : dueAt);
   }
 
-  /** Renews at this time, or reports the loss at the deadline if that comes first. */
-  private wakeAt(time: number): void {
+  /** Sets the timer that renews the lease at this time, or that reports the loss if the deadline comes first. */
+  private scheduleRenewalAt(time: number): void {
     const { timers } = this.runtime;
     if (this.timer !== undefined) timers.cancel(this.timer);
     this.timer = timers.set(Math.min(time, this.deadline), false, () => {
-      if (this.hasEnded) this.claim.lose('lease-expired');
+      if (this.hasExpired) this.claim.markLost('lease-expired');
       else this.renew();
     });
   }
 
-  /** Renews again after `delayMs`, and at the latest after half of what is left. */
-  private wakeWithin(delayMs: number): void {
+  /** Schedules another renewal after `delayMs`, or after half of the remaining lease if that is sooner. */
+  private scheduleRetry(delayMs: number): void {
     const now = this.runtime.clock.now();
-    const leftMs = this.deadline - now;
-    this.wakeAt(leftMs > LAST_RENEWAL_MS ? now + Math.min(delayMs, leftMs / 2) : this.deadline);
+    const remainingMs = this.deadline - now;
+    const hasTime = remainingMs > MIN_RENEWAL_TIME_MS;
+    this.scheduleRenewalAt(hasTime ? now + Math.min(delayMs, remainingMs / 2) : this.deadline);
   }
 
   private renew(): void {
     const { claim, runtime } = this;
-    const sent = readClocks(runtime.clock);
-    // The answer may never come. Then the second half of what is left is for the next renewal.
-    this.wakeWithin(Infinity);
-    // Async, so that an error which is thrown at once arrives like any other.
-    const call = async (): Promise<RenewResult> => claim.port.renew(claim.terms.leaseMs);
-    // In the step in which the answer arrives. The answer to an attempt may arrive with it, and a caller of several keys must
-    // learn that it has lost one before it gets the last.
-    const ended = (answer: RenewResult | undefined, error?: unknown): void => {
-      if (answer !== undefined) runtime.answers += 1;
-      if (this.renewal === renewal) this.renewal = undefined;
-      if (this.isRunning) this.answered(sent, answer, error);
+    const sentAt = readClocks(runtime.clock);
+    // Schedule a retry in advance, because the response may never arrive.
+    this.scheduleRetry(Infinity);
+    // The function is async, so that a synchronous error becomes a rejection.
+    const send = async (): Promise<RenewResult> => claim.backendClaim.renew(claim.spec.leaseMs);
+    // The result is handled in the first promise callback, without further awaits. It may arrive together with the
+    // grant of another key, and a caller of both keys must learn of a loss before it gets that grant.
+    const onSettled = (result: RenewResult | undefined, error?: unknown): void => {
+      if (result !== undefined) runtime.recordResponse();
+      if (this.renewalInFlight === renewal) this.renewalInFlight = undefined;
+      if (this.isRunning) this.handleRenewResult(sentAt, result, error);
     };
-    const renewal = runtime.detached(() => call().then(ended, (error: unknown) => ended(undefined, error)));
-    this.renewal = renewal;
+    const renewal = runtime.runDetached(() => send().then(onSettled, (error: unknown) => onSettled(undefined, error)));
+    this.renewalInFlight = renewal;
   }
 
-  /** `renewal` is undefined if it is not known whether the claim was renewed. */
-  private answered(sent: Instant, renewal: RenewResult | undefined, error: unknown): void {
+  /** @param result The backend's response, or undefined if the renewal failed with `error`. */
+  private handleRenewResult(sentAt: Instant, result: RenewResult | undefined, error: unknown): void {
     const { claim, runtime } = this;
-    const { clock, events } = runtime;
-    if (renewal === 'lost') claim.lose('not-found');
-    else if (renewal === 'evicted') claim.lose('forced');
-    // An answer that comes after the deadline brings nothing back, because the caller may have seen the loss.
-    else if (this.hasEnded) claim.lose('lease-expired');
-    else if (renewal === 'renewed') {
-      this.failures = 0;
-      runtime.renewedAt = clock.now();
-      // Answers may overtake each other.
-      this.restart(sent.monotonic >= this.sent.monotonic ? sent : this.sent);
-      if (sent.monotonic < this.doubtedAt) this.confirm();
-      else this.doubtedAt = -Infinity;
-      if (events.observed) events.emit({ type: 'renewed', ...claim.subject });
+    const { events } = runtime;
+    if (result === 'lost') claim.markLost('not-found');
+    else if (result === 'evicted') claim.markLost('forced');
+    // A response after the deadline does not restore the lease, because the caller may already have seen the loss.
+    else if (this.hasExpired) claim.markLost('lease-expired');
+    else if (result === 'renewed') {
+      this.consecutiveFailures = 0;
+      runtime.recordRenewal();
+      // Responses may arrive out of order, so keep the later start of the lease.
+      this.restart(sentAt.monotonic >= this.confirmedAt.monotonic ? sentAt : this.confirmedAt);
+      if (sentAt.monotonic < this.suspectSince) this.renewNow();
+      else this.suspectSince = -Infinity;
+      if (events.hasListeners) events.emit({ type: 'renewed', ...claim.eventFields });
     } else {
-      this.failures += 1;
-      this.wakeWithin(retryDelayMs(runtime, this.failures));
-      if (events.observed) events.emit({ type: 'renewal-failed', error, ...claim.subject });
+      this.consecutiveFailures += 1;
+      this.scheduleRetry(getRetryDelayMs(runtime, this.consecutiveFailures));
+      if (events.hasListeners) events.emit({ type: 'renewal-failed', error, ...claim.eventFields });
     }
   }
 }

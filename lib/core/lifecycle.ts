@@ -1,44 +1,46 @@
-import type { LockBackend } from './lock-backend.interface.js';
-import type { Timer } from './utils/timer-heap.js';
 import { LockBackendError } from '../errors/lock-backend.error.js';
-import type { KeyQueue } from './local-queue.js';
-import { answerTo, NoAnswerError } from './backend-call.js';
+import { BackendTimeoutError, withTimeout } from './backend-call.js';
+import type { LocalQueue } from './local-queue.js';
+import type { LockBackend } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';
-import { Unfinished } from './utils/wait-group.js';
+import type { Timer } from './utils/timer-heap.js';
+import { WaitGroup } from './utils/wait-group.js';
 
-/**
- * How long a shutdown waits for the answer to callers, and for its last withdrawals unless the backend was silent before, in
- * milliseconds. So an application without a backend closes within the 5 s that test runners give to a hook.
- */
-const ANSWER_MS = 1_250;
-const PATIENCE_MS = 2_500;
-/** A timer that rings so late shows that the event loop was blocked. Then answers may wait to be read. */
-const BLOCKED_MS = 50;
+// With these two timeouts, an application whose backend is down closes within the 5 s that test runners allow a hook.
+/** During a shutdown, the backend counts as unresponsive if it sends no response for this long. */
+const PROBE_TIMEOUT_MS = 1_250;
+/** How long a shutdown waits for its last withdrawals and for the backend to close, if the backend is responsive. */
+const CLEANUP_TIMEOUT_MS = 2_500;
+/** A timer that runs this late shows that the event loop was blocked, so responses may be waiting in a socket. */
+const BLOCKED_THRESHOLD_MS = 50;
 
-/** How many open lock managers use a backend. The last one closes it. */
-const managersOf = new WeakMap<LockBackend, number>();
+/** The number of open lock managers that use each backend. The last one closes the backend. */
+const backendUseCounts = new WeakMap<LockBackend, number>();
 
-/** Ends a lock manager step by step. See `Stage` for what it still does in each. */
+/** Shuts a lock manager down, by advancing its runtime through the stages that are listed in `runtime.ts`. */
 export class Lifecycle {
-  /** Counts the calls of `run`. A shutdown waits first for those that had begun before. */
-  calls = new Unfinished();
-  private readonly begun = this.calls;
-  /** Counts the bodies that run, whatever became of their locks. */
-  readonly bodies = new Unfinished();
-  private draining: Promise<void> | undefined;
-  private closing: Promise<void> | undefined;
-  private drainEnd: Timer | undefined;
-  private drainedAt = Infinity;
-  private patienceMs = PATIENCE_MS;
+  /** Counts the bodies that are running, whether or not they still hold their locks. */
+  readonly runningBodies = new WaitGroup();
+  private readonly callsBeforeDrain = new WaitGroup();
+  private readonly callsDuringDrain = new WaitGroup();
+  private drainPromise: Promise<void> | undefined;
+  private closePromise: Promise<void> | undefined;
+  private drainTimer: Timer | undefined;
+  private drainDeadline = Infinity;
+  private cleanupTimeoutMs = CLEANUP_TIMEOUT_MS;
 
   constructor(
     private readonly runtime: Runtime,
     private readonly drainMs: number,
-    private readonly queues: ReadonlyMap<string, KeyQueue>,
-    private readonly drainStart: AbortController,
+    private readonly queues: ReadonlyMap<string, LocalQueue>,
   ) {
     const { backend } = runtime;
-    managersOf.set(backend, (managersOf.get(backend) ?? 0) + 1);
+    backendUseCounts.set(backend, (backendUseCounts.get(backend) ?? 0) + 1);
+  }
+
+  /** The wait group in which a call of `run` that starts now is counted. */
+  get calls(): WaitGroup {
+    return this.runtime.stage === 'open' ? this.callsBeforeDrain : this.callsDuringDrain;
   }
 
   get isClosed(): boolean {
@@ -46,92 +48,99 @@ export class Lifecycle {
     return stage === 'drained' || stage === 'closed';
   }
 
-  drain(others?: Promise<unknown>, acceptMs = 0): Promise<void> {
-    this.draining ??= this.letBegunCallsEnd(others, acceptMs);
-    return this.draining;
+  /** See `LockManager.drain`. */
+  drain(otherWork?: Promise<unknown>, acceptMs = 0): Promise<void> {
+    this.drainPromise ??= this.drainInFlightCalls(otherWork, acceptMs);
+    return this.drainPromise;
   }
 
+  /** See `LockManager.close`. */
   close(): Promise<void> {
-    this.closing ??= this.end();
-    return this.closing;
-  }
-
-  /** Not until no call is left: there may always be one as long as the application takes messages. */
-  private async letBegunCallsEnd(others: Promise<unknown> | undefined, acceptMs: number): Promise<void> {
-    const { clock, timers } = this.runtime;
-    const limitMs = acceptMs + this.drainMs;
-    this.drainedAt = clock.now() + limitMs;
-    // The shutdown as a whole takes no longer.
-    this.patienceMs = Math.max(ANSWER_MS, PATIENCE_MS - acceptMs);
-    this.drainEnd = timers.set(this.drainedAt, false, () => this.takeAll());
-    this.runtime.stage = 'draining';
-    this.calls = new Unfinished();
-    this.drainStart.abort();
-    await this.waitUpTo(limitMs, () => Promise.allSettled([this.letEnd([this.begun]), others]));
+    this.closePromise ??= this.shutDown();
+    return this.closePromise;
   }
 
   /**
-   * Waits until none of these calls is left, or `drainMs` is over. While no body runs, the backend has to answer. If it is
-   * silent, this rejects all callers that wait for a lock.
+   * Waits only for the calls that started before the drain. Waiting for all calls might never end, because message
+   * transports keep delivering messages until Nest closes them.
    */
-  private async letEnd(calls: readonly Unfinished[]): Promise<void> {
-    const { drainedAt, queues, runtime } = this;
+  private async drainInFlightCalls(otherWork: Promise<unknown> | undefined, acceptMs: number): Promise<void> {
+    const { clock, timers } = this.runtime;
+    const timeoutMs = acceptMs + this.drainMs;
+    this.drainDeadline = clock.now() + timeoutMs;
+    // Shorten the cleanup by `acceptMs`, so that the whole shutdown does not take longer because of it.
+    this.cleanupTimeoutMs = Math.max(PROBE_TIMEOUT_MS, CLEANUP_TIMEOUT_MS - acceptMs);
+    this.drainTimer = timers.set(this.drainDeadline, false, () => this.revokeAll());
+    this.runtime.advanceTo('draining');
+    await this.waitAtMost(timeoutMs, () => Promise.allSettled([this.waitForCalls([this.callsBeforeDrain]), otherWork]));
+  }
+
+  /**
+   * Waits until these calls have finished or the drain deadline has passed. If the backend is unresponsive while no
+   * body is running, no call can make progress, so this rejects all waiters and returns early.
+   */
+  private async waitForCalls(groups: readonly WaitGroup[]): Promise<void> {
+    const { drainDeadline, queues, runtime } = this;
     const { clock } = runtime;
-    const haveEnded = (): boolean => calls.every(({ count }) => count === 0);
-    while (!haveEnded() && clock.now() < drainedAt) {
-      const { answers } = runtime;
-      for (const queue of queues.values()) queue.askAgain();
-      const waitMs = Math.min(ANSWER_MS, drainedAt - clock.now());
-      const due = clock.now() + waitMs;
-      await this.waitUpTo(waitMs, () => Promise.all(calls.map((each) => each.none())));
-      const wasBlocked = clock.now() - due > BLOCKED_MS;
-      if (haveEnded() || wasBlocked || this.bodies.count > 0 || runtime.answers !== answers) continue;
-      this.patienceMs = ANSWER_MS;
-      this.rejectAll();
+    const haveFinished = (): boolean => groups.every(({ count }) => count === 0);
+    while (!haveFinished() && clock.now() < drainDeadline) {
+      const { responseCount } = runtime;
+      for (const queue of queues.values()) queue.probeBackend();
+      const timeoutMs = Math.min(PROBE_TIMEOUT_MS, drainDeadline - clock.now());
+      const dueAt = clock.now() + timeoutMs;
+      await this.waitAtMost(timeoutMs, () => Promise.all(groups.map((group) => group.wait())));
+      const wasBlocked = clock.now() - dueAt > BLOCKED_THRESHOLD_MS;
+      const hasResponded = runtime.responseCount !== responseCount;
+      if (haveFinished() || wasBlocked || this.runningBodies.count > 0 || hasResponded) continue;
+      this.cleanupTimeoutMs = PROBE_TIMEOUT_MS;
+      this.rejectAllWaiters();
       return;
     }
   }
 
-  private rejectAll(): void {
-    for (const queue of this.queues.values()) queue.rejectAll(() => closed(queue.key));
+  private rejectAllWaiters(): void {
+    for (const queue of this.queues.values()) queue.rejectAll(() => createClosedError(queue.key));
   }
 
-  private takeAll(): void {
-    this.runtime.stage = 'drained';
-    this.rejectAll();
-    for (const { holders } of this.queues.values()) holders.takeAll();
+  /** Stops granting locks, rejects all waiters, and revokes all held locks. */
+  private revokeAll(): void {
+    this.runtime.advanceTo('drained');
+    this.rejectAllWaiters();
+    for (const { holders } of this.queues.values()) holders.revokeAll();
   }
 
-  private async end(): Promise<void> {
+  private async shutDown(): Promise<void> {
     const { runtime } = this;
     await this.drain();
-    await this.letEnd([this.begun, this.calls]);
-    runtime.timers.cancel(this.drainEnd);
-    this.takeAll();
-    const endsAt = runtime.clock.now() + this.patienceMs;
-    await this.waitUpTo(this.patienceMs, () => runtime.unfinished.none());
-    runtime.stage = 'closed';
+    await this.waitForCalls([this.callsBeforeDrain, this.callsDuringDrain]);
+    runtime.timers.cancel(this.drainTimer);
+    this.revokeAll();
+    const cleanupDeadline = runtime.clock.now() + this.cleanupTimeoutMs;
+    await this.waitAtMost(this.cleanupTimeoutMs, () => runtime.pendingWork.wait());
+    runtime.advanceTo('closed');
     try {
-      await this.waitUpTo(endsAt - runtime.clock.now(), () => closeIfLast(runtime.backend));
+      await this.waitAtMost(cleanupDeadline - runtime.clock.now(), () => closeIfUnused(runtime.backend));
     } finally {
-      runtime.timers.letProcessEnd();
+      runtime.timers.unref();
     }
   }
 
-  /** A shutdown must end even if the backend is dead. */
-  private async waitUpTo(limitMs: number, wait: () => Promise<unknown>): Promise<void> {
-    await answerTo(this.runtime, wait, limitMs).catch((error: unknown) => {
-      if (!(error instanceof NoAnswerError)) throw error;
+  /** Waits for `work`, but resolves after `timeoutMs`, because a shutdown must finish even if the backend is down. */
+  private async waitAtMost(timeoutMs: number, work: () => Promise<unknown>): Promise<void> {
+    await withTimeout(this.runtime, work, timeoutMs).catch((error: unknown) => {
+      if (!(error instanceof BackendTimeoutError)) throw error;
     });
   }
 }
 
-export function closed(key: string): LockBackendError {
+/** Returns the error for a caller that does not get its lock because of the shutdown. */
+export function createClosedError(key: string): LockBackendError {
   return new LockBackendError(key, 'its lock manager is closed or shutting down, and grants no new locks');
 }
 
-async function closeIfLast(backend: LockBackend): Promise<void> {
-  const others = managersOf.get(backend)! - 1;
-  managersOf.set(backend, others);
-  if (others === 0) await backend.close?.();
+/** Ends one lock manager's use of a backend, and closes the backend if no other lock manager uses it. */
+async function closeIfUnused(backend: LockBackend): Promise<void> {
+  const useCount = backendUseCounts.get(backend)! - 1;
+  backendUseCounts.set(backend, useCount);
+  if (useCount === 0) await backend.close?.();
 }

@@ -1,34 +1,125 @@
-import { Claim } from './claim.js';
-import type { CallChain } from './lock-context.js';
+import { Claim, type ClaimListener, type ClaimSpec } from './claim.js';
+import type { LockContext } from './lock-context.js';
+import type { LockHandle } from './lock-handle.js';
+import type { LockRequest } from './options.js';
+import type { Runtime } from './runtime.js';
 import { SharingSet } from './sharing-set.js';
-import { KeyLock } from './single-lock-handle.js';
+import type { SingleLockHandle } from './single-lock-handle.js';
 import type { Timer } from './utils/timer-heap.js';
-import { Caller } from './waiter.js';
+import { Waiter } from './waiter.js';
 
-export class KeyCaller extends Caller<KeyLock> {
-  /** The claim that asks the backend for this caller; undefined while the caller waits in memory. */
-  claim: KeyClaim | undefined = undefined;
-  /** Whether `waitMs` is over. Then the next answer of the backend decides. */
-  isLate = this.request.waitMs === 0;
-  /** How many calls the backend had answered by then. */
-  answersBefore = this.runtime.answers;
-  /** How many claims and callers were ahead of it when it began to wait. */
-  ahead: number | undefined = undefined;
-  /** The locks that its code holds meanwhile. A report shows them, so that people can see a deadlock. */
-  callChain: CallChain | undefined = undefined;
-  readonly maxHolders = this.request.maxHolders;
+/** A lock that a caller of this process holds through a LocalClaim. */
+export type LocalLock = SingleLockHandle<LocalClaim>;
+
+/**
+ * A claim together with the callers of this process that use it: one waiter before the grant, and locks after it. It
+ * extends Claim instead of wrapping it, so that a claim is a single object (docs/adr/0024).
+ */
+export class LocalClaim extends Claim {
+  /**
+   * The locks that use this claim. A released lock stays until its `minHoldMs` is over, and a lock whose lease has
+   * expired stays until its body has finished. Only LocalHolders changes this set.
+   */
+  readonly locks = new SharingSet<LocalLock>();
+  private assignedWaiter: LocalWaiter | undefined = undefined;
+  private handOffs = 0;
+  private handOffWindowTimer: Timer | undefined = undefined;
+
+  constructor(
+    runtime: Runtime,
+    spec: ClaimSpec,
+    isFinalAttempt: boolean,
+    protected readonly listener: ClaimListener<LocalClaim>,
+  ) {
+    super(runtime, spec, isFinalAttempt);
+  }
+
+  /** The waiter that gets the lock when this claim is granted. */
+  get waiter(): LocalWaiter | undefined {
+    return this.assignedWaiter;
+  }
+
+  /** How many times the claim has passed from one caller to the next without a request to the backend. */
+  get handOffCount(): number {
+    return this.handOffs;
+  }
+
+  /** The low bits of the next lock's fencing token. Only exclusive claims are handed off, and their ordinal is 0. */
+  get tokenOffset(): number {
+    return this.ordinal + this.handOffs;
+  }
+
+  /** Links this claim and a waiter in both directions, in place of the previous waiter. undefined removes the link. */
+  assignTo(waiter: LocalWaiter | undefined): void {
+    this.assignedWaiter?.setClaim(undefined);
+    this.assignedWaiter = waiter;
+    waiter?.setClaim(this);
+  }
+
+  recordHandOff(): void {
+    this.handOffs += 1;
+  }
+
+  /** Calls `callback` at the time from which the claim is no longer handed off. Later calls do nothing. */
+  startHandOffWindowTimer(endsAt: number, callback: () => void): void {
+    this.handOffWindowTimer ??= this.runtime.timers.set(endsAt, false, callback);
+  }
+
+  cancelHandOffWindowTimer(): void {
+    if (this.handOffWindowTimer !== undefined) this.runtime.timers.cancel(this.handOffWindowTimer);
+  }
 }
 
-export class KeyClaim extends Claim {
-  /** The caller that it asks for, until it is granted. */
-  caller: KeyCaller | undefined = undefined;
-  /**
-   * The locks of its callers once it is granted, also those whose `minHoldMs` is not over yet, and those that were lost to a
-   * pause while their bodies run on.
-   */
-  readonly locks = new SharingSet<KeyLock>();
-  /** How many times it was handed to another caller. A claim with a limit is never handed over, and has its `ordinal`. */
-  handOffs = 0;
-  /** Fires when it goes to no more callers of this process. */
-  handOffsEnd: Timer | undefined = undefined;
+/** A caller of this process that waits for one key. */
+export class LocalWaiter extends Waiter<LockHandle> {
+  readonly maxHolders = this.request.maxHolders;
+  private assignedClaim: LocalClaim | undefined = undefined;
+  private pastDeadline = this.request.waitMs === 0;
+  private responseCountAtDeadline = this.runtime.responseCount;
+  private initialAhead: number | undefined = undefined;
+
+  /** @param context The locks that the caller holds while it waits. The dashboard uses them to find deadlocks. */
+  constructor(
+    runtime: Runtime,
+    request: LockRequest,
+    readonly context: LockContext | undefined,
+    resolve: (lock: LockHandle) => void,
+    reject: (reason: unknown) => void,
+  ) {
+    super(runtime, request, resolve, reject);
+  }
+
+  /** The claim that is being acquired for this waiter, or undefined while the waiter is only queued in memory. */
+  get claim(): LocalClaim | undefined {
+    return this.assignedClaim;
+  }
+
+  /** Whether `waitMs` is over. The next response of the backend then decides whether the waiter gets the lock. */
+  get isPastDeadline(): boolean {
+    return this.pastDeadline;
+  }
+
+  /** Whether the backend has responded to any request of this lock manager since the waiter's deadline. */
+  get hasBackendResponded(): boolean {
+    return this.runtime.responseCount !== this.responseCountAtDeadline;
+  }
+
+  /** How many claims and waiters were ahead when this waiter was queued, or undefined if it has not been queued. */
+  get ahead(): number | undefined {
+    return this.initialAhead;
+  }
+
+  /** Only `LocalClaim.assignTo` calls this, which keeps both sides of the link in sync. */
+  setClaim(claim: LocalClaim | undefined): void {
+    this.assignedClaim = claim;
+  }
+
+  markPastDeadline(): void {
+    this.pastDeadline = true;
+    this.responseCountAtDeadline = this.runtime.responseCount;
+  }
+
+  markQueued(ahead: number): void {
+    this.initialAhead = ahead;
+  }
 }

@@ -1,139 +1,150 @@
-import { LockLostError, type LossReason, whyLeaseEnded } from '../errors/lock-lost.error.js';
-import type { KeyCaller, KeyClaim } from './local-claim.js';
-import { claimNameOf } from './lock-backend.interface.js';
+import { describeLeaseExpiry, LockLostError, type LossReason } from '../errors/lock-lost.error.js';
+import type { LocalClaim, LocalLock, LocalWaiter } from './local-claim.js';
+import { getClaimName } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';
 import { SharingSet } from './sharing-set.js';
-import { KeyLock } from './single-lock-handle.js';
+import { type LockReleaser, SingleLockHandle } from './single-lock-handle.js';
 
-/** How many losses a process remembers for its report. */
-const MAX_LOSSES = 1_000;
-/** Losses that a pause of the process or of the backend causes. Code that runs under the lock may not have noticed. */
-const OVERRUNS: readonly LossReason[] = ['lease-expired', 'not-found'];
+/** Nobody intended these losses. After them, the next caller of this process still waits for the running body. */
+const ACCIDENTAL_LOSSES: readonly LossReason[] = ['lease-expired', 'not-found'];
+
+/** The members of the local queue that the holders use. */
+export interface WaiterSource {
+  /** Removes and returns the next waiter if the claim can be handed off to it. */
+  dequeueForHandOff(claim: LocalClaim): LocalWaiter | undefined;
+  /** Lets waiters proceed after a lock was released. */
+  dispatch(): void;
+}
 
 /**
- * The granted claims of this process on one key, and the locks of their callers.
+ * The granted claims of this process on one key, and the locks that use them.
  *
- * An exclusive claim has one caller at a time. Callers that share the key hold one claim together. A caller with a limit
- * has a claim of its own, because the backend has to count it.
+ * An exclusive claim has one lock at a time. A shared claim has any number of locks. With `mode: { limit }`, each lock
+ * has its own claim, because the backend has to count the holders.
  */
-export class KeyHolders {
-  /** A claim stays here until its last lock is given back, even if it was lost before. */
-  readonly claims = new SharingSet<KeyClaim>();
+export class LocalHolders implements LockReleaser<LocalClaim> {
+  /** A claim stays in this set until its last lock is removed, even if it has been lost. Only this class changes it. */
+  readonly claims = new SharingSet<LocalClaim>();
 
   constructor(
     private readonly runtime: Runtime,
     private readonly key: string,
-    private readonly waiters: { takeNextFor(claim: KeyClaim): KeyCaller | undefined; serve(): void },
+    private readonly waiters: WaiterSource,
   ) {}
 
-  /**
-   * Returns whether this caller has to wait for a body of this process that has lost its lock. Then the backend need not be
-   * asked.
-   */
-  isOverrun({ maxHolders }: KeyCaller): boolean {
-    return !this.claims.admits(maxHolders) && [...this.claims].some(({ state }) => state !== 'held');
+  /** Returns whether the waiter has to wait for a body in this process that has lost its lock but is still running. */
+  isBlockedByLostLock({ maxHolders }: LocalWaiter): boolean {
+    return !this.claims.canAdmit(maxHolders) && [...this.claims].some(({ isHeld }) => !isHeld);
   }
 
-  give(claim: KeyClaim, caller: KeyCaller, now: number = this.runtime.clock.now()): void {
+  /** Adds a claim that the backend has just granted, and grants its first lock. */
+  addClaim(claim: LocalClaim, waiter: LocalWaiter): void {
+    this.claims.add(claim);
+    this.grant(claim, waiter, claim.grantedAt);
+  }
+
+  /** Creates a lock on a held claim, and resolves the waiter with it. */
+  grant(claim: LocalClaim, waiter: LocalWaiter, now: number = this.runtime.clock.now()): void {
     const { events } = this.runtime;
-    const { joinedAt, request } = caller;
-    const waitedMs = now - joinedAt;
-    const lock = new KeyLock(this.runtime, this, claim, claim.handOffs, request, waitedMs, now);
+    const waitedMs = now - waiter.startedAt;
+    const lock = new SingleLockHandle(this.runtime, this, claim, claim.tokenOffset, waiter.request, waitedMs, now);
     claim.locks.add(lock);
-    const type = claim.handOffs > claim.ordinal ? 'handed-off' : 'acquired';
-    if (events.observed) events.emit({ type, waitedMs, ...this.subjectOf(lock) });
-    caller.resolve(lock);
+    const type = claim.handOffCount > 0 ? 'handed-off' : 'acquired';
+    if (events.hasListeners) events.emit({ type, waitedMs, ...this.getEventFields(lock) });
+    waiter.resolve(lock);
   }
 
-  /** Takes the key from all callers. A claim in its `minHoldMs` stays until that is over, even if its body still runs. */
-  takeAll(): void {
+  /** Revokes all locks for a shutdown. A key stays locked in the backend until its `minHoldMs` is over. */
+  revokeAll(): void {
     const now = this.runtime.clock.now();
     for (const claim of [...this.claims]) {
-      let keptUntil = now;
-      for (const { minHoldUntil } of claim.locks) keptUntil = Math.max(keptUntil, minHoldUntil);
-      claim.lose('closed', keptUntil - now);
+      let keepLockedUntil = now;
+      for (const { minHoldUntil } of claim.locks) keepLockedUntil = Math.max(keepLockedUntil, minHoldUntil);
+      claim.markLost('closed', keepLockedUntil - now);
     }
   }
 
-  lost(claim: KeyClaim, reason: LossReason): void {
+  /** Marks the locks of a lost claim as lost. */
+  handleLostClaim(claim: LocalClaim, reason: LossReason): void {
     for (const lock of [...claim.locks]) {
-      const runsOn = lock.request.hasBody && !lock.isOver && OVERRUNS.includes(reason);
-      if (!runsOn) claim.locks.delete(lock);
-      this.runtime.timers.cancel(lock.minHoldEnd);
-      // After the end of its body, a loss means that others may get the key before `minHoldMs` is over.
-      if (lock.minHoldEnd === undefined || reason !== 'closed') this.lose(lock, reason);
+      const keepsBlocking = lock.request.hasBody && !lock.hasEnded && ACCIDENTAL_LOSSES.includes(reason);
+      if (!keepsBlocking) claim.locks.delete(lock);
+      lock.cancelDeferredRelease();
+      // A lock that only waits for the end of `minHoldMs` is lost too, because others can now get the key early. That
+      // does not apply to a shutdown, which keeps the key locked in the backend.
+      if (!lock.isReleaseDeferred || reason !== 'closed') this.markLockLost(lock, reason);
     }
-    if (claim.locks.size === 0) this.remove(claim);
+    if (claim.locks.size === 0) this.removeClaim(claim);
   }
 
-  take(lock: KeyLock, reason: LossReason): void {
-    const { locks } = lock.claim as KeyClaim;
-    if (lock.loss !== undefined) this.vacate(lock);
-    else if (locks.size === 1) lock.claim.lose(reason);
+  revoke(lock: LocalLock, reason: LossReason): void {
+    const { claim } = lock;
+    if (lock.loss !== undefined) this.removeLock(lock);
+    else if (claim.locks.size === 1) claim.markLost(reason);
     else {
-      locks.delete(lock);
-      this.lose(lock, reason);
+      claim.locks.delete(lock);
+      this.markLockLost(lock, reason);
     }
   }
 
-  release(lock: KeyLock): void {
+  release(lock: LocalLock): void {
     const { loss, minHoldUntil } = lock;
-    const { clock, events, timers } = this.runtime;
-    if (loss === undefined && events.observed) {
-      events.emit({ type: 'released', heldMs: clock.now() - lock.acquiredAt, ...this.subjectOf(lock) });
+    const { clock, events } = this.runtime;
+    if (loss === undefined && events.hasListeners) {
+      events.emit({ type: 'released', heldMs: clock.now() - lock.acquiredAt, ...this.getEventFields(lock) });
     }
     if (loss === undefined && minHoldUntil > 0 && clock.now() < minHoldUntil) {
-      lock.minHoldEnd = timers.set(minHoldUntil, false, () => this.vacate(lock));
-      lock.givenBack(true);
-    } else this.vacate(lock);
+      lock.deferRelease(() => this.removeLock(lock));
+      lock.resolveRelease(true);
+    } else this.removeLock(lock);
   }
 
-  /** Takes a lock from its claim. After the last one, the claim is handed over or withdrawn, unless it was lost before. */
-  private vacate(lock: KeyLock): void {
-    const claim = lock.claim as KeyClaim;
+  /** Removes a lock from its claim. After the last lock, the claim is handed off to the next waiter, or released. */
+  private removeLock(lock: LocalLock): void {
+    const { claim } = lock;
     claim.locks.delete(lock);
     if (claim.locks.size > 0) {
-      // Other callers still hold it. If the clocks disagree, it is not known whether this one held it until now.
-      lock.givenBack(lock.loss === undefined && claim.lease.leftMs > 0);
+      // Other locks keep the claim, so no request is sent. The lease tells whether this lock was still held.
+      lock.resolveRelease(lock.loss === undefined && claim.lease.checkRemainingMs() > 0);
       return;
     }
-    const next = this.waiters.takeNextFor(claim);
+    const next = this.waiters.dequeueForHandOff(claim);
     if (next === undefined) {
-      // The claim leaves the queue of the backend before the next one of this process joins it.
-      this.remove(claim);
-      claim.leave((wasHeld) => {
-        // A lock in its `minHoldMs` was given back before.
-        if (wasHeld === false && lock.minHoldEnd === undefined) this.lose(lock, 'not-found');
-        lock.givenBack(wasHeld === true);
+      // Release the claim before the dispatch below, so that the backend gets the withdrawal before the next attempt.
+      this.removeClaim(claim);
+      claim.release((wasHeld) => {
+        // The caller of a deferred release has already been told that the release succeeded.
+        if (wasHeld === false && !lock.isReleaseDeferred) this.markLockLost(lock, 'not-found');
+        lock.resolveRelease(wasHeld === true);
       });
     } else {
-      claim.handOffs += 1;
-      this.give(claim, next);
-      lock.givenBack(true);
+      claim.recordHandOff();
+      this.grant(claim, next);
+      lock.resolveRelease(true);
     }
-    this.waiters.serve();
+    this.waiters.dispatch();
   }
 
-  private lose(lock: KeyLock, reason: LossReason): void {
-    const { clock, events, losses, timers } = this.runtime;
+  /** Marks a lock as lost, records the loss for diagnostics, and emits the event `lost`. */
+  private markLockLost(lock: LocalLock, reason: LossReason): void {
+    const { key, runtime } = this;
+    const { clock, events } = runtime;
     if (lock.loss !== undefined) return;
     const now = clock.now();
-    const { lateMs } = timers;
-    const { unconfirmedMs } = lock.claim.lease;
-    const problem = reason === 'lease-expired' ? whyLeaseEnded({ lateMs, unconfirmedMs }) : undefined;
-    lock.lose(new LockLostError(this.key, reason, problem));
-    losses.push({ key: this.key, operation: lock.request.operation, reason, lateMs, unconfirmedMs, at: now });
-    if (losses.length > MAX_LOSSES) losses.shift();
+    const details = { lateMs: runtime.timers.lateMs, unconfirmedMs: lock.claim.lease.unconfirmedMs };
+    const description = reason === 'lease-expired' ? describeLeaseExpiry(details) : undefined;
+    lock.markLost(new LockLostError(key, reason, description));
+    runtime.recordLoss({ key, operation: lock.request.operation, reason, at: now, ...details });
     const heldMs = now - lock.acquiredAt;
-    if (events.observed) events.emit({ type: 'lost', heldMs, reason, lateMs, unconfirmedMs, ...this.subjectOf(lock) });
+    if (events.hasListeners) events.emit({ type: 'lost', heldMs, reason, ...details, ...this.getEventFields(lock) });
   }
 
-  private remove(claim: KeyClaim): void {
+  private removeClaim(claim: LocalClaim): void {
     this.claims.delete(claim);
-    if (claim.handOffsEnd !== undefined) this.runtime.timers.cancel(claim.handOffsEnd);
+    claim.cancelHandOffWindowTimer();
   }
 
-  private subjectOf({ claim, request, fencingToken }: KeyLock) {
-    return { key: this.key, claim: claimNameOf(claim.terms.id), operation: request.operation, fencingToken };
+  private getEventFields({ claim, request, fencingToken }: LocalLock) {
+    return { key: this.key, claim: getClaimName(claim.spec.id), operation: request.operation, fencingToken };
   }
 }

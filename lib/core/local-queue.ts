@@ -1,406 +1,438 @@
-import type { CallChain } from './lock-context.js';
-import type { Timer } from './utils/timer-heap.js';
-import { asLockError } from '../errors/lock-backend.error.js';
-import { isForced } from '../errors/lock-lost.error.js';
-import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { isLockError, type LockError } from '../errors/lock.error.js';
-import { KeyCaller, KeyClaim } from './local-claim.js';
-import { KeyHolders } from './local-holders.js';
-import type { KeyLock } from './single-lock-handle.js';
-import type { Defaults, LockRequest } from './options.js';
-import { NoAnswerError } from './backend-call.js';
-import type { Runtime } from './runtime.js';
+import { toLockError } from '../errors/lock-backend.error.js';
+import { isForcedRelease, type LossReason } from '../errors/lock-lost.error.js';
+import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
+import { BackendTimeoutError } from './backend-call.js';
+import type { ClaimListener } from './claim.js';
+import { LocalClaim, LocalWaiter } from './local-claim.js';
+import { LocalHolders, type WaiterSource } from './local-holders.js';
+import type { WaitingStatus } from './lock-backend.interface.js';
+import type { LockContext } from './lock-context.js';
+import type { LockHandle } from './lock-handle.js';
 import { countHolders } from './lock-mode.js';
+import type { LockRequest, ResolvedManagerOptions } from './options.js';
+import type { Runtime } from './runtime.js';
 import { SharingSet } from './sharing-set.js';
+import type { Timer } from './utils/timer-heap.js';
 
-/** How long a granted claim goes to further callers of its process, in milliseconds, because other processes may wait. */
-const OWN_CALLERS_MS = 50;
-/** How long this process asks for no further claim after a grant that contradicts one of its claims, in milliseconds. */
-const CONTRADICTED_MS = 100;
+/** For this time after its grant, a claim may pass to other callers of this process. Then other processes go first. */
+const HAND_OFF_WINDOW_MS = 50;
+/** The delay before the next claim after a conflicting grant. It prevents a busy loop if the conflicts continue. */
+const CONFLICT_BACKOFF_MS = 100;
 
 /**
- * The callers of this process that want one key. `asking` are those whose claims ask the backend. The others wait in
- * memory, in order of arrival.
+ * The callers of this process that wait for one key. A waiter is either `acquiring`, which means that it has a claim in
+ * the backend, or it is `queued` in memory, in order of arrival.
  *
- * So most callers need no request of their own:
- * - Callers that share the key join the claim of the first of them.
- * - An exclusive claim is handed to the next caller without a request, up to `maxLocalHandOffs` times.
- * - Both for a short time after the grant. Then the next caller joins the back of the queue of the backend, so that other
- *   processes get their turn.
- * - Callers with a limit need a claim each. As many are sent together as can expect to be granted.
+ * Most callers need no request of their own:
+ * - Shared callers join the claim of the first shared caller.
+ * - An exclusive claim is handed off to the next caller, up to `maxLocalHandOffs` times.
+ * - Both happen only within the hand-off window. After it, the next caller gets a new claim at the end of the backend's
+ *   queue, so that other processes do not starve.
  *
- * With `maxLocalHandOffs: 0` every caller has a claim, and the queue of the backend orders all callers of all processes.
+ * Callers with `mode: { limit }` need one claim each, because the backend counts them. With `maxLocalHandOffs: 0`,
+ * every caller has its own claim, and the backend orders the callers of all processes.
  */
-export class KeyQueue {
-  readonly holders: KeyHolders;
-  private readonly asking = new SharingSet<KeyCaller>();
-  private readonly waiting = new SharingSet<KeyCaller>();
-  /** How many claims of this process are not gone. */
-  private claims = 0;
-  /** The claim that was granted last. Callers join no older one, because a crowd may hold thousands. */
-  private latest: KeyClaim | undefined = undefined;
-  private isServing = false;
-  /** Rings when `CONTRADICTED_MS` is over. */
-  private contradicted: Timer | undefined = undefined;
+export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
+  readonly holders: LocalHolders;
+  private readonly acquiring = new SharingSet<LocalWaiter>();
+  private readonly queued = new SharingSet<LocalWaiter>();
+  /** The number of this queue's claims that are not closed yet. */
+  private openClaims = 0;
+  /** Shared callers join only this claim, because a search through thousands of granted claims would be slow. */
+  private lastGrantedClaim: LocalClaim | undefined = undefined;
+  private isDispatching = false;
+  private conflictBackoffTimer: Timer | undefined = undefined;
 
+  /** @param queues The queues of the lock manager. The new queue adds itself, and removes itself when it is empty. */
   constructor(
     private readonly runtime: Runtime,
-    private readonly defaults: Defaults,
+    private readonly options: ResolvedManagerOptions,
     readonly key: string,
-    private readonly queues: Map<string, KeyQueue>,
+    private readonly queues: Map<string, LocalQueue>,
   ) {
     queues.set(key, this);
-    this.holders = new KeyHolders(runtime, key, this);
+    this.holders = new LocalHolders(runtime, key, this);
   }
 
-  /** Returns how many callers wait in memory behind a claim: behind the first that waits, or behind the first holder. */
-  callersBehind(id: string): number {
-    const last = this.asking.first?.claim ?? this.holders.claims.first;
-    return last?.terms.id === id ? this.waiting.size : 0;
-  }
-
+  /** The number of waiters. */
   get size(): number {
-    return this.asking.size + this.waiting.size;
+    return this.acquiring.size + this.queued.size;
   }
 
-  /** The callers that wait for the key, in order of arrival. */
-  callers(): readonly KeyCaller[] {
-    return [...this.asking, ...this.waiting];
+  /** Returns the waiters in order of arrival. */
+  getWaiters(): readonly LocalWaiter[] {
+    return [...this.acquiring, ...this.queued];
   }
 
-  /** Acquires the key for a caller. `callChain`: what its code holds already. */
-  join(
+  /**
+   * Returns how many waiters are queued in memory behind the claim with this id. They all count as behind the first
+   * pending claim or, if there is none, behind the first holder.
+   */
+  countWaitersBehind(claimId: string): number {
+    const claim = this.acquiring.first?.claim ?? this.holders.claims.first;
+    return claim?.spec.id === claimId ? this.queued.size : 0;
+  }
+
+  /** Acquires the key for a caller, and then calls `resolve` or `reject`. `context` has the locks that it holds. */
+  acquire(
     request: LockRequest,
-    callChain: CallChain | undefined,
-    resolve: (lock: KeyLock) => void,
+    context: LockContext | undefined,
+    resolve: (lock: LockHandle) => void,
     reject: (reason: unknown) => void,
   ): void {
-    const caller = new KeyCaller(this.runtime, request, resolve, reject);
-    caller.callChain = callChain;
-    this.admit(caller);
-    const { claim } = caller;
-    // Most callers have the lock before their `waitMs` can be over: when the first attempt is answered.
-    const isAnsweredFirst = request.signal === undefined && claim !== undefined && request.waitMs > claim.timeoutMs;
-    if (!isAnsweredFirst || this.runtime.turns !== undefined) this.limitWait(caller);
+    const waiter = new LocalWaiter(this.runtime, request, context, resolve, reject);
+    this.addWaiter(waiter);
+    // Fast path: the waiter needs no timer yet if its first attempt completes or times out before `waitMs` is over. If
+    // that attempt does not get the lock, the handler of the claim's event starts the timer.
+    const { claim } = waiter;
+    const endsBeforeDeadline = request.signal === undefined && claim !== undefined && request.waitMs > claim.timeoutMs;
+    if (!endsBeforeDeadline || this.runtime.attemptSemaphore !== undefined) this.startTimeout(waiter);
   }
 
-  private limitWait(caller: KeyCaller): void {
-    caller.limitWait(
-      (reason) => this.reject(caller, reason, true),
-      (isOver) => this.timeUp(caller, isOver),
-    );
+  /** Rejects the given waiters, or all of them, each with its own error. */
+  rejectAll(createError: (waiter: LocalWaiter) => unknown, waiters = this.getWaiters()): void {
+    // Dequeue all of them first, so that no claim is reassigned to a waiter that is about to be rejected.
+    for (const waiter of waiters) this.queued.delete(waiter);
+    // Reject the last one first. Otherwise, withdrawing a claim could grant the key to the claim behind it.
+    for (const waiter of waiters.toReversed()) this.reject(waiter, createError(waiter));
   }
 
-  /** Rejects callers that have no lock yet, each with an error of its own. Default: all. */
-  rejectAll(why: (caller: KeyCaller) => unknown, callers = this.callers()): void {
-    // First all leave, so that no claim passes to a caller that is rejected next.
-    for (const caller of callers) this.waiting.delete(caller);
-    // From the back, because a claim that leaves makes room for those behind it.
-    for (const caller of callers.toReversed()) this.reject(caller, why(caller));
+  /** Makes every claim send a request now. A shutdown uses this to find out whether the backend still responds. */
+  probeBackend(): void {
+    for (const { claim } of [...this.acquiring]) claim?.retryNow();
+    for (const { lease } of this.holders.claims) lease.renewNow();
   }
 
-  /** Lets all claims ask the backend now. If it answers none of them, it is silent. */
-  askAgain(): void {
-    for (const { claim } of [...this.asking]) claim?.hurry();
-    for (const { lease } of this.holders.claims) lease.confirm();
-  }
-
-  private admit(caller: KeyCaller): void {
-    const { asking, defaults, holders, waiting } = this;
-    const ahead = holders.claims.size + asking.size + waiting.size;
-    if (ahead === 0) {
-      this.ask(caller);
-      return;
-    }
-    const claim = waiting.size === 0 ? this.joinable(caller) : undefined;
-    if (claim !== undefined) holders.give(claim, caller);
-    else if (caller.isLate) {
-      // The claims of this process may exclude the caller. Then the backend need not be asked.
-      if (holders.claims.admits(caller.maxHolders)) this.ask(caller);
-      else this.reject(caller, this.unavailable(caller, { ahead }));
-    } else if (asking.size + waiting.size >= defaults.maxWaiters) {
-      const advice = `maxWaiters (${defaults.maxWaiters}) callers of this process already wait for it. Retry later.`;
-      this.reject(caller, this.unavailable(caller, { ahead, advice }));
+  onGranted(claim: LocalClaim): void {
+    const { waiter } = claim;
+    if (waiter === undefined) return;
+    this.unassign(claim, waiter);
+    if (this.holders.claims.canAdmit(claim.maxHolders)) {
+      this.lastGrantedClaim = claim;
+      this.holders.addClaim(claim, waiter);
     } else {
-      waiting.add(caller);
-      this.serve();
-      if (!caller.isSettled && caller.claim === undefined) this.announce(caller, ahead);
+      this.handleConflictingGrant(claim, waiter);
+    }
+    if (this.queued.size > 0) this.dispatch();
+    this.startTimeout(waiter);
+  }
+
+  onRefused(claim: LocalClaim, { ahead }: WaitingStatus): void {
+    const { waiter } = claim;
+    if (waiter === undefined) return;
+    const keepsWaiting = claim.isPending && !waiter.isPastDeadline;
+    if (keepsWaiting) this.emitQueued(waiter, ahead);
+    // The key is taken, so also reject the queued waiters whose deadline has passed. There is one exception: if this
+    // claim stops waiting, a non-exclusive waiter with another mode gets its own attempt, because the holders may
+    // admit it.
+    const isAlsoRefused = ({ isPastDeadline, maxHolders }: LocalWaiter): boolean =>
+      isPastDeadline && (keepsWaiting || maxHolders === 1 || maxHolders === waiter.maxHolders);
+    const others = [...this.queued].filter(isAlsoRefused);
+    this.rejectAll((each) => this.createNotAcquiredError(each), keepsWaiting ? others : [waiter, ...others]);
+    this.startTimeout(waiter);
+  }
+
+  onFailed(claim: LocalClaim, error: unknown): void {
+    const { waiter, position } = claim;
+    if (waiter === undefined) return;
+    if (claim.isPending) {
+      if (position !== undefined) this.emitQueued(waiter, position.ahead);
+      this.startTimeout(waiter);
+    } else if (isForcedRelease(error)) {
+      this.reject(waiter, this.createNotAcquiredError(waiter, { reason: 'forced' }));
+    } else {
+      // The queued waiters that relied on this claim fail with it. A final attempt was only for its own waiter.
+      const othersRelyOnIt = !claim.isFinalAttempt && this.options.maxLocalHandOffs > 0;
+      const others = [...this.queued].filter(
+        ({ request }) => othersRelyOnIt && hasSameModeAndLease(request, waiter.request),
+      );
+      this.rejectAll(() => this.createBackendError(error), [waiter, ...others]);
     }
   }
 
-  private ask(caller: KeyCaller): void {
-    const { key, runtime } = this;
-    const { leaseMs, maxHolders, owner, operation } = caller.request;
-    const terms = { id: runtime.random.id(), key, leaseMs, maxHolders, operation, owner };
-    let claim: KeyClaim;
+  onLost(claim: LocalClaim, reason: LossReason): void {
+    this.holders.handleLostClaim(claim, reason);
+  }
+
+  afterLoss(): void {
+    this.dispatch();
+  }
+
+  onClosed(): void {
+    this.openClaims -= 1;
+    this.runtime.pendingWork.done();
+    this.dispatch();
+  }
+
+  /**
+   * Gives locks or claims to as many queued waiters as possible, and removes this queue if it is empty. A nested call
+   * returns at once and leaves the work to the running loop, because a synchronous backend would otherwise cause one
+   * level of recursion for each waiter.
+   */
+  dispatch(): void {
+    if (this.isDispatching) return;
+    this.isDispatching = true;
     try {
-      claim = new KeyClaim(runtime, terms, caller.isLate, this);
-    } catch (error) {
-      this.reject(caller, this.backendError(error));
-      return;
-    }
-    this.claims += 1;
-    runtime.unfinished.begin();
-    this.assign(claim, caller);
-    claim.ask();
-  }
-
-  private assign(claim: KeyClaim, caller: KeyCaller): void {
-    claim.caller = caller;
-    caller.claim = claim;
-    this.asking.add(caller);
-  }
-
-  private unassign(claim: KeyClaim, caller: KeyCaller): void {
-    claim.caller = undefined;
-    caller.claim = undefined;
-    this.asking.delete(caller);
-  }
-
-  /**
-   * `waitMs` of a caller is over. Its claim asks once more, and that attempt withdraws it if it is not granted, unless
-   * another caller of this process can use its place. A caller without a claim waits until the claim before it has asked
-   * once more. `isOver`: the answer has not come in time.
-   */
-  private timeUp(caller: KeyCaller, isOver: boolean): void {
-    const { claim, isLate } = caller;
-    // A caller behind a holder of this process waits for no answer.
-    const deciding = claim ?? (this.holders.claims.size === 0 ? this.asking.first?.claim : undefined);
-    if (!isLate) {
-      caller.isLate = true;
-      caller.answersBefore = this.runtime.answers;
-      claim?.hurry(this.heirOf(caller) === undefined);
-    } else if (claim === undefined && deciding?.failure === undefined) {
-      // Not at once, so that one answer decides for all whose time was up within a moment.
-      deciding?.hurry();
-    }
-    if (isOver || deciding === undefined) this.reject(caller, this.rejectionReason(caller, deciding, isOver));
-  }
-
-  /**
-   * Returns why a caller does not get the key now: other callers hold it, or there is trouble with the backend. The two
-   * are never confused, because only the first one says that the lock works. A backend that answers others is not in
-   * trouble.
-   */
-  private rejectionReason(caller: KeyCaller, deciding: KeyClaim | undefined, isOver: boolean): LockError {
-    if (deciding?.failure !== undefined) return this.backendError(deciding.failure);
-    const { backend, answers } = this.runtime;
-    const isSilent = isOver && deciding?.isAttempting === true && answers === caller.answersBefore;
-    const wasAnswered = deciding === undefined || deciding.position !== undefined;
-    if (wasAnswered && !isSilent) return this.unavailable(caller);
-    return this.backendError(new NoAnswerError(backend.name, caller.waitedMs));
-  }
-
-  private backendError(error: unknown): LockError {
-    return asLockError(error, { key: this.key, backend: this.runtime.backend.name });
-  }
-
-  private unavailable(
-    caller: KeyCaller,
-    facts: { ahead?: number; reason?: 'forced'; advice?: string } = {},
-  ): LockError {
-    const ahead = caller.claim?.position?.ahead ?? caller.ahead ?? this.holders.claims.size;
-    return new LockNotAcquiredError(this.key, { waitedMs: caller.waitedMs, ahead, ...facts });
-  }
-
-  private reject(caller: KeyCaller, reason: unknown, isAborted = false): void {
-    const { events } = this.runtime;
-    const { request, waitedMs } = caller;
-    this.waiting.delete(caller);
-    this.passOn(caller);
-    caller.reject(reason);
-    if (events.observed) {
-      const subject = { key: this.key, operation: request.operation, waitedMs };
-      if (!isAborted && isLockError(reason)) events.emit({ type: 'acquire-failed', error: reason, ...subject });
-      else events.emit({ type: 'aborted', ...subject });
-    }
-    this.serve();
-  }
-
-  /** Gives the claim of a caller that no longer waits to the next caller that can use its place, or withdraws it. */
-  private passOn(caller: KeyCaller): void {
-    const { claim } = caller;
-    if (claim === undefined) return;
-    this.unassign(claim, caller);
-    const heir = claim.isWanted && !claim.isLast ? this.heirOf(caller) : undefined;
-    if (heir === undefined) claim.leave();
-    else {
-      this.waiting.delete(heir);
-      this.assign(claim, heir);
-    }
-  }
-
-  private heirOf({ request }: KeyCaller): KeyCaller | undefined {
-    const next = this.waiting.first;
-    return next !== undefined && !next.isLate && haveSameTerms(next.request, request) ? next : undefined;
-  }
-
-  private announce(caller: KeyCaller, ahead: number): void {
-    const { events } = this.runtime;
-    if (caller.ahead !== undefined) return;
-    caller.ahead = ahead;
-    if (events.observed) events.emit({ type: 'queued', key: this.key, operation: caller.request.operation, ahead });
-  }
-
-  gone(): void {
-    this.claims -= 1;
-    this.runtime.unfinished.end();
-    this.serve();
-  }
-
-  /** A claim was granted, refused or lost, or an attempt of it failed. */
-  changed(claim: KeyClaim): void {
-    const { caller } = claim;
-    if (claim.loss !== undefined) this.holders.lost(claim, claim.loss);
-    else if (caller === undefined) return;
-    else if (claim.state === 'held') this.granted(claim, caller);
-    else this.notGranted(claim, caller);
-    if (caller?.isSettled === false) this.limitWait(caller);
-  }
-
-  private granted(claim: KeyClaim, caller: KeyCaller): void {
-    const { claims } = this.holders;
-    this.unassign(claim, caller);
-    if (claims.admits(claim.maxHolders)) {
-      claim.handOffs = claim.ordinal;
-      claims.add(claim);
-      this.latest = claim;
-      this.holders.give(claim, caller, claim.grantedAt);
-    } else {
-      // The caller would start beside a body that has lost its lock. It asks again once that body has ended. If the backend
-      // cannot have all held claims beside this one, their renewals tell which it has lost.
-      const held = [...claims].filter(({ state }) => state === 'held');
-      if (countHolders([...held, claim]) <= held.length) for (const { lease } of held) lease.doubt();
-      // A backend that goes on to contradict itself must not keep the event loop busy.
-      const { clock, timers } = this.runtime;
-      timers.cancel(this.contradicted);
-      this.contradicted = timers.set(clock.now() + CONTRADICTED_MS, true, () => this.serve());
-      if (!caller.isLate) {
-        this.waiting.add(caller);
-        this.announce(caller, claims.size);
-      }
-      claim.leave();
-      if (caller.isLate) this.reject(caller, this.unavailable(caller));
-    }
-    if (this.waiting.size > 0) this.serve();
-  }
-
-  private notGranted({ failure, isLast, isWanted, position }: KeyClaim, caller: KeyCaller): void {
-    if (failure === undefined) {
-      const goesOn = isWanted && !caller.isLate;
-      if (goesOn && position !== undefined) this.announce(caller, position.ahead);
-      // Other callers hold the key. That decides also for those who waited in memory for this answer, unless the claim leaves
-      // and their mode is another one, which may share the key with the holders.
-      const isRefused = ({ isLate, maxHolders }: KeyCaller): boolean =>
-        isLate && (goesOn || maxHolders === 1 || maxHolders === caller.maxHolders);
-      const others = [...this.waiting].filter(isRefused);
-      this.rejectAll((each) => this.unavailable(each), goesOn ? others : [caller, ...others]);
-    } else if (isWanted) {
-      if (position !== undefined) this.announce(caller, position.ahead);
-    } else if (isForced(failure)) {
-      this.reject(caller, this.unavailable(caller, { reason: 'forced' }));
-    } else {
-      // The error of a last attempt is for its own caller alone.
-      const isShared = !isLast && this.defaults.maxLocalHandOffs > 0;
-      const others = [...this.waiting].filter(({ request }) => isShared && haveSameTerms(request, caller.request));
-      this.rejectAll(() => this.backendError(failure), [caller, ...others]);
-    }
-  }
-
-  /**
-   * Serves the callers that wait in memory, as far as possible now. It is a loop and no recursion, because a backend in
-   * memory answers at once, and each answer serves the next caller of a crowd.
-   */
-  serve(): void {
-    if (this.isServing) return;
-    this.isServing = true;
-    try {
-      while (this.waiting.size > 0 && this.serveNext());
+      while (this.queued.size > 0 && this.dispatchNext());
     } finally {
-      this.isServing = false;
+      this.isDispatching = false;
     }
-    const isEmpty = this.claims + this.waiting.size + this.holders.claims.size === 0;
+    const isEmpty = this.openClaims + this.queued.size + this.holders.claims.size === 0;
     if (!isEmpty) return;
-    if (this.contradicted !== undefined) this.runtime.timers.cancel(this.contradicted);
+    if (this.conflictBackoffTimer !== undefined) this.runtime.timers.cancel(this.conflictBackoffTimer);
     if (this.queues.get(this.key) === this) this.queues.delete(this.key);
   }
 
-  /** Returns whether the caller behind the next one may be served as well. */
-  private serveNext(): boolean {
-    const { asking, defaults, holders, waiting } = this;
-    const next = waiting.first;
-    if (next === undefined || holders.isOverrun(next)) return false;
-    const claim = this.joinable(next);
-    if (claim !== undefined) {
-      waiting.delete(next);
-      holders.give(claim, next);
-      return true;
+  dequeueForHandOff(claim: LocalClaim): LocalWaiter | undefined {
+    const next = this.queued.size === 0 ? undefined : this.queued.first;
+    if (next === undefined || this.hasQueuedClaim || !this.canHandOff(claim, next) || !claim.lease.isHealthy) {
+      return undefined;
     }
-    if (holders.claims.size > 0 && this.contradicted?.ring !== undefined) return false;
-    // The answer to another claim decides for a caller whose time is up.
-    if (next.isLate && asking.size > 0) return false;
-    if (defaults.maxLocalHandOffs > 0 && !this.mayAsk(next)) return false;
-    waiting.delete(next);
-    this.ask(next);
-    return true;
+    this.queued.delete(next);
+    return next;
   }
 
-  /** Returns whether the next caller needs a claim of its own now. */
-  private mayAsk(next: KeyCaller): boolean {
-    const { asking, holders } = this;
-    const { claims } = holders;
-    const { maxHolders } = next;
-    const isAdmitted = claims.admits(maxHolders, asking.size) && asking.admits(maxHolders, claims.size);
-    if (this.willBeGranted) {
-      // One claim is enough for all. Once the first is granted, callers with a limit send as many as fit.
-      return isAdmitted && claims.size > 0 && maxHolders !== Infinity && asking.first?.claim?.position === undefined;
-    }
-    const holder = claims.first;
-    if (isAdmitted || holder === undefined || !this.canHandOver(holder, next)) return true;
-    holder.handOffsEnd ??= this.runtime.timers.set(holder.grantedAt + OWN_CALLERS_MS, false, () => this.serve());
+  /** Whether a waiter has a claim that stays in the backend's queue until it is granted. */
+  private get hasQueuedClaim(): boolean {
+    for (const { claim } of this.acquiring) if (claim?.isFinalAttempt === false) return true;
     return false;
   }
 
-  /** Returns the shared claim of this process that the caller may join, unless others came before it. */
-  private joinable({ request }: KeyCaller): KeyClaim | undefined {
-    if (request.maxHolders !== Infinity || this.defaults.maxLocalHandOffs === 0 || this.willBeGranted) return undefined;
-    const claim = this.latest;
-    const fits = claim?.maxHolders === Infinity && request.leaseMs <= claim.terms.leaseMs;
-    return fits && this.isForOwnCallers(claim) && claim.lease.isSound ? claim : undefined;
+  private addWaiter(waiter: LocalWaiter): void {
+    const { acquiring, holders, options, queued } = this;
+    const ahead = holders.claims.size + acquiring.size + queued.size;
+    if (ahead === 0) {
+      this.createClaim(waiter);
+      return;
+    }
+    const sharedClaim = queued.size === 0 ? this.findSharedClaim(waiter) : undefined;
+    if (sharedClaim !== undefined) holders.grant(sharedClaim, waiter);
+    else if (waiter.isPastDeadline) {
+      // This caller tries only once. If the holders in this process already exclude it, no request is needed.
+      if (holders.claims.canAdmit(waiter.maxHolders)) this.createClaim(waiter);
+      else this.reject(waiter, this.createNotAcquiredError(waiter, { ahead }));
+    } else if (acquiring.size + queued.size >= options.maxWaiters) {
+      const advice = `maxWaiters (${options.maxWaiters}) callers of this process already wait for it. Retry later.`;
+      this.reject(waiter, this.createNotAcquiredError(waiter, { ahead, advice }));
+    } else {
+      queued.add(waiter);
+      this.dispatch();
+      if (!waiter.isSettled && waiter.claim === undefined) this.emitQueued(waiter, ahead);
+    }
+  }
+
+  /** Creates a claim for a waiter, and sends its first attempt. */
+  private createClaim(waiter: LocalWaiter): void {
+    const { key, runtime } = this;
+    const { leaseMs, maxHolders, owner, operation } = waiter.request;
+    const spec = { id: runtime.random.id(), key, leaseMs, maxHolders, operation, owner };
+    let claim: LocalClaim;
+    try {
+      claim = new LocalClaim(runtime, spec, waiter.isPastDeadline, this);
+    } catch (error) {
+      this.reject(waiter, this.createBackendError(error));
+      return;
+    }
+    this.openClaims += 1;
+    runtime.pendingWork.add();
+    this.assign(claim, waiter);
+    claim.attempt();
+  }
+
+  private assign(claim: LocalClaim, waiter: LocalWaiter): void {
+    claim.assignTo(waiter);
+    this.acquiring.add(waiter);
+  }
+
+  private unassign(claim: LocalClaim, waiter: LocalWaiter): void {
+    claim.assignTo(undefined);
+    this.acquiring.delete(waiter);
   }
 
   /**
-   * Returns whether a claim can pass from one caller to another. Only an exclusive one does. Those of a shared claim hold
-   * it together: a caller that got it from another one would have a smaller fencing token than holders that came before.
+   * Handles a grant that conflicts with a holder in this process. The backend has then lost or expired that holder's
+   * claim, but the holder's body may still be running. The new claim is released, and its waiter is queued again.
    */
-  private canHandOver(claim: KeyClaim, { request }: KeyCaller): boolean {
-    const { maxLocalHandOffs } = this.defaults;
-    if (claim.maxHolders > 1 || !haveSameTerms(claim.terms, request) || claim.handOffs >= maxLocalHandOffs)
-      return false;
-    // The callers of a process that shuts down have little time left, and the others get the key for good afterwards.
-    return this.runtime.stage === 'draining' || this.isForOwnCallers(claim);
+  private handleConflictingGrant(claim: LocalClaim, waiter: LocalWaiter): void {
+    const { claims } = this.holders;
+    const { clock, timers } = this.runtime;
+    // If the backend cannot have granted this claim beside all the held ones, renew them to find out which was lost.
+    const held = [...claims].filter(({ isHeld }) => isHeld);
+    if (countHolders([...held, claim]) <= held.length) for (const { lease } of held) lease.markSuspect();
+    timers.cancel(this.conflictBackoffTimer);
+    this.conflictBackoffTimer = timers.set(clock.now() + CONFLICT_BACKOFF_MS, true, () => this.dispatch());
+    if (!waiter.isPastDeadline) {
+      this.queued.add(waiter);
+      this.emitQueued(waiter, claims.size);
+    }
+    claim.release();
+    if (waiter.isPastDeadline) this.reject(waiter, this.createNotAcquiredError(waiter));
   }
 
-  private isForOwnCallers({ grantedAt }: KeyClaim): boolean {
-    return this.runtime.clock.now() < grantedAt + OWN_CALLERS_MS;
+  private startTimeout(waiter: LocalWaiter): void {
+    if (waiter.isSettled) return;
+    waiter.startTimeout(
+      (reason) => this.reject(waiter, reason, true),
+      (isGraceOver) => this.onDeadline(waiter, isGraceOver),
+    );
   }
 
-  private get willBeGranted(): boolean {
-    for (const { claim } of this.asking) if (claim?.isLast === false) return true;
+  /**
+   * Handles a waiter whose `waitMs` is over. One more response of the backend decides whether it gets the lock:
+   * - A waiter with a claim retries at once. That attempt is final, unless a successor can take over the claim.
+   * - A queued waiter depends on the next response to the first pending claim.
+   * - A queued waiter behind a holder in this process needs no response, and is rejected at once.
+   *
+   * @param isGraceOver Whether that response has not arrived within `backendTimeoutMs`.
+   */
+  private onDeadline(waiter: LocalWaiter, isGraceOver: boolean): void {
+    const { claim } = waiter;
+    const decidingClaim = claim ?? (this.holders.claims.size === 0 ? this.acquiring.first?.claim : undefined);
+    if (!waiter.isPastDeadline) {
+      waiter.markPastDeadline();
+      claim?.retryNow(this.findSuccessor(waiter) === undefined);
+    } else if (claim === undefined && decidingClaim?.error === undefined) {
+      // A queued waiter triggers the retry only at its second check, so that waiters with close deadlines share it.
+      decidingClaim?.retryNow();
+    }
+    if (isGraceOver || decidingClaim === undefined) {
+      this.reject(waiter, this.createDeadlineError(waiter, decidingClaim, isGraceOver));
+    }
+  }
+
+  /**
+   * Returns the error for a waiter that has run out of time. It reports contention only if the backend has said that
+   * the key is taken, and still responds. Otherwise it reports a backend failure.
+   */
+  private createDeadlineError(waiter: LocalWaiter, claim: LocalClaim | undefined, isGraceOver: boolean): LockError {
+    if (claim?.error !== undefined) return this.createBackendError(claim.error);
+    const isUnresponsive = isGraceOver && claim?.isAttempting === true && !waiter.hasBackendResponded;
+    const isKnownToBeTaken = claim === undefined || claim.position !== undefined;
+    if (isKnownToBeTaken && !isUnresponsive) return this.createNotAcquiredError(waiter);
+    return this.createBackendError(new BackendTimeoutError(this.runtime.backend.name, waiter.waitedMs));
+  }
+
+  private createBackendError(error: unknown): LockError {
+    return toLockError(error, { key: this.key, backend: this.runtime.backend.name });
+  }
+
+  private createNotAcquiredError(
+    waiter: LocalWaiter,
+    details: { ahead?: number; reason?: 'forced'; advice?: string } = {},
+  ): LockError {
+    const ahead = waiter.claim?.position?.ahead ?? waiter.ahead ?? this.holders.claims.size;
+    return new LockNotAcquiredError(this.key, { waitedMs: waiter.waitedMs, ahead, ...details });
+  }
+
+  private reject(waiter: LocalWaiter, reason: unknown, isAborted = false): void {
+    const { events } = this.runtime;
+    const { request, waitedMs } = waiter;
+    this.queued.delete(waiter);
+    this.reassignOrRelease(waiter);
+    waiter.reject(reason);
+    if (events.hasListeners) {
+      const fields = { key: this.key, operation: request.operation, waitedMs };
+      if (!isAborted && isLockError(reason)) events.emit({ type: 'acquire-failed', error: reason, ...fields });
+      else events.emit({ type: 'aborted', ...fields });
+    }
+    this.dispatch();
+  }
+
+  /** Passes the claim of a rejected waiter to a successor, which keeps its place in the backend, or releases it. */
+  private reassignOrRelease(waiter: LocalWaiter): void {
+    const { claim } = waiter;
+    if (claim === undefined) return;
+    this.unassign(claim, waiter);
+    const successor = claim.isPending && !claim.isFinalAttempt ? this.findSuccessor(waiter) : undefined;
+    if (successor === undefined) claim.release();
+    else {
+      this.queued.delete(successor);
+      this.assign(claim, successor);
+    }
+  }
+
+  /** Returns the first queued waiter if it could take over the pending claim of the given waiter. */
+  private findSuccessor({ request }: LocalWaiter): LocalWaiter | undefined {
+    const next = this.queued.first;
+    return next !== undefined && !next.isPastDeadline && hasSameModeAndLease(next.request, request) ? next : undefined;
+  }
+
+  /** Emits the event `queued`, at most once for each waiter. */
+  private emitQueued(waiter: LocalWaiter, ahead: number): void {
+    const { events } = this.runtime;
+    if (waiter.ahead !== undefined) return;
+    waiter.markQueued(ahead);
+    if (events.hasListeners) events.emit({ type: 'queued', key: this.key, operation: waiter.request.operation, ahead });
+  }
+
+  /** Gives the first queued waiter a lock or a claim. Returns false if that waiter has to stay in the queue. */
+  private dispatchNext(): boolean {
+    const { acquiring, holders, options, queued } = this;
+    const next = queued.first;
+    if (next === undefined || holders.isBlockedByLostLock(next)) return false;
+    const sharedClaim = this.findSharedClaim(next);
+    if (sharedClaim !== undefined) {
+      queued.delete(next);
+      holders.grant(sharedClaim, next);
+      return true;
+    }
+    const isBackingOff = this.conflictBackoffTimer?.callback !== undefined;
+    if (holders.claims.size > 0 && isBackingOff) return false;
+    // A waiter that is past its deadline depends on the response to a pending claim. See `onDeadline`.
+    if (next.isPastDeadline && acquiring.size > 0) return false;
+    if (options.maxLocalHandOffs > 0 && !this.needsOwnClaim(next)) return false;
+    queued.delete(next);
+    this.createClaim(next);
+    return true;
+  }
+
+  /**
+   * Returns whether the first queued waiter should get a claim now, instead of waiting for another claim of this
+   * process. If it waits for a hand-off, this method sets a timer that checks again when the hand-off window ends.
+   */
+  private needsOwnClaim(next: LocalWaiter): boolean {
+    const { acquiring } = this;
+    const { claims } = this.holders;
+    const { maxHolders } = next;
+    const hasRoom = claims.canAdmit(maxHolders, acquiring.size) && acquiring.canAdmit(maxHolders, claims.size);
+    if (this.hasQueuedClaim) {
+      // One pending claim is normally enough. Waiters with a limit send as many claims as fit, but only after a first
+      // grant, and only while the backend has refused none of them.
+      const wasRefused = acquiring.first?.claim?.position !== undefined;
+      return hasRoom && claims.size > 0 && maxHolders !== Infinity && !wasRefused;
+    }
+    const holder = claims.first;
+    if (hasRoom || holder === undefined || !this.canHandOff(holder, next)) return true;
+    holder.startHandOffWindowTimer(holder.grantedAt + HAND_OFF_WINDOW_MS, () => this.dispatch());
     return false;
   }
 
-  /** Removes and returns the next caller if the claim can be handed to it. */
-  takeNextFor(claim: KeyClaim): KeyCaller | undefined {
-    const next = this.waiting.size === 0 ? undefined : this.waiting.first;
-    if (next === undefined || this.willBeGranted || !this.canHandOver(claim, next) || !claim.lease.isSound)
-      return undefined;
-    this.waiting.delete(next);
-    return next;
+  /** Returns a granted shared claim that a shared waiter may join without overtaking a pending claim. */
+  private findSharedClaim({ request }: LocalWaiter): LocalClaim | undefined {
+    if (request.maxHolders !== Infinity || this.options.maxLocalHandOffs === 0 || this.hasQueuedClaim) return undefined;
+    const claim = this.lastGrantedClaim;
+    const isCompatible = claim?.maxHolders === Infinity && request.leaseMs <= claim.spec.leaseMs;
+    return isCompatible && this.isInHandOffWindow(claim) && claim.lease.isHealthy ? claim : undefined;
+  }
+
+  /**
+   * Returns whether a granted claim may pass to this waiter. Only exclusive claims are handed off. With any other mode,
+   * the waiter could get a lower fencing token than a holder that acquired the key before it.
+   */
+  private canHandOff(claim: LocalClaim, { request }: LocalWaiter): boolean {
+    if (claim.maxHolders > 1 || !hasSameModeAndLease(claim.spec, request)) return false;
+    if (claim.handOffCount >= this.options.maxLocalHandOffs) return false;
+    // A shutdown ignores the window, because the waiters of this process have little time left.
+    return this.runtime.stage === 'draining' || this.isInHandOffWindow(claim);
+  }
+
+  private isInHandOffWindow({ grantedAt }: LocalClaim): boolean {
+    return this.runtime.clock.now() < grantedAt + HAND_OFF_WINDOW_MS;
   }
 }
 
-/** A claim can pass only to a caller with the same terms. */
-function haveSameTerms(a: Pick<LockRequest, 'leaseMs' | 'maxHolders'>, b: LockRequest): boolean {
+/** A claim can pass only between requests with the same mode and the same lease. */
+function hasSameModeAndLease(a: Pick<LockRequest, 'leaseMs' | 'maxHolders'>, b: LockRequest): boolean {
   return a.maxHolders === b.maxHolders && a.leaseMs === b.leaseMs;
 }

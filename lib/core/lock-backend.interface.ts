@@ -218,6 +218,6 @@ export interface QueueEntry {
 }
 
 /** Returns the end of a claim's id: enough to tell claims apart, too little to act for one. */
-export function claimNameOf(id: string): string {
+export function getClaimName(id: string): string {
   return id.length <= 8 ? id : `…${id.slice(-8)}`;
 }

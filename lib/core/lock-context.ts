@@ -1,59 +1,60 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { LockBackend } from './lock-backend.interface.js';
-import type { OwnedLock } from './lock-handle.js';
+import type { LockHandle } from './lock-handle.js';
 
 /**
- * A body that runs under a lock, linked to the one that called it. Follows the running code through every `await`, so
- * that a nested call for the same key can be refused, wait or re-enter.
+ * The locks that the running code holds, as a linked list from the innermost `run` call to the outermost. The context
+ * follows the code through every `await`, so that a nested call for the same key can be detected.
  */
-export class CallChain {
+export class LockContext {
   constructor(
     readonly backend: LockBackend,
-    private heldLock: OwnedLock | undefined,
-    private caller: CallChain | undefined,
+    private ownLock: LockHandle | undefined,
+    private parent: LockContext | undefined,
   ) {
-    if (caller !== undefined) this.unlinkEnded();
+    if (parent !== undefined) this.unlinkReleasedParents();
   }
 
-  /** The lock that the body runs under; undefined once it was released. */
-  get lock(): OwnedLock | undefined {
-    return this.heldLock?.isReleased ? undefined : this.heldLock;
+  /** The lock of this context, or undefined once it has been released. */
+  get lock(): LockHandle | undefined {
+    return this.ownLock?.isReleased ? undefined : this.ownLock;
   }
 
   /**
-   * Drops the lock. On Node 20 a promise keeps the call chain that it was made in. So the promises that a body left
-   * behind would keep each other's locks in memory: 3 kB for every run of a job that starts itself.
+   * Drops the reference to the lock. On Node.js 20, a promise keeps the context in which it was created. Without this,
+   * a job that schedules its own next run would leak 3 kB with every run.
    */
-  end(): void {
-    this.heldLock = undefined;
+  clear(): void {
+    this.ownLock = undefined;
   }
 
-  /** Returns the innermost lock of this chain that has the key and was not released, even if it was lost since. */
-  holding(backend: LockBackend, key: string): OwnedLock | undefined {
-    for (const { backend: backendOfLock, lock } of this.links()) {
-      if (backendOfLock === backend && lock?.keys.includes(key)) return lock;
+  /** Returns the innermost lock on this key that has not been released, even if it has been lost. */
+  findLock(backend: LockBackend, key: string): LockHandle | undefined {
+    for (const context of this.walkOutward()) {
+      const { lock } = context;
+      if (context.backend === backend && lock?.keys.includes(key)) return lock;
     }
     return undefined;
   }
 
-  /** From the inside out. */
-  *links(): Iterable<CallChain> {
-    for (let link: CallChain | undefined = this; link !== undefined; link = link.caller) {
-      yield link;
-      link.unlinkEnded();
+  /** Yields this context and then its ancestors. */
+  *walkOutward(): Iterable<LockContext> {
+    for (let context: LockContext | undefined = this; context !== undefined; context = context.parent) {
+      yield context;
+      context.unlinkReleasedParents();
     }
   }
 
-  /** Otherwise the chain would grow for ever in a job that starts itself. */
-  private unlinkEnded(): void {
-    while (this.caller !== undefined && this.caller.lock === undefined) this.caller = this.caller.caller;
+  /** Removes parents whose lock is released. Otherwise the list would grow forever in a job that schedules itself. */
+  private unlinkReleasedParents(): void {
+    while (this.parent !== undefined && this.parent.lock === undefined) this.parent = this.parent.parent;
   }
 }
 
-/** The call chain of the running code. Set by `run` alone: with `enterWith`, a lock would leak into what the caller does next. */
-export const callChains = new AsyncLocalStorage<CallChain>();
+/** Stores the context of the running code. Do not use `enterWith` on it, which would leak a lock to the caller. */
+export const lockContextStorage = new AsyncLocalStorage<LockContext>();
 
-/** Runs code that the holder of the present locks does not await. So it waits for them like any other caller. */
-export function runOutsideOfLocks<T>(body: () => T): T {
-  return callChains.exit(body);
+/** Runs `callback` without the current locks, so that it waits for them like any other caller. */
+export function runOutsideOfLocks<T>(callback: () => T): T {
+  return lockContextStorage.exit(callback);
 }

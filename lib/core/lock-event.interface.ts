@@ -1,4 +1,4 @@
-import type { LossFacts, LossReason } from '../errors/lock-lost.error.js';
+import type { LossDetails, LossReason } from '../errors/lock-lost.error.js';
 import type { LockError } from '../errors/lock.error.js';
 
 /** What happened to a lock, and in which lock manager. */
@@ -22,7 +22,7 @@ export type Happening =
   /** It is not known whether the lock was renewed. The renewal is retried until the lease ends. */
   | (Subject<'renewal-failed'> & Claimed & { readonly error: unknown })
   /** The lock was lost. Reported once for each lock, also after a release that found it gone. */
-  | (Subject<'lost'> & Claimed & Ended & LossFacts & { readonly reason: LossReason })
+  | (Subject<'lost'> & Claimed & Ended & LossDetails & { readonly reason: LossReason })
   | (Subject<'released'> & Claimed & Ended)
   /** It is not known whether the backend freed the lock. The release is retried until the lease ends. */
   | (Subject<'release-failed'> & Claimed & { readonly error: unknown })

@@ -26,7 +26,7 @@ export class LockEvents {
   ) {}
 
   /** Whether there is a listener. Check it before making an event. */
-  get observed(): boolean {
+  get hasListeners(): boolean {
     return this.listeners.size > 0 || published.hasSubscribers;
   }
 

@@ -1,55 +1,58 @@
+import type { LockError } from '../errors/lock.error.js';
 import { LockBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { LockLostError, LOSSES, type LossReason } from '../errors/lock-lost.error.js';
+import { LockLostError, LOSS_DESCRIPTIONS, type LossReason } from '../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import type { LockError } from '../errors/lock.error.js';
+import { INTERNALS, type LockInternals } from './internals.js';
 import type { Lock } from './lock.interface.js';
 import type { Runtime } from './runtime.js';
 import { allowManyListeners } from './utils/abort.js';
-import { Turns } from './utils/semaphore.js';
+import { Semaphore } from './utils/semaphore.js';
 import type { Timer } from './utils/timer-heap.js';
 
 /**
- * What all locks have in common: each is held until it is lost or released, and then tells its listeners once. The core
- * knows more of a lock than its caller.
+ * The base class of the locks that callers receive. A lock is held until it ends in one of two ways:
+ *
+ * | Ending   | Cause                                                       | Effect                                  |
+ * | -------- | ----------------------------------------------------------- | --------------------------------------- |
+ * | released | `release` is called, and no nested call retains the lock    | `doRelease` frees the key               |
+ * | lost     | the lease expires, or the lock is revoked or force-released | `signal` aborts; `release` must follow  |
  */
-export abstract class OwnedLock implements Lock {
+export abstract class LockHandle implements Lock, LockInternals {
   abstract readonly keys: readonly string[];
   abstract readonly fencingTokens: ReadonlyMap<string, bigint>;
   abstract readonly waitedMs: number;
-  /** Whether its caller held it already, and entered it again. */
   readonly isReentered: boolean = false;
-  loss: LockLostError | undefined = undefined;
-  /** Whether its caller has released it, lost before or not. */
-  isReleased = false;
 
-  private releasing: Promise<boolean> | undefined = undefined;
-  /** Tells the caller whether the lock was held until its release. */
-  givenBack: (wasHeld: boolean) => void = () => undefined;
-  /** Calls that keep the key locked after the release. */
-  private extensions = 0;
-  /** Nested calls for one key take turns. Two of them would otherwise run in parallel under one lock. */
-  private turns: Map<string, Turns> | undefined = undefined;
-  private abort: AbortController | undefined = undefined;
+  private lossError: LockLostError | undefined = undefined;
+  private released = false;
+  private releasePromise: Promise<boolean> | undefined = undefined;
+  private resolveReleasePromise: ((wasHeld: boolean) => void) | undefined = undefined;
+  /** The number of nested calls that keep the key locked, even after `release`. */
+  private retainCount = 0;
+  private nestedCallSemaphores: Map<string, Semaphore> | undefined = undefined;
+  private abortController: AbortController | undefined = undefined;
   private endListeners: Set<(loss: LockLostError | undefined) => void> | undefined = undefined;
-  private maxHoldEnd: Timer | undefined = undefined;
+  private maxHoldTimer: Timer | undefined = undefined;
 
   constructor(protected readonly runtime: Runtime) {}
 
-  /** Returns how many holders may share the key with this one, itself included. */
-  abstract maxHoldersOf(key: string): number;
-  /** Takes the lock from its caller, as a loss. If it was lost before, its body no longer delays other callers. */
-  abstract take(reason: LossReason): void;
-  /** Keeps the key locked for `minHoldMs` from now on, even if it is released sooner. */
-  abstract keep(minHoldMs: number): void;
-  /** Whether it is held for certain: its lease runs, and no renewal is under way or has failed. */
-  abstract get isCertain(): boolean;
-  /** Resolves when the backend has answered, if the clocks leave it in doubt whether the lock is held. */
-  abstract confirmed(): Promise<void>;
-  /** Returns how much of the lease is left, in milliseconds. 0 in doubt. */
-  protected abstract leaseLeftMs(): number;
-  /** Gives the lock back, after a loss, too, and calls `givenBack`. */
-  protected abstract giveBack(): void;
+  abstract getMaxHolders(key: string): number;
+  abstract renewAndWait(): Promise<void>;
+  /** Takes the lock away from its caller, and lets other callers acquire the key even if the body is still running. */
+  abstract revoke(reason: LossReason): void;
+  /** Keeps the key locked for `minHoldMs` from now, even if the lock is released sooner. */
+  abstract setMinHold(minHoldMs: number): void;
+  /** Whether the lock is held and its lease shows no sign of trouble. See `Lease.isHealthy`. */
+  abstract get isHealthy(): boolean;
+  /** Returns the remaining time of the lease in milliseconds, or 0 if that is uncertain. */
+  protected abstract checkLeaseMs(): number;
+  /** Frees the key, and then calls `resolveRelease`. It is also called for a lock that was lost. */
+  protected abstract doRelease(): void;
+
+  get [INTERNALS](): LockInternals {
+    return this;
+  }
 
   get key(): string {
     return this.keys.length === 1 ? this.keys[0]! : this.keys.join(' + ');
@@ -70,60 +73,66 @@ export abstract class OwnedLock implements Lock {
   }
 
   get remainingMs(): number {
-    return this.isReleased ? 0 : this.leftMs;
-  }
-
-  /** Like `remainingMs`, released or not. */
-  get leftMs(): number {
-    // After a pause, `maxHoldMs` may be over before its timer could tell.
-    if (this.maxHoldEnd !== undefined) this.runtime.timers.catchUp();
-    return this.loss === undefined ? this.leaseLeftMs() : 0;
+    return this.released ? 0 : this.checkRemainingMs();
   }
 
   get signal(): AbortSignal {
-    // A pause may have ended the lock before a timer could tell.
-    this.runtime.timers.catchUp();
-    const { loss } = this;
-    if (loss !== undefined && this.abort?.signal.aborted !== true) return AbortSignal.abort(loss);
-    if (this.abort === undefined) {
-      this.abort = new AbortController();
-      allowManyListeners(this.abort.signal);
+    // If the process was paused, the lock may have expired before its timer could run.
+    this.runtime.timers.runOverdue();
+    const { lossError } = this;
+    if (lossError !== undefined && this.abortController?.signal.aborted !== true) return AbortSignal.abort(lossError);
+    if (this.abortController === undefined) {
+      this.abortController = new AbortController();
+      allowManyListeners(this.abortController.signal);
     }
-    return this.abort.signal;
+    return this.abortController.signal;
   }
 
-  /** Whether the lock is lost, or released and no longer extended. */
-  get isOver(): boolean {
-    return this.loss !== undefined || (this.isReleased && this.extensions === 0);
+  get loss(): LockLostError | undefined {
+    return this.lossError;
+  }
+
+  /** Whether the caller has called `release`. */
+  get isReleased(): boolean {
+    return this.released;
+  }
+
+  /** Whether the lock is lost, or is released and no longer retained by a nested call. */
+  get hasEnded(): boolean {
+    return this.lossError !== undefined || (this.released && this.retainCount === 0);
+  }
+
+  /** Returns the same as `remainingMs`, except that it ignores `release`, because a nested call may retain the lock. */
+  checkRemainingMs(): number {
+    // If the process was paused, `maxHoldMs` may be over before its timer could run.
+    if (this.maxHoldTimer !== undefined) this.runtime.timers.runOverdue();
+    return this.lossError === undefined ? this.checkLeaseMs() : 0;
   }
 
   assertHeld(): void {
     if (this.held) return;
-    throw this.loss ?? new LockLostError(this.key, this.isReleased ? 'released' : 'clock-jump');
+    throw this.lossError ?? new LockLostError(this.key, this.released ? 'released' : 'clock-jump');
   }
 
-  /** Returns the error for a caller whose lock is not held for certain before its body begins, so that it can retry. */
-  errorBeforeUse(): LockError {
+  /** Returns the error for a lock that was lost before its body started. Its class tells that a retry is safe. */
+  createEarlyLossError(): LockError {
     const { loss = new LockLostError(this.key, 'clock-jump'), waitedMs } = this;
     const { key = this.key, reason } = loss;
-    // The outer code has begun, so a retry of the nested call alone would not help.
+    // For a nested call, the outer body has already started, so the loss is reported as it is.
     if (this.isReentered) return loss;
     if (reason === 'forced') return new LockNotAcquiredError(key, { waitedMs, ahead: 0, reason });
-    return new LockBackendError(key, `it was lost before your code began, because ${LOSSES[reason]}`, loss);
+    return new LockBackendError(key, `it was lost before your code began, because ${LOSS_DESCRIPTIONS[reason]}`, loss);
   }
 
-  limit(maxHoldMs: number): void {
+  /** Revokes the lock after `maxHoldMs`. */
+  startMaxHoldTimer(maxHoldMs: number): void {
     const { clock, timers } = this.runtime;
-    this.maxHoldEnd = timers.set(clock.now() + maxHoldMs, false, () => this.take('max-hold'));
+    this.maxHoldTimer = timers.set(clock.now() + maxHoldMs, false, () => this.revoke('max-hold'));
   }
 
-  /**
-   * Calls `listener` once when the lock is lost, with the loss, or released. At once if that has happened. Returns how
-   * to stop it.
-   */
   onEnd(listener: (loss: LockLostError | undefined) => void): () => void {
-    if (this.isOver) {
-      listener(this.loss);
+    if (this.hasEnded) {
+      listener(this.lossError);
       return () => undefined;
     }
     this.endListeners ??= new Set();
@@ -131,58 +140,65 @@ export abstract class OwnedLock implements Lock {
     return () => this.endListeners?.delete(listener);
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.release();
+  markLost(loss: LockLostError): void {
+    if (this.lossError !== undefined) return;
+    this.lossError = loss;
+    const { abortController } = this;
+    // Abort in a microtask, because the signal's listeners may acquire and release locks while the core is mid-update.
+    if (abortController !== undefined) queueMicrotask(() => abortController.abort(loss));
+    this.notifyEndListeners();
   }
 
-  /**
-   * Records the loss. Also called after a release that found the claim gone: then the lock was lost while it was held.
-   * The signal aborts after the present step, because its listeners may acquire and release other locks.
-   */
-  lose(loss: LockLostError): void {
-    if (this.loss !== undefined) return;
-    this.loss = loss;
-    const { abort } = this;
-    if (abort !== undefined) queueMicrotask(() => abort.abort(loss));
-    this.tellEnd();
+  /** Returns the semaphore that makes the nested calls for a key run one at a time under this lock. */
+  getNestedCallSemaphore(key: string): Semaphore {
+    this.nestedCallSemaphores ??= new Map();
+    let semaphore = this.nestedCallSemaphores.get(key);
+    if (semaphore === undefined) this.nestedCallSemaphores.set(key, (semaphore = new Semaphore(1)));
+    return semaphore;
   }
 
-  turnsOf(key: string): Turns {
-    this.turns ??= new Map();
-    let turns = this.turns.get(key);
-    if (turns === undefined) this.turns.set(key, (turns = new Turns(1)));
-    return turns;
-  }
-
-  /** Keeps the key locked after the release, until the returned function is called, once. */
-  extend(): () => void {
-    this.extensions += 1;
+  /** Keeps the key locked, even after `release`, until the returned function is called. Call that exactly once. */
+  retain(): () => void {
+    this.retainCount += 1;
     return () => {
-      this.extensions -= 1;
-      if (this.extensions === 0 && this.isReleased) this.end();
+      this.retainCount -= 1;
+      if (this.retainCount === 0 && this.released) this.finishRelease();
     };
   }
 
   release(): Promise<boolean> {
-    if (this.releasing === undefined) {
-      this.releasing = new Promise((resolve) => (this.givenBack = resolve));
-      this.runtime.timers.catchUp();
-      this.isReleased = true;
-      if (this.extensions === 0) this.end();
-      else this.givenBack(this.leftMs > 0);
+    if (this.releasePromise === undefined) {
+      this.releasePromise = new Promise((resolve) => (this.resolveReleasePromise = resolve));
+      this.runtime.timers.runOverdue();
+      this.released = true;
+      if (this.retainCount === 0) this.finishRelease();
+      else this.resolveRelease(this.checkRemainingMs() > 0);
     }
-    return this.releasing;
+    return this.releasePromise;
   }
 
-  private end(): void {
-    if (this.endListeners !== undefined) this.tellEnd();
-    if (this.maxHoldEnd !== undefined) this.runtime.timers.cancel(this.maxHoldEnd);
-    this.giveBack();
+  /** Resolves the promise that `release` has returned. Does nothing if `release` has not been called. */
+  resolveRelease(wasHeld: boolean): void {
+    this.resolveReleasePromise?.(wasHeld);
   }
 
-  private tellEnd(): void {
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release();
+  }
+
+  disableDispose(): void {
+    this[Symbol.asyncDispose] = async () => undefined;
+  }
+
+  private finishRelease(): void {
+    if (this.endListeners !== undefined) this.notifyEndListeners();
+    if (this.maxHoldTimer !== undefined) this.runtime.timers.cancel(this.maxHoldTimer);
+    this.doRelease();
+  }
+
+  private notifyEndListeners(): void {
     const { endListeners } = this;
     this.endListeners = undefined;
-    endListeners?.forEach((listener) => listener(this.loss));
+    endListeners?.forEach((listener) => listener(this.lossError));
   }
 }

@@ -1,139 +1,141 @@
-import { AsyncResource } from 'node:async_hooks';
-import { claimNameOf, type LockBackend } from './lock-backend.interface.js';
-import { acquireInOrder } from './acquire-in-order.js';
-import { confirmHeld } from './confirm-held.js';
-import { CallChain, callChains } from './lock-context.js';
-import { checkReentrancy, reenter } from './reentrancy.js';
-import { type Clock, type Random, systemClock, systemRandom } from './clock.js';
-import { Timers } from './utils/timer-heap.js';
-import { asLockError } from '../errors/lock-backend.error.js';
+import { markThrownByHandler } from '../errors/lock.error.js';
+import { toLockError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { cameFromBody } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
-import type { EventOrigin, LockListener } from './lock-event.interface.js';
-import { LockEvents } from './lock-events.js';
-import { type LockInfo, report } from './inspection.js';
-import { readOwner } from './lock-owner.js';
-import { KeyQueue } from './local-queue.js';
-import { runAsLeader, type LeaderOptions } from './run-as-leader.js';
-import { closed, Lifecycle } from './lifecycle.js';
-import type { OwnedLock } from './lock-handle.js';
+import { acquireInOrder } from './acquire-in-order.js';
+import { type Clock, type Random, systemClock, systemRandom } from './clock.js';
+import { confirmHeld } from './confirm-held.js';
+import { type LockInfo, toLockInfo } from './inspection.js';
+import { INTERNALS } from './internals.js';
+import { normalizeKeys } from './keys.js';
+import { createClosedError, Lifecycle } from './lifecycle.js';
+import { LocalQueue } from './local-queue.js';
 import type { Lock } from './lock.interface.js';
-import { readKeys } from './keys.js';
+import { getClaimName, type LockBackend } from './lock-backend.interface.js';
+import { LockContext, lockContextStorage } from './lock-context.js';
+import type { EventOrigin, LockListener, LockOwner } from './lock-event.interface.js';
+import type { LockHandle } from './lock-handle.js';
 import type {
   AcquireOptions,
+  LeaderOptions,
   LockKeys,
   LockManagerOptions,
-  TransactionRunner,
   RunOptions,
+  TransactionRunner,
 } from './lock-options.interface.js';
-import { type Defaults, type LockRequest, readDefaults, readRequest } from './options.js';
-import type { Runtime } from './runtime.js';
-import { Turns } from './utils/semaphore.js';
-import { Unfinished } from './utils/wait-group.js';
-import { acquiring, holding, type LockTrace } from './tracing.js';
+import { parseOwner } from './lock-owner.js';
+import { type LockRequest, type ResolvedManagerOptions, resolveLockRequest, resolveManagerOptions } from './options.js';
+import { assertCanReenter, reenter } from './reentrancy.js';
+import { runAsLeader } from './run-as-leader.js';
+import { Runtime } from './runtime.js';
+import { acquireChannel, holdChannel, type LockTrace } from './tracing.js';
 
 const NO_OPTIONS: RunOptions = Object.freeze({});
 
+/** The code that runs under a lock: the callback of `run`, or a `@Locked` method. */
 type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
 /**
- * Acquires, renews and releases locks on one backend. Works without Nest. In Nest, `LockService` is a lock manager.
+ * The members of a lock manager that jobs, diagnostics and integrations use.
  *
- * @throws LockConfigError if an option is wrong.
+ * @internal
+ */
+export interface LockManagerInternals {
+  readonly runtime: Runtime;
+  /** The local queue of each key that callers of this lock manager hold or wait for. */
+  readonly queues: ReadonlyMap<string, LocalQueue>;
+  /** The description of this process, or undefined with the option `owner: false`. */
+  readonly owner: LockOwner | undefined;
+}
+
+/**
+ * Acquires, renews and releases locks on one backend. It works without Nest. In a Nest application, inject
+ * `LockService`, which extends this class.
+ *
+ * @throws LockConfigError if an option is invalid.
  */
 export class LockManager {
-  protected readonly defaults: Defaults;
-  /** That of callers of `acquire` without options. Kept, so that 10,000 held locks share it. */
-  private readonly acquireRequest: LockRequest;
-  /** Those of `run` whose options cannot change, such as the options of a `@Locked` method. */
-  private readonly runRequests = new WeakMap<RunOptions, LockRequest>();
+  /** @internal */
+  readonly [INTERNALS]: LockManagerInternals;
+  private readonly options: ResolvedManagerOptions;
+  /** The resolved options of `acquire` calls that pass none. They are cached, so that those locks share one object. */
+  private readonly defaultAcquireRequest: LockRequest;
+  /** The resolved options of `run`, cached for frozen option objects such as those of a `@Locked` method. */
+  private readonly runRequestCache = new WeakMap<RunOptions, LockRequest>();
   private readonly origin: EventOrigin;
-  protected readonly runtime: Runtime;
+  private readonly runtime: Runtime;
   private readonly lifecycle: Lifecycle;
-  /** A queue enters and leaves it by itself. */
-  protected readonly queues = new Map<string, KeyQueue>();
+  /** The local queue of each key in use. A queue adds itself to this map, and removes itself when it is empty. */
+  private readonly queues = new Map<string, LocalQueue>();
 
-  /** `dependencies` are for tests and simulations: the clock and the random numbers of this manager. */
+  /** @param dependencies Replaces the clock and the random numbers, for tests and simulations. */
   constructor(options: LockManagerOptions, dependencies: { readonly clock?: Clock; readonly random?: Random } = {}) {
     const { clock = systemClock, random = systemRandom } = dependencies;
-    this.defaults = readDefaults(options);
+    this.options = resolveManagerOptions(options);
     const { backend } = options;
-    this.acquireRequest = readRequest({}, this.defaults, false);
-    this.origin = { service: this.defaults.name, backend: backend.name };
-    const context = new AsyncResource('LockManager');
-    const detached = <T>(work: () => T): T => context.runInAsyncScope(work);
-    const drainStart = new AbortController();
-    this.runtime = {
-      backend,
-      clock,
-      random,
-      timers: new Timers(clock, detached),
-      events: new LockEvents(this.origin, detached),
-      turns: turnsFor(backend),
-      withdrawals: turnsFor(backend),
-      unfinished: new Unfinished(),
-      detached,
-      stage: 'open',
-      closing: drainStart.signal,
-      answers: 0,
-      renewedAt: undefined,
-      losses: [],
-    };
-    this.lifecycle = new Lifecycle(this.runtime, this.defaults.drainMs, this.queues, drainStart);
+    this.defaultAcquireRequest = resolveLockRequest({}, this.options, false);
+    this.origin = { service: this.options.name, backend: backend.name };
+    this.runtime = new Runtime(backend, clock, random, this.origin);
+    this.lifecycle = new Lifecycle(this.runtime, this.options.drainMs, this.queues);
+    const owner = parseOwner(this.defaultAcquireRequest.owner);
+    this[INTERNALS] = { runtime: this.runtime, queues: this.queues, owner };
   }
 
-  /** The innermost lock that the running code holds: that of a `run` body or of a `@Locked` method. undefined: none. */
+  /** Returns the innermost lock that the running code holds through `run` or `@Locked`, or undefined if it has none. */
   static current(): Lock | undefined {
-    for (const { lock } of callChains.getStore()?.links() ?? []) if (lock !== undefined) return lock;
+    for (const { lock } of lockContextStorage.getStore()?.walkOutward() ?? []) if (lock !== undefined) return lock;
     return undefined;
   }
 
-  /** Name of this manager in events. For a lock service its name, `'default'` unless it was given another. */
+  /** The name of this lock manager in events. It is `'default'` unless the option `name` is set. */
   get name(): string {
     return this.origin.service;
   }
 
-  /** Whether it drains or is closed. While it drains, it still grants locks. */
+  /** Whether the shutdown has begun. The lock manager still grants locks until `isClosed` is true. */
   get isClosing(): boolean {
     return this.runtime.stage !== 'open';
   }
 
-  /** Whether it grants no locks any more. */
+  /** Whether the lock manager has stopped granting locks. */
   get isClosed(): boolean {
     return this.lifecycle.isClosed;
   }
 
+  /** The backend that stores the locks. */
   get backend(): LockBackend {
     return this.runtime.backend;
   }
 
   /**
    * Waits for a lock on one key, or on all of several keys, and returns it. The lock is renewed until you release it,
-   * which `await using` does by itself. Prefer `run`: it always releases the lock, and detects a call that would wait
-   * for its own caller.
+   * which `await using` does automatically. Prefer `run`: it always releases the lock, and it detects a nested call
+   * that would deadlock.
    *
    * @throws LockNotAcquiredError if other callers held the lock for `waitMs`.
-   * @throws LockBackendError if the backend did not answer, or the manager is closed.
+   * @throws LockBackendError if the backend did not respond, or the lock manager is closed.
    * @throws LockReentrancyError if the running code already holds the lock.
-   * @throws LockConfigError if a key or an option is wrong.
-   * @throws the reason of `signal` if it aborted first.
+   * @throws LockConfigError if a key or an option is invalid.
+   * @throws the reason of `signal` if it aborts first.
    */
   async acquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
-    const request = options === undefined ? this.acquireRequest : readRequest(options, this.defaults, false);
-    return this.begun(await this.acquireAll(readKeys(keys), request), request);
+    const request =
+      options === undefined ? this.defaultAcquireRequest : resolveLockRequest(options, this.options, false);
+    return this.activate(await this.acquireWithTracing(normalizeKeys(keys), request), request);
   }
 
   /**
-   * Like `acquire`, but tries once unless `waitMs` is given, and returns null in place of LockNotAcquiredError. To wait, give
-   * `waitMs`: a loop without a pause may keep the holder from running, if that is in the same process. A lock counts as taken
-   * until its `release()` has resolved.
+   * Works like `acquire`, but returns null instead of throwing LockNotAcquiredError, and tries only once unless you set
+   * `waitMs`. A key counts as taken until the holder's `release()` has resolved.
+   *
+   * To wait for a lock, set `waitMs` instead of calling this method in a loop. A loop without a delay can starve a
+   * holder in the same process.
    */
   async tryAcquire(keys: LockKeys, options: AcquireOptions = {}): Promise<Lock | null> {
     try {
-      const request = readRequest(options, { ...this.defaults, waitMs: 0 }, false);
-      return this.begun(await this.acquireAll(readKeys(keys), request), request);
+      const request = resolveLockRequest(options, { ...this.options, waitMs: 0 }, false);
+      return this.activate(await this.acquireWithTracing(normalizeKeys(keys), request), request);
     } catch (error) {
       if (error instanceof LockNotAcquiredError) return null;
       throw error;
@@ -141,41 +143,42 @@ export class LockManager {
   }
 
   /**
-   * Runs `body` while it holds a lock on one key, or on all of several keys, and releases the lock when the body has
-   * ended. An error of the body is rethrown as it is, whatever happened to the lock.
+   * Acquires a lock on one key, or on all of several keys, runs the callback `body`, and then releases the lock.
+   * Returns the result of `body`. An error that `body` throws is rethrown unchanged, even if the lock was lost.
    *
-   * @throws what `acquire` throws; and LockLostError if the lock was lost while the body ran, unless `onLost` is
-   * `'ignore'`.
+   * @throws LockLostError if the lock was lost while `body` ran, unless `onLost` is `'ignore'`.
+   * @throws all errors that `acquire` throws.
    */
   async run<T>(keys: LockKeys, body: Body<T>): Promise<T>;
   async run<T>(keys: LockKeys, options: RunOptions, body: Body<T>): Promise<T>;
-  async run<T>(keys: LockKeys, first: RunOptions | Body<T> | undefined, second?: Body<T>): Promise<T> {
-    const body = typeof first === 'function' ? first : second;
-    const options = typeof first === 'function' || first === undefined ? NO_OPTIONS : first;
+  async run<T>(keys: LockKeys, optionsOrBody: RunOptions | Body<T> | undefined, maybeBody?: Body<T>): Promise<T> {
+    const body = typeof optionsOrBody === 'function' ? optionsOrBody : maybeBody;
+    const options = typeof optionsOrBody === 'function' || optionsOrBody === undefined ? NO_OPTIONS : optionsOrBody;
     if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
-    const request = this.runRequests.get(options) ?? this.readRunOptions(options);
-    const checkedKeys = readKeys(keys);
+    const request = this.runRequestCache.get(options) ?? this.resolveRunOptions(options);
+    const normalizedKeys = normalizeKeys(keys);
     const { lifecycle } = this;
-    // A shutdown does not wait for a call that may wait for ever, until it has its lock.
-    let calls = request.waitMs === Infinity ? undefined : lifecycle.calls.begin();
+    // A shutdown waits for this call. A call with `waitMs: Infinity` counts only once it has its lock.
+    let waitGroup = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
     try {
-      const lock = this.begun(await this.acquireAll(checkedKeys, request), request);
-      calls ??= lifecycle.calls.begin();
-      if (!holding.hasSubscribers) return await this.hold(lock, request, body);
-      const trace = this.traceOf(checkedKeys, request, lock);
-      return await holding.tracePromise(this.hold<T>, trace, this, lock, request, body);
+      const lock = this.activate(await this.acquireWithTracing(normalizedKeys, request), request);
+      waitGroup ??= lifecycle.calls.add();
+      if (!holdChannel.hasSubscribers) return await this.runAndRelease(lock, request, body);
+      const trace = this.createTrace(normalizedKeys, request, lock);
+      return await holdChannel.tracePromise(this.runAndRelease<T>, trace, this, lock, request, body);
     } finally {
-      calls?.end();
+      waitGroup?.done();
     }
   }
 
   /**
-   * Runs `body` on one process at a time, the leader, for as long as that process lives. The next process leads right
-   * after an orderly stop, and within a lease after a crash.
+   * Runs `body` on one process at a time, the leader. Another process takes over immediately after a graceful
+   * shutdown, and within one lease after a crash.
    *
-   * `lock.signal` aborts when the leader has to stop: because the lock was lost, because `signal` aborted, or because the
-   * manager is closing. It also aborts when `body` has ended. Stop your work then, and let `body` return. The next one
-   * leads when it has, or when the lease has ended. After a loss, this process competes again, and may call `body` again.
+   * `lock.signal` aborts when the leader has to stop: the lock was lost, `options.signal` aborted, or the lock manager
+   * is closing. Stop your work then, and return from `body`. The next leader starts when `body` has returned or the
+   * lease has expired. After a loss, this process competes again, and may call `body` again. The signal also aborts
+   * after `body` has returned, which stops any background work.
    *
    * ```ts
    * await locks.runAsLeader('invoices', async (lock) => {
@@ -183,32 +186,33 @@ export class LockManager {
    * });
    * ```
    *
-   * Resolves when `body` returns without having been told to stop, when `signal` aborts, or when the manager closes. If the
-   * backend does not answer, it tries again.
+   * Resolves when `body` returns while it is still the leader, when `options.signal` aborts, or when the lock manager
+   * closes. If the backend does not respond, this method keeps retrying.
    *
-   * @throws the error of `body`. @throws LockConfigError if the key or an option is wrong.
+   * @throws the error of `body`.
+   * @throws LockConfigError if the key or an option is invalid.
    */
   async runAsLeader(key: string, body: (lock: Lock) => unknown, options: LeaderOptions = {}): Promise<void> {
     await runAsLeader(this, this.runtime, key, body, options);
   }
 
   /**
-   * Returns who holds the key and who waits for it. For people: it may be out of date when it arrives.
+   * Returns the holders and the waiters of a key. Use it only for diagnostics, because the result may already be out of
+   * date when you receive it.
    *
-   * @throws LockBackendError if the backend did not answer.
+   * @throws LockBackendError if the backend did not respond.
    */
   async inspect(key: string): Promise<LockInfo> {
-    readKeys(key);
-    const queued = await this.ask(key, () => this.backend.inspect(key));
-    return report(key, queued, (id) => this.queues.get(key)?.callersBehind(id) ?? 0);
+    normalizeKeys(key);
+    const entries = await this.callBackend(key, () => this.backend.inspect(key));
+    return toLockInfo(key, entries, (claimId) => this.queues.get(key)?.countWaitersBehind(claimId) ?? 0);
   }
 
   /**
-   * Returns the keys that are held or waited for, in no order. With `prefix`, only those that begin with it. For
-   * people: it reads all keys of the backend, which takes time, and may miss a key that was locked meanwhile or return
-   * it twice.
+   * Yields the keys that are held or waited for, in no particular order, optionally only those with a `prefix`. Use it
+   * only for diagnostics: it scans all keys of the backend, and may miss or repeat a key that changes during the scan.
    *
-   * @throws LockBackendError if the backend did not answer.
+   * @throws LockBackendError if the backend did not respond.
    */
   async *list(options: { readonly prefix?: string } = {}): AsyncGenerator<string, void> {
     const { prefix = '' } = options;
@@ -216,189 +220,195 @@ export class LockManager {
     try {
       yield* this.backend.list({ prefix });
     } catch (error) {
-      throw asLockError(error, { key: undefined, backend: this.backend.name });
+      throw toLockError(error, { key: undefined, backend: this.backend.name });
     }
   }
 
   /**
-   * Takes a claim out of the queue, even if its process is alive, and grants the next one. Use it for a holder that
-   * hangs. `claim` is the name of the claim in `inspect` and in events. Returns false if it was no longer in the queue.
+   * Removes a holder or a waiter from the queue of a key, even if its process is alive. Use it for a holder that hangs.
+   * `claim` is the name that `inspect` and events show for that holder or waiter. Returns false if it was no longer in
+   * the queue.
    *
-   * A holder loses its lock. Its `signal` aborts with a LockLostError of the reason `'forced'`, at the latest with the
-   * next renewal. Its code may be in the middle of a write, so the resource should refuse its fencing token, which is
-   * smaller than the next one. A waiter gets LockNotAcquiredError with the reason `'forced'`.
+   * A holder's `signal` aborts with a LockLostError whose reason is `'forced'`, at the latest at its next renewal. The
+   * holder may be in the middle of a write, so the protected resource should check fencing tokens. A waiter gets a
+   * LockNotAcquiredError whose reason is `'forced'`.
    *
-   * @throws LockConfigError if several claims of the queue have this name.
-   * @throws LockBackendError if the backend did not answer. The claim may have been taken out all the same.
+   * @throws LockConfigError if several claims in the queue have this name.
+   * @throws LockBackendError if the backend did not respond. The claim may still have been removed.
    */
   async forceRelease(key: string, { claim }: { readonly claim: string }): Promise<boolean> {
-    readKeys(key);
-    if (typeof claim !== 'string' || claim === '')
+    normalizeKeys(key);
+    if (typeof claim !== 'string' || claim === '') {
       throw new LockConfigError('claim must be the name of a claim, as inspect(key) returns it', key);
-    const found = (await this.ask(key, () => this.backend.inspect(key))).filter(({ id }) => claimNameOf(id) === claim);
-    const [entry] = found;
-    if (entry === undefined) return false;
-    if (found.length > 1) {
-      throw new LockConfigError(`${found.length} claims on ${quote(key)} have the name ${quote(claim)}`, key);
     }
-    const removed = await this.ask(key, () => this.backend.evict(key, entry.id));
+    const entries = await this.callBackend(key, () => this.backend.inspect(key));
+    const matches = entries.filter(({ id }) => getClaimName(id) === claim);
+    const [entry] = matches;
+    if (entry === undefined) return false;
+    if (matches.length > 1) {
+      throw new LockConfigError(`${matches.length} claims on ${quote(key)} have the name ${quote(claim)}`, key);
+    }
+    const wasRemoved = await this.callBackend(key, () => this.backend.evict(key, entry.id));
     const { events } = this.runtime;
-    if (removed && events.observed) events.emit({ type: 'forced', key, claim, owner: readOwner(entry.owner) });
-    return removed;
+    if (wasRemoved && events.hasListeners) events.emit({ type: 'forced', key, claim, owner: parseOwner(entry.owner) });
+    return wasRemoved;
   }
 
-  /** Calls `listener` with every event of this manager, until the returned function is called. */
+  /** Calls `listener` with every event of this lock manager. Returns a function that unsubscribes. */
   subscribe(listener: LockListener): () => void {
     return this.runtime.events.subscribe(listener);
   }
 
   /**
-   * Begins the shutdown. Locks are granted as before, until `close` is called and no `run` is left, or until `drainMs` is
-   * over. Leaders are told to stop. Call it when your server accepts no more requests, and `close` when it has ended.
+   * Begins a graceful shutdown, and tells leaders to stop. Call it when your server stops accepting requests, and call
+   * `close` when the server has closed. Locks are still granted until then, but at most for `drainMs`.
    *
-   * Resolves when all calls of `run` have ended that had begun before, and `others` has settled, such as a promise that your
-   * server has answered all requests. It does not wait for calls with `waitMs: Infinity` that have no lock yet.
+   * Resolves when `otherWork` has settled and the `run` calls that started earlier have finished. It does not wait for
+   * calls with `waitMs: Infinity` that have no lock yet. Do not await it inside a `run` callback, because it would wait
+   * for that callback.
    *
-   * After `drainMs`, it resolves in any case. Then all waiters get LockBackendError, and all holders lose their locks. A
-   * body must not await `drain` itself.
+   * After `drainMs`, it resolves in any case. All waiters then get LockBackendError, and all holders lose their locks.
    *
-   * `acceptMs`: for so long, your server may still get requests, in milliseconds. `drainMs` counts from then on. Default: 0.
+   * @param otherWork Something else to wait for, such as the responses to all open requests.
+   * @param acceptMs How long your server may still accept requests, in milliseconds. `drainMs` starts after this time.
+   * Default: 0.
    */
-  drain(others?: Promise<unknown>, acceptMs?: number): Promise<void> {
-    return this.lifecycle.drain(others, acceptMs);
+  drain(otherWork?: Promise<unknown>, acceptMs?: number): Promise<void> {
+    return this.lifecycle.drain(otherWork, acceptMs);
   }
 
   /**
-   * Drains, and waits for a moment in which no `run` is left, at most until `drainMs` is over. Once no body runs, callers whom
-   * the backend does not answer within 1.25 s get LockBackendError. Then it takes the remaining locks from their holders
-   * (their `signal` aborts), and closes the backend, unless another manager uses it.
+   * Shuts the lock manager down:
+   * 1. It drains, and waits until no `run` call is left, at most for `drainMs`. If no callback is running and the
+   *    backend does not respond for 1.25 s, the waiters get LockBackendError early.
+   * 2. It revokes the remaining locks, which aborts their signals. Except in memory, a key stays locked until its
+   *    `minHoldMs` is over.
+   * 3. It closes the backend, unless another lock manager uses it.
    *
-   * Keys in their `minHoldMs` stay locked until that is over, except in memory. Settles within `drainMs` and three seconds,
-   * even if the backend is dead, and then within four seconds if no body runs.
+   * Settles within `drainMs` plus three seconds. If the backend is down and no callback is running, it settles within
+   * four seconds.
    */
   close(): Promise<void> {
     return this.lifecycle.close();
   }
 
-  private readRunOptions(options: RunOptions): LockRequest {
-    const request = readRequest(options, this.defaults, true);
-    if (request.transaction && this.defaults.transactions === undefined) {
+  private resolveRunOptions(options: RunOptions): LockRequest {
+    const request = resolveLockRequest(options, this.options, true);
+    if (request.transaction && this.options.transactions === undefined) {
       throw new LockConfigError(
         'transaction: true needs the option transactions of LockModule, such as new FencedTransactions({ … }) of ' +
           'nestjs-locked/transactions',
       );
     }
-    if (Object.isFrozen(options)) this.runRequests.set(options, request);
+    if (Object.isFrozen(options)) this.runRequestCache.set(options, request);
     return request;
   }
 
-  private async hold<T>(lock: OwnedLock, request: LockRequest, body: Body<T>): Promise<T> {
+  private async runAndRelease<T>(lock: LockHandle, request: LockRequest, body: Body<T>): Promise<T> {
     const { backend } = this.runtime;
-    while (lock.leftMs === 0) await confirmHeld(this.runtime, lock, request);
-    const { transactions } = this.defaults;
+    while (lock.checkRemainingMs() === 0) await confirmHeld(this.runtime, lock, request);
+    const { transactions } = this.options;
     const { minHoldMs, transaction } = request;
-    // The lock that a nested call enters again has a `minHoldMs` of its own.
-    if (minHoldMs > 0 && !lock.isReentered) lock.keep(minHoldMs);
-    const work = transaction && transactions !== undefined ? inTransaction(transactions, body) : body;
-    const callChain = new CallChain(backend, lock, callChains.getStore());
-    let value: T;
-    const bodies = this.lifecycle.bodies.begin();
+    // For a nested call, only the `minHoldMs` of the outer call applies.
+    if (minHoldMs > 0 && !lock.isReentered) lock.setMinHold(minHoldMs);
+    const work = transaction && transactions !== undefined ? wrapInTransaction(transactions, body) : body;
+    const context = new LockContext(backend, lock, lockContextStorage.getStore());
+    let result: T;
+    const runningBodies = this.lifecycle.runningBodies.add();
     try {
-      value = await callChains.run(callChain, start<T>, work, lock);
+      result = await lockContextStorage.run(context, invokeEagerly<T>, work, lock);
     } catch (error) {
-      cameFromBody(error);
+      markThrownByHandler(error);
       throw error;
     } finally {
-      bodies.end();
-      // If the lock was held until now for certain, the caller learns nothing new from the answer to its release.
-      if (backend.flushesReleases === true && lock.isCertain) void lock.release();
+      runningBodies.done();
+      // Do not wait for the response to the release of a healthy lock, if the backend is sure to send the request.
+      if (backend.flushesReleases === true && lock.isHealthy) void lock.release();
       else await lock.release();
-      callChain.end();
+      context.clear();
     }
-    // A lock that is lost after the commit changes nothing. Before that, the transaction is rolled back.
+    // A transaction checks the lock before its commit, so a loss after that point does not fail the call.
     if (lock.loss !== undefined && request.onLost === 'throw' && !transaction) throw lock.loss;
-    return value;
+    return result;
   }
 
-  private acquireAll(keys: readonly string[], request: LockRequest): Promise<OwnedLock> {
-    if (!acquiring.hasSubscribers) return this.acquireInCallChain(keys, request);
-    // Async, because Node does not tell all subscribers of an error that is thrown at once.
-    return acquiring.tracePromise(async () => this.acquireInCallChain(keys, request), this.traceOf(keys, request));
-  }
-
-  /** Returns a lock that was acquired, after the start of its `maxHoldMs`. @throws the reason of `signal` if it has aborted. */
-  private begun(lock: OwnedLock, { maxHoldMs, signal }: LockRequest): OwnedLock {
+  /**
+   * Starts the `maxHoldMs` timer of a lock that was just acquired, and returns the lock.
+   *
+   * @throws the reason of the caller's signal if it has aborted in the meantime. The lock is released then.
+   */
+  private activate(lock: LockHandle, { maxHoldMs, signal }: LockRequest): LockHandle {
     if (signal?.aborted) {
-      // The listeners of one signal are called one by one, and another one may have released the lock to this caller.
+      // An earlier listener of the same signal may have released the key to this caller before its own listener ran.
       void lock.release();
       throw signal.reason;
     }
-    if (maxHoldMs !== Infinity && !lock.isReentered) lock.limit(maxHoldMs);
+    if (maxHoldMs !== Infinity && !lock.isReentered) lock.startMaxHoldTimer(maxHoldMs);
     return lock;
   }
 
-  private traceOf(keys: readonly string[], { operation }: LockRequest, lock?: Lock): LockTrace {
+  private createTrace(keys: readonly string[], { operation }: LockRequest, lock?: Lock): LockTrace {
     return { keys, operation, ...(lock !== undefined && { lock }), ...this.origin };
   }
 
-  private acquireInCallChain(keys: readonly string[], request: LockRequest): Promise<OwnedLock> {
+  private acquireWithTracing(keys: readonly string[], request: LockRequest): Promise<LockHandle> {
+    if (!acquireChannel.hasSubscribers) return this.acquireAll(keys, request);
+    // The callback is async, because the tracing channel does not publish all of its events for a synchronous error.
+    return acquireChannel.tracePromise(async () => this.acquireAll(keys, request), this.createTrace(keys, request));
+  }
+
+  private acquireAll(keys: readonly string[], request: LockRequest): Promise<LockHandle> {
     const { runtime } = this;
-    const { transactions } = this.defaults;
+    const { transactions } = this.options;
     const { reentrant } = request;
-    const current = callChains.getStore();
+    const currentContext = lockContextStorage.getStore();
     for (const key of keys) {
-      const outer = current?.holding(runtime.backend, key);
-      if (outer === undefined) transactions?.assertNotInTransaction(key);
-      else if (reentrant !== 'wait') checkReentrancy(outer, key, request, reentrant);
+      const outerLock = currentContext?.findLock(runtime.backend, key);
+      if (outerLock === undefined) transactions?.assertNotInTransaction(key);
+      else if (reentrant !== 'wait') assertCanReenter(outerLock, key, request, reentrant);
     }
-    // A call that waits until its caller has ended is a caller like any other.
-    const callChain = reentrant === 'wait' ? undefined : current;
-    if (keys.length === 1) return this.acquireOne(callChain, keys[0]!, request);
-    // While the call waits for the next key, its report shows that it holds the ones before.
-    let held = callChain;
-    return acquireInOrder(runtime, keys, request, async (key, each) => {
-      const lock = await this.acquireOne(held, key, each);
-      held = new CallChain(runtime.backend, lock, held);
+    // With `reentrant: 'wait'`, the call ignores the locks of the calling code, and waits for them like any other.
+    let context = reentrant === 'wait' ? undefined : currentContext;
+    if (keys.length === 1) return this.acquireOne(context, keys[0]!, request);
+    return acquireInOrder(runtime, keys, request, async (key, keyRequest) => {
+      const lock = await this.acquireOne(context, key, keyRequest);
+      // Add the lock to the context, so that diagnostics show it as held while the call waits for the next key.
+      context = new LockContext(runtime.backend, lock, context);
       return lock;
     });
   }
 
-  private acquireOne(callChain: CallChain | undefined, key: string, request: LockRequest): Promise<OwnedLock> {
+  private acquireOne(context: LockContext | undefined, key: string, request: LockRequest): Promise<LockHandle> {
     const { runtime } = this;
-    // After a pause of the process, overdue timers tell first who still holds the key. They may empty its queue.
-    if (this.queues.has(key)) runtime.timers.catchUp();
+    // If the process was paused, leases may have expired. Run their timers first, which may also remove the queue.
+    if (this.queues.has(key)) runtime.timers.runOverdue();
     request.signal?.throwIfAborted();
-    if (runtime.stage !== 'open' && this.isClosed) throw closed(key);
-    const outer = callChain?.holding(this.backend, key);
-    if (outer !== undefined) return reenter(runtime, outer, key, request);
-    const queue = this.queues.get(key) ?? new KeyQueue(runtime, this.defaults, key, this.queues);
-    return new Promise((resolve, reject) => queue.join(request, callChain, resolve, reject));
+    if (this.isClosed) throw createClosedError(key);
+    const outerLock = context?.findLock(this.backend, key);
+    if (outerLock !== undefined) return reenter(runtime, outerLock, key, request);
+    const queue = this.queues.get(key) ?? new LocalQueue(runtime, this.options, key, this.queues);
+    return new Promise((resolve, reject) => queue.acquire(request, context, resolve, reject));
   }
 
-  private async ask<T>(key: string, question: () => Promise<T>): Promise<T> {
+  /** Runs a request to the backend, and converts its error to a LockError. */
+  private async callBackend<T>(key: string, send: () => Promise<T>): Promise<T> {
     try {
-      return await question();
+      return await send();
     } catch (error) {
-      throw asLockError(error, { key, backend: this.backend.name });
+      throw toLockError(error, { key, backend: this.backend.name });
     }
   }
 }
 
-/** Returns the inside of a lock manager, for the parts of this package that are built on it. */
-export function runtimeOf(locks: LockManager): Runtime {
-  return locks['runtime'];
-}
-
-function turnsFor({ maxConcurrentAttempts: maxAttempts }: LockBackend): Turns | undefined {
-  return maxAttempts === undefined ? undefined : new Turns(maxAttempts);
-}
-
-function inTransaction<T>(transactions: TransactionRunner, body: Body<T>): Body<T> {
+function wrapInTransaction<T>(transactions: TransactionRunner, body: Body<T>): Body<T> {
   return (lock) => transactions.run(lock, async () => body(lock));
 }
 
-/** Runs the body. A lazy result, such as that of a query builder, starts at once: awaited later, it would run unlocked. */
-function start<T>(body: Body<T>, lock: Lock): T | PromiseLike<T> {
+/**
+ * Calls the body. If it returns a lazy thenable, such as a query builder, this also starts that thenable at once.
+ * Otherwise the query would start only when it is awaited, outside of the lock's async context.
+ */
+function invokeEagerly<T>(body: Body<T>, lock: Lock): T | PromiseLike<T> {
   const result = body(lock);
   const { then } = (result ?? {}) as Partial<PromiseLike<T>>;
   if (typeof then !== 'function' || Object.getPrototypeOf(result) === Promise.prototype) return result;

@@ -25,7 +25,7 @@ export type LockMode = 'exclusive' | 'shared' | { readonly limit: number };
 export function countHolders(queue: Iterable<{ readonly maxHolders: number }>): number {
   const holders = new SharingSet();
   for (const claim of queue) {
-    if (!holders.admits(claim.maxHolders)) break;
+    if (!holders.canAdmit(claim.maxHolders)) break;
     holders.add(claim);
   }
   return holders.size;

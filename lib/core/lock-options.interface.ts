@@ -131,3 +131,6 @@ export interface LockManagerOptions {
 
 /** One key or several. Several keys are acquired as one lock. */
 export type LockKeys = string | readonly string[];
+
+/** The options of `runAsLeader`. They have the same meaning as for `run`. */
+export type LeaderOptions = Pick<RunOptions, 'leaseMs' | 'signal' | 'operation'>;

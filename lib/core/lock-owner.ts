@@ -17,7 +17,7 @@ export function ownerOf(application: string | undefined = process.env.npm_packag
 }
 
 /** Returns undefined for a text that is no description, such as one of another version. */
-export function readOwner(text: string | undefined): LockOwner | undefined {
+export function parseOwner(text: string | undefined): LockOwner | undefined {
   if (text === undefined) return undefined;
   try {
     const facts: unknown = JSON.parse(text);

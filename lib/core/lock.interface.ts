@@ -1,3 +1,5 @@
+import type { INTERNALS, LockInternals } from './internals.js';
+
 /**
  * A lock that your code holds, or held. With `await using` it is released at the end of the block.
  *
@@ -38,4 +40,6 @@ export interface Lock extends AsyncDisposable {
    * ends.
    */
   release(): Promise<boolean>;
+  /** @internal */
+  readonly [INTERNALS]: LockInternals;
 }

@@ -8,7 +8,9 @@ import { bad, checkOptions, has, isCount, isFrom, type Rule } from './utils/vali
 type Complete<T> = { readonly [K in keyof T]-?: Exclude<T[K], undefined> };
 
 /** The options of a lock manager, checked and with all defaults. */
-export interface Defaults extends Complete<Omit<LockManagerOptions, 'backend' | 'owner' | 'transactions'>> {
+export interface ResolvedManagerOptions extends Complete<
+  Omit<LockManagerOptions, 'backend' | 'owner' | 'transactions'>
+> {
   readonly ownerAt: OwnerAt;
   readonly transactions: TransactionRunner | undefined;
 }
@@ -62,7 +64,7 @@ const MANAGER_OPTIONS: Record<keyof LockManagerOptions, Rule> = {
   name: ['a string that is not empty', (value) => typeof value === 'string' && value !== ''],
 };
 
-export function readDefaults(options: LockManagerOptions): Defaults {
+export function resolveManagerOptions(options: LockManagerOptions): ResolvedManagerOptions {
   // Unlike the other options, `backend` has no default.
   checkOptions({ ...options, backend: options?.backend ?? null }, MANAGER_OPTIONS);
   const { leaseMs = 10_000, waitMs = 20_000, drainMs = 10_000, maxLocalHandOffs = 16, maxWaiters = 10_000 } = options;
@@ -76,9 +78,9 @@ export function readDefaults(options: LockManagerOptions): Defaults {
  *
  * @throws LockConfigError if an option is wrong.
  */
-export function readRequest(
+export function resolveLockRequest(
   options: RunOptions,
-  defaults: Pick<Defaults, 'leaseMs' | 'waitMs' | 'ownerAt'>,
+  defaults: Pick<ResolvedManagerOptions, 'leaseMs' | 'waitMs' | 'ownerAt'>,
   hasBody: boolean,
 ): LockRequest {
   if (typeof options !== 'object' || options === null)

@@ -1,29 +1,29 @@
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { LockReentrancyError } from '../errors/lock-reentrancy.error.js';
-import { JoinedLock } from './composite-lock-handle.js';
-import type { OwnedLock } from './lock-handle.js';
+import { CompositeLockHandle } from './composite-lock-handle.js';
+import type { LockHandle } from './lock-handle.js';
 import type { LockRequest } from './options.js';
 import type { Runtime } from './runtime.js';
-import { Caller } from './waiter.js';
+import { Waiter } from './waiter.js';
 
 /**
- * Checks a call for a key that the running code already holds.
+ * Checks whether a nested call may use the lock that the calling code already holds on its key.
  *
- * @throws LockReentrancyError if `reentrant` is false, or if the call needs an exclusive lock and the held one is
- * shared.
+ * @throws LockReentrancyError if `reentrant` is false, or if the call needs a stricter mode than the held lock has.
  * @throws LockLostError if the held lock was lost.
  */
-export function checkReentrancy(lock: OwnedLock, key: string, request: LockRequest, reentrant: boolean): void {
+export function assertCanReenter(lock: LockHandle, key: string, request: LockRequest, reentrant: boolean): void {
   if (lock.loss !== undefined) throw lock.loss;
   if (!reentrant) {
     throw new LockReentrancyError(
       key,
-      'The two calls could wait for each other for ever. Set reentrant: true to run under the lock that is already held, ' +
-        "or reentrant: 'wait' for work that is not awaited, such as the listener of an event. If this call belongs to another " +
-        'request, a queue or pool has started it in the context of this one: pass it AsyncResource.bind(task).',
+      'The two calls could wait for each other for ever. Set reentrant: true to run under the lock that is already ' +
+        "held, or reentrant: 'wait' for work that is not awaited, such as the listener of an event. If this call " +
+        'belongs to another request, a queue or pool has started it in the context of this one: pass it ' +
+        'AsyncResource.bind(task).',
     );
   }
-  if (request.maxHolders < lock.maxHoldersOf(key)) {
+  if (request.maxHolders < lock.getMaxHolders(key)) {
     throw new LockReentrancyError(
       key,
       'It is held in a shared mode, and a nested call cannot make it exclusive. Acquire it exclusively from the start.',
@@ -32,42 +32,42 @@ export function checkReentrancy(lock: OwnedLock, key: string, request: LockReque
 }
 
 /**
- * Enters a lock again that the running code already holds, after other nested calls have ended. The key stays locked until
- * the outer call and this one have ended, in whatever order.
+ * Returns the lock for a nested call on a key that the calling code already holds. Parallel nested calls get their
+ * locks one at a time. The key stays locked until both the outer call and the nested call have finished.
  *
- * @throws LockNotAcquiredError, or LockLostError if the lock was lost.
+ * @throws LockNotAcquiredError if other nested calls use the lock for longer than `waitMs`.
+ * @throws LockLostError if the outer lock is lost.
  */
 export async function reenter(
   runtime: Runtime,
-  lock: OwnedLock,
+  outerLock: LockHandle,
   key: string,
   request: LockRequest,
-): Promise<OwnedLock> {
+): Promise<LockHandle> {
   const { clock } = runtime;
-  const turns = lock.turnsOf(key);
+  const semaphore = outerLock.getNestedCallSemaphore(key);
   const startedAt = clock.now();
-  const endExtension = lock.extend();
-  let stopListening = (): void => undefined;
+  const stopRetaining = outerLock.retain();
+  let removeEndListener = (): void => undefined;
   try {
     await new Promise<void>((resolve, reject) => {
-      const caller = new Caller(runtime, request, resolve, reject);
-      const leave = (reason: unknown): void => {
-        turns.leave(caller);
-        caller.reject(reason);
+      const waiter = new Waiter(runtime, request, resolve, reject);
+      const cancel = (reason: unknown): void => {
+        semaphore.cancel(waiter);
+        waiter.reject(reason);
       };
-      stopListening = lock.onEnd((loss) => loss && leave(loss));
-      turns.take(caller, () => caller.resolve());
-      const timeUp = (): void => leave(new LockNotAcquiredError(key, { waitedMs: caller.waitedMs, ahead: 1 }));
-      caller.limitWait(leave, timeUp);
+      removeEndListener = outerLock.onEnd((loss) => loss && cancel(loss));
+      semaphore.acquire(waiter, () => waiter.resolve());
+      waiter.startTimeout(cancel, () => cancel(new LockNotAcquiredError(key, { waitedMs: waiter.waitedMs, ahead: 1 })));
     });
   } catch (error) {
-    endExtension();
+    stopRetaining();
     throw error;
   } finally {
-    stopListening();
+    removeEndListener();
   }
-  return new JoinedLock(runtime, [lock], [key], clock.now() - startedAt, () => {
-    turns.end();
-    endExtension();
+  return new CompositeLockHandle(runtime, [outerLock], [key], clock.now() - startedAt, () => {
+    semaphore.release();
+    stopRetaining();
   });
 }

@@ -1,26 +1,26 @@
 import { LockBackendError } from '../errors/lock-backend.error.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import type { OwnedLock } from './lock-handle.js';
+import { INTERNALS } from './internals.js';
 import type { Lock } from './lock.interface.js';
-import type { RunOptions } from './lock-options.interface.js';
-import { checkNames } from './utils/validate-options.js';
+import type { LeaderOptions, RunOptions } from './lock-options.interface.js';
 import type { Runtime } from './runtime.js';
-import { whenAborted } from './utils/abort.js';
-import { retryDelayMs } from './utils/backoff.js';
-import { pause } from './utils/sleep.js';
+import { onAbort } from './utils/abort.js';
+import { getRetryDelayMs } from './utils/backoff.js';
+import { sleep } from './utils/sleep.js';
+import { assertKnownOptions } from './utils/validate-options.js';
 
-/** Options of `runAsLeader`, as of `run`. */
-export type LeaderOptions = Pick<RunOptions, 'leaseMs' | 'signal' | 'operation'>;
-
-const LEAD_OPTIONS: Record<keyof LeaderOptions, true> = { leaseMs: true, signal: true, operation: true };
+const LEADER_OPTIONS: Record<keyof LeaderOptions, true> = { leaseMs: true, signal: true, operation: true };
 
 type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
-/** How a leader has ended: by itself, because it had lost or released the lock, or with an error. */
-type End = 'complete' | 'stopped' | { readonly error: unknown };
+/**
+ * How one term as the leader ended: the body returned while it was still the leader (`'completed'`), it returned after
+ * the lock was lost or released (`'stopped'`), or it threw an error of its own.
+ */
+type TermResult = 'completed' | 'stopped' | { readonly error: unknown };
 
-/** Competes to be the leader again and again, until a `body` ends that was not told to stop. See `LockManager.runAsLeader`. */
+/** Competes for the leadership again and again, until a term completes or throws. See `LockManager.runAsLeader`. */
 export async function runAsLeader(
   locks: { run<T>(key: string, options: RunOptions, body: Body<T>): Promise<T> },
   runtime: Runtime,
@@ -28,54 +28,59 @@ export async function runAsLeader(
   body: Body<unknown>,
   options: LeaderOptions,
 ): Promise<void> {
-  checkNames(options, LEAD_OPTIONS);
+  assertKnownOptions(options, LEADER_OPTIONS);
   const stop = new AbortController();
   const abort = (reason: unknown): void => stop.abort(reason);
-  const stopListening = [runtime.closing, options.signal].map((signal) => signal && whenAborted(signal, abort));
-  const untilReleased = { ...options, signal: stop.signal, waitMs: Infinity, onLost: 'ignore' } as const;
+  const listenerRemovers = [runtime.closingSignal, options.signal].map((signal) => signal && onAbort(signal, abort));
+  const runOptions = { ...options, signal: stop.signal, waitMs: Infinity, onLost: 'ignore' } as const;
   let failures = 0;
   try {
     while (!stop.signal.aborted) {
-      let end: End | undefined;
+      let result: TermResult | undefined;
       try {
-        // The inner lock can end before the outer one. So the leader is told to stop, and leads until it has stopped.
-        end = await locks.run(key, untilReleased, () =>
-          locks.run(key, { reentrant: true, onLost: 'ignore' }, (lock) => serve(lock as OwnedLock, body, stop.signal)),
+        // The body gets the lock of a nested call. Ending that lock tells the body to stop, while the outer lock keeps
+        // the key until the body has really stopped.
+        result = await locks.run(key, runOptions, () =>
+          locks.run(key, { reentrant: true, onLost: 'ignore' }, (lock) => runTerm(lock, body, stop.signal)),
         );
       } catch (error) {
         if (stop.signal.aborted) return;
-        // A LockLostError: the lock was lost before the body began. The errors of the body are in `end`.
-        if (![LockBackendError, LockNotAcquiredError, LockLostError].some((kind) => error instanceof kind)) throw error;
+        // These errors occur before the body starts, so compete again. An error of the body is in `result` instead.
+        const retryable = [LockBackendError, LockNotAcquiredError, LockLostError];
+        if (!retryable.some((errorClass) => error instanceof errorClass)) throw error;
       }
-      if (typeof end === 'object') throw end.error;
-      if (end === 'complete' || stop.signal.aborted) return;
-      // A leader that gives up, and has no successor, must not lead again without a pause.
-      failures = end === 'stopped' ? 1 : failures + 1;
-      await pause(runtime, retryDelayMs(runtime, failures), stop.signal, true);
+      if (typeof result === 'object') throw result.error;
+      if (result === 'completed' || stop.signal.aborted) return;
+      // Wait even after a normal term. Otherwise a body that releases its lock at once would cause a busy loop.
+      failures = result === 'stopped' ? 1 : failures + 1;
+      await sleep(runtime, getRetryDelayMs(runtime, failures), stop.signal, true);
     }
   } finally {
-    stopListening.forEach((end) => end?.());
+    listenerRemovers.forEach((removeListener) => removeListener?.());
   }
 }
 
-async function serve(lock: OwnedLock, body: Body<unknown>, stop: AbortSignal): Promise<End> {
-  const stopListening = whenAborted(stop, () => lock.lose(new LockLostError(lock.key, 'closed')));
-  lock.onEnd((loss) => {
-    // After `release` has said that the lock was held.
-    if (loss === undefined) queueMicrotask(() => lock.lose(new LockLostError(lock.key, 'released')));
+/** Runs the body for one term, and aborts `lock.signal` whenever the body has to stop. */
+async function runTerm(lock: Lock, body: Body<unknown>, stopSignal: AbortSignal): Promise<TermResult> {
+  const internals = lock[INTERNALS];
+  const removeAbortListener = onAbort(stopSignal, () => internals.markLost(new LockLostError(lock.key, 'closed')));
+  internals.onEnd((loss) => {
+    // The body has released the lock to step down. The microtask lets `release` report first that the lock was held.
+    if (loss === undefined) queueMicrotask(() => internals.markLost(new LockLostError(lock.key, 'released')));
   });
-  // The end of a body that holds its lock with `await using` is that of its term, and no resignation.
-  lock[Symbol.asyncDispose] = async () => undefined;
+  // Otherwise `await using` would release the lock just before the body returns. That looks like stepping down, so this
+  // process would compete again instead of finishing.
+  internals.disableDispose();
   try {
     await body(lock);
-    return lock.loss === undefined ? 'complete' : 'stopped';
+    return internals.loss === undefined ? 'completed' : 'stopped';
   } catch (error) {
-    const { loss } = lock;
+    const { loss } = internals;
     const isCausedByLoss = loss !== undefined && (error === loss || (error as Error | undefined)?.cause === loss);
     return isCausedByLoss ? 'stopped' : { error };
   } finally {
-    stopListening();
-    // Work that the body has left behind must stop, too.
-    lock.lose(new LockLostError(lock.key, 'released'));
+    removeAbortListener();
+    // Abort the signal in any case, so that background work which the body has started stops too.
+    internals.markLost(new LockLostError(lock.key, 'released'));
   }
 }

@@ -1,51 +1,117 @@
-import type { LossFacts, LossReason } from '../errors/lock-lost.error.js';
+import { AsyncResource } from 'node:async_hooks';
+import type { LossDetails, LossReason } from '../errors/lock-lost.error.js';
 import type { Clock, Random } from './clock.js';
 import type { LockBackend } from './lock-backend.interface.js';
-import type { LockEvents } from './lock-events.js';
-import type { Turns } from './utils/semaphore.js';
-import type { Timers } from './utils/timer-heap.js';
-import type { Unfinished } from './utils/wait-group.js';
+import type { EventOrigin } from './lock-event.interface.js';
+import { LockEvents } from './lock-events.js';
+import { Semaphore } from './utils/semaphore.js';
+import { TimerHeap } from './utils/timer-heap.js';
+import { WaitGroup } from './utils/wait-group.js';
 
 /**
- * What a lock manager still does. Each stage follows the one before:
+ * The shutdown stages of a lock manager, in the order in which it goes through them:
  * - `open`: it grants locks.
- * - `draining`: it grants locks, and hands keys to its own callers first.
- * - `drained`: it grants no locks.
- * - `closed`: it retries nothing.
+ * - `draining`: it still grants locks, and prefers its own callers over other processes.
+ * - `drained`: it grants no locks, but still withdraws its claims.
+ * - `closed`: it no longer retries any request.
  */
-export type Stage = 'open' | 'draining' | 'drained' | 'closed';
+const STAGES = ['open', 'draining', 'drained', 'closed'] as const;
+type Stage = (typeof STAGES)[number];
 
-/** What the parts of one lock manager share. */
-export interface Runtime {
-  readonly backend: LockBackend;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly timers: Timers;
-  readonly events: LockEvents;
-  /** Orders the attempts of all claims. undefined: the backend takes any number at a time. */
-  readonly turns: Turns | undefined;
-  /** Orders the withdrawals of claims that no caller needs any more before they are granted. */
-  readonly withdrawals: Turns | undefined;
-  /** The claims of this process that are not gone, and other work with the backend that `close` waits for. */
-  readonly unfinished: Unfinished;
-  /**
-   * Runs work for all callers of the manager outside of the async context of the caller that caused it. Otherwise a
-   * timer would run in the call chain and the request of the caller that set Node's timer.
-   */
-  readonly detached: <T>(work: () => T) => T;
-  stage: Stage;
-  /** Aborts when the stage is no longer `open`. */
-  readonly closing: AbortSignal;
-  /** How many calls the backend has answered. */
-  answers: number;
-  renewedAt: number | undefined;
-  /** The latest losses, in order, with the time of each. */
-  readonly losses: (Loss & { readonly at: number })[];
-}
+/** The number of recent losses that a lock manager keeps for diagnostics. */
+const MAX_LOSSES = 1_000;
 
-/** A lost lock, with what the process measured when it noticed the loss. */
-export interface Loss extends LossFacts {
+/** A lost lock, with the measurements that the process took when it noticed the loss. */
+export interface Loss extends LossDetails {
   readonly key: string;
   readonly operation: string | undefined;
   readonly reason: LossReason;
+}
+
+/** A loss with the monotonic time at which the process noticed it. */
+export interface RecordedLoss extends Loss {
+  readonly at: number;
+}
+
+/** The services and the state that all queues, claims and locks of one lock manager share. */
+export class Runtime {
+  readonly timers: TimerHeap;
+  readonly events: LockEvents;
+  /** Limits the concurrent attempts of all claims. It is undefined if the backend has no such limit. */
+  readonly attemptSemaphore: Semaphore | undefined;
+  /** Limits the concurrent withdrawals of claims that were canceled before their grant. */
+  readonly withdrawalSemaphore: Semaphore | undefined;
+  /** Counts the open claims and other work on the backend that `close` waits for. */
+  readonly pendingWork = new WaitGroup();
+  /**
+   * Runs a callback in the async context in which the lock manager was created. Timers and requests serve all callers,
+   * so they must not inherit the locks or the tracing context of the caller that happened to start them.
+   */
+  readonly runDetached: <T>(callback: () => T) => T;
+
+  private currentStage: Stage = 'open';
+  private readonly closingController = new AbortController();
+  private responses = 0;
+  private renewalTime: number | undefined = undefined;
+  private readonly recentLosses: RecordedLoss[] = [];
+
+  constructor(
+    readonly backend: LockBackend,
+    readonly clock: Clock,
+    readonly random: Random,
+    origin: EventOrigin,
+  ) {
+    const context = new AsyncResource('LockManager');
+    this.runDetached = (callback) => context.runInAsyncScope(callback);
+    this.timers = new TimerHeap(clock, this.runDetached);
+    this.events = new LockEvents(origin, this.runDetached);
+    const limit = backend.maxConcurrentAttempts;
+    this.attemptSemaphore = limit === undefined ? undefined : new Semaphore(limit);
+    this.withdrawalSemaphore = limit === undefined ? undefined : new Semaphore(limit);
+  }
+
+  get stage(): Stage {
+    return this.currentStage;
+  }
+
+  /** Aborts when the shutdown begins. */
+  get closingSignal(): AbortSignal {
+    return this.closingController.signal;
+  }
+
+  /** The number of responses from the backend so far. A change shows that the backend is still responsive. */
+  get responseCount(): number {
+    return this.responses;
+  }
+
+  /** The monotonic time of the last successful renewal of any lease. */
+  get lastRenewalAt(): number | undefined {
+    return this.renewalTime;
+  }
+
+  /** The most recent losses, the oldest first. */
+  get losses(): readonly RecordedLoss[] {
+    return this.recentLosses;
+  }
+
+  advanceTo(stage: Exclude<Stage, 'open'>): void {
+    if (STAGES.indexOf(stage) < STAGES.indexOf(this.currentStage)) {
+      throw new Error(`This is a bug in nestjs-locked: a ${this.currentStage} lock manager cannot become ${stage}.`);
+    }
+    this.currentStage = stage;
+    this.closingController.abort();
+  }
+
+  recordResponse(): void {
+    this.responses += 1;
+  }
+
+  recordRenewal(): void {
+    this.renewalTime = this.clock.now();
+  }
+
+  recordLoss(loss: RecordedLoss): void {
+    this.recentLosses.push(loss);
+    if (this.recentLosses.length > MAX_LOSSES) this.recentLosses.shift();
+  }
 }

@@ -19,7 +19,7 @@ export class SharingSet<T extends { readonly maxHolders: number }> implements It
   }
 
   /** Returns whether one more may hold the key beside the members and `others` that are not in this set. */
-  admits(maxHolders: number, others = 0): boolean {
+  canAdmit(maxHolders: number, others = 0): boolean {
     // A shared claim stands for any number of callers, which a claim with a limit could not count.
     if (this.size > 0 && (maxHolders === Infinity) !== (this.lowest === Infinity)) return false;
     return this.size + others < Math.min(this.lowest, maxHolders);

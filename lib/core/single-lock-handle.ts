@@ -1,33 +1,32 @@
 import type { LossReason } from '../errors/lock-lost.error.js';
 import type { Claim } from './claim.js';
-import { fencingTokenOf } from './fencing-token.js';
-import { OwnedLock } from './lock-handle.js';
+import { createFencingToken } from './fencing-token.js';
+import { LockHandle } from './lock-handle.js';
+import type { LockRequest } from './options.js';
 import type { Runtime } from './runtime.js';
 import type { Timer } from './utils/timer-heap.js';
 
-interface Request {
-  readonly maxHolders: number;
-  readonly waitMs: number;
-  readonly operation: string | undefined;
-  readonly hasBody: boolean;
+/** Frees the key of a lock. LocalHolders implements it. */
+export interface LockReleaser<C extends Claim> {
+  /** Handles the release of a lock by its caller, and then calls the lock's `resolveRelease`. */
+  release(lock: SingleLockHandle<C>): void;
+  /** Takes a lock away from its caller. */
+  revoke(lock: SingleLockHandle<C>, reason: LossReason): void;
 }
 
-/** The lock of one key, as one caller holds it. Other callers of this process may have held the same claim before. */
-export class KeyLock extends OwnedLock {
-  /** Until when `minHoldMs` keeps the key locked. 0: it does not. */
-  minHoldUntil = 0;
-  /** Gives the claim back when the `minHoldMs` of a released lock is over. */
-  minHoldEnd: Timer | undefined = undefined;
-  /** For `SharingSet`. */
+/** One caller's lock on one key. Other callers of this process may use the same claim before, after or beside it. */
+export class SingleLockHandle<C extends Claim> extends LockHandle {
   readonly maxHolders: number;
+  private minHoldDeadline = 0;
+  private deferredReleaseTimer: Timer | undefined = undefined;
 
-  /** `handOffs`: how many callers of this process have held the claim before. */
+  /** @param tokenOffset The low bits of the fencing token. See `createFencingToken`. */
   constructor(
     runtime: Runtime,
-    private readonly keeper: { release(lock: KeyLock): void; take(lock: KeyLock, reason: LossReason): void },
-    readonly claim: Claim,
-    private readonly handOffs: number,
-    readonly request: Request,
+    private readonly releaser: LockReleaser<C>,
+    readonly claim: C,
+    private readonly tokenOffset: number,
+    readonly request: LockRequest,
     readonly waitedMs: number,
     readonly acquiredAt: number,
   ) {
@@ -36,7 +35,7 @@ export class KeyLock extends OwnedLock {
   }
 
   override get fencingToken(): bigint {
-    return fencingTokenOf(this.claim.sequence, this.handOffs);
+    return createFencingToken(this.claim.sequence, this.tokenOffset);
   }
 
   get fencingTokens(): ReadonlyMap<string, bigint> {
@@ -44,38 +43,57 @@ export class KeyLock extends OwnedLock {
   }
 
   get keys(): readonly string[] {
-    return [this.claim.terms.key];
+    return [this.claim.spec.key];
   }
 
-  maxHoldersOf(): number {
+  get isHealthy(): boolean {
+    return this.loss === undefined && this.claim.lease.isHealthy;
+  }
+
+  /** The monotonic time until which `minHoldMs` keeps the key locked, or 0 without `minHoldMs`. */
+  get minHoldUntil(): number {
+    return this.minHoldDeadline;
+  }
+
+  /** Whether the caller released the lock before its `minHoldMs` was over. */
+  get isReleaseDeferred(): boolean {
+    return this.deferredReleaseTimer !== undefined;
+  }
+
+  getMaxHolders(): number {
     return this.maxHolders;
   }
 
-  take(reason: LossReason): void {
-    this.keeper.take(this, reason);
+  revoke(reason: LossReason): void {
+    this.releaser.revoke(this, reason);
   }
 
-  keep(minHoldMs: number): void {
-    this.minHoldUntil = this.runtime.clock.now() + minHoldMs;
-    // The lease may count from long before the grant. If this process dies, it must still last for `minHoldMs`.
-    if (this.claim.lease.leftMs < minHoldMs) this.claim.lease.confirm();
+  setMinHold(minHoldMs: number): void {
+    this.minHoldDeadline = this.runtime.clock.now() + minHoldMs;
+    // Part of the lease may be used up. Renew it, so that the key stays locked for `minHoldMs` even after a crash.
+    if (this.claim.lease.checkRemainingMs() < minHoldMs) this.claim.lease.renewNow();
   }
 
-  get isCertain(): boolean {
-    return this.loss === undefined && this.claim.lease.isSound;
+  /** Calls `release` when `minHoldMs` is over. */
+  deferRelease(release: () => void): void {
+    this.deferredReleaseTimer = this.runtime.timers.set(this.minHoldDeadline, false, release);
   }
 
-  confirmed(): Promise<void> {
+  cancelDeferredRelease(): void {
+    this.runtime.timers.cancel(this.deferredReleaseTimer);
+  }
+
+  renewAndWait(): Promise<void> {
     const { lease } = this.claim;
-    lease.confirm();
+    lease.renewNow();
     return new Promise((resolve) => lease.afterRenewal(resolve));
   }
 
-  protected leaseLeftMs(): number {
-    return this.claim.lease.leftMs;
+  protected checkLeaseMs(): number {
+    return this.claim.lease.checkRemainingMs();
   }
 
-  protected giveBack(): void {
-    this.keeper.release(this);
+  protected doRelease(): void {
+    this.releaser.release(this);
   }
 }

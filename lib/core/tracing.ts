@@ -25,5 +25,5 @@ export interface LockTrace extends EventOrigin {
  * everything that the call does, so the spans that a body starts are children of its span.
  */
 // Twice the same type, because the declarations of Node 26 have the two parameters in the other order.
-export const acquiring = tracingChannel<LockTrace, LockTrace>('nestjs-locked:acquire');
-export const holding = tracingChannel<LockTrace, LockTrace>('nestjs-locked:hold');
+export const acquireChannel = tracingChannel<LockTrace, LockTrace>('nestjs-locked:acquire');
+export const holdChannel = tracingChannel<LockTrace, LockTrace>('nestjs-locked:hold');

@@ -1,18 +1,19 @@
 import type { LockRequest } from './options.js';
 import type { Runtime } from './runtime.js';
-import { whenAborted } from './utils/abort.js';
+import { onAbort } from './utils/abort.js';
 import type { Timer } from './utils/timer-heap.js';
 
-/** How often a late caller is checked, in milliseconds. A check that comes later than that shows a blocked event loop. */
-const STEP_MS = 100;
+/** After its deadline, a waiter is checked at this interval until it is settled. */
+const CHECK_INTERVAL_MS = 100;
 
-/** A caller that waits for a value, until a deadline or until its signal aborts. */
-export class Caller<T> {
-  readonly joinedAt: number;
-  isSettled = false;
-  private isLimited = false;
+/** A caller that waits for a value until its `waitMs` is over or its signal aborts. It settles the caller's promise. */
+export class Waiter<T> {
+  /** The monotonic time at which the caller began to wait, in milliseconds. */
+  readonly startedAt: number;
+  private settled = false;
+  private isTimeoutStarted = false;
   private timer: Timer | undefined = undefined;
-  private stopListening: (() => void) | undefined = undefined;
+  private removeAbortListener: (() => void) | undefined = undefined;
 
   constructor(
     protected readonly runtime: Runtime,
@@ -20,34 +21,43 @@ export class Caller<T> {
     private readonly resolvePromise: (value: T) => void,
     private readonly rejectPromise: (reason: unknown) => void,
   ) {
-    this.joinedAt = runtime.clock.now();
+    this.startedAt = runtime.clock.now();
+  }
+
+  get isSettled(): boolean {
+    return this.settled;
   }
 
   get waitedMs(): number {
-    return this.runtime.clock.now() - this.joinedAt;
+    return this.runtime.clock.now() - this.startedAt;
   }
 
   /**
-   * Calls `aborted` when the signal of the caller aborts, at once if it has. Calls `timeUp` when `waitMs` is over, and from
-   * then on every `STEP_MS` until the caller is settled. `isOver`: `backendTimeoutMs` is over, too. If the event loop was
-   * blocked, answers may wait to be read. So a pause counts as one step, however long it was.
+   * Starts to watch the caller's signal and deadline. Later calls do nothing.
+   *
+   * @param onAborted Called when the signal aborts, or at once if it has already aborted.
+   * @param onDeadline Called when `waitMs` is over, and then at every check until the waiter is settled. `isGraceOver`
+   * says that the grace period `backendTimeoutMs`, in which a last response may arrive, is over too.
    */
-  limitWait(aborted: (reason: unknown) => void, timeUp: (isOver: boolean) => void): void {
+  startTimeout(onAborted: (reason: unknown) => void, onDeadline: (isGraceOver: boolean) => void): void {
     const { clock, timers } = this.runtime;
     const { waitMs, backendTimeoutMs, signal } = this.request;
-    if (this.isSettled || this.isLimited) return;
-    this.isLimited = true;
-    if (signal !== undefined) this.stopListening = whenAborted(signal, aborted);
-    if (this.isSettled || waitMs === Infinity) return;
-    const wait = (due: number, leftMs: number, wasTold = false): void => {
-      this.timer = timers.set(due, true, () => {
-        const wasBlocked = clock.now() - due >= STEP_MS / 2;
-        const isDue = !wasBlocked || leftMs <= 0;
-        if (isDue) timeUp(leftMs <= 0 && wasTold);
-        if (!this.isSettled) wait(clock.now() + STEP_MS, leftMs - STEP_MS, wasTold || isDue);
+    if (this.settled || this.isTimeoutStarted) return;
+    this.isTimeoutStarted = true;
+    if (signal !== undefined) this.removeAbortListener = onAbort(signal, onAborted);
+    if (this.settled || waitMs === Infinity) return;
+    // A check that runs late means that the event loop was blocked, so a response may be waiting in a socket. Such a
+    // check is skipped, and uses up only one interval of the grace period, however long the block lasted.
+    const scheduleCheck = (dueAt: number, graceMs: number, wasNotified: boolean): void => {
+      this.timer = timers.set(dueAt, true, () => {
+        const wasBlocked = clock.now() - dueAt >= CHECK_INTERVAL_MS / 2;
+        const shouldNotify = !wasBlocked || graceMs <= 0;
+        if (shouldNotify) onDeadline(graceMs <= 0 && wasNotified);
+        if (this.settled) return;
+        scheduleCheck(clock.now() + CHECK_INTERVAL_MS, graceMs - CHECK_INTERVAL_MS, wasNotified || shouldNotify);
       });
     };
-    wait(this.joinedAt + waitMs, backendTimeoutMs);
+    scheduleCheck(this.startedAt + waitMs, backendTimeoutMs, false);
   }
 
   resolve(value: T): void {
@@ -61,8 +71,8 @@ export class Caller<T> {
   }
 
   private settle(): void {
-    this.isSettled = true;
+    this.settled = true;
     if (this.timer !== undefined) this.runtime.timers.cancel(this.timer);
-    this.stopListening?.();
+    this.removeAbortListener?.();
   }
 }

@@ -1,6 +1,6 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { checkNames } from '../core/utils/validate-options.js';
+import { assertKnownOptions } from '../core/utils/validate-options.js';
 import { requireOptions } from '../lock.providers.js';
 
 /** Options of `LockDashboardModule.forRoot` and of the factory of `forRootAsync`. */
@@ -40,7 +40,7 @@ export function checkOptions(options: LockDashboardOptions & Partial<LockDashboa
       'LockDashboardModule.forRootAsync: set path next to useFactory, because Nest needs it before the factory runs',
     );
   }
-  checkNames(options, { guard: true, hosts: true, insecure: true });
+  assertKnownOptions(options, { guard: true, hosts: true, insecure: true });
   const { guard, hosts = [], insecure = false } = options;
   if (guard !== undefined && typeof guard !== 'function' && typeof guard?.canActivate !== 'function') {
     throw new LockConfigError(

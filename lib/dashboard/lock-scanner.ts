@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { INTERNALS } from '../core/internals.js';
 import type { LockInfo } from '../core/inspection.js';
-import { type LockManager, runtimeOf } from '../core/lock-manager.js';
+import type { LockManager } from '../core/lock-manager.js';
 import { readReport } from '../diagnostics/process-report.js';
 import { diagnose, type Finding, isHere, type SeenProcess, type Situation } from './diagnosis.js';
 import { readRuns, type SeenRun, splitKeys } from './job-runs.js';
@@ -179,7 +180,7 @@ export class Survey {
     for (const [key, { waiters }] of this.queues) if (waiters.length === 0 && !found.has(key)) this.queues.delete(key);
     const tookMs = this.answeredAt - startedAt;
     this.listDueAt = this.answeredAt + Math.max(LIST_INTERVAL_MS, INTERVAL_PER_COST * tookMs);
-    this.runs = await readRuns(runtimeOf(this.locks), ofJobs, this.runs);
+    this.runs = await readRuns(this.locks[INTERNALS].runtime, ofJobs, this.runs);
   }
 
   /** Returns the keys that are read in this round: first those with waiting callers and those that viewers see. */

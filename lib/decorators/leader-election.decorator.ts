@@ -2,9 +2,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Logger, type Type } from '@nestjs/common';
 import type { LockManager } from '../core/lock-manager.js';
 import type { Lock } from '../core/lock.interface.js';
-import type { LeaderOptions } from '../core/run-as-leader.js';
-import { whenAborted } from '../core/utils/abort.js';
-import { checkNames } from '../core/utils/validate-options.js';
+import type { LeaderOptions } from '../core/lock-options.interface.js';
+import { onAbort } from '../core/utils/abort.js';
+import { assertKnownOptions } from '../core/utils/validate-options.js';
 import { quote } from '../errors/messages.js';
 import { onStart } from '../invocation/lock-service-injection.util.js';
 import { problemOf, readTerms } from '../invocation/resolve-invocation.js';
@@ -51,7 +51,8 @@ export function LeaderElection(
   return ({ name, prototype }) => {
     const { service = DEFAULT_NAME, ...terms } = options;
     onStart(prototype as object, service, name, (instance, locks) => {
-      const problem = problemOf(name, () => checkNames(options, OPTIONS)) ?? readTerms(name, key, options).problem;
+      const problem =
+        problemOf(name, () => assertKnownOptions(options, OPTIONS)) ?? readTerms(name, key, options).problem;
       if (problem !== undefined) throw problem;
       void compete(locks, key, instance as Leader, { operation: name, ...terms });
     });
@@ -78,7 +79,7 @@ async function compete(locks: LockManager, key: string, leader: Leader, options:
  */
 async function serve(leader: Leader, lock: Lock, logger: Logger): Promise<void> {
   const key = quote(lock.key);
-  const mustStop = new Promise<void>((resolve) => whenAborted(lock.signal, () => resolve()));
+  const mustStop = new Promise<void>((resolve) => onAbort(lock.signal, () => resolve()));
   logger.log(`Leads ${key}`);
   try {
     await leader.onLeadershipAcquired(lock);

@@ -1,8 +1,8 @@
 import type { LockBackend } from '../core/lock-backend.interface.js';
-import { ownerOf, readOwner } from '../core/lock-owner.js';
+import { ownerOf, parseOwner } from '../core/lock-owner.js';
 import { readReport } from './process-report.js';
 
-const own = readOwner(ownerOf()(undefined))!;
+const own = parseOwner(ownerOf()(undefined))!;
 
 /** A key that a caller of this process holds while others wait for it. */
 export interface ContendedHold {

@@ -1,10 +1,11 @@
 import { clearInterval, setInterval } from 'node:timers';
 import type { LockBackend } from '../core/lock-backend.interface.js';
-import type { CallChain } from '../core/lock-context.js';
-import { LockLostError, wasPaused, whyLeaseEnded } from '../errors/lock-lost.error.js';
+import type { LockContext } from '../core/lock-context.js';
+import { describeLeaseExpiry, LockLostError, wasPaused } from '../errors/lock-lost.error.js';
 import type { LockOwner } from '../core/lock-event.interface.js';
-import type { KeyQueue } from '../core/local-queue.js';
-import type { Loss, Runtime } from '../core/runtime.js';
+import type { LocalQueue } from '../core/local-queue.js';
+import type { LockManagerInternals } from '../core/lock-manager.js';
+import type { Loss, RecordedLoss } from '../core/runtime.js';
 import { type HoldingCaller, type ProcessReport, VERSION, type WaitingCaller, writeReport } from './process-report.js';
 
 /** Often enough to notice how long the event loop was blocked. */
@@ -21,11 +22,7 @@ const WINDOW_MS = 300_000;
 const MAX_ENTRIES = 40;
 
 /** What a reporter reads of a lock service. */
-interface Subject {
-  readonly runtime: Runtime;
-  readonly queues: ReadonlyMap<string, KeyQueue>;
-  /** undefined: the process says nothing of itself. */
-  readonly owner: LockOwner | undefined;
+interface Subject extends LockManagerInternals {
   /** Writes a line to the log. */
   warn(text: string): void;
 }
@@ -38,7 +35,7 @@ export class Reporter {
   private interval: NodeJS.Timeout | undefined = undefined;
   private lookedAt: number;
   /** The latest loss in the log. */
-  private latestLoss: Runtime['losses'][number] | undefined = undefined;
+  private latestLoss: RecordedLoss | undefined = undefined;
   /** How many looks are left until the next report. */
   private looksLeft = LOOKS_PER_REPORT;
   /** Names the report, as long as there is one. */
@@ -70,20 +67,20 @@ export class Reporter {
 
   /** Deletes the report. `close` of the lock service waits for that, as it does for its claims. */
   end(): void {
-    const { unfinished } = this.subject.runtime;
+    const { pendingWork: unfinished } = this.subject.runtime;
     this.look();
     clearInterval(this.interval);
     if (this.id === undefined) return;
-    unfinished.begin();
+    unfinished.add();
     void Promise.resolve(this.publishing)
       .then(() => this.publish(undefined))
-      .then(() => unfinished.end());
+      .then(() => unfinished.done());
   }
 
   look(): void {
     const { runtime, warn } = this.subject;
     // After a pause, overdue timers tell first which locks it has cost.
-    runtime.timers.catchUp();
+    runtime.timers.runOverdue();
     const now = runtime.clock.now();
     const { losses } = runtime;
     const lost = losses
@@ -108,8 +105,8 @@ export class Reporter {
     if (owner === undefined || runtime.backend.writeReport === undefined) return;
     const report = this.report(now, owner);
     const { losses, pauses } = report;
-    const isActive = queues.size > 0 || runtime.answers !== this.answers;
-    this.answers = runtime.answers;
+    const isActive = queues.size > 0 || runtime.responseCount !== this.answers;
+    this.answers = runtime.responseCount;
     if (isActive || losses.length + pauses.count > 0) void this.publish(writeReport(report));
     else if (this.id !== undefined) void this.publish(undefined);
   }
@@ -141,7 +138,7 @@ export class Reporter {
   }
 
   private report(now: number, owner: LockOwner): ProcessReport {
-    const { losses, renewedAt } = this.subject.runtime;
+    const { losses, lastRenewalAt: renewedAt } = this.subject.runtime;
     this.pauses = this.pauses.filter(({ endedAt }) => now - endedAt < WINDOW_MS);
     const recent = losses.filter(({ at, reason }) => reason !== 'closed' && now - at < WINDOW_MS).toReversed();
     return {
@@ -179,9 +176,9 @@ export class Reporter {
   }
 
   /** Returns the caller that has waited longest, and those that hold other keys meanwhile. */
-  private waitingFor(queue: KeyQueue, now: number): WaitingCaller[] {
-    const callers = queue.callers().filter(({ joinedAt }) => now - joinedAt >= WAITING_MS);
-    return callers.flatMap(({ callChain, joinedAt, request }, rank) => {
+  private waitingFor(queue: LocalQueue, now: number): WaitingCaller[] {
+    const callers = queue.getWaiters().filter(({ startedAt: joinedAt }) => now - joinedAt >= WAITING_MS);
+    return callers.flatMap(({ context: callChain, startedAt: joinedAt, request }, rank) => {
       const holds = callChain === undefined ? [] : keysOf(callChain, this.subject.runtime.backend);
       if (rank > 0 && holds.length === 0) return [];
       const { onLost, operation, waitMs } = request;
@@ -196,19 +193,19 @@ export class Reporter {
 /** Returns a line for the log, with the cause. After a pause, a process may lose thousands of locks at once. */
 function textOf([first, ...others]: readonly Loss[]): string {
   const { key, reason, operation } = first!;
-  const problem = reason === 'lease-expired' ? whyLeaseEnded(first!) : undefined;
+  const problem = reason === 'lease-expired' ? describeLeaseExpiry(first!) : undefined;
   const { message } = new LockLostError(key, reason, problem);
   const more = others.length === 0 ? '' : ` Other locks that were lost at the same time: ${others.length}.`;
   return `${operation === undefined ? '' : `${operation}: `}${message}${more}`;
 }
 
 /** Returns the keys that a call chain keeps locked for others. A key with a limit may have room for them. */
-function keysOf(callChain: CallChain, backend: LockBackend): readonly string[] {
+function keysOf(callChain: LockContext, backend: LockBackend): readonly string[] {
   const keys: string[] = [];
-  for (const link of callChain.links()) {
+  for (const link of callChain.walkOutward()) {
     const { lock } = link;
     if (lock === undefined || lock.loss !== undefined || link.backend !== backend) continue;
-    keys.push(...lock.keys.filter((key) => [1, Infinity].includes(lock.maxHoldersOf(key))));
+    keys.push(...lock.keys.filter((key) => [1, Infinity].includes(lock.getMaxHolders(key))));
   }
   return [...new Set(keys)];
 }

@@ -16,7 +16,7 @@ export class LockBackendError extends LockError {
 }
 
 /** Returns the error of a failed request to a backend, a new one for each caller. */
-export function asLockError(error: unknown, { key, backend }: { key: string | undefined; backend: string }): LockError {
+export function toLockError(error: unknown, { key, backend }: { key: string | undefined; backend: string }): LockError {
   const problem = problemOf(error);
   if (error instanceof LockConfigError) return new LockConfigError(problem, key, { cause: error });
   return new LockBackendError(key, `the request to the ${backend} backend failed: ${problem}`, error);

@@ -2,12 +2,12 @@ import { isLockError, LockError } from './lock.error.js';
 import { explained, quote } from './messages.js';
 
 /** Returns whether the error says that `forceRelease` removed the claim. */
-export function isForced(error: unknown): boolean {
+export function isForcedRelease(error: unknown): boolean {
   return isLockError(error) && (error as Partial<LockLostError>).reason === 'forced';
 }
 
 /** Why a lock was lost, and how the message says it. */
-export const LOSSES = {
+export const LOSS_DESCRIPTIONS = {
   'lease-expired':
     'the lease expired before it was renewed. Check for a blocked event loop or a slow backend, or increase leaseMs.',
   'not-found': 'the backend no longer knows it. It expired there, or the backend lost data.',
@@ -20,10 +20,10 @@ export const LOSSES = {
   // Only `assertHeld` reports this, and a stream that is read too late.
   released: 'it was already released.',
 };
-export type LossReason = keyof typeof LOSSES;
+export type LossReason = keyof typeof LOSS_DESCRIPTIONS;
 
 /** Measured when a lock was lost, in milliseconds. */
-export interface LossFacts {
+export interface LossDetails {
   /** For how long the process did not run. */
   readonly lateMs: number;
   /** For how long the backend had not confirmed the lock. */
@@ -31,13 +31,13 @@ export interface LossFacts {
 }
 
 /** Returns whether a lease ended because the process did not run. Otherwise the backend was silent. */
-export function wasPaused({ lateMs, unconfirmedMs }: LossFacts): boolean {
+export function wasPaused({ lateMs, unconfirmedMs }: LossDetails): boolean {
   // The rest of the time passed before the next renewal was due.
   return lateMs > unconfirmedMs / 2;
 }
 
 /** Says why a lease was not renewed in time. */
-export function whyLeaseEnded(facts: LossFacts): string {
+export function describeLeaseExpiry(facts: LossDetails): string {
   const { lateMs, unconfirmedMs } = facts;
   const seconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`;
   return wasPaused(facts)
@@ -54,7 +54,7 @@ export class LockLostError extends LockError {
   readonly reason: LossReason;
 
   /** `problem`: what the process has measured, in place of the general text for the reason. */
-  constructor(key: string, reason: LossReason, problem: string = LOSSES[reason]) {
+  constructor(key: string, reason: LossReason, problem: string = LOSS_DESCRIPTIONS[reason]) {
     super(explained(`Lock ${quote(key)} was lost: ${problem}`, reason), key);
     this.reason = reason;
   }

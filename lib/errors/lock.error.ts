@@ -29,11 +29,11 @@ export function isLockError(error: unknown): error is LockError {
 
 const errorsOfBodies = new WeakSet<object>();
 
-export function cameFromBody(error: unknown): void {
+export function markThrownByHandler(error: unknown): void {
   if (isLockError(error)) errorsOfBodies.add(error);
 }
 
 /** Returns whether work may have been done before this error, because it is about a lock that a locked body needed. */
-export function isAfterWork(error: LockError): boolean {
+export function wasThrownByHandler(error: LockError): boolean {
   return errorsOfBodies.has(error);
 }

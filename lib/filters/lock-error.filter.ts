@@ -4,7 +4,7 @@ import { type Observable, throwError } from 'rxjs';
 import { importedLockModules } from '../discovery/lock-modules.util.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { isAfterWork, isLockError, type LockError, type LockErrorCode } from '../errors/lock.error.js';
+import { wasThrownByHandler, isLockError, type LockError, type LockErrorCode } from '../errors/lock.error.js';
 import type { LockErrorResponse } from './lock-error-response.interface.js';
 
 /** For `@Catch`, which uses `instanceof`. That is false for the errors of another copy of this package. */
@@ -118,7 +118,7 @@ const ANSWERS: Record<LockErrorCode, Pick<LockErrorResponse, 'status' | 'message
 /** Returns the response that is sent without `errorResponseFactory`. */
 function usualAnswer(error: LockError): LockErrorResponse {
   const { code } = error;
-  if (code === 'LOCK_BACKEND' && isAfterWork(error)) return { ...ANSWERS.LOCK_LOST, code };
+  if (code === 'LOCK_BACKEND' && wasThrownByHandler(error)) return { ...ANSWERS.LOCK_LOST, code };
   // An error of another version of this package may have another code.
   const answer = { ...(ANSWERS[code] ?? INTERNAL), code };
   if (code === 'LOCK_BACKEND') return { ...answer, retryAfterSeconds: 1 };

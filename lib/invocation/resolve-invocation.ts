@@ -1,7 +1,7 @@
-import { readKeys } from '../core/keys.js';
+import { normalizeKeys } from '../core/keys.js';
 import type { LockManager } from '../core/lock-manager.js';
 import type { RunOptions } from '../core/lock-options.interface.js';
-import { readRequest } from '../core/options.js';
+import { resolveLockRequest } from '../core/options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
 import { DEFAULT_NAME } from '../lock.constants.js';
@@ -44,8 +44,8 @@ export function readTerms(operation: string, key: unknown, options: LockedOption
     const isOfCall = typeof signal === 'function';
     const waitMs = rest.waitMs ?? (onBusy === 'throw' ? undefined : 0);
     const run = { ...rest, waitMs, operation: rest.operation ?? operation, ...(!isOfCall && { signal }) };
-    readRequest(run, VALID_DEFAULTS, true);
-    const keys = typeof key === 'function' ? (key as OfCall) : readKeys(key as string);
+    resolveLockRequest(run, VALID_DEFAULTS, true);
+    const keys = typeof key === 'function' ? (key as OfCall) : normalizeKeys(key as string);
     const signalOf = isOfCall ? (signal as OfCall) : undefined;
     terms = { options: Object.freeze(run), onBusy, service, keys, signalOf };
   });
@@ -79,7 +79,7 @@ export function callOf({ terms, operation, instance, locksOf, args, input = args
   if (signalOf) call.options = { ...options, signal: signalOf.apply(instance, args) as AbortSignal | undefined };
   const problem = problemOf(operation, () => {
     if (typeof keys === 'function') call.keys = readKeysOfCall(made, input);
-    if (signalOf) readRequest(call.options, VALID_DEFAULTS, true);
+    if (signalOf) resolveLockRequest(call.options, VALID_DEFAULTS, true);
   });
   if (problem !== undefined) throw problem;
   return call;
@@ -103,7 +103,7 @@ export function problemOf(operation: string, check: () => void): LockConfigError
  * an id would share its lock. A key with another value, such as `list:7:undefined`, is accepted: a filter may be optional.
  */
 function readKeysOfCall(made: unknown, input: readonly unknown[]): readonly string[] {
-  const keys = readKeys(made as string);
+  const keys = normalizeKeys(made as string);
   const broken = keys.find((each) => /^([a-z]+[^a-z\d])?undefined$/i.test(each));
   if (broken === undefined || hasUndefinedText(input)) return keys;
   throw new LockConfigError(

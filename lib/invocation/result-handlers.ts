@@ -1,7 +1,7 @@
 import { defer, isObservable, Observable, of } from 'rxjs';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { Lock } from '../core/lock.interface.js';
-import { whenAborted } from '../core/utils/abort.js';
+import { onAbort } from '../core/utils/abort.js';
 import type { Client } from './client-disconnect.js';
 import { type Caller, callOf } from './resolve-invocation.js';
 import { type LockedCall, runLocked } from './run-locked.js';
@@ -57,7 +57,7 @@ async function runWhileNeeded(
 ) {
   const { options } = call;
   const abort = (reason: unknown): void => waiting.abort(reason);
-  const stops = [client?.onLeave(abort), options.signal && whenAborted(options.signal, abort)];
+  const stops = [client?.onLeave(abort), options.signal && onAbort(options.signal, abort)];
   try {
     return await runLocked({ ...call, options: { ...options, signal: waiting.signal } }, body);
   } finally {

@@ -1,5 +1,5 @@
-import { retryDelayMs } from '../core/utils/backoff.js';
-import { pause } from '../core/utils/sleep.js';
+import { getRetryDelayMs } from '../core/utils/backoff.js';
+import { sleep } from '../core/utils/sleep.js';
 import { keyOfSchedule, readEnding, readNote, writeNote } from './job-history.js';
 import { LATE_MS, type Tick, type TickRunner } from './job-runner.js';
 import { latestTick, nameOfTick, type Timetable } from './cron-schedule.js';
@@ -42,7 +42,7 @@ export class MissedTicks {
   called(timetable: Timetable, dueAt: number): Tick {
     const { runner, started } = this;
     const [expected = dueAt, ...later] = this.expectedOf(timetable);
-    const { clock, detached } = runner.runtime;
+    const { clock, runDetached: detached } = runner.runtime;
     if (expected < dueAt) {
       detached(() => this.makeUpBetween(timetable, expected, dueAt - 1)).catch(runner.job.log);
     }
@@ -71,9 +71,10 @@ export class MissedTicks {
         () => false,
       );
     for (let failures = 1; !(await lookedBack()); failures += 1) {
-      if (!(await pause(runtime, retryDelayMs(runtime, failures), runtime.closing))) return;
+      if (!(await sleep(runtime, getRetryDelayMs(runtime, failures), runtime.closingSignal))) return;
     }
-    while (await pause(runtime, DAY, runtime.closing)) await this.announce(this.isChanged ? CHANGED : timetable.name);
+    while (await sleep(runtime, DAY, runtime.closingSignal))
+      await this.announce(this.isChanged ? CHANGED : timetable.name);
   }
 
   /**
@@ -85,7 +86,7 @@ export class MissedTicks {
     const expected = { timetable: timetable.name, ticks };
     const next = Math.min(...ticks);
     const check = async (): Promise<void> => {
-      const hasRung = await pause(runtime, next + SECOND - runtime.clock.wall(), runtime.closing);
+      const hasRung = await sleep(runtime, next + SECOND - runtime.clock.wall(), runtime.closingSignal);
       if (this.expected !== expected) return;
       this.expected = undefined;
       if (!hasRung || !job.waitsForCompletion || !job.isActive(timetable.name)) return;
@@ -94,7 +95,7 @@ export class MissedTicks {
       await this.makeUpBetween(timetable, next, now);
     };
     this.expected = expected;
-    runtime.detached(check).catch(job.log);
+    runtime.runDetached(check).catch(job.log);
   }
 
   private expectedOf({ name }: Timetable): readonly number[] {
@@ -153,14 +154,14 @@ export class MissedTicks {
       // Only the latest tick is caught up. Until an earlier one is too old, a replica that was only busy may still run it.
       const waitMs = isLatest || !isGap ? 0 : tick.worthUntil + SECOND - now;
       isLatest = false;
-      if (isOpen) void pause(runtime, waitMs, runtime.closing).then(() => runner.makeUp(tick, number));
+      if (isOpen) void sleep(runtime, waitMs, runtime.closingSignal).then(() => runner.makeUp(tick, number));
     }
   }
 
   /** One in each turn of the event loop, because there may be hundreds, and after the tick of the call. */
   private async makeUpBetween(timetable: Timetable, from: number, to: number): Promise<void> {
     for (const tick of this.ticksBetween(timetable, from, to)) {
-      await pause(this.runner.runtime, 0);
+      await sleep(this.runner.runtime, 0);
       this.runner.makeUp(tick);
     }
   }

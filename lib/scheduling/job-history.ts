@@ -1,10 +1,10 @@
 import type { BackendClaim } from '../core/lock-backend.interface.js';
 import type { LockOwner, TickOutcome } from '../core/lock-event.interface.js';
-import { readOwner } from '../core/lock-owner.js';
-import { answerTo } from '../core/backend-call.js';
+import { parseOwner } from '../core/lock-owner.js';
+import { withTimeout } from '../core/backend-call.js';
 import type { Runtime } from '../core/runtime.js';
-import { retryDelayMs } from '../core/utils/backoff.js';
-import { pause } from '../core/utils/sleep.js';
+import { getRetryDelayMs } from '../core/utils/backoff.js';
+import { sleep } from '../core/utils/sleep.js';
 
 /**
  * All that the replicas know of a job is in keys that stay locked for a while. The lock of a run is an ordinary one. The
@@ -86,8 +86,8 @@ export interface Note {
 
 /** Returns the first claim on a key. undefined: there is none. */
 export async function readNote(runtime: Runtime, key: string): Promise<Note | undefined> {
-  const [first] = await answerTo(runtime, () => runtime.backend.inspect(key));
-  return first && { owner: readOwner(first.owner), since: first.since, leaseLeftMs: first.leaseLeftMs };
+  const [first] = await withTimeout(runtime, () => runtime.backend.inspect(key));
+  return first && { owner: parseOwner(first.owner), since: first.since, leaseLeftMs: first.leaseLeftMs };
 }
 
 /**
@@ -107,11 +107,11 @@ export async function writeNote(
   const until = clock.now() + keptMs;
   for (let failures = 1; runtime.stage !== 'closed' && clock.now() < until; failures += 1) {
     try {
-      const status = await answerTo(runtime, () => claim.attempt({ enqueue: false }));
+      const status = await withTimeout(runtime, () => claim.attempt({ enqueue: false }));
       if (status.held) keep(runtime, claim, keptMs, status.leaseMs).catch(() => undefined);
       return status.held;
     } catch {
-      await pause(runtime, retryDelayMs(runtime, failures));
+      await sleep(runtime, getRetryDelayMs(runtime, failures));
     }
   }
   return false;
@@ -119,7 +119,7 @@ export async function writeNote(
 
 /** Withdraws a note when its time is over, because in memory and on ZooKeeper, a claim does not expire by itself. */
 async function keep(runtime: Runtime, claim: BackendClaim, keptMs: number, grantedMs: number): Promise<void> {
-  if (await pause(runtime, keptMs, runtime.closing)) await claim.withdraw();
+  if (await sleep(runtime, keptMs, runtime.closingSignal)) await claim.withdraw();
   // A renewal with another duration keeps the session of ZooKeeper for a while, so that the other replicas can read the note.
   else if (grantedMs < keptMs / 2) await claim.renew(Math.ceil(keptMs / 2));
 }
@@ -133,12 +133,12 @@ export const SILENT_MS = 30_000;
  * next attempt brings the claim back. A short run needs no heartbeat.
  */
 export async function beat(runtime: Runtime, run: string, ended: AbortSignal): Promise<void> {
-  if (!(await pause(runtime, HEARTBEAT_MS, ended))) return;
+  if (!(await sleep(runtime, HEARTBEAT_MS, ended))) return;
   const terms = { key: `${run}/running`, id: runtime.random.id(), maxHolders: 1, leaseMs: SILENT_MS };
   const claim = runtime.backend.claim(terms);
-  const quietly = (call: () => unknown): Promise<unknown> => answerTo(runtime, call).catch(() => undefined);
+  const quietly = (call: () => unknown): Promise<unknown> => withTimeout(runtime, call).catch(() => undefined);
   do await quietly(() => claim.attempt({ enqueue: false }));
-  while ((await pause(runtime, HEARTBEAT_MS, ended)) && runtime.stage !== 'closed');
+  while ((await sleep(runtime, HEARTBEAT_MS, ended)) && runtime.stage !== 'closed');
   await quietly(() => claim.withdraw());
 }
 

@@ -1,11 +1,12 @@
-import { callChains } from '../core/lock-context.js';
+import { INTERNALS } from '../core/internals.js';
+import { lockContextStorage } from '../core/lock-context.js';
 import { isLockError } from '../errors/lock.error.js';
 import type { LockOwner, TickOutcome } from '../core/lock-event.interface.js';
-import { type LockManager, runtimeOf } from '../core/lock-manager.js';
+import type { LockManager } from '../core/lock-manager.js';
 import type { Lock } from '../core/lock.interface.js';
 import type { Runtime } from '../core/runtime.js';
-import { retryDelayMs } from '../core/utils/backoff.js';
-import { pause } from '../core/utils/sleep.js';
+import { getRetryDelayMs } from '../core/utils/backoff.js';
+import { sleep } from '../core/utils/sleep.js';
 import {
   beat,
   type Ending,
@@ -79,7 +80,8 @@ const runs = new WeakMap<Lock, Run>();
 
 /** Returns the run that the running code belongs to. */
 export function currentRun(): Run | undefined {
-  for (const { lock } of callChains.getStore()?.links() ?? []) if (lock && runs.has(lock)) return runs.get(lock);
+  for (const { lock } of lockContextStorage.getStore()?.walkOutward() ?? [])
+    if (lock && runs.has(lock)) return runs.get(lock);
   return undefined;
 }
 
@@ -97,7 +99,7 @@ export class TickRunner {
     private readonly locks: LockManager,
     readonly job: Job,
   ) {
-    this.runtime = runtimeOf(locks);
+    this.runtime = locks[INTERNALS].runtime;
   }
 
   /** Runs `body` unless another replica runs the tick. Returns its result, and rethrows its error. */
@@ -108,7 +110,7 @@ export class TickRunner {
   /** The same for a tick that the schedule has left out. */
   makeUp(tick: Tick, number = 1): void {
     if (this.locks.isClosing || !this.job.isActive()) return;
-    this.runtime.detached(() => this.compete({ ...tick, number })).catch(this.job.log);
+    this.runtime.runDetached(() => this.compete({ ...tick, number })).catch(this.job.log);
   }
 
   keyOf({ name }: Tick, number = 1): string {
@@ -149,10 +151,10 @@ export class TickRunner {
         });
       } catch (error) {
         if (isGranted || !isLockError(error)) throw error;
-        if (error.code === 'LOCK_NOT_ACQUIRED') return runtime.detached(() => void this.watch(attempt));
+        if (error.code === 'LOCK_NOT_ACQUIRED') return runtime.runDetached(() => void this.watch(attempt));
         if (error.code === 'LOCK_CONFIG') this.report(attempt, { outcome: 'unknown', ranMs: undefined });
         if (error.code !== 'LOCK_BACKEND') throw error;
-        if (!(await pause(runtime, retryDelayMs(runtime, failures), runtime.closing))) return undefined;
+        if (!(await sleep(runtime, getRetryDelayMs(runtime, failures), runtime.closingSignal))) return undefined;
         if (isInTime && runtime.clock.wall() >= worthUntil) this.job.log(overdue(this.job.name, attempt.name));
       }
     }
@@ -160,7 +162,7 @@ export class TickRunner {
   }
 
   private async perform(attempt: Try, lock: Lock, body: (() => unknown) | undefined): Promise<unknown> {
-    const { clock, detached } = this.runtime;
+    const { clock, runDetached: detached } = this.runtime;
     const isRepetition = attempt.number > 1;
     const run: Run = { runner: this, plannedAt: plannedAt(attempt), isRepetition, state: body ? 'running' : 'calling' };
     const ended = new AbortController();
@@ -184,11 +186,11 @@ export class TickRunner {
 
   /** Writes how a tick with a key of this replica has ended. The caller does not wait for the backend, but a shutdown does. */
   private end(attempt: Try, ending: Ending, heartbeat?: AbortController): void {
-    const unfinished = this.runtime.unfinished.begin();
-    void this.runtime.detached(async () => {
+    const unfinished = this.runtime.pendingWork.add();
+    void this.runtime.runDetached(async () => {
       await this.write(attempt, ending);
       heartbeat?.abort();
-      unfinished.end();
+      unfinished.done();
     });
   }
 
@@ -202,7 +204,7 @@ export class TickRunner {
     let begun: Note | undefined;
     let ending: Ending | undefined;
     for (let silentLooks = 0; ending === undefined;) {
-      if (!(await pause(runtime, LOOK_MS, runtime.closing))) return;
+      if (!(await sleep(runtime, LOOK_MS, runtime.closingSignal))) return;
       const now = runtime.clock.wall();
       const seen = await this.look(attempt, begun).catch(() => undefined);
       hasFailed = seen === undefined || (hasFailed && seen.heartbeatAgeMs === undefined);

@@ -1,10 +1,11 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setTimeout as delay } from 'node:timers/promises';
 import { Inject, Logger, Optional } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { readKeys } from '../core/keys.js';
-import { LockManager, runtimeOf } from '../core/lock-manager.js';
-import { pause } from '../core/utils/sleep.js';
-import { checkNames } from '../core/utils/validate-options.js';
+import { INTERNALS } from '../core/internals.js';
+import { normalizeKeys } from '../core/keys.js';
+import { LockManager } from '../core/lock-manager.js';
+import { sleep } from '../core/utils/sleep.js';
+import { assertKnownOptions } from '../core/utils/validate-options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { duration, show } from '../errors/messages.js';
 import { declareLocked } from '../invocation/lock-metadata.util.js';
@@ -93,8 +94,8 @@ export function withRule(rule: RuleName, options: OnOneInstanceOptions): JobDeco
 /** @throws LockConfigError if an option is wrong. */
 function checkOptions(rule: RuleName, options: OnOneInstanceOptions): void {
   const { key, catchUpMs = 0, crashRetries = 0 } = options;
-  checkNames(options, OPTIONS[rule]);
-  if (key !== undefined) readKeys(key);
+  assertKnownOptions(options, OPTIONS[rule]);
+  if (key !== undefined) normalizeKeys(key);
   if (typeof catchUpMs !== 'number' || !(catchUpMs >= 0 && catchUpMs <= MAX_CATCH_UP_MS))
     throw new LockConfigError(
       `catchUpMs must be from 0 to ${MAX_CATCH_UP_MS} milliseconds (7 days), not ${show(catchUpMs)}`,
@@ -159,12 +160,16 @@ export class ScheduledJob {
     ticks.startedAt = Date.now();
     if (modules === undefined || !hasTimetable(method) || isMock(rule.locksOf(instance))) return;
     const whenActive = async (): Promise<void> => {
-      for (let waitMs = 100; await pause(runtime, waitMs, runtime.closing); waitMs = Math.min(2 * waitMs, LATE_MS)) {
+      for (
+        let waitMs = 100;
+        await sleep(runtime, waitMs, runtime.closingSignal);
+        waitMs = Math.min(2 * waitMs, LATE_MS)
+      ) {
         const timetable = activeTimetable(method, modules);
         if (timetable !== undefined) return missed.start(timetable);
       }
     };
-    runtime.detached(whenActive).catch(runner.job.log);
+    runtime.runDetached(whenActive).catch(runner.job.log);
   }
 
   /** A subclass may override the method and add the schedule. */
@@ -230,7 +235,7 @@ export class ScheduledJob {
     const current = currentRun();
     const run = current?.runner === this.keepers.get(instance)?.runner ? current : undefined;
     const skip = async (): Promise<void> => {
-      const runtime = runtimeOf(locks);
+      const runtime = locks[INTERNALS].runtime;
       if (run !== undefined) run.state = 'skipped';
       const { owner, since } = (await readNote(runtime, job).catch(() => undefined)) ?? {};
       const ranMs = since && Math.max(0, Date.now() - since);
@@ -262,11 +267,11 @@ export class ScheduledJob {
 /** A replica that shuts down asks after the others, if it has not closed by then. But a tick that it has won must run. */
 async function mayAsk(locks: LockManager): Promise<boolean> {
   if (!locks.isClosing || LockManager.current() !== undefined) return true;
-  await sleep(HAND_OVER_MS);
+  await delay(HAND_OVER_MS);
   return !locks.isClosed;
 }
 
 /** A test may have put a mock in the place of the lock service. */
 function isMock(locks: LockManager): boolean {
-  return typeof runtimeOf(locks)?.stage !== 'string';
+  return typeof locks[INTERNALS]?.runtime?.stage !== 'string';
 }

@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
+import { INTERNALS } from '../core/internals.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
 import { quote, show } from '../errors/messages.js';
-import type { OwnedLock } from '../core/lock-handle.js';
 import type { Lock } from '../core/lock.interface.js';
 import { says } from './database-errors.js';
 import { DEFAULT_TABLE, type FenceSql, fenceSql, fenceTableSql, type SqlDialect, storedKey } from './fence.sql.js';
@@ -80,7 +80,7 @@ export class Fence {
     // Sorted so that two transactions never wait for each other.
     const tokens = (isExclusive: boolean): Tokens =>
       [...lock.fencingTokens]
-        .filter(([key]) => ((lock as OwnedLock).maxHoldersOf(key) === 1) === isExclusive)
+        .filter(([key]) => (lock[INTERNALS].getMaxHolders(key) === 1) === isExclusive)
         .map(([key, token]) => [storedKey(key), token] as const)
         .toSorted(([a], [b]) => (a < b ? -1 : 1));
     this.exclusive = tokens(true);

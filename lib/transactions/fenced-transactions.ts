@@ -1,12 +1,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { INTERNALS } from '../core/internals.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { quote } from '../errors/messages.js';
-import type { OwnedLock } from '../core/lock-handle.js';
 import type { Lock } from '../core/lock.interface.js';
 import { LockManager } from '../core/lock-manager.js';
 import type { TransactionRunner } from '../core/lock-options.interface.js';
-import { checkNames } from '../core/utils/validate-options.js';
+import { assertKnownOptions } from '../core/utils/validate-options.js';
 import { MemoryBackend } from '../backends/memory/index.js';
 import { causesOf, says } from './database-errors.js';
 import { Fence, type FenceOptions, missingTable, type Query } from './fence.js';
@@ -83,7 +83,7 @@ export class FencedTransactions implements TransactionRunner {
   private readonly turns = new LockManager({ backend: new MemoryBackend(), name: 'sqlite' });
 
   constructor(private readonly options: FencedTransactionsOptions) {
-    checkNames(options, OPTIONS);
+    assertKnownOptions(options, OPTIONS);
     const { dialect = 'postgres', retries = 0, insideTransaction = 'error' } = options;
     for (const name of ['run', 'query', 'isActive'] as const)
       check(name, typeof options[name] === 'function', 'a function');
@@ -148,7 +148,7 @@ export class FencedTransactions implements TransactionRunner {
       const value = await this.stored.run(tokens, body).finally(() => tokens.clear());
       await fence.checkAll();
       // A jump of the clock alone must not undo the work.
-      if (!lock.held) await (lock as OwnedLock).confirmed();
+      if (!lock.held) await lock[INTERNALS].renewAndWait();
       lock.assertHeld();
       return value;
     };
@@ -165,9 +165,7 @@ export class FencedTransactions implements TransactionRunner {
   private isCovered(lock: Lock): boolean {
     const stored = this.stored.getStore();
     // Another caller of a shared claim has the same token, but is not awaited.
-    return (
-      (lock as OwnedLock).isReentered && [...lock.fencingTokens].every(([key, token]) => stored?.get(key) === token)
-    );
+    return lock[INTERNALS].isReentered && [...lock.fencingTokens].every(([key, token]) => stored?.get(key) === token);
   }
 
   /** Runs `attempt`, and once more if the fence found no table. The body has not run by then. */

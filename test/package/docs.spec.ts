@@ -4,9 +4,9 @@ import { dirname, join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
 import { postgresTableSql } from '../../lib/backends/postgres/index.js';
 import * as core from '../../lib/core/index.js';
-import { asLockError } from '../../lib/errors/lock-backend.error.js';
-import { LOSSES, type LossReason, whyLeaseEnded } from '../../lib/errors/lock-lost.error.js';
-import { readDefaults } from '../../lib/core/options.js';
+import { toLockError } from '../../lib/errors/lock-backend.error.js';
+import { LOSS_DESCRIPTIONS, type LossReason, describeLeaseExpiry } from '../../lib/errors/lock-lost.error.js';
+import { resolveManagerOptions } from '../../lib/core/options.js';
 import { MemoryBackend } from '../../lib/backends/memory/index.js';
 import { anchorsIn, filesUnder, packageJson, ROOT } from '../support/source.js';
 
@@ -79,21 +79,25 @@ describe('docs/errors.md', () => {
     const page = readFileSync(join(ROOT, 'docs/errors.md'), 'utf8');
     for (const { message } of [
       new core.LockNotAcquiredError('order:42', { waitedMs: 303, ahead: 1 }),
-      new core.LockLostError('order:42', 'lease-expired', whyLeaseEnded({ lateMs: 11_200, unconfirmedMs: 13_000 })),
-      asLockError(refused, { key: 'order:42', backend: 'redis' }),
+      new core.LockLostError(
+        'order:42',
+        'lease-expired',
+        describeLeaseExpiry({ lateMs: 11_200, unconfirmedMs: 13_000 }),
+      ),
+      toLockError(refused, { key: 'order:42', backend: 'redis' }),
     ]) {
       expect(page).toContain(`\n${message}\n`);
     }
   });
 
-  const reasons = Object.keys(LOSSES) as LossReason[];
+  const reasons = Object.keys(LOSS_DESCRIPTIONS) as LossReason[];
 
   it('has the heading that each message names, and one for each class', () => {
     const refused = new core.LockBackendError(undefined, 'redis: out of memory');
     const all = [
       new core.LockNotAcquiredError('order:42', { waitedMs: 0, ahead: 1 }),
       new core.LockReentrancyError('order:42', 'Set reentrant: true.'),
-      asLockError(refused, { key: 'order:42', backend: 'redis' }),
+      toLockError(refused, { key: 'order:42', backend: 'redis' }),
       ...reasons.map((reason) => new core.LockLostError('order:42', reason)),
     ];
     const named = all.map(({ message }) => {
@@ -132,7 +136,7 @@ describe('the tables of docs/options.md', () => {
 
   it('list the defaults of the code', () => {
     const table = tableUnder('LockModule');
-    const all = Object.entries(readDefaults({ backend: new MemoryBackend() }));
+    const all = Object.entries(resolveManagerOptions({ backend: new MemoryBackend() }));
     const defaults = all.filter(([, value]) => typeof value === 'number');
     expect(defaults.length).toBeGreaterThan(0);
     for (const [option, value] of defaults) expect(`${option}: ${table.get(option)}`).toBe(`${option}: ${value}`);

@@ -127,17 +127,17 @@ export const NOTHING: Remains = { timers: 0, queues: 0, runs: 0, unfinished: 0 }
 export function remains(locks: LockManager): Remains {
   const { runtime, queues, lifecycle } = locks as unknown as Internals;
   return {
-    timers: runtime.timers.heap.filter(({ ring }) => ring !== undefined).length,
+    timers: runtime.timers.heap.filter(({ callback }) => callback !== undefined).length,
     queues: queues.size,
     runs: lifecycle.calls.count,
-    unfinished: runtime.unfinished.count,
+    unfinished: runtime.pendingWork.count,
   };
 }
 
 interface Internals {
   readonly runtime: {
-    readonly timers: { readonly heap: readonly { readonly ring: unknown }[] };
-    readonly unfinished: { readonly count: number };
+    readonly timers: { readonly heap: readonly { readonly callback: unknown }[] };
+    readonly pendingWork: { readonly count: number };
   };
   readonly queues: ReadonlyMap<string, unknown>;
   readonly lifecycle: { readonly calls: { readonly count: number } };

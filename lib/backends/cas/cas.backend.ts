@@ -1,7 +1,7 @@
 import type { BackendClaim, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../../core/clock.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import { CasClaim, type CasParts } from './cas-claim.js';
 import { type CasStore, REPORT_PREFIX } from './cas-store.interface.js';
 import { Leases } from './lease-expiry.js';
@@ -49,7 +49,7 @@ export class CasBackend implements LockBackend {
 
   /** `dependencies` are for tests and simulations. @throws LockConfigError if an option is wrong. */
   constructor(options: CasBackendOptions, dependencies: { readonly clock?: Clock; readonly random?: Random } = {}) {
-    checkNames(options, { store: true, driftRatio: true });
+    assertKnownOptions(options, { store: true, driftRatio: true });
     const { store, driftRatio = 0.01 } = options;
     if (!(driftRatio >= 0 && driftRatio <= 0.5)) throw new LockConfigError('driftRatio must be a number from 0 to 0.5');
     const { clock = systemClock, random = systemRandom } = dependencies;

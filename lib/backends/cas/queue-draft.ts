@@ -91,7 +91,7 @@ export class QueueDraft {
   /** Returns whether a claim that joins now holds the key. */
   admits(maxHolders: number): boolean {
     const holding = this.holdingClaims();
-    return holding.size === this.living.size && holding.admits(maxHolders);
+    return holding.size === this.living.size && holding.canAdmit(maxHolders);
   }
 
   /** Returns after how many milliseconds the first of these claims may expire. */
@@ -149,7 +149,7 @@ export class QueueDraft {
     if (this.holding !== undefined) return this.holding;
     this.holding = new SharingSet();
     for (const entry of this.living.values()) {
-      if (!this.holding.admits(entry.maxHolders)) break;
+      if (!this.holding.canAdmit(entry.maxHolders)) break;
       this.holding.add(entry);
     }
     return this.holding;

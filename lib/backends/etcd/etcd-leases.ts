@@ -1,6 +1,6 @@
 import { type Clock, type Instant, readClocks, systemClock } from '../../core/clock.js';
 import { notSent } from '../../errors/not-sent.error.js';
-import { leaseLeftMs } from '../../core/lease.js';
+import { getRemainingLeaseMs } from '../../core/lease.js';
 import type { EtcdGateway } from './etcd-gateway.js';
 
 /** A lease of etcd must last for so many times as long as the claims that are written with it. */
@@ -27,7 +27,7 @@ export class EtcdLeases {
     const seconds = Math.max(1, Math.round((2 * deadAfterMs) / 1_000));
     const present = this.leases.get(seconds);
     // Nothing is left if this machine may have slept, because the lease went on.
-    const leftMs = present && leaseLeftMs(this.clock, present.askedAt, 1_000 * seconds);
+    const leftMs = present && getRemainingLeaseMs(this.clock, present.askedAt, 1_000 * seconds);
     if (present !== undefined && leftMs !== undefined && leftMs > deadAfterMs * MARGIN) return present.id;
     const askedAt = readClocks(this.clock);
     const id = this.gateway.call<{ readonly ID: string }>('/v3/lease/grant', { TTL: seconds }).then(

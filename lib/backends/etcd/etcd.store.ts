@@ -1,4 +1,4 @@
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { EtcdGateway, type EtcdTls } from './etcd-gateway.js';
@@ -59,7 +59,7 @@ export class EtcdStore implements CasStore {
 
   /** Connects at the first call. @throws LockConfigError if an option is wrong. */
   constructor(options: EtcdBackendOptions) {
-    checkNames(options, {
+    assertKnownOptions(options, {
       url: true,
       prefix: true,
       username: true,

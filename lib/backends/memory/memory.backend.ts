@@ -154,7 +154,7 @@ export class MemoryBackend implements LockBackend {
     const entry: Entry = { request, maxHolders, sequence, since, leaseEndsAt: 0, notify: undefined };
     if (queue.entries.size === 0) this.queues.set(request.key, queue);
     queue.entries.set(request.id, entry);
-    if (queue.waiters.size === 0 && queue.holders.admits(entry.maxHolders)) queue.holders.add(entry);
+    if (queue.waiters.size === 0 && queue.holders.canAdmit(entry.maxHolders)) queue.holders.add(entry);
     else queue.waiters.add(entry);
     return entry;
   }
@@ -172,7 +172,7 @@ export class MemoryBackend implements LockBackend {
     const { holders, waiters } = queue;
     const admitted: Entry[] = [];
     for (const entry of waiters) {
-      if (!holders.admits(entry.maxHolders)) break;
+      if (!holders.canAdmit(entry.maxHolders)) break;
       waiters.delete(entry);
       holders.add(entry);
       admitted.push(entry);

@@ -1,6 +1,6 @@
 import type { Pool } from 'mysql2';
 import type { Pool as PromisePool } from 'mysql2/promise';
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { readPoolSettings, TABLE_OPTIONS, type TableOptions } from '../cas/utils/store-options.js';
@@ -30,7 +30,7 @@ export class MysqlStore implements CasStore {
 
   /** Connects at the first call. @throws LockConfigError if an option is wrong. */
   constructor(options: MysqlBackendOptions) {
-    checkNames(options, TABLE_OPTIONS);
+    assertKnownOptions(options, TABLE_OPTIONS);
     const { table, pool: given } = options;
     const pool = (given && 'pool' in given ? given.pool : given) as Pool | undefined;
     const settings = readPoolSettings(

@@ -1,5 +1,5 @@
 import type { Pool } from 'pg';
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import { Batches } from '../cas/utils/batcher.js';
 import type { Statement } from '../cas/utils/sql-pool.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
@@ -43,7 +43,7 @@ export class PostgresStore implements CasStore {
 
   /** Connects at the first call. @throws LockConfigError if an option is wrong. */
   constructor(options: PostgresBackendOptions) {
-    checkNames(options, { ...TABLE_OPTIONS, listen: true });
+    assertKnownOptions(options, { ...TABLE_OPTIONS, listen: true });
     const { table, listen = true } = options;
     this.table = namesOf(table);
     const { name, sequence, channel } = this.table;

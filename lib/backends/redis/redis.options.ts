@@ -1,6 +1,6 @@
 import type { Cluster, Redis, RedisOptions } from 'ioredis';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 
 /** How to connect to the server. A given client is duplicated, and not itself used, changed or closed. */
 export type RedisConnection =
@@ -53,7 +53,7 @@ const NAMES = { url: true, options: true, client: true, prefix: true, commandTim
  * @throws LockConfigError without any part of a URL, because it may contain a password.
  */
 export function readOptions(options: RedisBackendOptions) {
-  checkNames(options ?? {}, NAMES);
+  assertKnownOptions(options ?? {}, NAMES);
   const connection = readConnection(options ?? {});
   const { prefix = 'lock', commandTimeoutMs = 1_000 } = options;
   if (typeof prefix !== 'string' || /[{}]/.test(prefix)) {

@@ -1,4 +1,4 @@
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import { CasBackend } from '../cas/cas.backend.js';
 import { allocate, type SharedMemorySize } from './buckets.js';
 import { type SharedMemoryBackendOptions, SharedMemoryStore } from './shared-memory.store.js';
@@ -22,7 +22,7 @@ export class SharedMemoryBackend extends CasBackend {
    * @throws LockConfigError if a size is out of range.
    */
   static allocate(size: SharedMemorySize = {}): SharedArrayBuffer {
-    checkNames(size, { keys: true, bytesPerBucket: true });
+    assertKnownOptions(size, { keys: true, bytesPerBucket: true });
     return allocate(size);
   }
 }

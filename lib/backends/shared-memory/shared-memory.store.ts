@@ -1,4 +1,4 @@
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { Buckets, type Item, type Snapshot } from './buckets.js';
@@ -19,7 +19,7 @@ export class SharedMemoryStore implements CasStore {
 
   /** @throws LockConfigError if the buffer was not created by `allocate`. */
   constructor(options: SharedMemoryBackendOptions) {
-    checkNames(options, { buffer: true, driftRatio: true });
+    assertKnownOptions(options, { buffer: true, driftRatio: true });
     this.buckets = new Buckets(options.buffer);
   }
 

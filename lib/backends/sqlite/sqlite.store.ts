@@ -4,7 +4,7 @@ import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { classified, type FinalErrors } from '../cas/utils/classify-error.js';
@@ -66,7 +66,7 @@ export class SqliteStore implements CasStore {
 
   /** Opens the file at the first call. @throws LockConfigError if an option is wrong. */
   constructor(options: SqliteBackendOptions) {
-    checkNames(options, { file: true, driftRatio: true });
+    assertKnownOptions(options, { file: true, driftRatio: true });
     const { file } = options;
     if (typeof file !== 'string' || /^$|^:memory:$|^file:|\0/.test(file)) {
       throw new LockConfigError(

@@ -1,5 +1,5 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 
 export interface ZooKeeperBackendOptions {
   /**
@@ -44,7 +44,7 @@ const EXAMPLE = 'host:2181,host:2181/chroot';
 
 /** @throws LockConfigError if an option is wrong. */
 export function readOptions(options: ZooKeeperBackendOptions): ZooKeeperSettings {
-  checkNames(options ?? {}, { connect: true, sessionTimeoutMs: true, root: true, auth: true });
+  assertKnownOptions(options ?? {}, { connect: true, sessionTimeoutMs: true, root: true, auth: true });
   const { connect, sessionTimeoutMs = 10_000, root = '/nestjs-locked', auth } = options ?? {};
   if (typeof connect !== 'string') {
     throw new LockConfigError(

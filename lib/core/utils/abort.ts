@@ -1,26 +1,27 @@
 import { setMaxListeners } from 'node:events';
 
 /**
- * Calls `listener` with the reason when the signal aborts, at once if it has. Returns how to stop listening.
+ * Calls `listener` with the reason when the signal aborts, or at once if it has already aborted. Returns a function
+ * that removes the listener.
  *
- * Replaces AbortSignal.any, which leaks memory on Node 20 for every signal that is made from one that lives long.
+ * The core uses this instead of `AbortSignal.any`, which leaks memory on Node.js 20 if a source signal is long-lived.
  */
-export function whenAborted(signal: AbortSignal, listener: (reason: unknown) => void): () => void {
+export function onAbort(signal: AbortSignal, listener: (reason: unknown) => void): () => void {
   if (signal.aborted) {
     listener(signal.reason);
     return () => undefined;
   }
-  const aborted = (): void => listener(signal.reason);
+  const handleAbort = (): void => listener(signal.reason);
   allowManyListeners(signal);
-  signal.addEventListener('abort', aborted, { once: true });
-  return () => signal.removeEventListener('abort', aborted);
+  signal.addEventListener('abort', handleAbort, { once: true });
+  return () => signal.removeEventListener('abort', handleAbort);
 }
 
-/** One signal, such as that of a shutdown, may end any number of waits. Otherwise Node would warn of a leak. */
+/** Turns off the MaxListenersExceededWarning for a signal, because any number of waiters may listen to it. */
 export function allowManyListeners(signal: AbortSignal): void {
   try {
     setMaxListeners(0, signal);
   } catch {
-    // The signal comes from a polyfill, and has no such limit.
+    // The signal comes from a polyfill, which has no such limit.
   }
 }

@@ -1,41 +1,41 @@
-/** Lets at most `limit` calls be under way at a time. The others wait in line, in order of arrival. */
-export class Turns {
-  private underWay = 0;
-  /** Those that wait, with how they begin. */
-  private readonly line = new Map<object, () => void>();
-  private isServing = false;
+/** A counting semaphore with callbacks instead of promises. Waiters get their permits in order of arrival. */
+export class Semaphore {
+  private permitsInUse = 0;
+  /** The callback of each waiter, by the object that identifies it. */
+  private readonly waiters = new Map<object, () => void>();
+  private isDispatching = false;
 
-  constructor(private readonly limit: number) {}
+  constructor(private readonly permits: number) {}
 
-  /** Calls `begin` now, or when it is its turn. Then `end` must be called, once. */
-  take(caller: object, begin: () => void): void {
-    this.line.set(caller, begin);
-    this.serve();
+  /** Calls `onAcquired` as soon as a permit is free, which may be at once. After that, call `release` exactly once. */
+  acquire(waiter: object, onAcquired: () => void): void {
+    this.waiters.set(waiter, onAcquired);
+    this.dispatch();
   }
 
-  /** Returns whether it was in line. */
-  leave(caller: object): boolean {
-    return this.line.delete(caller);
+  /** Removes a waiter. Returns false if it was not waiting, for example because it already has its permit. */
+  cancel(waiter: object): boolean {
+    return this.waiters.delete(waiter);
   }
 
-  end(): void {
-    this.underWay -= 1;
-    this.serve();
+  release(): void {
+    this.permitsInUse -= 1;
+    this.dispatch();
   }
 
-  /** It is a loop and no recursion, because each of them may end while it begins. */
-  private serve(): void {
-    if (this.isServing) return;
-    this.isServing = true;
+  /** Hands out free permits. A nested call returns at once, because callbacks that release synchronously would recurse. */
+  private dispatch(): void {
+    if (this.isDispatching) return;
+    this.isDispatching = true;
     try {
-      for (const [caller, begin] of this.line) {
-        if (this.underWay >= this.limit) break;
-        this.line.delete(caller);
-        this.underWay += 1;
-        begin();
+      for (const [waiter, onAcquired] of this.waiters) {
+        if (this.permitsInUse >= this.permits) break;
+        this.waiters.delete(waiter);
+        this.permitsInUse += 1;
+        onAcquired();
       }
     } finally {
-      this.isServing = false;
+      this.isDispatching = false;
     }
   }
 }

@@ -1,21 +1,27 @@
-import type { Runtime } from '../runtime.js';
-import { whenAborted } from './abort.js';
+import type { Clock } from '../clock.js';
+import { onAbort } from './abort.js';
 
 /**
- * Resolves to true after so many milliseconds, or to false when the signal aborts. The process may end meanwhile, unless
- * `keepAlive` is set.
+ * Resolves to true after `delayMs`, or to false as soon as the signal aborts.
+ *
+ * @param keepsProcessAlive Whether the timer prevents the process from exiting.
  */
-export function pause({ clock }: Runtime, forMs: number, signal?: AbortSignal, keepAlive = false): Promise<boolean> {
+export function sleep(
+  { clock }: { readonly clock: Clock },
+  delayMs: number,
+  signal?: AbortSignal,
+  keepsProcessAlive = false,
+): Promise<boolean> {
   return new Promise((resolve) => {
-    const alarm = clock.setTimeout(() => {
-      stopListening?.();
+    const timer = clock.setTimeout(() => {
+      removeAbortListener?.();
       resolve(true);
-    }, forMs);
-    if (!keepAlive) alarm.unref();
-    const aborted = (): void => {
-      alarm.cancel();
+    }, delayMs);
+    if (!keepsProcessAlive) timer.unref();
+    const onAborted = (): void => {
+      timer.cancel();
       resolve(false);
     };
-    const stopListening = signal && whenAborted(signal, aborted);
+    const removeAbortListener = signal && onAbort(signal, onAborted);
   });
 }

@@ -1,127 +1,131 @@
-import type { TimerHandle, Clock } from '../clock.js';
+import type { Clock, TimerHandle } from '../clock.js';
 
+/** A timer in a TimerHeap. */
 export interface Timer {
-  readonly due: number;
-  readonly keepAlive: boolean;
-  /** undefined once it rang or was cancelled. */
-  ring: (() => void) | undefined;
+  /** The monotonic time at which the timer fires, in milliseconds. */
+  readonly dueAt: number;
+  readonly keepsProcessAlive: boolean;
+  /** The heap sets this to undefined when the timer fires or is canceled. */
+  callback: (() => void) | undefined;
 }
 
-/** Cancelled timers stay in the heap until there are so many, and more than others. */
-const MAX_CANCELLED = 1_000;
+/** The heap is rebuilt without its canceled timers when they exceed this number and are the majority. */
+const MAX_CANCELED = 1_000;
 
 /**
- * All timers of one lock manager on one alarm of its clock: a binary heap, so that a hundred thousand waiters cost the
- * event loop one timer. Setting a timer of Node for each lock took 6 µs to 200 µs.
+ * Keeps all timers of one lock manager in a binary heap, and sets a single system timer for the earliest of them. A
+ * Node.js timer for each lock took between 6 µs and 200 µs (docs/adr/0003).
  *
- * Most timers are cancelled long before they are due. So a cancelled one only loses its callback, and an alarm that is
- * too early by now is left to ring.
+ * Most timers are canceled long before they are due. Canceling therefore only removes the callback, and leaves the
+ * system timer as it is, even if it then fires too early.
  *
- * A timer keeps the process alive if a caller waits for it. The renewal of a lock does not: a process that has nothing
- * else to do may end, and its locks expire.
+ * A timer keeps the process alive only if a caller waits for it. The renewal of a lease does not, so a process that has
+ * nothing else to do can exit, and its locks expire.
  */
-export class Timers {
+export class TimerHeap {
   private heap: Timer[] = [];
-  private cancelled = 0;
-  /** How many timers keep the process alive. -Infinity: none ever will. */
-  private keepingAlive = 0;
-  private alarm: TimerHandle | undefined;
-  private alarmDue = Infinity;
-  private isRinging = false;
-  /** How late the latest alarm rang, in milliseconds. For so long, the process was paused or its event loop blocked. */
-  lateMs = 0;
+  private canceledCount = 0;
+  /** The number of timers that keep the process alive, or -Infinity after `unref`. */
+  private refCount = 0;
+  private systemTimer: TimerHandle | undefined;
+  private systemTimerDueAt = Infinity;
+  private isFiring = false;
+  private lastDelayMs = 0;
 
-  /** `detached` runs the callbacks; see `Runtime`. */
+  /** @param runDetached Runs the callbacks of the timers. See `Runtime.runDetached`. */
   constructor(
     private readonly clock: Clock,
-    private readonly detached: (work: () => void) => void = (work) => work(),
+    private readonly runDetached: (callback: () => void) => void = (callback) => callback(),
   ) {}
 
-  set(due: number, keepAlive: boolean, ring: () => void): Timer {
+  /** How late the system timer last fired, in milliseconds. The process was paused or blocked for that long. */
+  get lateMs(): number {
+    return this.lastDelayMs;
+  }
+
+  /** Calls `callback` at the monotonic time `dueAt`. */
+  set(dueAt: number, keepsProcessAlive: boolean, callback: () => void): Timer {
     const { heap } = this;
-    const timer: Timer = { due, keepAlive, ring };
+    const timer: Timer = { dueAt, keepsProcessAlive, callback };
     let index = heap.push(timer) - 1;
     while (index > 0) {
       const parent = (index - 1) >> 1;
-      if (heap[parent]!.due <= due) break;
+      if (heap[parent]!.dueAt <= dueAt) break;
       heap[index] = heap[parent]!;
       index = parent;
     }
     heap[index] = timer;
-    if (keepAlive) this.keepingAlive += 1;
-    if (due < this.alarmDue) this.arm();
-    else if (keepAlive && this.keepingAlive === 1) this.alarm?.ref();
+    if (keepsProcessAlive) this.refCount += 1;
+    if (dueAt < this.systemTimerDueAt) this.updateSystemTimer();
+    else if (keepsProcessAlive && this.refCount === 1) this.systemTimer?.ref();
     return timer;
   }
 
-  /** Returns whether the timer was set until now, and so has not rung. */
+  /** Cancels a timer. Returns false if it has already fired or been canceled. */
   cancel(timer: Timer | undefined): boolean {
-    if (timer?.ring === undefined) return false;
-    timer.ring = undefined;
-    this.cancelled += 1;
-    if (timer.keepAlive && (this.keepingAlive -= 1) === 0) this.alarm?.unref();
-    if (this.cancelled > MAX_CANCELLED && this.cancelled > this.heap.length / 2) this.dropCancelled();
+    if (timer?.callback === undefined) return false;
+    timer.callback = undefined;
+    this.canceledCount += 1;
+    if (timer.keepsProcessAlive && (this.refCount -= 1) === 0) this.systemTimer?.unref();
+    if (this.canceledCount > MAX_CANCELED && this.canceledCount > this.heap.length / 2) this.removeCanceled();
     return true;
   }
 
-  /**
-   * Rings all overdue timers now. After a pause of the process, the next decision then knows which leases have ended.
-   */
-  catchUp(): void {
-    if (this.alarmDue > this.clock.now() || this.isRinging) return;
-    this.alarm?.cancel();
-    this.ring();
+  /** Fires all overdue timers now. After a pause of the process, this reveals which leases have expired. */
+  runOverdue(): void {
+    if (this.systemTimerDueAt > this.clock.now() || this.isFiring) return;
+    this.systemTimer?.cancel();
+    this.fireDetached();
   }
 
-  /** Lets the process end although timers are set. */
-  letProcessEnd(): void {
-    this.keepingAlive = -Infinity;
-    this.alarm?.unref();
+  /** Lets the process exit from now on, whatever timers are set. */
+  unref(): void {
+    this.refCount = -Infinity;
+    this.systemTimer?.unref();
   }
 
-  private ring(): void {
-    this.detached(() => this.ringAllDue());
+  private fireDetached(): void {
+    this.runDetached(() => this.fireDueTimers());
   }
 
-  private ringAllDue(): void {
+  private fireDueTimers(): void {
     const now = this.clock.now();
-    this.lateMs = Math.max(0, now - this.alarmDue);
-    this.alarm = undefined;
-    this.alarmDue = Infinity;
-    this.isRinging = true;
+    this.lastDelayMs = Math.max(0, now - this.systemTimerDueAt);
+    this.systemTimer = undefined;
+    this.systemTimerDueAt = Infinity;
+    this.isFiring = true;
     try {
-      for (let next = this.first(); next !== undefined && next.due <= now; next = this.first()) {
+      for (let next = this.peek(); next !== undefined && next.dueAt <= now; next = this.peek()) {
         this.removeFirst();
-        if (next.keepAlive) this.keepingAlive -= 1;
-        const { ring } = next;
-        next.ring = undefined;
-        ring!();
+        if (next.keepsProcessAlive) this.refCount -= 1;
+        const { callback } = next;
+        next.callback = undefined;
+        callback?.();
       }
     } finally {
-      this.isRinging = false;
-      this.arm();
+      this.isFiring = false;
+      this.updateSystemTimer();
     }
   }
 
-  private arm(): void {
-    // The alarm is set once all overdue timers have rung.
-    if (this.isRinging) return;
-    const first = this.first();
-    if (first !== undefined && first.due < this.alarmDue) {
-      this.alarm?.cancel();
-      const delayMs = first.due - this.clock.now();
-      this.alarm = this.clock.setTimeout(() => this.ring(), delayMs);
-      this.alarmDue = first.due;
+  private updateSystemTimer(): void {
+    // `fireDueTimers` calls this method again when it has finished.
+    if (this.isFiring) return;
+    const first = this.peek();
+    if (first !== undefined && first.dueAt < this.systemTimerDueAt) {
+      this.systemTimer?.cancel();
+      this.systemTimer = this.clock.setTimeout(() => this.fireDetached(), first.dueAt - this.clock.now());
+      this.systemTimerDueAt = first.dueAt;
     }
-    if (this.keepingAlive > 0) this.alarm?.ref();
-    else this.alarm?.unref();
+    if (this.refCount > 0) this.systemTimer?.ref();
+    else this.systemTimer?.unref();
   }
 
-  /** Returns the timer that is due first, without the cancelled ones before it. */
-  private first(): Timer | undefined {
-    while (this.heap[0]?.ring === undefined && this.heap.length > 0) {
+  /** Returns the earliest timer that is not canceled, and removes the canceled timers before it. */
+  private peek(): Timer | undefined {
+    while (this.heap[0]?.callback === undefined && this.heap.length > 0) {
       this.removeFirst();
-      this.cancelled -= 1;
+      this.canceledCount -= 1;
     }
     return this.heap[0];
   }
@@ -133,17 +137,17 @@ export class Timers {
     let index = 0;
     for (;;) {
       let child = 2 * index + 1;
-      if (child + 1 < heap.length && heap[child + 1]!.due < heap[child]!.due) child += 1;
-      if (child >= heap.length || heap[child]!.due >= last.due) break;
+      if (child + 1 < heap.length && heap[child + 1]!.dueAt < heap[child]!.dueAt) child += 1;
+      if (child >= heap.length || heap[child]!.dueAt >= last.dueAt) break;
       heap[index] = heap[child]!;
       index = child;
     }
     heap[index] = last;
   }
 
-  /** An array in order is a heap. */
-  private dropCancelled(): void {
-    this.heap = this.heap.filter(({ ring }) => ring !== undefined).toSorted((a, b) => a.due - b.due);
-    this.cancelled = 0;
+  /** Rebuilds the heap without the canceled timers. A sorted array is a valid heap. */
+  private removeCanceled(): void {
+    this.heap = this.heap.filter(({ callback }) => callback !== undefined).toSorted((a, b) => a.dueAt - b.dueAt);
+    this.canceledCount = 0;
   }
 }

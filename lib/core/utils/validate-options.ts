@@ -22,7 +22,7 @@ export function bad(name: string, value: unknown, expected: string): LockConfigE
 
 /** @throws LockConfigError for an unknown option or a wrong value. */
 export function checkOptions(options: object, rules: Readonly<Record<string, Rule>>): void {
-  checkNames(options, rules);
+  assertKnownOptions(options, rules);
   for (const [name, [expected, isValid]] of Object.entries(rules)) {
     const value: unknown = Reflect.get(options, name);
     if (value !== undefined && !isValid(value)) throw bad(name, value, expected);
@@ -33,7 +33,7 @@ export function checkOptions(options: object, rules: Readonly<Record<string, Rul
  * @throws LockConfigError for an option that does not exist, because it would be ignored: `mod: 'shared'` locks
  * exclusively.
  */
-export function checkNames(options: object, known: Readonly<Record<string, unknown>>): void {
+export function assertKnownOptions(options: object, known: Readonly<Record<string, unknown>>): void {
   for (const name of Object.keys(options)) {
     if (Object.hasOwn(known, name) || Reflect.get(options, name) === undefined) continue;
     throw new LockConfigError(`unknown option ${quote(name)}. The options are ${Object.keys(known).join(', ')}.`);

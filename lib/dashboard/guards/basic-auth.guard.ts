@@ -2,7 +2,7 @@ import { createHash, timingSafeEqual } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
 import { type CanActivate, type ExecutionContext, HttpException, Logger, UnauthorizedException } from '@nestjs/common';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { checkNames } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { FrameworkRequest } from './access.guard.js';
 
 /** The user name and the password that `basicAuth` accepts. */
@@ -24,7 +24,7 @@ const PENALTY_MS = 1_000;
  * @throws LockConfigError if one of them is missing or empty, for example because a variable is not set.
  */
 export function basicAuth(options: BasicAuthOptions): CanActivate {
-  checkNames(options, { user: true, password: true });
+  assertKnownOptions(options, { user: true, password: true });
   const { user, password } = options;
   for (const [name, value] of Object.entries({ user, password })) {
     if (typeof value === 'string' && value !== '') continue;

@@ -1,14 +1,15 @@
 import { createHash } from 'node:crypto';
-import type { MaybePromise, BackendClaim, LockBackend } from '../../core/lock-backend.interface.js';
+import { INTERNALS } from '../../core/internals.js';
+import type { BackendClaim, LockBackend, MaybePromise } from '../../core/lock-backend.interface.js';
 import type { Timer } from '../../core/utils/timer-heap.js';
-import { asLockError } from '../../errors/lock-backend.error.js';
+import { toLockError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { ownerOf } from '../../core/lock-owner.js';
-import { LockManager, runtimeOf } from '../../core/lock-manager.js';
+import { LockManager } from '../../core/lock-manager.js';
 import { MAX_KEY_BYTES } from '../../core/keys.js';
-import { answerTo } from '../../core/backend-call.js';
-import { retryDelayMs } from '../../core/utils/backoff.js';
-import { pause } from '../../core/utils/sleep.js';
+import { withTimeout } from '../../core/backend-call.js';
+import { getRetryDelayMs } from '../../core/utils/backoff.js';
+import { sleep } from '../../core/utils/sleep.js';
 
 const MAX_WITHDRAWALS = 20;
 
@@ -45,7 +46,7 @@ export class NestLocksStore {
     owner: string,
     ttl: number,
   ): Promise<{ acquired: true; fencingToken: number } | { acquired: false }> {
-    const { backend, random } = runtimeOf(this.locks);
+    const { backend, random } = this.locks[INTERNALS].runtime;
     const terms = { key: storedKey(key), id: random.id(), maxHolders: 1, leaseMs: ttl, owner: this.process };
     const claim = backend.claim({ ...terms, hasExactLease: true });
     // After a failure, the lock may have been granted all the same.
@@ -62,11 +63,11 @@ export class NestLocksStore {
     const held = this.held.get(nameOf(key, owner));
     if (held === undefined) return false;
     const { claim, end } = held;
-    const { clock, timers } = runtimeOf(this.locks);
+    const { clock, timers } = this.locks[INTERNALS].runtime;
     // Until the answer, it is not known when the lock ends. After a failure, its owner relies on the old end.
     timers.cancel(end);
     const renewal = await this.ask(key, () => claim.renew(ttl)).catch((error: unknown) => {
-      if (this.held.get(nameOf(key, owner)) === held) this.keep(key, owner, claim, end.due - clock.now());
+      if (this.held.get(nameOf(key, owner)) === held) this.keep(key, owner, claim, end.dueAt - clock.now());
       throw error;
     });
     // It may have been released meanwhile.
@@ -91,7 +92,7 @@ export class NestLocksStore {
 
   /** A living process withdraws a lock that has ended. Otherwise it would stay in memory, and for a while on etcd. */
   private keep(key: string, owner: string, claim: BackendClaim, ttl: number): void {
-    const { clock, timers } = runtimeOf(this.locks);
+    const { clock, timers } = this.locks[INTERNALS].runtime;
     this.forget(key, owner);
     const end = timers.set(clock.now() + ttl, false, () => void this.release(key, owner).catch(() => undefined));
     this.held.set(nameOf(key, owner), { claim, end });
@@ -99,26 +100,29 @@ export class NestLocksStore {
 
   private forget(key: string, owner: string): BackendClaim | undefined {
     const { claim, end } = this.held.get(nameOf(key, owner)) ?? {};
-    runtimeOf(this.locks).timers.cancel(end);
+    this.locks[INTERNALS].runtime.timers.cancel(end);
     this.held.delete(nameOf(key, owner));
     return claim;
   }
 
   /** Withdraws a claim in the background, and throws the error. If that fails again and again, the claim ends with its lease. */
   private abandon(claim: BackendClaim, error: unknown): never {
-    const runtime = runtimeOf(this.locks);
+    const runtime = this.locks[INTERNALS].runtime;
     const withdraw = async (failures: number): Promise<unknown> => {
-      if (failures > MAX_WITHDRAWALS || !(await pause(runtime, retryDelayMs(runtime, failures), runtime.closing)))
+      if (
+        failures > MAX_WITHDRAWALS ||
+        !(await sleep(runtime, getRetryDelayMs(runtime, failures), runtime.closingSignal))
+      )
         return undefined;
-      return answerTo(runtime, () => claim.withdraw()).catch(() => withdraw(failures + 1));
+      return withTimeout(runtime, () => claim.withdraw()).catch(() => withdraw(failures + 1));
     };
     void withdraw(1);
     throw error;
   }
 
   private ask<T>(key: string | undefined, call: () => MaybePromise<T>): Promise<T> {
-    return answerTo(runtimeOf(this.locks), call).catch((error: unknown) => {
-      throw asLockError(error, { key, backend: this.locks.backend.name });
+    return withTimeout(this.locks[INTERNALS].runtime, call).catch((error: unknown) => {
+      throw toLockError(error, { key, backend: this.locks.backend.name });
     });
   }
 }

@@ -4,7 +4,7 @@ import { getMetricsApi } from './metrics-api.js';
 import { wasPaused } from '../../errors/lock-lost.error.js';
 import type { LockEvent } from '../../core/lock-event.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
-import { acquiring, type LockTrace } from '../../core/tracing.js';
+import { acquireChannel, type LockTrace } from '../../core/tracing.js';
 import { operationsOfJobs } from '../../scheduling/scheduled-job.js';
 import { contendedHolds } from '../../diagnostics/contended-holds.js';
 import { type AttributesOf, attributesWith, errorTypeOf, NAME } from './attributes.js';
@@ -74,8 +74,8 @@ export function observeMetrics(meter: Meter, attributesOf: AttributesOf, stopped
   };
 
   listen(channel(NAME), happened, stopped);
-  listen(acquiring.start, acquireStarted, stopped);
-  listen(acquiring.asyncEnd, acquireEnded, stopped);
+  listen(acquireChannel.start, acquireStarted, stopped);
+  listen(acquireChannel.asyncEnd, acquireEnded, stopped);
 }
 
 /** A job that another replica runs already is skipped. That is no contention. */

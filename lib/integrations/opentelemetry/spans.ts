@@ -1,7 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { tracingChannel } from 'node:diagnostics_channel';
 import { context, type Context, type Span, SpanStatusCode, trace as tracing, type Tracer } from '@opentelemetry/api';
-import type { OwnedLock } from '../../core/lock-handle.js';
+import { INTERNALS } from '../../core/internals.js';
+import type { Lock } from '../../core/lock.interface.js';
 import type { LockTrace } from '../../core/tracing.js';
 import { type AttributesOf, errorTypeOf, NAME } from './attributes.js';
 import { listen, safely } from './safe-subscribe.js';
@@ -43,7 +44,7 @@ export function observeSpans(tracer: Tracer, attributesOf: AttributesOf, stopped
     if (wait === undefined) return;
     const { span, caller } = wait;
     if (trace.error !== undefined) return end(span, errorTypeOf(trace.error));
-    const lock = trace.result as OwnedLock;
+    const lock = trace.result as Lock;
     const tokens = [...lock.fencingTokens.values()].map(String);
     span.setAttribute('lock.fencing_tokens', tokens);
     span.end();
@@ -51,7 +52,7 @@ export function observeSpans(tracer: Tracer, attributesOf: AttributesOf, stopped
     if (!held.isRecording()) return;
     held.setAttribute('lock.fencing_tokens', tokens);
     holds.set(lock, held);
-    lock.onEnd((loss) => safely(() => end(held, loss?.reason)));
+    lock[INTERNALS].onEnd((loss) => safely(() => end(held, loss?.reason)));
   };
   /** Returns the context for the body of a `run`. */
   const bodyStarted = ({ lock }: LockTrace): Context => {

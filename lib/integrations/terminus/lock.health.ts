@@ -4,7 +4,7 @@ import * as terminus from '@nestjs/terminus';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 import type { LockManager } from '../../core/lock-manager.js';
-import { whenAborted } from '../../core/utils/abort.js';
+import { onAbort } from '../../core/utils/abort.js';
 import { getLockServiceToken } from '../../invocation/get-lock-service-token.util.js';
 import { howToImport } from '../../invocation/lock-service-injection.util.js';
 import { DEFAULT_NAME } from '../../lock.constants.js';
@@ -73,7 +73,7 @@ export class LockHealthIndicator implements OnModuleDestroy {
     const { name: backend } = locks.backend;
     if (this.isClosing) return reportDown(key, { backend, message: 'the application is closing' });
     const late = AbortSignal.timeout(timeoutMs);
-    const timeUp = new Promise<never>((_, reject) => whenAborted(late, reject));
+    const timeUp = new Promise<never>((_, reject) => onAbort(late, reject));
     try {
       const latencyMs = await Promise.race([probe(locks, late), timeUp]);
       const { warnings = [] } = locks.backend;

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { MaybePromise, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
 import { type Clock, systemClock } from '../../core/clock.js';
-import { isForced } from '../../errors/lock-lost.error.js';
+import { isForcedRelease } from '../../errors/lock-lost.error.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
 import { type CaseTimes, caseTimes } from './timeouts.js';
 import { CheckedClaim } from './checked-claim.js';
@@ -197,7 +197,7 @@ export class Trial implements CaseTimes {
         return { answer: await call(), repeated: failures > 0 };
       } catch (error) {
         isRepeatable ||= this.now() - sentAt >= TIMED_OUT_MS;
-        if (!isRepeatable || failures === 100 || isForced(error)) throw error;
+        if (!isRepeatable || failures === 100 || isForcedRelease(error)) throw error;
       } finally {
         this.delays.recordSince(sentAt);
       }

@@ -32,7 +32,7 @@ it('the store of docs/moving/nestjs-locks.md registers itself, shows on the dash
   await pass(2);
   expect(await refused).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
   await until('the method has left the queue', async () => (await queueOf(locks, 'stock:7')).waiters === 0);
-  const headers = { 'content-type': 'application/json', 'sec-fetch-operation': 'same-origin' };
+  const headers = { 'content-type': 'application/json', 'sec-fetch-site': 'same-origin' };
   const page = await request('/locks/state', { method: 'POST', headers, body: '{"prefix":"","key":"stock:7"}' });
   expect(await page.json()).toMatchObject({ state: { queue: { holder: { operation: '@nestjs/locks' } } } });
   await store.release('stock:7', 'a');

@@ -15,7 +15,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, it } from '@jest/globals';
-import { SqliteBackend } from '../../../lib/backends/sqlite/index.js';
 import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { isOnNetwork, SqliteFile } from '../../../lib/backends/sqlite/sqlite-file.js';

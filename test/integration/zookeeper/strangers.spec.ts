@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockConfigError } from '../../../lib/core/index.js';
-import type { OwnedLock } from '../../../lib/core/lock-handle.js';
+import type { LockHandle } from '../../../lib/core/lock-handle.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { until } from '../../support/until.js';
 import { ZooKeeperStranger } from '../../support/zookeeper-stranger.js';
@@ -44,7 +44,7 @@ describe('another client on the same ZooKeeper', () => {
       let renewals = 0;
       holder.subscribe(({ type }) => void (renewals += Number(type === 'renewed')));
       // This renews the lock now, so that the test need not wait for a part of the long lease.
-      await (lock as OwnedLock).confirmed();
+      await (lock as LockHandle).renewAndWait();
       await until('the node is watched instead of read', () => renewals >= 1);
       proxy.close();
       const queue = '/nestjs-locked/cut%20off';

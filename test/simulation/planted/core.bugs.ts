@@ -7,13 +7,13 @@ import {
 import { LockBackendError } from '../../../lib/core/index.js';
 import { Claim } from '../../../lib/core/claim.js';
 import { readClocks } from '../../../lib/core/clock.js';
-import type { KeyClaim } from '../../../lib/core/local-claim.js';
-import { KeyQueue } from '../../../lib/core/local-queue.js';
-import { OwnedLock } from '../../../lib/core/lock-handle.js';
-import { KeyLock } from '../../../lib/core/single-lock-handle.js';
+import type { LocalLock } from '../../../lib/core/local-claim.js';
+import { LocalQueue } from '../../../lib/core/local-queue.js';
+import { LockHandle } from '../../../lib/core/lock-handle.js';
+import { SingleLockHandle } from '../../../lib/core/single-lock-handle.js';
 import { Lease } from '../../../lib/core/lease.js';
 import { LockManager } from '../../../lib/core/lock-manager.js';
-import { Turns } from '../../../lib/core/utils/semaphore.js';
+import { Semaphore } from '../../../lib/core/utils/semaphore.js';
 import { memoryFamily } from '../families/memory.family.js';
 import { type PlantedBug, replaceGetter, replaceMethod } from './planted-bug.js';
 
@@ -34,7 +34,7 @@ export const coreBugs: readonly PlantedBug[] = [
     firstSeed: 219,
     family,
     plant: () =>
-      replaceMethod(Lease.prototype, 'answered', (original) => {
+      replaceMethod(Lease.prototype, 'handleRenewResult', (original) => {
         return function (this: never, _sent: never, ...answer: never[]) {
           return original.call(this, readClocks(privateOf(this).runtime.clock) as never, ...answer);
         };
@@ -46,10 +46,15 @@ export const coreBugs: readonly PlantedBug[] = [
     firstSeed: 274,
     family,
     plant: () =>
-      replaceGetter(Lease.prototype, 'leftMs', function (this: never) {
-        const { deadline, isRunning, runtime } = privateOf(this);
-        return isRunning ? Math.max(0, deadline - runtime.clock.now()) : 0;
-      }),
+      replaceMethod(
+        Lease.prototype,
+        'checkRemainingMs',
+        () =>
+          function (this: never) {
+            const { deadline, isRunning, runtime } = privateOf(this);
+            return isRunning ? Math.max(0, deadline - runtime.clock.now()) : 0;
+          },
+      ),
   },
   {
     name: 'a loss is reported only when a caller reads the lock or a renewal fails',
@@ -57,10 +62,10 @@ export const coreBugs: readonly PlantedBug[] = [
     byNoOther: true,
     family,
     plant: () =>
-      replaceMethod(Lease.prototype, 'wakeAt', (original) => {
+      replaceMethod(Lease.prototype, 'scheduleRenewalAt', (original) => {
         return function (this: never, instant: never) {
-          const { renewal, deadline, runtime, timer } = privateOf(this);
-          if (renewal === undefined || instant < deadline) original.call(this, instant);
+          const { renewalInFlight, deadline, runtime, timer } = privateOf(this);
+          if (renewalInFlight === undefined || instant < deadline) original.call(this, instant);
           else runtime.timers.cancel(timer);
         };
       }),
@@ -70,7 +75,7 @@ export const coreBugs: readonly PlantedBug[] = [
     caughtBy: 'losses',
     family,
     plant: () =>
-      replaceMethod(Lease.prototype, 'answered', (original) => {
+      replaceMethod(Lease.prototype, 'handleRenewResult', (original) => {
         return function (this: never, sent: never, renewal: never, error: never) {
           original.call(this, sent, (renewal ?? 'lost') as never, error);
         };
@@ -81,7 +86,7 @@ export const coreBugs: readonly PlantedBug[] = [
     caughtBy: 'correct answers',
     family,
     plant: () =>
-      replaceMethod(LockManager.prototype, 'hold', (original) => {
+      replaceMethod(LockManager.prototype, 'runAndRelease', (original) => {
         return function (this: never, lock: never, request: never, body: never) {
           return original.call(this, lock, { ...(request as object), onLost: 'ignore' } as never, body);
         };
@@ -93,9 +98,9 @@ export const coreBugs: readonly PlantedBug[] = [
     byNoOther: true,
     family,
     plant: () =>
-      replaceMethod(Claim.prototype, 'pause', (original) => {
+      replaceMethod(Claim.prototype, 'scheduleAttempt', (original) => {
         return function (this: never, forMs: never) {
-          original.call(this, (privateOf(this).failure === undefined ? 1e9 : forMs) as never);
+          original.call(this, (privateOf(this).lastError === undefined ? 1e9 : forMs) as never);
         };
       }),
   },
@@ -108,7 +113,7 @@ export const coreBugs: readonly PlantedBug[] = [
     plant: () =>
       replaceMethod(Claim.prototype, 'withdrawIfQueued', () => {
         return function (this: never) {
-          privateOf(this).end();
+          privateOf(this).close();
         };
       }),
   },
@@ -119,9 +124,9 @@ export const coreBugs: readonly PlantedBug[] = [
     byNoOther: true,
     family,
     plant: () =>
-      replaceGetter(KeyLock.prototype, 'fencingToken', function (this: KeyLock) {
-        const { sequence, handOffs } = this.claim as KeyClaim;
-        return (sequence << 10n) | BigInt(handOffs);
+      replaceGetter(SingleLockHandle.prototype, 'fencingToken', function (this: LocalLock) {
+        const { sequence, tokenOffset } = this.claim;
+        return (sequence << 10n) | BigInt(tokenOffset);
       }),
   },
   {
@@ -130,11 +135,11 @@ export const coreBugs: readonly PlantedBug[] = [
     byNoOther: true,
     family,
     plant: () =>
-      replaceMethod(Claim.prototype, 'end', (original) => {
+      replaceMethod(Claim.prototype, 'close', (original) => {
         return function (this: never) {
           original.call(this);
-          const { port } = privateOf(this);
-          void Promise.resolve(port.renew(100)).catch(() => undefined);
+          const { backendClaim } = privateOf(this);
+          void Promise.resolve(backendClaim.renew(100)).catch(() => undefined);
         };
       }),
   },
@@ -144,8 +149,8 @@ export const coreBugs: readonly PlantedBug[] = [
     byNoOther: true,
     family,
     plant: () =>
-      replaceMethod(OwnedLock.prototype, 'turnsOf', () => {
-        return () => new Turns(Infinity);
+      replaceMethod(LockHandle.prototype, 'getNestedCallSemaphore', () => {
+        return () => new Semaphore(Infinity);
       }),
   },
   {
@@ -154,7 +159,7 @@ export const coreBugs: readonly PlantedBug[] = [
     byNoOther: true,
     family,
     plant: () =>
-      replaceMethod(KeyQueue.prototype, 'reject', (original) => {
+      replaceMethod(LocalQueue.prototype, 'reject', (original) => {
         return function (this: never, caller: never, reason: unknown) {
           if (reason instanceof LockBackendError) Object.assign(reason, { code: 'LOCK_NOT_ACQUIRED' });
           original.call(this, caller, reason as never);
@@ -168,13 +173,13 @@ interface PrivateClaim {
     readonly clock: { now(): number; wall(): number; setTimeout: never };
     readonly timers: { cancel(timer: never): void };
   };
-  readonly failure: unknown;
+  readonly lastError: unknown;
   readonly deadline: number;
   readonly isRunning: boolean;
   readonly timer: never;
-  readonly renewal: unknown;
-  readonly port: BackendClaim;
-  end(): void;
+  readonly renewalInFlight: unknown;
+  readonly backendClaim: BackendClaim;
+  close(): void;
 }
 
 /** Gives access to private members. */

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import { systemClock } from '../../../lib/core/clock.js';
-import { Timers } from '../../../lib/core/utils/timer-heap.js';
+import { TimerHeap } from '../../../lib/core/utils/timer-heap.js';
 import { type Clock } from '../../../lib/backends/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
@@ -53,7 +53,7 @@ it('a lock is renewed in the time of fake timers', async () => {
 
 describe('the timers of a manager', () => {
   it('do not fire early when their delay is longer than the longest timeout of Node', async () => {
-    const timers = new Timers(systemClock);
+    const timers = new TimerHeap(systemClock);
     let fired = false;
     const timer = timers.set(systemClock.now() + 2 ** 31 + 5_000, false, () => (fired = true));
     await new Promise((resolve) => setTimeout(resolve, 50));

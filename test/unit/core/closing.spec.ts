@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { type Lock, LockBackendError, LockLostError } from '../../../lib/core/index.js';
-import { whenAborted } from '../../../lib/core/utils/abort.js';
+import { onAbort } from '../../../lib/core/utils/abort.js';
 import { settled } from '../../support/virtual-clock.js';
 import { endLoops, type Network, NOTHING, outcome, remains, World } from '../../support/world.js';
 
@@ -106,7 +106,7 @@ describe('closing a manager', () => {
       const [other, { locks, network }] = [world.process(), world.process()];
       await other.locks.acquire('busy');
       await locks.acquire('by hand');
-      const untilLost = (lock: Lock): Promise<void> => new Promise((end) => whenAborted(lock.signal, () => end()));
+      const untilLost = (lock: Lock): Promise<void> => new Promise((end) => onAbort(lock.signal, () => end()));
       const calls = [
         locks.run('ending', () => world.after(100)),
         locks.runAsLeader('leader', untilLost),

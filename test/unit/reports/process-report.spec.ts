@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
+import { INTERNALS } from '../../../lib/core/internals.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type ProcessReport, readReport, VERSION, writeReport } from '../../../lib/diagnostics/process-report.js';
@@ -13,8 +14,7 @@ const OWNER = { application: 'shop', host: 'web-1', pid: 1, operation: undefined
 class ReportingManager extends LockManager {
   readonly warnings: string[] = [];
   readonly reporter = new Reporter({
-    runtime: this.runtime,
-    queues: this.queues,
+    ...this[INTERNALS],
     owner: OWNER,
     warn: (text) => this.warnings.push(text),
   });
@@ -25,7 +25,7 @@ class ReportingManager extends LockManager {
   }
 
   lookRegularly(): void {
-    this.runtime.clock.setTimeout(() => {
+    this[INTERNALS].runtime.clock.setTimeout(() => {
       this.reporter.look();
       this.lookRegularly();
     }, LOOK_MS);

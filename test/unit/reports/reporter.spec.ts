@@ -1,7 +1,8 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { Logger } from '@nestjs/common';
+import { INTERNALS } from '../../../lib/core/internals.js';
 import { LockManager } from '../../../lib/core/index.js';
-import { readOwner } from '../../../lib/core/lock-owner.js';
+import { parseOwner } from '../../../lib/core/lock-owner.js';
 import { LockService } from '../../../lib/lock.service.js';
 import { Reporter } from '../../../lib/diagnostics/process-reporter.js';
 import { settled } from '../../support/virtual-clock.js';
@@ -12,9 +13,8 @@ const LEASE = 1_000;
 describe('the report of a process', () => {
   class ReportingManager extends LockManager {
     readonly reporter = new Reporter({
-      runtime: this.runtime,
-      queues: this.queues,
-      owner: readOwner('[]'),
+      ...this[INTERNALS],
+      owner: parseOwner('[]'),
       warn: () => undefined,
     });
   }

@@ -1,6 +1,6 @@
 import type { EventEmitter } from 'node:events';
 import { notSent, NotSentError } from '../../../errors/not-sent.error.js';
-import { Unfinished } from '../../../core/utils/wait-group.js';
+import { WaitGroup } from '../../../core/utils/wait-group.js';
 import { classified, factsOf, type FinalErrors } from './classify-error.js';
 
 /** A statement, which is a transaction of its own. */
@@ -46,7 +46,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   protected readonly pool: Pool;
   /** Whether the store has created the pool. */
   protected readonly isOwn: boolean;
-  private readonly running = new Unfinished();
+  private readonly running = new WaitGroup();
   private failedSince = -Infinity;
   private closing: Promise<void> | undefined;
 
@@ -79,7 +79,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
 
   /** Resolves when all connections are back in the pool. Leaves the pool as it was, or ends a pool of its own. */
   close(): Promise<void> {
-    return (this.closing ??= this.running.none().then(async () => {
+    return (this.closing ??= this.running.wait().then(async () => {
       if (this.isOwn) await this.endPool();
       for (const [event, listener] of Object.entries(this.listeners)) this.pool.off(event, listener);
       this.pool.setMaxListeners(this.pool.getMaxListeners() - 1);
@@ -89,14 +89,14 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   private async send<T>(statement: Statement): Promise<T> {
     // A pool that is being ended may never answer.
     if (this.closing !== undefined && this.isOwn) throw new NotSentError(new Error('the store is closed'));
-    this.running.begin();
+    this.running.add();
     try {
       const connection = await this.borrow();
       const result = await this.ask<T>(connection, statement);
       this.giveBack(connection, true);
       return result;
     } finally {
-      this.running.end();
+      this.running.done();
     }
   }
 
