@@ -60,7 +60,7 @@ function embedDashboardPage() {
     load(path) {
       if (path !== resolve(COMPILED, 'dashboard/assets.js')) return null;
       const files = readdirSync(folder).map((name) => [name, readFileSync(`${folder}/${name}`, 'utf8')]);
-      return `export const PAGE_SOURCE = ${JSON.stringify(Object.fromEntries(files), null, 2)};\n`;
+      return `export const ASSETS = ${JSON.stringify(Object.fromEntries(files), null, 2)};\n`;
     },
   };
 }

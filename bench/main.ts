@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { startRedisServer } from '../test/support/redis-server.js';
-import { headOf, markdown, type Scenario } from './page.js';
-import { type Effort } from './rounds.js';
+import { renderHeader, renderSection, type Scenario } from './page.js';
+import { type RunSettings } from './rounds.js';
 import { otherBackends } from './scenarios/backends.js';
 import { busyKey } from './scenarios/busy-key.js';
 import { freeKey } from './scenarios/free-key.js';
@@ -14,8 +14,8 @@ import { size } from './scenarios/size.js';
 
 const scenarios: readonly Scenario[] = [freeKey, busyKey, heldLocks, inMemory, otherBackends, size];
 
-const FULL: Effort = { rounds: 9, warmUps: 3, turnMs: 300 };
-const QUICK: Effort = { rounds: 3, warmUps: 3, turnMs: 200 };
+const FULL: RunSettings = { rounds: 9, warmUps: 3, measurementMs: 300 };
+const QUICK: RunSettings = { rounds: 3, warmUps: 3, measurementMs: 200 };
 
 const { values } = parseArgs({
   options: {
@@ -28,7 +28,7 @@ const { values } = parseArgs({
   },
 });
 const { only, redis } = values;
-const effort = values.quick ? QUICK : FULL;
+const settings = values.quick ? QUICK : FULL;
 const chosen = scenarios.filter(({ name, onRedis }) => only?.includes(name) ?? (onRedis || redis === undefined));
 if (only !== undefined && chosen.length < only.length) {
   console.error(`--only is one of ${scenarios.map(({ name }) => name).join(', ')}`);
@@ -39,10 +39,10 @@ const out = values.out ?? (chosen.length === scenarios.length ? join(import.meta
 const server = redis === undefined ? await startRedisServer() : undefined;
 try {
   const url = redis ?? server!.url;
-  const page = [await headOf(url, effort)];
+  const page = [await renderHeader(url, settings)];
   for (const { name, measure } of chosen) {
     console.error(`bench: ${name}`);
-    const section = markdown(await measure(url, effort));
+    const section = renderSection(await measure(url, settings));
     console.log(`${section.replace(/```mermaid.*```\n\n/s, '')}\n`);
     page.push(section);
   }

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { cpus, loadavg } from 'node:os';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
-import { type Effort, type Estimate } from './rounds.js';
+import { type RunSettings, type Estimate } from './rounds.js';
 
 /** The cells of a row, by the heads of their columns. */
 export type Row = Readonly<Record<string, string>>;
@@ -23,35 +23,41 @@ export interface Scenario {
   readonly name: string;
   /** Whether Redis is the server that it measures. */
   readonly onRedis: boolean;
-  measure(redisUrl: string, effort: Effort): Promise<Section>;
+  measure(redisUrl: string, settings: RunSettings): Promise<Section>;
 }
 
 /** Formats a number with three significant digits. */
-export function figure(value: number): string {
+export function formatNumber(value: number): string {
   const digits = Math.min(3, Math.max(0, 2 - Math.floor(Math.log10(Math.abs(value) || 1))));
   return value.toLocaleString('en-GB', { minimumFractionDigits: digits, maximumFractionDigits: digits });
 }
 
-export function estimated({ value, low, high }: Estimate): string {
-  return `${figure(value)} (${figure(low)}–${figure(high)})`;
+export function formatEstimate({ value, low, high }: Estimate): string {
+  return `${formatNumber(value)} (${formatNumber(low)}–${formatNumber(high)})`;
 }
 
 /** Returns the row that says whether a figure is at least, or at most, as large as it should be. */
-export function target(what: string, measured: Estimate, comparison: '≥' | '≤', limit: number, unit = ''): Row {
+export function checkTarget(what: string, measured: Estimate, comparison: '≥' | '≤', limit: number, unit = ''): Row {
   const holds = comparison === '≥' ? measured.value >= limit : measured.value <= limit;
   return {
     target: `${what} ${comparison} ${limit.toLocaleString('en-GB')}${unit}`,
-    measured: estimated(measured),
+    measured: formatEstimate(measured),
     '': holds ? 'holds' : '**does not hold**',
   };
 }
 
-export function markdown({ title, text, chart, rows, targets }: Section): string {
-  return [`## ${title}`, text, drawn(chart), table(rows), ...(targets.length > 0 ? [table(targets)] : [])].join('\n\n');
+export function renderSection({ title, text, chart, rows, targets }: Section): string {
+  return [
+    `## ${title}`,
+    text,
+    renderChart(chart),
+    renderTable(rows),
+    ...(targets.length > 0 ? [renderTable(targets)] : []),
+  ].join('\n\n');
 }
 
 /** Returns the text above all sections: the machine, the versions, and how to read the figures. */
-export async function headOf(redisUrl: string, { rounds }: Effort): Promise<string> {
+export async function renderHeader(redisUrl: string, { rounds }: RunSettings): Promise<string> {
   const client = new Redis(redisUrl, { lazyConnect: true, retryStrategy: () => null });
   // `connect` rejects with the same error.
   client.on('error', () => undefined);
@@ -62,14 +68,14 @@ export async function headOf(redisUrl: string, { rounds }: Effort): Promise<stri
   const [load] = loadavg() as [number, number, number];
   return [
     '# What a lock costs',
-    `\`npm run bench\` wrote this page on ${new Date().toISOString().slice(0, 10)}, for commit ${commit()}.`,
-    table([
+    `\`npm run bench\` wrote this page on ${new Date().toISOString().slice(0, 10)}, for commit ${readCommit()}.`,
+    renderTable([
       {
         processor: `${cpus()[0]?.model.trim()}, ${cores} cores`,
         'load before': `${load.toFixed(2)}${load < cores / 2 ? '' : ' **(busy: only counts are valid)**'}`,
         Node: process.version,
         Redis: redis ?? 'unknown',
-        ioredis: versionOf('ioredis'),
+        ioredis: readVersion('ioredis'),
       },
     ]),
     'All contenders take short turns on the same server. A ratio compares two turns of the same round. Each figure is ' +
@@ -77,7 +83,7 @@ export async function headOf(redisUrl: string, { rounds }: Effort): Promise<stri
   ].join('\n\n');
 }
 
-function drawn({ title, bars }: Section['chart']): string {
+function renderChart({ title, bars }: Section['chart']): string {
   const names = Object.keys(bars).map((name) => `"${name}"`);
   const values = Object.values(bars).map((value) => Number(value.toPrecision(3)));
   return [
@@ -96,7 +102,7 @@ function drawn({ title, bars }: Section['chart']): string {
   ].join('\n');
 }
 
-function table(rows: readonly Row[]): string {
+function renderTable(rows: readonly Row[]): string {
   const heads = Object.keys(rows[0]!);
   const cells = [heads, ...rows.map((row) => heads.map((head) => row[head]!))];
   const widths = heads.map((_, column) => Math.max(3, ...cells.map((row) => row[column]!.length)));
@@ -105,14 +111,14 @@ function table(rows: readonly Row[]): string {
   return [lines[0], rule, ...lines.slice(1)].join('\n');
 }
 
-export function commit(): string {
+export function readCommit(): string {
   const git = (...args: string[]): string =>
     execFileSync('git', args, { cwd: import.meta.dirname, encoding: 'utf8' }).trim();
   const changed = git('status', '--porcelain', '--', '../lib') === '' ? '' : ' with changes in lib';
   return `${git('rev-parse', '--short=12', 'HEAD')}${changed}`;
 }
 
-function versionOf(name: string): string {
+function readVersion(name: string): string {
   const text = readFileSync(join(import.meta.dirname, '../node_modules', name, 'package.json'), 'utf8');
   return (JSON.parse(text) as { version: string }).version;
 }

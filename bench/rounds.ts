@@ -2,11 +2,11 @@ import { type Contender } from './contenders/index.js';
 import { Worker } from './worker.js';
 
 /** How much a run measures. */
-export interface Effort {
+export interface RunSettings {
   readonly rounds: number;
   /** Number of rounds before them that do not count, because connections open and the engine compiles. */
   readonly warmUps: number;
-  readonly turnMs: number;
+  readonly measurementMs: number;
 }
 
 /** The median of all rounds, with the lowest and the highest. */
@@ -20,19 +20,19 @@ export interface Estimate {
 export type Samples<Name extends string, Figure extends string> = (name: Name, figure: Figure) => readonly number[];
 
 /**
- * Lets each contender have one turn in every round, so that the machine is the same for all of them. Each round begins
- * with the next contender, because a turn leaves caches behind for the one after it.
+ * Measures each contender once in every round, so that the machine is the same for all of them. Each round begins
+ * with the next contender, because a measurement leaves caches behind for the one after it.
  */
-export async function inRounds<Name extends string, Figure extends string>(
+export async function runRounds<Name extends string, Figure extends string>(
   contenders: readonly Name[],
-  { rounds, warmUps }: Pick<Effort, 'rounds' | 'warmUps'>,
-  turn: (contender: Name) => Promise<Readonly<Record<Figure, number>>>,
+  { rounds, warmUps }: Pick<RunSettings, 'rounds' | 'warmUps'>,
+  measurement: (contender: Name) => Promise<Readonly<Record<Figure, number>>>,
 ): Promise<Samples<Name, Figure>> {
   const results = new Map<Name, Readonly<Record<Figure, number>>[]>(contenders.map((name) => [name, []]));
   for (let round = 0; round < warmUps + rounds; round += 1) {
     const first = round % contenders.length;
     for (const name of [...contenders.slice(first), ...contenders.slice(0, first)]) {
-      const figures = await turn(name);
+      const figures = await measurement(name);
       if (round >= warmUps) results.get(name)!.push(figures);
     }
   }
@@ -43,18 +43,18 @@ export async function inRounds<Name extends string, Figure extends string>(
  * Measures locks that no other caller wants, for each number of callers. Each contender has a process of its own.
  * Returns the samples for a number of callers.
  */
-export async function freeKeys<Name extends Contender>(
+export async function measureFreeKeys<Name extends Contender>(
   contenders: readonly Name[],
   url: string,
   sizes: readonly number[],
-  effort: Effort,
+  settings: RunSettings,
 ): Promise<(callers: number) => Samples<Name, 'perSecond' | 'cpuMicros'>> {
   const workers = new Map(contenders.map((name) => [name, new Worker()]));
   const results = new Map<number, Samples<Name, 'perSecond' | 'cpuMicros'>>();
   for (const count of sizes) {
-    const turn = (contender: Name) =>
-      workers.get(contender)!.measure('freeKeys', { contender, url, count, forMs: effort.turnMs });
-    results.set(count, await inRounds(contenders, effort, turn));
+    const measurement = (contender: Name) =>
+      workers.get(contender)!.measure('freeKeys', { contender, url, count, forMs: settings.measurementMs });
+    results.set(count, await runRounds(contenders, settings, measurement));
   }
   await Promise.all(Array.from(workers.values(), (worker) => worker.stop()));
   return (callers) => results.get(callers)!;

@@ -1,14 +1,18 @@
-/** Injection token of the name of a LockModule. No other module has it. */
+/** The injection token of the name of a LockModule. Only LockModules provide it, so it also identifies them. */
 export const LOCK_MODULE_NAME = 'LOCK_MODULE_NAME';
 
 /**
- * Injection token of the options of all LockModules. Override it in an end-to-end test, so that the options factory does
- * not run and needs no settings: `.overrideProvider(LOCK_MODULE_OPTIONS).useValue({ backend: new TestingBackend() })`.
+ * The injection token of the options of every LockModule. Override it in an end-to-end test, so that the options
+ * factory is not called and needs no configuration:
+ *
+ * ```ts
+ * builder.overrideProvider(LOCK_MODULE_OPTIONS).useValue({ backend: new TestingBackend() })
+ * ```
  */
 export const LOCK_MODULE_OPTIONS = 'LOCK_MODULE_OPTIONS';
 
-/** Marks the class LockService of each copy of this package. */
-export const LOCK_SERVICE = 'nestjs-locked:LockService';
+/** The metadata key that marks the LockService class. It is the same in every loaded copy of this package. */
+export const LOCK_SERVICE_METADATA = 'nestjs-locked:LockService';
 
-/** Name of a LockModule without the option `name`. */
-export const DEFAULT_NAME = 'default';
+/** The name of a LockModule that does not set the `name` option. */
+export const DEFAULT_MODULE_NAME = 'default';

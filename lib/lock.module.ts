@@ -1,53 +1,58 @@
 import { type DynamicModule, Global, Inject, Module } from '@nestjs/common';
 import { APP_FILTER, ModulesContainer } from '@nestjs/core';
-import { LockStartupCheck } from './discovery/lock-validation.service.js';
+import { LockValidationService } from './discovery/lock-validation.service.js';
 import { ScheduleVersionCheck } from './discovery/schedule-version.check.js';
 import { LockErrorFilter } from './filters/lock-error.filter.js';
 import { ASYNC_OPTIONS_TYPE, ConfigurableModuleClass, OPTIONS_TYPE } from './lock.module-definition.js';
-import { LockClosing, LockDraining } from './shutdown/lock-shutdown.service.js';
+import { LockCloseService } from './shutdown/lock-close.service.js';
+import { LockDrainService } from './shutdown/lock-drain.service.js';
 
 /**
- * Global, because Nest calls the shutdown hooks of global modules after those of all others. Their code may still need
- * locks. The locks are closed sooner, by LockApplicationModule, because a global module may provide their connections.
+ * Drains the locks at shutdown. The module is global because Nest calls the shutdown hooks of global modules last, and
+ * the hooks of the other modules may still need locks.
+ *
+ * LockCloseService belongs to LockCoreModule instead, which is not global. It must close the locks before a global
+ * module closes a connection that a backend uses.
  */
 @Global()
-@Module({ providers: [LockDraining, ScheduleVersionCheck] })
-class LockDrainingModule {}
+@Module({ providers: [LockDrainService, ScheduleVersionCheck] })
+class LockDrainModule {}
 
-/** Providers that an application has once, even if it imports several LockModules. */
+/** Holds the providers that exist once per application, even if the application imports several LockModules. */
 @Module({
-  imports: [LockDrainingModule],
-  providers: [LockStartupCheck, LockClosing, { provide: APP_FILTER, useClass: LockErrorFilter }],
+  imports: [LockDrainModule],
+  providers: [LockValidationService, LockCloseService, { provide: APP_FILTER, useClass: LockErrorFilter }],
 })
-class LockApplicationModule {
+class LockCoreModule {
   /**
-   * Sets the order of the shutdown hooks on Nest 10. That version calls them in the order of the start, from the greatest
-   * `distance` to the smallest, and has no rule for global modules. The locks would drain before the hooks of the
-   * application that need them, and might close after their connections.
+   * Corrects the order of the shutdown hooks on Nest 10. That version calls them in startup order, from the module with
+   * the greatest `distance` to the one with the smallest, and does not treat global modules specially. Without the
+   * correction, the locks would be drained before application hooks that need them, and might be closed after the
+   * connections that they use.
    */
   constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
-    const all = [...modules.values()];
-    const [draining, closing] = [LockDrainingModule, LockApplicationModule].map((type) =>
-      all.find(({ metatype }) => metatype === type),
+    const allModules = [...modules.values()];
+    const [drainModule, coreModule] = [LockDrainModule, LockCoreModule].map((type) =>
+      allModules.find(({ metatype }) => metatype === type),
     );
-    // Since Nest 11, a global module has a greater distance than any chain of imports.
-    if (draining === undefined || closing === undefined || draining.distance > all.length) return;
-    draining.distance = -1;
-    closing.distance = Number.MAX_VALUE;
+    // Nest 11 and later need no correction. They give a global module a greater distance than any import chain has.
+    if (drainModule === undefined || coreModule === undefined || drainModule.distance > allModules.length) return;
+    drainModule.distance = -1;
+    coreModule.distance = Number.MAX_VALUE;
   }
 }
 
 /**
- * Provides the locks of `@Locked`, `LockInterceptor` and `LockService`. Import it once, in the root module. Each
- * further LockModule needs a `name`.
+ * Provides the locks for `@Locked`, `LockInterceptor` and `LockService`. Import it once, in the root module. Each
+ * additional LockModule needs a `name`.
  *
- * At start-up it checks all locked methods. One LockConfigError lists every wrong key or option, every missing
- * LockModule, and every instance that Nest did not create.
+ * At startup, the module validates all locked methods. It throws a single LockConfigError that lists every invalid key
+ * or option, every missing LockModule, and every instance that Nest did not create.
  *
- * It also registers LockErrorFilter, which turns lock errors into responses: 423 if another caller holds the lock, 503
- * if the server with the locks does not answer.
+ * It also registers LockErrorFilter, which converts lock errors to responses: 423 if another caller holds the lock, and
+ * 503 if the backend does not respond.
  */
-@Module({ imports: [LockApplicationModule] })
+@Module({ imports: [LockCoreModule] })
 export class LockModule extends ConfigurableModuleClass {
   /**
    * Configures the locks. Set `backend` to a server that all replicas share. Without it, the locks are kept in the
@@ -57,16 +62,16 @@ export class LockModule extends ConfigurableModuleClass {
    * LockModule.forRoot({ backend: new RedisBackend({ url: 'redis://localhost:6379' }), waitMs: 5_000 })
    * ```
    *
-   * @throws LockConfigError if an option is wrong: at once for `name`, at start-up for the others.
+   * @throws LockConfigError if an option is invalid. `name` is checked immediately, all other options at startup.
    */
   static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
     return super.forRoot(options);
   }
 
   /**
-   * Configures the locks with options that are known only at start-up, such as a URL from ConfigService. The options
-   * come from `useFactory`, or from a LockOptionsFactory in `useClass` or `useExisting`. `name` and `isGlobal` stand
-   * next to the factory.
+   * Configures the locks with options that are known only at startup, such as a URL from ConfigService. The options
+   * come from `useFactory`, or from a LockOptionsFactory in `useClass` or `useExisting`. Pass `name` and `isGlobal`
+   * next to the factory, not in its result.
    *
    * ```ts
    * LockModule.forRootAsync({
@@ -75,7 +80,7 @@ export class LockModule extends ConfigurableModuleClass {
    * })
    * ```
    *
-   * @throws LockConfigError if an option is wrong: at once for `name`, at start-up for the others.
+   * @throws LockConfigError if an option is invalid. `name` is checked immediately, all other options at startup.
    */
   static override forRootAsync(options: typeof ASYNC_OPTIONS_TYPE): DynamicModule {
     return super.forRootAsync(options);

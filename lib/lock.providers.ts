@@ -1,30 +1,50 @@
+import type { Provider } from '@nestjs/common';
 import { MemoryBackend } from './backends/memory/memory.backend.js';
 import type { LockBackend } from './core/lock-backend.interface.js';
 import type { LockManagerOptions } from './core/lock-options.interface.js';
 import { LockConfigError } from './errors/lock-config.error.js';
+import { getLockServiceToken } from './invocation/get-lock-service-token.util.js';
 import type { LockModuleOptions } from './lock-module-options.interface.js';
+import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
+import { LockService } from './lock.service.js';
+
+/** Creates the providers of the LockModule with this name: the name itself, and the LockService. */
+export function createLockProviders(name: string): Provider[] {
+  return [
+    { provide: LOCK_MODULE_NAME, useValue: name },
+    {
+      provide: getLockServiceToken(name),
+      inject: [LOCK_MODULE_OPTIONS],
+      useFactory: (options: LockModuleOptions) => new LockService(createManagerOptions(options, name)),
+    },
+  ];
+}
 
 /**
- * Returns the options of the lock manager for the LockModule with this name.
+ * Converts the options of a LockModule to the options of its lock manager.
  *
  * @throws LockConfigError if `backend` is missing and NODE_ENV is `production`.
  */
-export function managerOptions(options: LockModuleOptions, name: string): LockManagerOptions {
-  // A factory with a forgotten `return` must not select the defaults.
-  requireOptions(options, 'LockModule');
-  const { backend = defaultBackend(name), errorResponseFactory: _, ...rest } = options;
+function createManagerOptions(options: LockModuleOptions, name: string): LockManagerOptions {
+  // If an options factory lacks its `return` statement, fail instead of silently using the defaults.
+  assertFactoryOptions(options, 'LockModule');
+  const { backend = createDefaultBackend(name), errorResponseFactory: _, ...rest } = options;
   return { ...rest, backend, name };
 }
 
-/** @throws LockConfigError if the factory of `forRootAsync` returned no options. */
-export function requireOptions(options: unknown, module: string): void {
+/**
+ * Checks the value that the options factory of a `forRootAsync` method returned.
+ *
+ * @throws LockConfigError if the value is not an object.
+ */
+export function assertFactoryOptions(options: unknown, moduleName: string): void {
   if (typeof options === 'object' && options !== null) return;
   throw new LockConfigError(
-    `The factory of ${module}.forRootAsync must return an options object, not ${options === null ? 'null' : typeof options}. Is a return missing?`,
+    `The factory of ${moduleName}.forRootAsync must return an options object, not ${options === null ? 'null' : typeof options}. Is a return missing?`,
   );
 }
 
-function defaultBackend(name: string): LockBackend {
+function createDefaultBackend(name: string): LockBackend {
   if (process.env.NODE_ENV !== 'production') return new MemoryBackend();
   throw new LockConfigError(
     `LockModule '${name}' needs a backend with NODE_ENV=production, because replicas exclude each other only if they share ` +

@@ -2,8 +2,8 @@ import 'reflect-metadata';
 import { Injectable, Logger, SetMetadata } from '@nestjs/common';
 import { INTERNALS } from './core/internals.js';
 import { LockManager } from './core/lock-manager.js';
-import { Reporter } from './diagnostics/process-reporter.js';
-import { LOCK_SERVICE } from './lock.constants.js';
+import { ProcessReporter } from './diagnostics/process-reporter.js';
+import { LOCK_SERVICE_METADATA } from './lock.constants.js';
 
 const logger = new Logger('LockService');
 
@@ -14,29 +14,30 @@ const logger = new Logger('LockService');
  * constructor(private readonly locks: LockService) {}
  *
  * async ship(id: string): Promise<void> {
- *   await this.locks.run(`order:${id}`, () => this.send(id)); // other calls for this order wait until it has ended
+ *   await this.locks.run(`order:${id}`, () => this.send(id)); // other calls for this order wait until it has finished
  * }
  * ```
  *
- * When the application shuts down, it accepts no more requests. Those that it has still get their locks, and have `drainMs`
- * milliseconds to end (default: 10 000). After that, they lose their locks, and new calls fail with LockBackendError.
+ * When the application shuts down, it stops accepting requests. Requests in flight can still acquire locks, and have
+ * `drainMs` milliseconds to finish (default: 10,000). After that, their locks are revoked, and new calls fail with
+ * LockBackendError.
  */
-@SetMetadata(LOCK_SERVICE, true)
+@SetMetadata(LOCK_SERVICE_METADATA, true)
 @Injectable()
 export class LockService extends LockManager {
-  private readonly reporter = new Reporter({
+  private readonly reporter = new ProcessReporter({
     ...this[INTERNALS],
     warn: (text) => logger.warn(text),
   }).start();
 
   override async close(): Promise<void> {
     await this.drain();
-    this.reporter.end();
+    this.reporter.stop();
     await super.close();
   }
 }
 
-/** Returns whether an injection token is the class LockService of another copy of this package. */
-export function isOfAnotherCopy(token: unknown): boolean {
-  return typeof token === 'function' && token !== LockService && Reflect.hasOwnMetadata(LOCK_SERVICE, token);
+/** Returns whether an injection token is the LockService class of another loaded copy of this package. */
+export function isLockServiceOfAnotherCopy(token: unknown): boolean {
+  return typeof token === 'function' && token !== LockService && Reflect.hasOwnMetadata(LOCK_SERVICE_METADATA, token);
 }

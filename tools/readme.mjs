@@ -13,62 +13,62 @@ const root = dirname(import.meta.dirname);
 const { write, files } = readArguments(process.argv.slice(2));
 let blocks = 0;
 /** The lines of the current page, and its problems. */
-let before = [];
+let pageLines = [];
 let problems = [];
 
 for (const file of files) {
-  before = readFileSync(file, 'utf8').split('\n');
+  pageLines = readFileSync(file, 'utf8').split('\n');
   problems = [];
-  const after = updated();
-  if (write && after.join('\n') !== before.join('\n')) writeFileSync(file, after.join('\n'));
+  const updatedLines = updateBlocks();
+  if (write && updatedLines.join('\n') !== pageLines.join('\n')) writeFileSync(file, updatedLines.join('\n'));
   for (const problem of problems) console.error(`${file}:${problem}`);
   if (problems.length > 0) process.exitCode = 1;
 }
 if (process.exitCode !== 1) console.log(`${blocks} blocks ${write ? 'are cut' : 'are as cut'} from files that CI runs`);
 
 /** Returns the lines of the page with updated blocks. */
-function updated() {
-  const after = [];
-  for (let at = 0; at < before.length; at++) {
-    const line = before[at];
-    after.push(line);
+function updateBlocks() {
+  const updatedLines = [];
+  for (let at = 0; at < pageLines.length; at++) {
+    const line = pageLines[at];
+    updatedLines.push(line);
     const fence = /^( *)(`{3,}|~{3,})\s*(\w*)/.exec(line);
     if (!fence) continue;
 
     const [, indent, ticks, language] = fence;
     const start = at + 1;
-    const closing = before.findIndex((other, index) => index >= start && other.trim() === ticks);
-    const end = closing === -1 ? before.length : closing;
-    const block = before.slice(start, end);
-    after.push(...(isCode(language) ? cut(start, indent, block) : block));
+    const closing = pageLines.findIndex((other, index) => index >= start && other.trim() === ticks);
+    const end = closing === -1 ? pageLines.length : closing;
+    const block = pageLines.slice(start, end);
+    updatedLines.push(...(isCode(language) ? getExpectedBlock(start, indent, block) : block));
     at = end - 1;
     // Skips the closing fence, which would be taken for an opening one.
-    if (end < before.length) after.push(before[(at = end)]);
+    if (end < pageLines.length) updatedLines.push(pageLines[(at = end)]);
   }
-  for (const [index, line] of before.entries()) {
-    if (sourceIn(line) && !/^ *(`{3,}|~{3,})/.test(nextLine(index))) {
+  for (const [index, line] of pageLines.entries()) {
+    if (parseSourceComment(line) && !/^ *(`{3,}|~{3,})/.test(findNextLine(index))) {
       problems.push(`${index + 1}: ${line.trim()} stands above no block`);
     }
   }
-  return after;
+  return updatedLines;
 }
 
-function readArguments(given) {
-  const unknown = given.filter((argument) => argument.startsWith('-') && argument !== '--write');
-  const named = given.filter((argument) => !argument.startsWith('-'));
+function readArguments(args) {
+  const unknown = args.filter((argument) => argument.startsWith('-') && argument !== '--write');
+  const named = args.filter((argument) => !argument.startsWith('-'));
   if (unknown.length > 0 || named.length > 1) {
     console.error('usage: node tools/readme.mjs [--write] [file]');
     process.exit(2);
   }
-  return { write: given.includes('--write'), files: named.length > 0 ? [resolve(named[0])] : pages() };
+  return { write: args.includes('--write'), files: named.length > 0 ? [resolve(named[0])] : findPages() };
 }
 
-function pages() {
+function findPages() {
   const docs = readdirSync(join(root, 'docs'), { recursive: true }).filter((name) => name.endsWith('.md'));
-  const cutPages = docs
+  const pagesWithSources = docs
     .map((name) => join(root, 'docs', name))
     .filter((page) => /^<!-- from /m.test(readFileSync(page, 'utf8')));
-  return [join(root, 'README.md'), ...cutPages.toSorted()];
+  return [join(root, 'README.md'), ...pagesWithSources.toSorted()];
 }
 
 function isCode(language) {
@@ -76,15 +76,15 @@ function isCode(language) {
 }
 
 /** Returns the lines that the block should have. */
-function cut(start, indent, block) {
+function getExpectedBlock(start, indent, block) {
   blocks += 1;
-  const source = sourceIn(previousLine(start - 1));
+  const source = parseSourceComment(findPreviousLine(start - 1));
   if (!source) {
     problems.push(`${start}: a block of code without a source: put <!-- from a-file#a-region --> above it`);
     return block;
   }
   try {
-    const expected = regionOf(source.path, source.region).map((line) => (line === '' ? '' : indent + line));
+    const expected = readRegion(source.path, source.region).map((line) => (line === '' ? '' : indent + line));
     if (!write && expected.join('\n') !== block.join('\n')) {
       const where = `${source.path}#${source.region}`;
       problems.push(`${start}: the block differs from ${where}: run node tools/readme.mjs --write`);
@@ -96,20 +96,20 @@ function cut(start, indent, block) {
   }
 }
 
-function sourceIn(line) {
+function parseSourceComment(line) {
   return /^\s*<!-- from (?<path>\S+?)#(?<region>\S+) -->\s*$/.exec(line)?.groups;
 }
 
-function previousLine(index) {
-  return before.slice(0, index).findLast((line) => line.trim() !== '') ?? '';
+function findPreviousLine(index) {
+  return pageLines.slice(0, index).findLast((line) => line.trim() !== '') ?? '';
 }
 
-function nextLine(index) {
-  return before.slice(index + 1).find((line) => line.trim() !== '') ?? '';
+function findNextLine(index) {
+  return pageLines.slice(index + 1).find((line) => line.trim() !== '') ?? '';
 }
 
 /** Returns the lines of a region without their common indentation. */
-function regionOf(path, name) {
+function readRegion(path, name) {
   const where = `${path}#${name}`;
   if (!/^(sample|docs\/snippets|test\/package\/migration)\//.test(path) || path.includes('..'))
     throw new Error(`${where}: only what is under sample/, docs/snippets/ and test/package/migration/ is run`);

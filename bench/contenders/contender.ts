@@ -14,10 +14,10 @@ export const LEASE_MS = 10_000;
 export const POLL_MS = 5;
 
 /** How long a caller waits at most. It is longer than any measurement, so that no caller gives up. */
-export const PATIENCE_MS = 120_000;
+export const WAIT_TIMEOUT_MS = 120_000;
 
 /** Returns how users of `acquire` run a function under a lock. */
-export function running(acquire: Acquire): Run {
+export function toRun(acquire: Acquire): Run {
   return async (key, body) => {
     const release = await acquire(key);
     try {

@@ -1,15 +1,15 @@
-import { byHand } from './by-hand.js';
+import { handWritten } from './hand-written.js';
 import { type Open } from './contender.js';
-import { holdOurs, ours } from './ours.js';
+import { holdNestjsLocked, nestjsLocked } from './nestjs-locked.js';
 import { holdSemaphores, peers } from './peers.js';
 
 /** All contenders by their names, which can be sent to another process. */
-export const contenders = { ...ours, ...byHand, ...peers } satisfies Record<string, Open>;
+export const contenders = { ...nestjsLocked, ...handWritten, ...peers } satisfies Record<string, Open>;
 
 export type Contender = keyof typeof contenders;
 
 /** Those that renew a lock until it is released. The others renew it only while they run a function. */
-export const holders = { 'nestjs-locked': holdOurs, 'redis-semaphore': holdSemaphores };
+export const holders = { 'nestjs-locked': holdNestjsLocked, 'redis-semaphore': holdSemaphores };
 
 export type Holder = keyof typeof holders;
 

@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module';
 import { Redis } from 'ioredis';
-import { type Acquire, LEASE_MS, type Open, PATIENCE_MS, POLL_MS, running } from './contender.js';
+import { type Acquire, LEASE_MS, type Open, WAIT_TIMEOUT_MS, POLL_MS, toRun } from './contender.js';
 
 // Each package is set for speed: it polls often, leaves out its own statistics, and if it has many callers, ioredis
 // sends the commands of one turn of the event loop together (`enableAutoPipelining`). The limit of retries is raised,
@@ -19,12 +19,12 @@ type RedlockClass = new (
 ) => { acquire(keys: readonly string[], ms: number): Promise<{ release(): Promise<unknown> }> };
 
 export const peers = {
-  'redis-semaphore': (url, callers) => running(semaphores(connect(url, callers))),
-  redlock: (url, callers) => redlock(peer<{ default: RedlockClass }>('redlock').default, url, callers),
+  'redis-semaphore': (url, callers) => toRun(semaphores(connect(url, callers))),
+  redlock: (url, callers) => redlock(loadPeer<{ default: RedlockClass }>('redlock').default, url, callers),
   '@sesamecare-oss/redlock': (url, callers) =>
-    redlock(peer<{ Redlock: RedlockClass }>('@sesamecare-oss/redlock').Redlock, url, callers),
+    redlock(loadPeer<{ Redlock: RedlockClass }>('@sesamecare-oss/redlock').Redlock, url, callers),
   'redlock-universal'(url, callers) {
-    const { createLock, IoredisAdapter } = peer<{
+    const { createLock, IoredisAdapter } = loadPeer<{
       IoredisAdapter: new (client: Redis) => object;
       createLock(config: object): { acquire(): Promise<object>; release(handle: object): Promise<unknown> };
     }>('redlock-universal');
@@ -32,7 +32,7 @@ export const peers = {
     const settings = { adapter, ttl: LEASE_MS, performance: 'lean', retryAttempts: RETRIES, retryDelay: POLL_MS };
     // One object for each key, because its first use checks the health of the connection.
     const locks = new Map<string, ReturnType<typeof createLock>>();
-    return running(async (key) => {
+    return toRun(async (key) => {
       let lock = locks.get(key);
       if (lock === undefined) locks.set(key, (lock = createLock({ ...settings, key })));
       const handle = await lock.acquire();
@@ -40,12 +40,12 @@ export const peers = {
     });
   },
   'ioredis-lock'(url, callers) {
-    const { createLock } = peer<{
+    const { createLock } = loadPeer<{
       createLock(client: object, options: object): { acquire(key: string): Promise<void>; release(): Promise<void> };
     }>('ioredis-lock');
     // It does not work with newer versions of ioredis.
-    const client = connect(url, callers, peer<typeof Redis>('ioredis4'));
-    return running(async (key) => {
+    const client = connect(url, callers, loadPeer<typeof Redis>('ioredis4'));
+    return toRun(async (key) => {
       const lock = createLock(client, { timeout: LEASE_MS, retries: RETRIES, delay: POLL_MS });
       await lock.acquire(key);
       return () => lock.release();
@@ -55,11 +55,11 @@ export const peers = {
     interface Service {
       runWithLock(key: string, releaseMs: number, body: () => Promise<void>): Promise<void>;
     }
-    const { MurLockModule, MurLockService } = peer<{
+    const { MurLockModule, MurLockService } = loadPeer<{
       MurLockModule: { forRoot(options: object): object };
       MurLockService: new () => Service;
     }>('murlock');
-    const { NestFactory } = peer<{
+    const { NestFactory } = loadPeer<{
       NestFactory: {
         createApplicationContext(module: object, options: object): Promise<{ get(token: new () => Service): Service }>;
       };
@@ -71,7 +71,7 @@ export const peers = {
     return (key, body) => service.runWithLock(key, LEASE_MS, body);
   },
   'async-mutex'() {
-    const { Mutex } = peer<{ Mutex: new () => { runExclusive(body: () => Promise<void>): Promise<void> } }>(
+    const { Mutex } = loadPeer<{ Mutex: new () => { runExclusive(body: () => Promise<void>): Promise<void> } }>(
       'async-mutex',
     );
     // It has no keys, so its users keep a mutex for each key.
@@ -90,9 +90,9 @@ export function holdSemaphores(url: string): (key: string) => Promise<unknown> {
 }
 
 function semaphores(client: Redis): Acquire {
-  const { Mutex } = peer<{ Mutex: new (client: Redis, key: string, options: object) => Mutex }>('redis-semaphore');
+  const { Mutex } = loadPeer<{ Mutex: new (client: Redis, key: string, options: object) => Mutex }>('redis-semaphore');
   return async (key) => {
-    const mutex = new Mutex(client, key, { acquireTimeout: PATIENCE_MS, retryInterval: POLL_MS });
+    const mutex = new Mutex(client, key, { acquireTimeout: WAIT_TIMEOUT_MS, retryInterval: POLL_MS });
     await mutex.acquire();
     return () => mutex.release();
   };
@@ -100,7 +100,7 @@ function semaphores(client: Redis): Acquire {
 
 function redlock(Redlock: RedlockClass, url: string, callers: number): ReturnType<Open> {
   const locks = new Redlock([connect(url, callers)], { retryCount: -1, retryDelay: POLL_MS, retryJitter: 2 });
-  return running(async (key) => {
+  return toRun(async (key) => {
     const lock = await locks.acquire([key], LEASE_MS);
     return () => lock.release();
   });
@@ -111,6 +111,6 @@ function connect(url: string, callers: number, Client = Redis): Redis {
 }
 
 /** Loads a package. It is not installed when types are checked, so the caller declares the part that it uses. */
-function peer<T>(name: string): T {
+function loadPeer<T>(name: string): T {
   return createRequire(new URL('../peers/package.json', import.meta.url))(name) as T;
 }

@@ -7,12 +7,12 @@ import { startMariaDb } from '../../test/support/mariadb-server.js';
 import { startPostgres } from '../../test/support/postgres-server.js';
 import { startZooKeeperServer } from '../../test/support/zookeeper-server.js';
 import { type Contender } from '../contenders/index.js';
-import { estimated, figure, type Row, type Scenario, target } from '../page.js';
-import { estimate, freeKeys, ratio } from '../rounds.js';
+import { formatEstimate, formatNumber, type Row, type Scenario, checkTarget } from '../page.js';
+import { estimate, measureFreeKeys, ratio } from '../rounds.js';
 
 interface Backend {
   readonly name: Contender;
-  readonly byHand?: Contender;
+  readonly handWritten?: Contender;
   /** The same backend without the core. */
   readonly withoutCore?: Contender;
   start(): Promise<{ readonly url: string; stop(): Promise<unknown> }>;
@@ -21,11 +21,11 @@ interface Backend {
 const backends: readonly Backend[] = [
   {
     name: 'PostgreSQL',
-    byHand: 'PostgreSQL, by hand',
+    handWritten: 'PostgreSQL, by hand',
     withoutCore: 'PostgreSQL, backend alone',
     start: () => startPostgres(),
   },
-  { name: 'MariaDB', byHand: 'MariaDB, by hand', withoutCore: 'MariaDB, backend alone', start: startMariaDb },
+  { name: 'MariaDB', handWritten: 'MariaDB, by hand', withoutCore: 'MariaDB, backend alone', start: startMariaDb },
   { name: 'etcd', start: () => startEtcd() },
   { name: 'ZooKeeper', start: startZooKeeper },
   // Node 20 has no node:sqlite.
@@ -35,31 +35,31 @@ const backends: readonly Backend[] = [
 export const otherBackends: Scenario = {
   name: 'backends',
   onRedis: false,
-  async measure(_redisUrl, effort) {
+  async measure(_redisUrl, settings) {
     const bars: Record<string, number> = {};
     const rows: Row[] = [];
     const targets: Row[] = [];
-    for (const { name, byHand, withoutCore, start } of backends) {
+    for (const { name, handWritten, withoutCore, start } of backends) {
       const server = await start();
       try {
-        const contenders = [name, byHand, withoutCore].filter((each) => each !== undefined);
-        const samples = await freeKeys(contenders, server.url, [1, 64], effort);
+        const contenders = [name, handWritten, withoutCore].filter((each) => each !== undefined);
+        const samples = await measureFreeKeys(contenders, server.url, [1, 64], settings);
         const alone = estimate(samples(1)(name, 'perSecond').map((rate) => 1_000 / rate));
         const toByHand = (contender: Contender, callers: number) =>
-          byHand && ratio(samples(callers)(contender, 'perSecond'), samples(callers)(byHand, 'perSecond'));
+          handWritten && ratio(samples(callers)(contender, 'perSecond'), samples(callers)(handWritten, 'perSecond'));
         const [one, many] = [toByHand(name, 1), toByHand(name, 64)];
         const oneWithoutCore = withoutCore && toByHand(withoutCore, 1);
         bars[name] = alone.value;
         rows.push({
           '': name,
-          'one caller, ms for a lock': estimated(alone),
-          'relative to by hand': one ? estimated(one) : '',
-          'its backend alone, relative to by hand': oneWithoutCore ? estimated(oneWithoutCore) : '',
-          '64 callers, locks/s': figure(estimate(samples(64)(name, 'perSecond')).value),
-          'the same relative to by hand': many ? estimated(many) : '',
+          'one caller, ms for a lock': formatEstimate(alone),
+          'relative to by hand': one ? formatEstimate(one) : '',
+          'its backend alone, relative to by hand': oneWithoutCore ? formatEstimate(oneWithoutCore) : '',
+          '64 callers, locks/s': formatNumber(estimate(samples(64)(name, 'perSecond')).value),
+          'the same relative to by hand': many ? formatEstimate(many) : '',
         });
-        if (one) targets.push(target(`${name}, one caller: rate relative to by hand`, one, '≥', 0.8));
-        if (many) targets.push(target(`${name}, 64 callers: rate relative to by hand`, many, '≥', 0.8));
+        if (one) targets.push(checkTarget(`${name}, one caller: rate relative to by hand`, one, '≥', 0.8));
+        if (many) targets.push(checkTarget(`${name}, 64 callers: rate relative to by hand`, many, '≥', 0.8));
       } finally {
         await server.stop();
       }

@@ -1,6 +1,6 @@
 import { type Contender, onRedis } from '../contenders/index.js';
-import { estimated, figure, type Scenario, target } from '../page.js';
-import { estimate, inRounds, sum } from '../rounds.js';
+import { formatEstimate, formatNumber, type Scenario, checkTarget } from '../page.js';
+import { estimate, runRounds, sum } from '../rounds.js';
 import { Worker } from '../worker.js';
 
 const PROCESSES = 4;
@@ -9,13 +9,13 @@ const CALLERS = 10;
 export const busyKey: Scenario = {
   name: 'busy-key',
   onRedis: true,
-  async measure(url, effort) {
+  async measure(url, settings) {
     const workers = Array.from({ length: PROCESSES }, () => new Worker());
-    // Long enough for many turns of every caller.
-    const forMs = effort.turnMs * 4;
-    const samples = await inRounds(onRedis, effort, async (contender: Contender) => {
-      const order = { contender, url, forMs, count: CALLERS };
-      const reports = await Promise.all(workers.map((worker) => worker.measure('busyKey', order)));
+    // Long enough for every caller to hold the lock many times.
+    const forMs = settings.measurementMs * 4;
+    const samples = await runRounds(onRedis, settings, async (contender: Contender) => {
+      const options = { contender, url, forMs, count: CALLERS };
+      const reports = await Promise.all(workers.map((worker) => worker.measure('busyKey', options)));
       const callers = reports.flatMap(({ sections }) => sections);
       return {
         perSecond: (sum(callers) * 1_000) / Math.max(...reports.map(({ elapsedMs }) => elapsedMs)),
@@ -38,15 +38,15 @@ export const busyKey: Scenario = {
       },
       rows: onRedis.map((name) => ({
         '': name,
-        'sections/s': figure(estimate(samples(name, 'perSecond')).value),
-        'commands for a section': estimated(estimate(samples(name, 'commands'))),
-        'longest wait, ms': estimated(estimate(samples(name, 'longestMs'))),
-        fairness: estimated(estimate(samples(name, 'fairness'))),
+        'sections/s': formatNumber(estimate(samples(name, 'perSecond')).value),
+        'commands for a section': formatEstimate(estimate(samples(name, 'commands'))),
+        'longest wait, ms': formatEstimate(estimate(samples(name, 'longestMs'))),
+        fairness: formatEstimate(estimate(samples(name, 'fairness'))),
       })),
       targets: [
-        target('Commands for a section', estimate(samples(ours, 'commands')), '≤', 0.15),
-        target('Longest wait', estimate(samples(ours, 'longestMs')), '≤', 120, ' ms'),
-        target('Fairness', estimate(samples(ours, 'fairness')), '≥', 0.98),
+        checkTarget('Commands for a section', estimate(samples(ours, 'commands')), '≤', 0.15),
+        checkTarget('Longest wait', estimate(samples(ours, 'longestMs')), '≤', 120, ' ms'),
+        checkTarget('Fairness', estimate(samples(ours, 'fairness')), '≥', 0.98),
       ],
     };
   },

@@ -1,6 +1,6 @@
 import { type Contender, onRedis } from '../contenders/index.js';
-import { estimated, figure, type Scenario, target } from '../page.js';
-import { estimate, freeKeys, ratio } from '../rounds.js';
+import { formatEstimate, formatNumber, type Scenario, checkTarget } from '../page.js';
+import { estimate, measureFreeKeys, ratio } from '../rounds.js';
 
 /** The difference between the first two is the work of the core. */
 const contenders = ['nestjs-locked', 'its backend alone', ...onRedis.slice(1)] as const satisfies readonly Contender[];
@@ -12,15 +12,17 @@ const peers = onRedis.filter((name) => name !== 'nestjs-locked' && name !== 'by 
 export const freeKey: Scenario = {
   name: 'free-key',
   onRedis: true,
-  async measure(redisUrl, effort) {
-    const samples = await freeKeys(contenders, redisUrl, [1, 64, 512], effort);
-    const ratesOf = (callers: number, name: Name) => samples(callers)(name, 'perSecond');
-    const rateOf = (callers: number, name: Name) => estimate(ratesOf(callers, name)).value;
-    const toByHand = (callers: number, name: Name) => ratio(ratesOf(callers, name), ratesOf(callers, 'by hand'));
+  async measure(redisUrl, settings) {
+    const samples = await measureFreeKeys(contenders, redisUrl, [1, 64, 512], settings);
+    const getRates = (callers: number, name: Name) => samples(callers)(name, 'perSecond');
+    const estimateRate = (callers: number, name: Name) => estimate(getRates(callers, name)).value;
+    const toByHand = (callers: number, name: Name) => ratio(getRates(callers, name), getRates(callers, 'by hand'));
     const toFastest = (callers: number) => {
-      const fastest = peers.reduce((best, name) => (rateOf(callers, name) > rateOf(callers, best) ? name : best));
-      const measured = ratio(ratesOf(callers, 'nestjs-locked'), ratesOf(callers, fastest));
-      return target(`${callers} callers: rate relative to ${fastest}, the fastest package`, measured, '≥', 2);
+      const fastest = peers.reduce((best, name) =>
+        estimateRate(callers, name) > estimateRate(callers, best) ? name : best,
+      );
+      const measured = ratio(getRates(callers, 'nestjs-locked'), getRates(callers, fastest));
+      return checkTarget(`${callers} callers: rate relative to ${fastest}, the fastest package`, measured, '≥', 2);
     };
     return {
       title: 'A free key',
@@ -30,21 +32,21 @@ export const freeKey: Scenario = {
         'time limits, `signal`, renewals or nested calls.',
       chart: {
         title: 'Thousand locks per second, 64 callers',
-        bars: Object.fromEntries(contenders.map((name) => [name, rateOf(64, name) / 1_000])),
+        bars: Object.fromEntries(contenders.map((name) => [name, estimateRate(64, name) / 1_000])),
       },
       rows: contenders.map((name) => ({
         '': name,
-        'one caller, locks/s': figure(rateOf(1, name)),
-        '64 callers, locks/s': figure(rateOf(64, name)),
-        'the same relative to by hand': estimated(toByHand(64, name)),
-        '512 callers, locks/s': figure(rateOf(512, name)),
-        'CPU of the client, 64 callers': `${figure(estimate(samples(64)(name, 'cpuMicros')).value)} µs`,
+        'one caller, locks/s': formatNumber(estimateRate(1, name)),
+        '64 callers, locks/s': formatNumber(estimateRate(64, name)),
+        'the same relative to by hand': formatEstimate(toByHand(64, name)),
+        '512 callers, locks/s': formatNumber(estimateRate(512, name)),
+        'CPU of the client, 64 callers': `${formatNumber(estimate(samples(64)(name, 'cpuMicros')).value)} µs`,
       })),
       targets: [
-        target('One caller: rate relative to by hand', toByHand(1, 'nestjs-locked'), '≥', 1.1),
-        target('64 callers: rate relative to by hand', toByHand(64, 'nestjs-locked'), '≥', 5),
+        checkTarget('One caller: rate relative to by hand', toByHand(1, 'nestjs-locked'), '≥', 1.1),
+        checkTarget('64 callers: rate relative to by hand', toByHand(64, 'nestjs-locked'), '≥', 5),
         toFastest(64),
-        target('512 callers: rate relative to by hand', toByHand(512, 'nestjs-locked'), '≥', 5),
+        checkTarget('512 callers: rate relative to by hand', toByHand(512, 'nestjs-locked'), '≥', 5),
         toFastest(512),
       ],
     };

@@ -1,6 +1,6 @@
 import { type Holder } from '../contenders/index.js';
-import { estimated, type Scenario, target } from '../page.js';
-import { estimate, inRounds } from '../rounds.js';
+import { formatEstimate, type Scenario, checkTarget } from '../page.js';
+import { estimate, runRounds } from '../rounds.js';
 import { Worker } from '../worker.js';
 
 const LOCKS = 10_000;
@@ -13,18 +13,18 @@ const contenders = Object.keys(PERIODS_MS) as Holder[];
 export const heldLocks: Scenario = {
   name: 'held-locks',
   onRedis: true,
-  async measure(url, effort) {
-    // A turn takes ten seconds, so there are few.
-    const few = { rounds: Math.ceil(effort.rounds / 5), warmUps: 0 };
-    const samples = await inRounds(contenders, few, async (contender) => {
+  async measure(url, settings) {
+    // A measurement takes ten seconds, so there are few rounds.
+    const few = { rounds: Math.ceil(settings.rounds / 5), warmUps: 0 };
+    const samples = await runRounds(contenders, few, async (contender) => {
       const worker = new Worker();
-      const order = { contender, url, forMs: PERIODS_MS[contender], count: LOCKS };
-      const figures = await worker.measure('heldLocks', order);
+      const options = { contender, url, forMs: PERIODS_MS[contender], count: LOCKS };
+      const figures = await worker.measure('heldLocks', options);
       await worker.stop();
       return figures;
     });
-    const cpuOf = (name: Holder) => estimate(samples(name, 'cpuPercent'));
-    const heapOf = (name: Holder) => estimate(samples(name, 'heapBytes'));
+    const estimateCpu = (name: Holder) => estimate(samples(name, 'cpuPercent'));
+    const estimateHeap = (name: Holder) => estimate(samples(name, 'heapBytes'));
     return {
       title: 'Held locks',
       text:
@@ -32,16 +32,16 @@ export const heldLocks: Scenario = {
         'that, too. The other packages renew a lock only while they run a function.',
       chart: {
         title: 'CPU of the client for 10,000 held locks, % of a core',
-        bars: Object.fromEntries(contenders.map((name) => [name, cpuOf(name).value])),
+        bars: Object.fromEntries(contenders.map((name) => [name, estimateCpu(name).value])),
       },
       rows: contenders.map((name) => ({
         '': name,
-        'CPU of the client, %': estimated(cpuOf(name)),
-        'heap for a lock, bytes': estimated(heapOf(name)),
+        'CPU of the client, %': formatEstimate(estimateCpu(name)),
+        'heap for a lock, bytes': formatEstimate(estimateHeap(name)),
       })),
       targets: [
-        target('10,000 held locks: CPU of the client', cpuOf('nestjs-locked'), '≤', 1.5, ' %'),
-        target('A held lock: heap', heapOf('nestjs-locked'), '≤', 1_000, ' bytes'),
+        checkTarget('10,000 held locks: CPU of the client', estimateCpu('nestjs-locked'), '≤', 1.5, ' %'),
+        checkTarget('A held lock: heap', estimateHeap('nestjs-locked'), '≤', 1_000, ' bytes'),
       ],
     };
   },

@@ -1,6 +1,6 @@
 import { type Contender } from '../contenders/index.js';
-import { estimated, type Scenario, target } from '../page.js';
-import { estimate, freeKeys, ratio } from '../rounds.js';
+import { formatEstimate, type Scenario, checkTarget } from '../page.js';
+import { estimate, measureFreeKeys, ratio } from '../rounds.js';
 
 const contenders = [
   'async-mutex',
@@ -14,10 +14,10 @@ type Name = (typeof contenders)[number];
 export const inMemory: Scenario = {
   name: 'in-memory',
   onRedis: false,
-  async measure(_redisUrl, effort) {
-    const samples = (await freeKeys(contenders, '', [1], effort))(1);
-    const microsOf = (name: Name) => samples(name, 'perSecond').map((rate) => 1e6 / rate);
-    const toMutex = (name: Name) => ratio(microsOf(name), microsOf('async-mutex'));
+  async measure(_redisUrl, settings) {
+    const samples = (await measureFreeKeys(contenders, '', [1], settings))(1);
+    const estimateMicros = (name: Name) => samples(name, 'perSecond').map((rate) => 1e6 / rate);
+    const toMutex = (name: Name) => ratio(estimateMicros(name), estimateMicros('async-mutex'));
     return {
       title: 'In memory',
       text:
@@ -26,14 +26,14 @@ export const inMemory: Scenario = {
       chart: {
         title: 'Time of a lock, µs',
         // With the bars of metrics and traces, these two would be too short to compare.
-        bars: Object.fromEntries(contenders.slice(0, 2).map((name) => [name, estimate(microsOf(name)).value])),
+        bars: Object.fromEntries(contenders.slice(0, 2).map((name) => [name, estimate(estimateMicros(name)).value])),
       },
       rows: contenders.map((name) => ({
         '': name,
-        'time of a lock, µs': estimated(estimate(microsOf(name))),
-        'relative to async-mutex': estimated(toMutex(name)),
+        'time of a lock, µs': formatEstimate(estimate(estimateMicros(name))),
+        'relative to async-mutex': formatEstimate(toMutex(name)),
       })),
-      targets: [target('Time relative to async-mutex', toMutex('nestjs-locked, in memory'), '≤', 2)],
+      targets: [checkTarget('Time relative to async-mutex', toMutex('nestjs-locked, in memory'), '≤', 2)],
     };
   },
 };

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { borrowPackages, pack, packClone } from '../../test/package/installation.js';
 import { ROOT } from '../../test/support/source.js';
-import { commit, estimated, figure, type Scenario, target } from '../page.js';
-import { estimate, inRounds, ratio } from '../rounds.js';
+import { readCommit, formatEstimate, formatNumber, type Scenario, checkTarget } from '../page.js';
+import { estimate, runRounds, ratio } from '../rounds.js';
 
 /** The package has to stay smaller than it was at this commit. */
-const EARLIER = 'b6f26b6';
+const BASELINE_COMMIT = 'b6f26b6';
 
 /** Prints what the import of the main entry costs in a new process. An application has loaded Nest before. */
 const IMPORT = `
@@ -37,35 +37,38 @@ type Figures = Readonly<Record<'ms' | 'bytes' | 'files' | 'tarball', number>>;
 export const size: Scenario = {
   name: 'size',
   onRedis: false,
-  async measure(_redisUrl, effort) {
+  async measure(_redisUrl, settings) {
     const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-size-'));
     try {
-      const turns = { now: install(join(folder, 'now'), pack), earlier: install(join(folder, 'earlier'), packEarlier) };
+      const measurements = {
+        now: install(join(folder, 'now'), pack),
+        earlier: install(join(folder, 'earlier'), packBaseline),
+      };
       const names = ['now', 'earlier'] as const;
-      const samples = await inRounds(names, effort, async (name) => turns[name]());
-      const median = (name: keyof typeof turns, what: keyof Figures) => estimate(samples(name, what)).value;
+      const samples = await runRounds(names, settings, async (name) => measurements[name]());
+      const median = (name: keyof typeof measurements, what: keyof Figures) => estimate(samples(name, what)).value;
       const toEarlier = (what: keyof Figures) => ratio(samples('now', what), samples('earlier', what));
-      const labels = { now: `now (${commit()})`, earlier: EARLIER };
+      const labels = { now: `now (${readCommit()})`, earlier: BASELINE_COMMIT };
       return {
         title: 'Size',
         text:
           `A new process of Node ${process.version} imports the main entry from the tarball, after it has loaded Nest. ` +
-          `This commit and ${EARLIER} take turns, for ${effort.rounds} rounds. The package has no dependencies.`,
+          `This commit and ${BASELINE_COMMIT} take turns, for ${settings.rounds} rounds. The package has no dependencies.`,
         chart: {
           title: 'Import of the main entry, ms',
           bars: Object.fromEntries(names.map((name) => [labels[name], median(name, 'ms')])),
         },
         rows: names.map((name) => ({
           commit: labels[name],
-          'import, ms': estimated(estimate(samples(name, 'ms'))),
+          'import, ms': formatEstimate(estimate(samples(name, 'ms'))),
           'loaded files': String(median(name, 'files')),
-          'loaded code, kB': figure(median(name, 'bytes') / 1_000),
-          'tarball, kB': figure(median(name, 'tarball') / 1_000),
+          'loaded code, kB': formatNumber(median(name, 'bytes') / 1_000),
+          'tarball, kB': formatNumber(median(name, 'tarball') / 1_000),
         })),
         targets: [
-          target(`Time of the import relative to ${EARLIER}`, toEarlier('ms'), '≤', 1),
-          target(`Loaded code relative to ${EARLIER}`, toEarlier('bytes'), '≤', 1),
-          target(`Tarball relative to ${EARLIER}`, toEarlier('tarball'), '≤', 1),
+          checkTarget(`Time of the import relative to ${BASELINE_COMMIT}`, toEarlier('ms'), '≤', 1),
+          checkTarget(`Loaded code relative to ${BASELINE_COMMIT}`, toEarlier('bytes'), '≤', 1),
+          checkTarget(`Tarball relative to ${BASELINE_COMMIT}`, toEarlier('tarball'), '≤', 1),
         ],
       };
     } finally {
@@ -89,10 +92,10 @@ function install(application: string, packInto: (folder: string) => string): () 
 }
 
 /** Builds and packs the earlier commit with its own settings, and with the compiler of this one. */
-function packEarlier(folder: string): string {
+function packBaseline(folder: string): string {
   const clone = join(folder, '../../clone');
   borrowPackages(clone);
-  const archive = execFileSync('git', ['archive', EARLIER], { cwd: ROOT, maxBuffer: Infinity });
+  const archive = execFileSync('git', ['archive', BASELINE_COMMIT], { cwd: ROOT, maxBuffer: Infinity });
   execFileSync('tar', ['-xf', '-'], { cwd: clone, input: archive });
   cpSync(join(ROOT, 'package-lock.json'), join(clone, 'package-lock.json'));
   return packClone(clone, folder);

@@ -8,7 +8,7 @@
  * | acquiring, waiting | releasing | the final attempt is refused                           | onRefused         |
  * | acquiring, waiting | (same)    | an attempt fails, and will be retried                  | onFailed          |
  * | acquiring, waiting | releasing | an attempt fails, and will not be retried              | onFailed          |
- * | all of the above   | releasing | `release` is called                                    |                   |
+ * | acquiring, waiting | releasing | `release` is called                                    |                   |
  * | held               | releasing | `release` is called                                    |                   |
  * | held               | releasing | the lease expires, or the claim is revoked or evicted  | onLost, afterLoss |
  * | releasing          | closed    | the claim has left the queue, or will expire by itself | onClosed          |

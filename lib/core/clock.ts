@@ -1,38 +1,47 @@
 import { randomUUID } from 'node:crypto';
 
 /**
- * The clocks and timers of the machine. All code of the core uses them through this interface, so that a simulation can
+ * The clocks and timers of the machine. The core uses them only through this interface, so that a simulation can
  * replace them.
  */
 export interface Clock {
-  /** Returns the monotonic time in milliseconds. On Linux it stands still while the machine is suspended. */
+  /** Returns the monotonic time in milliseconds. On Linux, this clock stops while the machine is suspended. */
   now(): number;
-  /** Returns the milliseconds since 1970. They may jump, and go on while the machine is suspended. */
+  /**
+   * Returns the wall-clock time in milliseconds since 1970. This clock may jump, and it keeps running while the machine
+   * is suspended.
+   */
   wall(): number;
-  /** Calls `ring` once, after `delayMs` or a little later. A delay of more than 2^31 - 1 ms may end early. */
-  setTimeout(ring: () => void, delayMs: number): TimerHandle;
+  /**
+   * Calls `callback` once, after `delayMs` or a little later. If the delay is longer than 2^31 - 1 ms, the timer may
+   * fire early.
+   */
+  setTimeout(callback: () => void, delayMs: number): TimerHandle;
 }
 
+/** A timer that was started with `Clock.setTimeout`. */
 export interface TimerHandle {
+  /** Cancels the timer. Does nothing if it has already fired. */
   cancel(): void;
   /** Lets the timer keep the process alive, which is the default. */
   ref(): void;
-  /** Lets the process exit although the timer is set. */
+  /** Lets the process exit even though the timer is pending. */
   unref(): void;
 }
 
-/** The longest delay of `setTimeout`. After a longer one, Node fires after 1 ms. */
+/** The longest delay that `setTimeout` supports. With a longer delay, Node fires the timer after 1 ms. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
-const real = { Date, performance };
+/** The globals as they were when this module was loaded. A test may replace them with fakes later. */
+const originalGlobals = { Date, performance };
 
 export const systemClock: Clock = {
   now: () => performance.now(),
-  // A test that replaces `Date` or `Date.now` alone would otherwise look like a machine that was suspended, whose locks
-  // are in doubt.
-  wall: () => new (performance === real.performance ? real.Date : Date)().getTime(),
-  setTimeout(ring, delayMs) {
-    const timeout = setTimeout(ring, Math.min(Math.max(0, delayMs), MAX_TIMEOUT_MS));
+  // Use a fake `Date` only if `performance` has been replaced too. If a test fakes only `Date` or `Date.now`, the two
+  // clocks would disagree as they do after a suspend, and no lock would count as held.
+  wall: () => new (performance === originalGlobals.performance ? originalGlobals.Date : Date)().getTime(),
+  setTimeout(callback, delayMs) {
+    const timeout = setTimeout(callback, Math.min(Math.max(0, delayMs), MAX_TIMEOUT_MS));
     return {
       cancel: () => clearTimeout(timeout),
       ref: () => void timeout.ref(),
@@ -42,25 +51,26 @@ export const systemClock: Clock = {
 };
 
 /**
- * One instant on both clocks. While the machine is suspended, the monotonic clock stands still and the wall clock does
- * not. So the two disagree about how long ago an instant was, and `leaseLeftMs` in `lease.ts` judges that.
+ * One instant, read on both clocks. While the machine is suspended, the monotonic clock stops and the wall clock keeps
+ * running. `getRemainingLeaseMs` detects a suspend by comparing how much time has passed on each clock.
  */
 export interface Instant {
   readonly monotonic: number;
   readonly wall: number;
 }
 
+/** An instant before all others. It is the initial value for something that has not happened yet. */
 export const NEVER: Instant = { monotonic: -Infinity, wall: -Infinity };
 
 export function readClocks(clock: Clock): Instant {
   return { monotonic: clock.now(), wall: clock.wall() };
 }
 
-/** Random numbers. All code of the core uses them through this interface, so that a simulation can repeat them. */
+/** A source of random values. The core uses it for all randomness, so that a simulation can reproduce a run. */
 export interface Random {
-  /** Returns a text that no other process can guess. */
+  /** Returns a unique ID that no other process can guess. */
   id(): string;
-  /** Returns a number from 0 to less than 1, for jitter. */
+  /** Returns a number that is at least 0 and less than 1. It is used for jitter. */
   fraction(): number;
 }
 

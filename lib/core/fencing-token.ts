@@ -1,17 +1,18 @@
-/** How often a claim can be handed over within its process. */
+/** The maximum number of hand-offs of one claim. The count must fit into the lower 10 bits of a fencing token. */
 export const MAX_HAND_OFFS = 2 ** 10 - 1;
 
 /**
- * Returns the fencing token of the caller that holds a claim after `offset` hand-offs. It is a 64-bit number: the
- * sequence of the claim in the upper 54 bits, and below it 10 bits. They count the hand-offs of an exclusive claim within
- * its process, and tell claims apart that joined in one write.
+ * Creates a fencing token. It is a 64-bit number with the sequence of the claim in the upper 54 bits, and `offset` in
+ * the lower 10 bits. It fits into a signed 64-bit column.
  *
- * Tokens rise from one exclusive holder of a key to the next, because
- * - a backend gives rising sequences, below 2^53, over empty queues, restarts and failovers;
- * - a claim is handed over at most 1023 times, and each time to a caller that acquires after the one before.
+ * Tokens increase from one exclusive holder of a key to the next, for two reasons:
+ * - A backend assigns increasing sequences below 2^53, even across empty queues, restarts and failovers.
+ * - A claim is handed off at most 1023 times, and each hand-off increases the offset.
  *
- * So a resource that remembers the largest token can refuse a write of an earlier holder. A token fits a signed 64-bit
- * column.
+ * A resource that stores the largest token it has seen can therefore reject a write from an earlier holder.
+ *
+ * @param offset The claim's ordinal plus its number of hand-offs so far. The ordinal distinguishes claims that joined
+ * the queue in one write and got the same sequence. It is always 0 for an exclusive claim.
  */
 export function createFencingToken(sequence: bigint, offset: number): bigint {
   return (sequence << 10n) | BigInt(offset);

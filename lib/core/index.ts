@@ -6,7 +6,7 @@ export { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 export { LockReentrancyError } from '../errors/lock-reentrancy.error.js';
 export { isLockError, LockError, type LockErrorCode } from '../errors/lock.error.js';
 export type { LockEvent, LockListener, LockOwner, TickOutcome } from './lock-event.interface.js';
-export type { ClaimInfo, LockInfo } from './inspection.js';
+export type { ClaimInfo, LockInfo } from './lock-info.js';
 export type { LeaderOptions } from './lock-options.interface.js';
 export type { Lock } from './lock.interface.js';
 export { LockManager } from './lock-manager.js';

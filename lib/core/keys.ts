@@ -1,29 +1,34 @@
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { quote, show } from '../errors/messages.js';
+import { quote, formatValue } from '../errors/messages.js';
 import type { LockKeys } from './lock-options.interface.js';
 
 export const MAX_KEY_BYTES = 1024;
 
-/** Checks the keys of one call and returns each once. They are sorted, so that two calls never wait for each other. */
+/**
+ * Validates the keys of one call, removes duplicates and sorts them. All calls acquire their keys in this order, which
+ * prevents deadlocks between them.
+ *
+ * @throws LockConfigError if the list is empty or a key is invalid.
+ */
 export function normalizeKeys(keys: LockKeys): readonly string[] {
-  // Not `map`, which skips the holes of a sparse list.
-  const checked = Array.isArray(keys) ? Array.from(keys, readKey) : [readKey(keys)];
-  if (checked.length === 0) throw new LockConfigError('keys must not be an empty list. Give at least one key.');
-  return checked.length === 1 ? checked : [...new Set(checked)].toSorted();
+  // `Array.from` also visits the holes of a sparse array, which `map` would skip.
+  const validKeys = Array.isArray(keys) ? Array.from(keys, validateKey) : [validateKey(keys)];
+  if (validKeys.length === 0) throw new LockConfigError('keys must not be an empty list. Give at least one key.');
+  return validKeys.length === 1 ? validKeys : [...new Set(validKeys)].toSorted();
 }
 
-function readKey(key: unknown): string {
-  if (typeof key !== 'string') throw new LockConfigError(`key must be a string, not ${show(key)}`);
+function validateKey(key: unknown): string {
+  if (typeof key !== 'string') throw new LockConfigError(`key must be a string, not ${formatValue(key)}`);
   if (key === '')
     throw new LockConfigError('key must not be an empty string, because all callers would share one lock', key);
-  // A string is never longer in UTF-16 units than in UTF-8 bytes, so the exact count is rarely needed.
+  // Each UTF-16 code unit takes 1 to 3 bytes in UTF-8, so the length alone decides for most keys.
   if (key.length > MAX_KEY_BYTES || (key.length * 3 > MAX_KEY_BYTES && Buffer.byteLength(key) > MAX_KEY_BYTES)) {
     throw new LockConfigError(
       `key ${quote(key)} is longer than ${MAX_KEY_BYTES} bytes. Use a hash of its long part.`,
       key,
     );
   }
-  // Two different lone surrogates become the same bytes, and so two keys would become one lock.
+  // UTF-8 encodes all lone surrogates as the same bytes, so two different keys would share one lock.
   if (!key.isWellFormed())
     throw new LockConfigError(`key ${quote(key)} is not well-formed Unicode: it has a lone surrogate`, key);
   return key;

@@ -1,202 +1,226 @@
-/** What a backend answers: a value if it knows the answer at once, as one in memory does, otherwise a promise. */
+/** A backend's response: a plain value if it is available synchronously, as in memory, and otherwise a promise. */
 export type MaybePromise<T> = T | Promise<T>;
 
 /**
  * The contract between the core and the store of the locks.
  *
- * A backend keeps a queue of claims for each key, in order of arrival, and applies the rule of `sharing-rule.ts`. The
- * core does the rest: waiting, deadlines, aborts, retries, renewals, losses, hand-offs within the process, events and
- * errors.
+ * A backend keeps a queue of claims for each key, in order of arrival, and grants them by the rule of `countHolders`.
+ * The core does the rest: waiting, deadlines, aborts, retries, renewals, losses, hand-offs within the process, events
+ * and errors.
  *
  * What a backend may rely on:
- * - The calls of one claim do not overlap, unless an earlier one was not answered for so long that the core counts it
- *   as lost: for seconds, or for a renewal half of what was left of the lease.
- * - After the first `withdraw`, a claim is only withdrawn again.
+ * - The calls of one claim do not overlap, unless an earlier call has timed out. An attempt or a withdrawal times out
+ *   after at most a few seconds, and a renewal after half of the remaining lease.
+ * - After the first `withdraw`, the only further call on a claim is another `withdraw`.
  *
  * What a backend must guarantee:
- * - Every call may be repeated and every answer may get lost. So all calls are idempotent for one `ClaimRequest.id`.
- * - A call takes effect after the earlier calls on the same claim, even if they timed out. So a withdrawal that
- *   follows an attempt of unknown outcome leaves nothing behind in the queue.
- * - A claim whose lease has ended is no longer in the queue, for all processes. Only `attempt` brings it back: at the
+ * - All calls are idempotent for one `ClaimRequest.id`, because any call may be repeated and any response may be lost.
+ * - A call takes effect after the earlier calls on the same claim, even if they timed out. A withdrawal that follows an
+ *   attempt with an unknown outcome therefore leaves nothing behind in the queue.
+ * - A claim whose lease has expired is no longer in the queue, for all processes. Only `attempt` adds it again, at the
  *   end of the queue and with a new sequence.
- * - A call settles in bounded time. A backend that knows the answer may return it without a promise.
- * - An attempt or a withdrawal that rejects with a LockError is final, because a retry is pointless: the server is out
- *   of memory, or the password is wrong. One with a NotSentError had no effect. Any other rejection means "not known",
- *   and the core asks again. It retries a withdrawal for two leases. If the claims of a backend do not expire by
- *   themselves, the backend goes on from there.
+ * - A call settles in bounded time. A backend that has the result synchronously may return it without a promise.
+ * - An attempt or a withdrawal rejects with a LockError only if a retry is pointless, for example because the server is
+ *   out of memory or the password is wrong. It rejects with a NotSentError only if it had no effect. Any other
+ *   rejection means that the outcome is unknown, and the core retries.
+ * - The core retries a withdrawal for two leases. If a backend's claims do not expire by themselves, the backend must
+ *   continue to retry after that.
  */
 export interface LockBackend {
-  /** Name in messages, events and metrics, such as `'redis'`. */
+  /** The name of the backend in messages, events and metrics, such as `'redis'`. */
   readonly name: string;
 
-  /** Settings of the connected servers that may cost locks, one sentence each. undefined or empty: none found. */
+  /**
+   * Warnings about settings of the connected servers that may cause lost locks, one sentence each. It is undefined or
+   * empty if none were found.
+   */
   readonly warnings?: readonly string[];
 
   /**
-   * How many attempts of a lock manager may be under way at a time. Further claims wait in the process until one of these
-   * attempts is answered, within the `waitMs` of their callers. So renewals and withdrawals need not wait behind
-   * thousands of attempts. Default: no limit.
+   * How many attempts of one lock manager may be in flight at the same time. Further claims wait in the process until
+   * an attempt completes, and that time counts toward the `waitMs` of their callers. The limit keeps renewals and
+   * withdrawals from waiting behind thousands of attempts. Default: no limit.
    */
   readonly maxConcurrentAttempts?: number;
 
   /**
-   * Whether a withdrawal has been written to the socket when the present turn of the event loop ends, or the process exits
-   * before. Then a locked method does not wait for its answer. Default: false.
+   * Whether the backend writes a withdrawal to the socket before the current turn of the event loop ends, and before
+   * the process exits. If so, a locked method returns without waiting for the response. Default: false.
    */
   readonly flushesReleases?: boolean;
 
-  /** Creates a claim. Sends nothing, and never throws. */
+  /** Creates a claim. This method sends no request and never throws. */
   claim(request: ClaimRequest): BackendClaim;
 
-  /** Returns the queue of a key, front first. A report for people, and out of date when it arrives. */
+  /** Returns the queue of a key in order of arrival. The result is a snapshot, and may already be out of date. */
   inspect(key: string): Promise<readonly QueueEntry[]>;
 
   /**
-   * Returns the keys that have a queue, in no order, each at least once unless it came or went meanwhile. A report for
-   * people.
+   * Lists the keys that have a queue, in any order and possibly with duplicates. A key whose queue is created or
+   * removed during the iteration may be missing. The result is meant for diagnostics.
    */
   list(options?: { readonly prefix?: string }): AsyncIterable<string>;
 
   /**
-   * Takes a claim out of the queue, held or waiting, and grants the claims that hold the key now. Returns false if it
-   * was not in the queue. Idempotent, like all calls; the answer to a repeated call may be false.
+   * Removes a held or waiting claim from the queue, and grants the claims that can now hold the key. Returns false if
+   * the claim was not in the queue. The call is idempotent, but a repeated call may return false.
    *
-   * The process of the claim learns it from its next call, and from a notification if the backend has any. Until the
-   * claim is withdrawn, which returns false, or its lease would have ended, `renew` answers `'evicted'`, and `attempt`
-   * rejects with a LockLostError of the reason `'forced'`. So an evicted claim does not come back unnoticed.
+   * The process that owns the claim finds out with its next call, or from a notification if the backend supports them.
+   * Until the claim is withdrawn or its lease would have expired, `renew` returns `'evicted'`, and `attempt` rejects
+   * with a LockLostError with the reason `'forced'`. This prevents an evicted claim from rejoining the queue unnoticed.
+   * `withdraw` returns false for an evicted claim.
    */
   evict(key: string, id: string): Promise<boolean>;
 
   /**
-   * Keeps the report of a lock manager for `REPORT_LIFETIME_MS`, in place of its previous one. undefined: deletes it. `id` is
-   * random, and names the manager. The calls with one id do not overlap. Default: no process tells the others anything, and
-   * the lock dashboard knows only the queues.
+   * Stores the process report of a lock manager for 30 seconds (`REPORT_LIFETIME_MS`), and replaces its previous
+   * report. Calls with the same ID do not overlap. If a backend does not implement this method, processes share no
+   * diagnostics, and the dashboard shows only the queues.
+   *
+   * @param id A random ID that identifies the lock manager.
+   * @param report The text to store, or undefined to delete the report.
    */
   writeReport?(id: string, report: string | undefined): Promise<void>;
 
-  /** Returns the reports of all lock managers that use the same locks. `list` leaves them out. */
+  /** Returns the process reports of all lock managers that use the same locks. `list` must not include reports. */
   readReports?(): Promise<readonly StoredReport[]>;
 
-  /** Closes what the backend opened. Called once, after the last claim was withdrawn or given up. */
+  /** Closes the resources that the backend opened. Called once, after the last claim was withdrawn or abandoned. */
   close?(): Promise<void>;
 }
 
 /** How long a report is kept after its process has written it, in milliseconds. */
 export const REPORT_LIFETIME_MS = 30_000;
 
+/** A process report, as `readReports` returns it. */
 export interface StoredReport {
-  /** The text that was published: at most 4,000 bytes. */
+  /** The text that was passed to `writeReport`. It has at most 4,000 bytes. */
   readonly report: string;
-  /** How long ago, in milliseconds, by the clock of the store. So it shows a process that has fallen silent. */
+  /** The age of the report in milliseconds, on the store's clock. A high age shows an unresponsive process. */
   readonly ageMs: number;
   /**
-   * Where the process keeps its locks, such as a prefix, if that is another place than that of the reader. Then the two do
-   * not exclude each other. A backend may return such reports if it finds them easily.
+   * The namespace of the reporting process, such as a key prefix. It is set only if it differs from the reader's
+   * namespace, in which case the two processes do not exclude each other. A backend may return reports from other
+   * namespaces if they are cheap to find.
    */
   readonly namespace?: string;
 }
 
+/** The parameters of a claim, as the core passes them to `LockBackend.claim`. */
 export interface ClaimRequest {
   /** The key as the user wrote it: 1 to 1024 bytes of well-formed UTF-8, with any characters. */
   readonly key: string;
-  /** Random and unique for each claim. All calls are idempotent for one id. It is never shown as a whole. */
+  /** A random ID that is unique to the claim. All calls are idempotent for one ID. Users never see the full ID. */
   readonly id: string;
   /**
-   * How many claims may hold the key together with this one, itself included. 1: exclusive, n: semaphore, Infinity:
-   * shared.
+   * How many claims may hold the key at the same time as this one, including this one. It is 1 for an exclusive lock, n
+   * for a semaphore with the limit n, and Infinity for a shared lock.
    */
   readonly maxHolders: number;
   /**
-   * Lease duration in milliseconds: how long the claim stays in the queue, waiting or held, if its process sends
-   * nothing. A backend with sessions may use a duration of its own.
+   * The lease duration in milliseconds: how long the claim stays in the queue, waiting or held, if its process sends no
+   * further request. A backend with sessions may use its own duration instead.
    */
   readonly leaseMs: number;
   /**
-   * Whether the lease ends when the clock of the store says so, and each renewal may make it longer, as `@nestjs/locks` demands.
-   * Such a claim never waits. Default: false, and the backend allows for a clock that is set.
+   * Whether the lease expires exactly by the store's clock, and each renewal may request a longer duration.
+   * `@nestjs/locks` requires both. A claim with an exact lease never waits in the queue. Default: false, which means
+   * that the backend allows for adjustments of the clock.
    */
   readonly hasExactLease?: boolean;
   /**
-   * Description of the process, for people: 1 to 200 bytes of well-formed UTF-8. Stored with the claim, and never
-   * interpreted.
+   * A description of the process for diagnostics: 1 to 200 bytes of well-formed UTF-8. The backend stores it with the
+   * claim and never interprets it.
    */
   readonly owner?: string | undefined;
 }
 
-/** One claim as its backend sees it. */
+/** The requests that the core can send to the backend for one claim. */
 export interface BackendClaim {
   /**
-   * Joins the queue unless the claim is in it, restarts its lease, and returns its status.
+   * Adds the claim to the queue unless it is already there, restarts its lease, and returns its status.
    *
-   * With `enqueue: false`, a claim that is not granted leaves the queue in the same step, so nothing of it is left.
-   * That applies to a claim that has waited, too: its last attempt withdraws it.
+   * With `enqueue: false`, a claim that is not granted is removed from the queue in the same atomic step. This also
+   * applies to a claim that has been waiting, so its final attempt withdraws it.
    *
-   * A waiting claim that asks again must not cause a write if nothing changed. Otherwise the waiters would notify each
-   * other for ever.
+   * A repeated attempt of a waiting claim must not cause a write if nothing has changed. Otherwise the waiters would
+   * notify each other forever.
    */
   attempt(options: { readonly enqueue: boolean }): MaybePromise<ClaimStatus>;
 
   /**
-   * Renews a held claim. `leaseMs` is the duration of the lease from now on. Without `hasExactLease`, it differs from
-   * that of the request only in the last call of a process that closes and keeps the key locked for a while.
+   * Renews the lease of a held claim. It never adds a claim that is no longer in the queue. A rejection means that the
+   * outcome is unknown.
    *
-   * `'renewed'`: the lease restarted when this call was sent. `'lost'`: the claim is lost for good. `'evicted'`: the same,
-   * because of `evict`. Rejects: not known. Never brings back a claim that is not in the queue.
+   * @param leaseMs The duration of the lease from now on. Without `hasExactLease`, it differs from
+   * `ClaimRequest.leaseMs` only in the last call of a process that shuts down and keeps the key locked for `minHoldMs`.
    */
   renew(leaseMs: number): MaybePromise<RenewResult>;
 
   /**
-   * Takes the claim out of the queue, held or waiting, and grants the claims that hold the key now. false: it was not
-   * in the queue.
+   * Removes the held or waiting claim from the queue, and grants the claims that can now hold the key. Returns false if
+   * the claim was not in the queue.
    */
   withdraw(): MaybePromise<boolean>;
 
   /**
-   * Calls `notify` when another request may be useful: a waiter then attempts, a holder renews. Called before the first
-   * attempt. The returned function ends the notifications. A notification saves time, and safety never depends on it:
-   * it may come late, twice, without a reason or not at all.
+   * Registers `notify`, which the backend calls when another request may be useful. A waiter then sends an attempt, and
+   * a holder sends a renewal. The core calls `watch` before the first attempt, and calls the returned function to
+   * unsubscribe. Notifications only save time, and safety never depends on them: they may be late, duplicated, spurious
+   * or missing.
    *
-   * A notification with a status that is `held` saves the waiter its request. The core believes it if its sequence is
-   * that of the latest answer, because a late one may be about an earlier stay in the queue. The lease counts from that
-   * attempt.
+   * A notification with a `held` status grants the claim without another request. The core accepts it only if its
+   * sequence equals that of the latest response, because a late notification may be about an earlier entry of the claim
+   * in the queue. The lease then counts from the attempt that got that response.
    */
   watch?(notify: (status?: ClaimStatus) => void): () => void;
 }
 
+/**
+ * The result of a renewal:
+ * - `'renewed'`: the lease has restarted, and counts from the time at which the renewal was sent.
+ * - `'lost'`: the claim is no longer in the queue, and is permanently lost.
+ * - `'evicted'`: the claim is permanently lost because `evict` removed it.
+ */
 export type RenewResult = 'renewed' | 'lost' | 'evicted';
 
+/** The status of a claim, as an attempt or a notification reports it. */
 export type ClaimStatus = HeldStatus | WaitingStatus;
 
+/** The status of a claim that holds the key. */
 export interface HeldStatus {
   readonly held: true;
   /**
-   * Number of the claim, below 2^53. Rises from one claim that is granted to the next, over empty queues, restarts and
-   * failovers, and stays the same while the claim is in the queue. Fencing tokens are made of it.
+   * The sequence number of the claim, below 2^53. It increases from one granted claim to the next, even across empty
+   * queues, restarts and failovers. It does not change while the claim is in the queue. Fencing tokens are derived from
+   * it.
    */
   readonly sequence: bigint;
   /**
-   * Tells apart the claims that joined together and got one sequence, 0 to 1023, in order. Only claims with a
-   * `maxHolders` above 1 can have the same sequence. Default: 0.
+   * Distinguishes claims that joined the queue together and got the same sequence. It counts from 0 to at most 1023, in
+   * queue order. Only claims with a `maxHolders` above 1 can have the same sequence. Default: 0.
    */
   readonly ordinal?: number;
   /**
-   * Lease duration that the backend granted, in milliseconds. Infinity: the claim lives in this process and does not
-   * expire.
+   * The lease duration that the backend granted, in milliseconds. It is Infinity if the claim is stored in this process
+   * and never expires.
    */
   readonly leaseMs: number;
 }
 
+/** The status of a claim that does not hold the key, because other claims are ahead of it. */
 export interface WaitingStatus {
   readonly held: false;
-  /** How many claims are ahead, holders included. */
+  /** How many claims are ahead in the queue, including the holders. */
   readonly ahead: number;
   /**
-   * The sequence that the claim will hold with, if the backend gives it on joining. Without it, notifications are only
-   * hints.
+   * The sequence that the claim will have when it is granted, if the backend assigns sequences when claims join the
+   * queue. Without it, a notification cannot grant the claim, and only triggers another attempt.
    */
   readonly sequence?: bigint;
   /**
-   * After how many milliseconds to ask again without a notification. The claim stays in the queue for longer than that.
+   * The delay before the next attempt if no notification arrives, in milliseconds. The backend must keep the claim in
+   * the queue for longer than this delay.
    */
   readonly retryAfterMs: number;
 }
@@ -206,18 +230,18 @@ export interface QueueEntry {
   readonly id: string;
   readonly maxHolders: number;
   readonly held: boolean;
-  /** Known for every holder. A backend that gives sequences with the grant has none for a waiter. */
+  /** Every holder has a sequence. A waiter has none if the backend assigns sequences only when it grants claims. */
   readonly sequence?: bigint;
   readonly ordinal?: number;
-  /** How much of the lease is left, in milliseconds. */
+  /** The remaining time of the lease, in milliseconds. */
   readonly leaseLeftMs: number;
-  /** When the claim joined, in milliseconds since 1970 by the clock of the backend. */
+  /** When the claim joined the queue, in milliseconds since 1970 on the backend's clock. */
   readonly since?: number;
-  /** `ClaimRequest.owner`, if it was given. */
+  /** The value of `ClaimRequest.owner`, if the claim has one. */
   readonly owner?: string;
 }
 
-/** Returns the end of a claim's id: enough to tell claims apart, too little to act for one. */
+/** Returns the end of a claim's ID. It is enough to identify the claim, but not to send requests on its behalf. */
 export function getClaimName(id: string): string {
   return id.length <= 8 ? id : `…${id.slice(-8)}`;
 }

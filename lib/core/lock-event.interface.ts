@@ -1,93 +1,103 @@
 import type { LossDetails, LossReason } from '../errors/lock-lost.error.js';
 import type { LockError } from '../errors/lock.error.js';
 
-/** What happened to a lock, and in which lock manager. */
-export type LockEvent = EventOrigin & Happening;
+/** An event of a lock or a job, with the lock service that emitted it. `type` determines the other fields. */
+export type LockEvent = EventOrigin & LockEventPayload;
 
+/** Identifies the lock service that emitted an event. */
 export interface EventOrigin {
-  /** Name of the lock service, `'default'` unless it was given another. */
+  /** The name of the lock service. It is `'default'` unless the service was given a name. */
   readonly service: string;
-  /** Name of its backend, such as `'redis'`. */
+  /** The name of the service's backend, such as `'redis'`. */
   readonly backend: string;
 }
 
-export type Happening =
-  /** The lock was not free, and the caller waits. `ahead`: claims and callers ahead of it, holders included. */
-  | (Subject<'queued'> & { readonly ahead: number })
+/** The fields of an event that depend on its type. */
+export type LockEventPayload =
+  /** The lock was not free, so the caller waits. `ahead` counts the claims and callers before it, including holders. */
+  | (BaseEvent<'queued'> & { readonly ahead: number })
   /** The backend granted the lock. */
-  | Acquired<'acquired'>
-  /** The lock passed from the previous caller of this process, without a request to the backend. */
-  | Acquired<'handed-off'>
-  | (Subject<'renewed'> & Claimed)
-  /** It is not known whether the lock was renewed. The renewal is retried until the lease ends. */
-  | (Subject<'renewal-failed'> & Claimed & { readonly error: unknown })
-  /** The lock was lost. Reported once for each lock, also after a release that found it gone. */
-  | (Subject<'lost'> & Claimed & Ended & LossDetails & { readonly reason: LossReason })
-  | (Subject<'released'> & Claimed & Ended)
-  /** It is not known whether the backend freed the lock. The release is retried until the lease ends. */
-  | (Subject<'release-failed'> & Claimed & { readonly error: unknown })
-  /** The caller did not get the lock. `error.code` tells contention from trouble with the backend. */
-  | (Subject<'acquire-failed'> & { readonly waitedMs: number; readonly error: LockError })
-  /** The `signal` of the caller aborted while it waited. */
-  | (Subject<'aborted'> & { readonly waitedMs: number })
-  /** `forceRelease` of this manager removed a claim. */
-  | (Subject<'forced'> & Claimed & { readonly owner: LockOwner | undefined })
-  /** A tick of a job has come to its outcome. One replica reports it. Several may report `'unknown'`. */
-  | (Subject<'tick'> & TickFacts);
+  | AcquiredEvent<'acquired'>
+  /** The previous caller in this process handed off the lock, without a request to the backend. */
+  | AcquiredEvent<'handed-off'>
+  /** The backend renewed the lease. */
+  | (BaseEvent<'renewed'> & ClaimDetails)
+  /** A renewal failed, and its outcome is unknown. It is retried until the lease expires. */
+  | (BaseEvent<'renewal-failed'> & ClaimDetails & { readonly error: unknown })
+  /** The lock was lost. Emitted once for each lock, even if the loss is only discovered by the release. */
+  | (BaseEvent<'lost'> & ClaimDetails & HoldDetails & LossDetails & { readonly reason: LossReason })
+  /** The caller released the lock. */
+  | (BaseEvent<'released'> & ClaimDetails & HoldDetails)
+  /** A release failed, so the backend may still hold the lock. It is retried until the lease has expired. */
+  | (BaseEvent<'release-failed'> & ClaimDetails & { readonly error: unknown })
+  /** The caller did not get the lock. `error.code` distinguishes contention from a backend failure. */
+  | (BaseEvent<'acquire-failed'> & { readonly waitedMs: number; readonly error: LockError })
+  /** The caller's `signal` aborted while the caller was waiting. */
+  | (BaseEvent<'aborted'> & { readonly waitedMs: number })
+  /** A call of `forceRelease` on this lock manager removed a claim. */
+  | (BaseEvent<'forced'> & ClaimDetails & { readonly owner: LockOwner | undefined })
+  /** The outcome of a job's tick is decided. One replica emits this event, but several may emit `'unknown'`. */
+  | (BaseEvent<'tick'> & TickDetails);
 
 /**
- * What became of a tick of a job:
- * - `'completed'`, `'failed'`: the method has returned, or has thrown.
- * - `'skipped'`: `@WithoutOverlapping` left it out, because an earlier run goes on.
- * - `'crashed'`: its replica has been silent for 30 s. If that replica was only paused, it still reports how the run ends.
- * - `'missed'`: it ran on no replica.
- * - `'unknown'`: this replica was away, or without a backend, for longer than the keys of a tick are kept. That holds for
- *   the earlier ticks of that time, too.
+ * The outcome of one tick of a job:
+ * - `'completed'`: the method returned.
+ * - `'failed'`: the method threw an error.
+ * - `'skipped'`: an earlier run was still in progress, and the job does not allow overlaps (`@WithoutOverlapping`).
+ * - `'crashed'`: the replica that ran the tick has sent no heartbeat for 30 seconds. If that replica was only paused,
+ *   it still reports the result of the run later.
+ * - `'missed'`: no replica ran the tick.
+ * - `'unknown'`: this replica was paused, or could not reach the backend, for longer than the history of a tick is
+ *   kept. The outcomes of the earlier ticks in that period are unknown too.
  */
 export type TickOutcome = 'completed' | 'failed' | 'skipped' | 'crashed' | 'missed' | 'unknown';
 
-interface TickFacts {
-  /** Name of the job: its option `key`, or class and method. */
+interface TickDetails {
+  /** The name of the job: its `key` option, or else the names of its class and method. */
   readonly job: string;
-  /** undefined: the job has no `@OnOneInstance`. */
+  /** The time for which the tick was scheduled, or undefined if the job has no `@OnOneInstance`. */
   readonly plannedAt: Date | undefined;
   readonly outcome: TickOutcome;
-  /** How long the run lasted, in milliseconds, if that is known. For `'skipped'`: how long the earlier run has lasted. */
+  /**
+   * How long the run lasted, in milliseconds, if that is known. For `'skipped'`, it is how long the earlier run has
+   * been in progress.
+   */
   readonly ranMs: number | undefined;
-  /** The process of the run that died, or of the earlier run that goes on. */
+  /** For `'crashed'`, the process that ran the tick. For `'skipped'`, the process of the earlier run. */
   readonly owner: LockOwner | undefined;
 }
 
-interface Subject<Type extends string> {
+interface BaseEvent<Type extends string> {
   readonly type: Type;
   readonly key: string;
-  /** `operation` of the caller, such as `'Orders.ship'`. */
+  /** The caller's `operation` option, such as `'Orders.ship'`. */
   readonly operation?: string | undefined;
 }
 
-interface Claimed {
-  /** Name of the claim, as in `inspect`: the end of its id. */
+interface ClaimDetails {
+  /** The name of the claim, which is the end of its ID. `inspect` shows the same name. */
   readonly claim: string;
 }
 
-interface Acquired<Type extends string> extends Subject<Type>, Claimed {
+interface AcquiredEvent<Type extends string> extends BaseEvent<Type>, ClaimDetails {
   readonly fencingToken: bigint;
   readonly waitedMs: number;
 }
 
-interface Ended {
+interface HoldDetails {
   readonly fencingToken: bigint;
-  /** Time since the caller acquired the lock, in milliseconds. */
+  /** The time since the caller acquired the lock, in milliseconds. */
   readonly heldMs: number;
 }
 
-/** The process of a claim, as it describes itself, so that people can find it. What it did not say is undefined. */
+/** Describes the process that created a claim. A field is undefined if the process did not store it. */
 export interface LockOwner {
   readonly application: string | undefined;
   readonly host: string | undefined;
   readonly pid: number | undefined;
-  /** `operation` of the first caller. Another caller of its process may hold the claim by now. */
+  /** The `operation` of the claim's first caller. Another caller in the same process may hold the claim by now. */
   readonly operation: string | undefined;
 }
 
+/** Receives lock events. An error that it throws causes a process warning, and does not affect any lock. */
 export type LockListener = (event: LockEvent) => void;

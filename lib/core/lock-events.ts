@@ -1,64 +1,65 @@
 import { AsyncResource } from 'node:async_hooks';
 import { channel } from 'node:diagnostics_channel';
-import type { EventOrigin, Happening, LockEvent, LockListener } from './lock-event.interface.js';
+import type { EventOrigin, LockEventPayload, LockEvent, LockListener } from './lock-event.interface.js';
 
 /**
- * The channel of `node:diagnostics_channel` with the events of all lock managers of the process, for code that has no
- * manager at hand: `subscribe('nestjs-locked', (event) => …)`, with a LockEvent.
+ * The `node:diagnostics_channel` channel that publishes the events of all lock managers in the process. Code without a
+ * reference to a lock manager can call `subscribe('nestjs-locked', (event) => …)` to receive each LockEvent.
  *
- * All types share one channel, because a timeline or a count needs most of them in order, and one check tells whether
- * there is a subscriber. Node reports a subscriber that throws as an uncaught exception. Locks are not affected.
+ * All event types share one channel, because most subscribers need several types in order, and because a single check
+ * then shows whether there is any subscriber. If a subscriber throws, Node reports an uncaught exception, but locks are
+ * not affected.
  */
-const published = channel('nestjs-locked');
+const eventChannel = channel('nestjs-locked');
 
 /**
- * Delivers the events of one lock manager, in order and after the step that they report. So a listener may acquire,
- * release and close. A listener that throws causes a process warning and changes nothing else.
+ * Delivers the events of one lock manager in order. Delivery happens in a microtask, after the state change that an
+ * event reports, so a listener can safely call `acquire`, `release` or `close`. A listener that throws causes a process
+ * warning and has no other effect.
  */
 export class LockEvents {
   private readonly listeners = new Set<LockListener>();
   private queue: LockEvent[] = [];
 
-  /** `detached` runs the subscribers of the channel; see `Runtime`. */
+  /** @param runDetached Runs the channel's subscribers outside the caller's async context. See `Runtime`. */
   constructor(
     private readonly origin: EventOrigin,
-    private readonly detached: (work: () => void) => void,
+    private readonly runDetached: (callback: () => void) => void,
   ) {}
 
-  /** Whether there is a listener. Check it before making an event. */
+  /** Whether there is a listener or a channel subscriber. Check this first to avoid allocating an unused event. */
   get hasListeners(): boolean {
-    return this.listeners.size > 0 || published.hasSubscribers;
+    return this.listeners.size > 0 || eventChannel.hasSubscribers;
   }
 
   subscribe(listener: LockListener): () => void {
     // The listener runs in the async context of the code that subscribed, and not in that of the locked code.
-    const own: LockListener = AsyncResource.bind((event: LockEvent) => deliver(listener, event));
-    this.listeners.add(own);
-    return () => void this.listeners.delete(own);
+    const boundListener: LockListener = AsyncResource.bind((event: LockEvent) => callListener(listener, event));
+    this.listeners.add(boundListener);
+    return () => void this.listeners.delete(boundListener);
   }
 
-  emit(happening: Happening): void {
+  emit(payload: LockEventPayload): void {
     if (this.queue.length === 0) queueMicrotask(() => this.flush());
     const { service, backend } = this.origin;
-    // The spread comes last, here and wherever events are made: each property after a spread costs Node 20 a
-    // microsecond.
-    this.queue.push({ service, backend, ...happening });
+    // Put the spread last wherever an event is created. On Node 20, each property after a spread costs a microsecond.
+    this.queue.push({ service, backend, ...payload });
   }
 
   private flush(): void {
-    const due = this.queue;
+    const events = this.queue;
     this.queue = [];
-    for (const event of due) {
+    for (const event of events) {
       for (const listener of this.listeners) listener(event);
-      if (published.hasSubscribers) this.detached(() => published.publish(event));
+      if (eventChannel.hasSubscribers) this.runDetached(() => eventChannel.publish(event));
     }
   }
 }
 
-function deliver(listener: LockListener, event: LockEvent): void {
+function callListener(listener: LockListener, event: LockEvent): void {
   const warn = (error: unknown): void => {
-    const problem = error instanceof Error ? error.message : typeof error;
-    process.emitWarning(`a listener of lock events threw on '${event.type}': ${problem}`, 'LockListenerWarning');
+    const message = error instanceof Error ? error.message : typeof error;
+    process.emitWarning(`a listener of lock events threw on '${event.type}': ${message}`, 'LockListenerWarning');
   };
   try {
     const result: unknown = listener(event);

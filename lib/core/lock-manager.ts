@@ -6,7 +6,7 @@ import { quote } from '../errors/messages.js';
 import { acquireInOrder } from './acquire-in-order.js';
 import { type Clock, type Random, systemClock, systemRandom } from './clock.js';
 import { confirmHeld } from './confirm-held.js';
-import { type LockInfo, toLockInfo } from './inspection.js';
+import { type LockInfo, toLockInfo } from './lock-info.js';
 import { INTERNALS } from './internals.js';
 import { normalizeKeys } from './keys.js';
 import { createClosedError, Lifecycle } from './lifecycle.js';

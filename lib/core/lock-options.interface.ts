@@ -7,35 +7,40 @@ export interface AcquireOptions {
   /** How many callers may hold the lock at the same time. Default: `'exclusive'`, which is one. */
   readonly mode?: LockMode | undefined;
   /**
-   * How long to wait for the lock, in milliseconds. Then the call fails with LockNotAcquiredError. 0: try once.
-   * Infinity: no limit. Default: `waitMs` of the module, 20 000; for `tryAcquire` 0.
+   * How long to wait for the lock, in milliseconds, before the call fails with LockNotAcquiredError. Use 0 to try once,
+   * and Infinity to wait without a limit. Default: the module's `waitMs` (20 000), or 0 for `tryAcquire`.
    */
   readonly waitMs?: number | undefined;
   /**
-   * How long the call may go on after `waitMs` if the backend does not answer, in milliseconds. Then it fails with
-   * LockBackendError. Time in which the event loop of this process was blocked does not count. Default: 1000.
+   * How much longer than `waitMs` the call waits if the backend does not respond, in milliseconds. After that, the call
+   * fails with LockBackendError. Time during which the event loop of this process was blocked does not count. Default:
+   * 1000.
    */
   readonly backendTimeoutMs?: number | undefined;
   /**
-   * Lease duration in milliseconds, at least 100. The lock is renewed while it is held. If the process crashes, the
-   * lock expires after this time. Default: `leaseMs` of the module, 10 000.
+   * The lease duration in milliseconds, at least 100. The lease is renewed while the lock is held. If the process
+   * crashes, the lock expires after this time. Default: the module's `leaseMs` (10 000).
    */
   readonly leaseMs?: number | undefined;
-  /** The lock counts as lost after this time, in milliseconds, and `lock.signal` aborts. Default: no limit. */
+  /**
+   * The longest time for which the lock may be held, in milliseconds. After that, the lock counts as lost and
+   * `lock.signal` aborts. Default: no limit.
+   */
   readonly maxHoldMs?: number | undefined;
   /**
-   * Ends the waiting: the call rejects with the signal's reason. Has no effect after the lock is acquired. Default:
-   * none.
+   * Cancels the wait for the lock. The call then rejects with the signal's reason. The signal has no effect after the
+   * lock is acquired. Default: none.
    */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Name of the calling code, such as `'Orders.ship'`. Shown in events, metrics, `inspect` and the dashboard, so
-   * use few different names. Default: class and method with `@Locked` and `LockInterceptor`, otherwise none.
+   * A name for the calling code, such as `'Orders.ship'`. It appears in events, metrics, `inspect` and the dashboard,
+   * so keep the number of different names small. Default: the names of the class and the method with `@Locked` and
+   * `LockInterceptor`, and otherwise none.
    */
   readonly operation?: string | undefined;
 }
 
-/** More options of `run`, `@Locked` and `LockInterceptor`. */
+/** Options of `run`, `@Locked` and `LockInterceptor`, in addition to those of `acquire`. */
 export interface RunOptions extends AcquireOptions {
   /**
    * Keeps the key locked for at least this time after it was acquired, in milliseconds, even if the code ends sooner.
@@ -44,92 +49,96 @@ export interface RunOptions extends AcquireOptions {
    */
   readonly minHoldMs?: number | undefined;
   /**
-   * If the lock was lost while the code ran: `'throw'` LockLostError, or `'ignore'` the loss and return the value.
-   * Default: `'throw'`.
+   * What happens if the lock was lost while the code ran. With `'throw'`, the call fails with LockLostError. With
+   * `'ignore'`, it returns the result of the code. Default: `'throw'`.
    */
   readonly onLost?: 'throw' | 'ignore' | undefined;
   /**
-   * What happens if the code that calls already holds the lock. Default: `false`.
-   * - `false`: the call fails with LockReentrancyError at once, because the two calls could wait for each other for ever.
-   * - `true`: it runs under the lock that is already held, with the `leaseMs`, `minHoldMs` and `maxHoldMs` of that
-   *   lock. Parallel nested calls take turns. The key stays locked until all of them have ended. Risk: a queue or pool may
-   *   start the task of another request in the context of this one. That task then runs beside the holder, unless it was
-   *   bound with `AsyncResource.bind`.
-   * - `'wait'`: it waits until its caller has released the lock. Use it for work that the caller does not await, such
-   *   as the listener of an event.
+   * What happens if the calling code already holds the lock. Default: `false`.
+   * - `false`: the nested call fails with LockReentrancyError at once, because the two calls could deadlock.
+   * - `true`: the nested call runs under the outer lock, with the `leaseMs`, `minHoldMs` and `maxHoldMs` of that lock.
+   *   Concurrent nested calls run one after another, and the key stays locked until all of them have ended. Note that a
+   *   task queue or a pool may start the task of another request in the async context of this request. That task then
+   *   runs concurrently with the holder, unless it was bound with `AsyncResource.bind`.
+   * - `'wait'`: the nested call waits until the outer call has released the lock. Use it for work that the outer call
+   *   does not await, such as an event listener.
    */
   readonly reentrant?: boolean | 'wait' | undefined;
   /**
    * Runs the code in a database transaction. The lock is acquired before the transaction begins, and released after the
    * commit. If the lock is lost before the commit, the transaction is rolled back and the call fails with
-   * LockLostError, whatever `onLost` is. Needs the option `transactions` of the module. Default: false.
+   * LockLostError, regardless of `onLost`. Requires the module's `transactions` option. Default: false.
    */
   readonly transaction?: boolean | undefined;
 }
 
-/** Runs code under a lock in a database transaction. `FencedTransactions` of `nestjs-locked/transactions` is one. */
+/**
+ * Runs locked code in a database transaction. `FencedTransactions` from `nestjs-locked/transactions` implements this
+ * interface.
+ */
 export interface TransactionRunner {
   /**
-   * Called when code asks for a key that it does not hold.
+   * Called before code acquires a key that it does not already hold.
    *
    * @throws LockConfigError if the code is inside an open transaction, because the lock would be released before the
    * commit.
    */
   assertNotInTransaction(key: string): void;
   /**
-   * Runs `body` in a transaction that is committed before this resolves, or rolled back if it rejects. If the caller holds the
-   * lock already, `body` joins its transaction.
+   * Runs `body` in a transaction. The transaction is committed before the returned promise resolves, and is rolled back
+   * if the promise rejects. If the caller already holds the lock, `body` joins the transaction of that lock.
    *
-   * @throws LockConfigError inside a transaction that was opened in another way.
+   * @throws LockConfigError if it is called inside a transaction that was not opened for this lock.
    */
   run<T>(lock: Lock, body: () => Promise<T>): Promise<T>;
 }
 
+/** Options of a LockManager. All durations are in milliseconds. */
 export interface LockManagerOptions {
   /** Where the locks are stored, such as `new RedisBackend({ url })`. */
   readonly backend: LockBackend;
   /**
-   * Lease duration in milliseconds, at least 100. Locks are renewed while they are held. If the process crashes, they
-   * expire after this time. Default: 10 000.
+   * The lease duration in milliseconds, at least 100. Leases are renewed while their locks are held. If the process
+   * crashes, its locks expire after this time. Default: 10 000.
    */
   readonly leaseMs?: number | undefined;
   /**
-   * How long a caller waits for a lock, in milliseconds, before LockNotAcquiredError. Default: 20 000, so that callers
-   * outlast the lease of a process that crashed.
+   * How long a caller waits for a lock, in milliseconds, before it fails with LockNotAcquiredError. Default: 20 000, so
+   * that callers wait longer than the lease of a process that has crashed.
    */
   readonly waitMs?: number | undefined;
   /**
-   * How many times in a row a lock may pass between callers of this process without a request to the backend, 0 to
-   * 1023. Then the next process has its turn. 0: strict order of arrival over all processes, which costs more requests.
-   * Default: 16.
+   * How many times in a row a lock may be handed off between callers of this process without a request to the backend,
+   * from 0 to 1023. After that, the lock goes to the next process in the queue. With 0, callers get the lock in strict
+   * order of arrival across all processes, which costs more requests. Default: 16.
    */
   readonly maxLocalHandOffs?: number | undefined;
   /**
-   * How many callers of this process may wait for one key. The next one fails with LockNotAcquiredError at once.
+   * How many callers of this process may wait for one key. Further callers fail with LockNotAcquiredError at once.
    * Default: 10 000.
    */
   readonly maxWaiters?: number | undefined;
   /**
-   * How long requests and locked methods have to end during a shutdown, in milliseconds. They still get locks until then.
-   * Default: 10 000.
+   * How long a shutdown waits for requests and locked methods to finish, in milliseconds. They can still acquire locks
+   * during that time. Default: 10 000.
    */
   readonly drainMs?: number | undefined;
   /**
-   * Description of this process in `inspect` and on the dashboard: application name, host name, process id and
-   * `operation`. false stores none of it. Default: `{}`, with the application name from the environment variable
-   * `npm_package_name`.
+   * How this process is described in `inspect` and on the dashboard. The description consists of the application name,
+   * the host name, the process ID and the caller's `operation`. Set `false` to store no description. Default: `{}`,
+   * which takes the application name from the environment variable `npm_package_name`.
    */
   readonly owner?: false | { readonly application?: string | undefined } | undefined;
   /**
-   * Begins the transactions of calls with `transaction: true`, and rejects calls that ask for a lock inside an open
-   * transaction: `new FencedTransactions({ … })` of `nestjs-locked/transactions`. Default: none.
+   * Runs the transactions of calls with `transaction: true`, and rejects calls that request a lock inside an open
+   * transaction. Pass `new FencedTransactions({ … })` from `nestjs-locked/transactions`. Default: none.
    */
   readonly transactions?: TransactionRunner | undefined;
-  /** Name of this lock manager in events. Default: `'default'`. LockModule sets the name of its service. */
+  /** The name of this lock manager in events. LockModule sets it to the name of its service. Default: `'default'`. */
   readonly name?: string | undefined;
 }
 
-/** One key or several. Several keys are acquired as one lock. */
+/** One key or a list of keys. A list of keys is acquired as one lock. */
 export type LockKeys = string | readonly string[];
 
 /** The options of `runAsLeader`. They have the same meaning as for `run`. */

@@ -1,47 +1,54 @@
 import { hostname } from 'node:os';
 import type { LockOwner } from './lock-event.interface.js';
 
-/** Returns the description of this process for a claim; undefined: none. */
-export type OwnerAt = (operation: string | undefined) => string | undefined;
+/** Returns the description of this process that is stored with a claim, or undefined if none should be stored. */
+export type OwnerEncoder = (operation: string | undefined) => string | undefined;
 
-/** In bytes of JSON. Together with a pid of ten digits and the punctuation they fit into the 200 bytes of a claim. */
-const MOST_BYTES = { application: 48, host: 60, operation: 72 };
+/**
+ * The maximum size of each field, in bytes of JSON. Together with a ten-digit process ID and the punctuation, the
+ * fields fit into the 200 bytes of `ClaimRequest.owner`.
+ */
+const MAX_FIELD_BYTES = { application: 48, host: 60, operation: 72 };
 
-/** Describes this process as a JSON array, which is one line of text and takes about a microsecond. */
-export function ownerOf(application: string | undefined = process.env.npm_package_name): OwnerAt {
-  const named = application === undefined ? 'null' : encoded(application, MOST_BYTES.application);
-  const ofProcess = `[${named},${encoded(hostname(), MOST_BYTES.host)},${process.pid}`;
-  const withoutOperation = `${ofProcess}]`;
+/**
+ * Creates an encoder that describes this process as the JSON array `[application, host, pid, operation]`. The result is
+ * a single line of text, and encoding it takes about a microsecond.
+ */
+export function createOwnerEncoder(application: string | undefined = process.env.npm_package_name): OwnerEncoder {
+  const applicationJson =
+    application === undefined ? 'null' : toTruncatedJson(application, MAX_FIELD_BYTES.application);
+  const prefix = `[${applicationJson},${toTruncatedJson(hostname(), MAX_FIELD_BYTES.host)},${process.pid}`;
+  const withoutOperation = `${prefix}]`;
   return (operation) =>
-    operation === undefined ? withoutOperation : `${ofProcess},${encoded(operation, MOST_BYTES.operation)}]`;
+    operation === undefined ? withoutOperation : `${prefix},${toTruncatedJson(operation, MAX_FIELD_BYTES.operation)}]`;
 }
 
-/** Returns undefined for a text that is no description, such as one of another version. */
+/** Parses the description of a process. Returns undefined for another format, such as that of another version. */
 export function parseOwner(text: string | undefined): LockOwner | undefined {
   if (text === undefined) return undefined;
   try {
-    const facts: unknown = JSON.parse(text);
-    if (!Array.isArray(facts)) return undefined;
-    const [application, host, pid, operation] = facts as unknown[];
-    const textOf = (fact: unknown): string | undefined => (typeof fact === 'string' ? fact : undefined);
+    const fields: unknown = JSON.parse(text);
+    if (!Array.isArray(fields)) return undefined;
+    const [application, host, pid, operation] = fields as unknown[];
+    const asString = (field: unknown): string | undefined => (typeof field === 'string' ? field : undefined);
     return {
-      application: textOf(application),
-      host: textOf(host),
+      application: asString(application),
+      host: asString(host),
       pid: typeof pid === 'number' ? pid : undefined,
-      operation: textOf(operation),
+      operation: asString(operation),
     };
   } catch {
     return undefined;
   }
 }
 
-/** Returns the text as JSON, shortened between two characters if it is too long. */
-function encoded(text: string, mostBytes: number): string {
-  const kept = Array.from(text.slice(0, mostBytes));
+/** Encodes the text as a JSON string of at most `maxBytes` bytes. Longer text is truncated at a character boundary. */
+function toTruncatedJson(text: string, maxBytes: number): string {
+  const characters = Array.from(text.slice(0, maxBytes));
   let json = JSON.stringify(text);
-  while (Buffer.byteLength(json) > mostBytes) {
-    kept.pop();
-    json = JSON.stringify(`${kept.join('')}…`);
+  while (Buffer.byteLength(json) > maxBytes) {
+    characters.pop();
+    json = JSON.stringify(`${characters.join('')}…`);
   }
   return json;
 }

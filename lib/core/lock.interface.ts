@@ -1,43 +1,51 @@
 import type { INTERNALS, LockInternals } from './internals.js';
 
 /**
- * A lock that your code holds, or held. With `await using` it is released at the end of the block.
+ * A lock that your code has acquired. With `await using`, it is released at the end of the block.
  *
- * No lock that expires can promise more than this: no other caller gets the key until the lease ends, by clocks that
- * drift apart by at most 1 %. The operating system may stop a process between any two statements for longer than that.
- * So check `held` before a step that must not happen twice, pass `signal` to requests that can be cancelled, and let
- * the resource refuse a `fencingToken` that is smaller than the largest it has seen.
+ * The guarantee is that no other caller gets the key until the lease expires, provided that the clocks drift apart by
+ * at most 1 %. No lock with an expiry can guarantee more, because the operating system may pause a process between any
+ * two statements for longer than the lease. To protect against that:
+ * - Check `held` before a step that must not happen twice.
+ * - Pass `signal` to requests that can be canceled.
+ * - Let the resource reject a `fencingToken` that is smaller than the largest one it has seen.
  */
 export interface Lock extends AsyncDisposable {
-  /** The key. A lock of several keys shows all of them. */
+  /** The key. For a lock on several keys, it is all of them joined with `' + '`. */
   readonly key: string;
-  /** The keys, sorted. */
+  /** The keys of the lock, in sorted order. */
   readonly keys: readonly string[];
   /**
-   * A number that rises from one holder of the key to the next. Shared callers of one process can have the same number.
-   * It fits a signed 64-bit column. A lock of several keys has one for each key, so this property throws
-   * LockConfigError. Use `fencingTokens` there.
+   * A number that increases from one holder of the key to the next. Callers of one process that hold a shared lock can
+   * have the same number. It fits into a signed 64-bit column.
+   *
+   * @throws LockConfigError if the lock has several keys, because each key has its own token. Use `fencingTokens`.
    */
   readonly fencingToken: bigint;
   /** The fencing token of each key. */
   readonly fencingTokens: ReadonlyMap<string, bigint>;
   /** Aborts when the lock is lost, with a LockLostError as its reason. A release does not abort it. */
   readonly signal: AbortSignal;
-  /** Whether the lock is held now. Compares clocks when it is read, so it is right even after a blocked event loop. */
+  /** Whether the lock is held now. It reads the clocks, so the value is correct even after a blocked event loop. */
   readonly held: boolean;
-  /** Does nothing while the lock is held. @throws LockLostError if it is not. */
+  /**
+   * Asserts that the lock is still held.
+   *
+   * @throws LockLostError if the lock was lost or released.
+   */
   assertHeld(): void;
   /**
-   * How much of the lease is left if no renewal succeeds, in milliseconds. 0 if the lock is not held, Infinity in
-   * memory.
+   * How long the lease lasts if no renewal succeeds, in milliseconds. It is 0 if the lock is not held, and Infinity
+   * with the in-memory backend.
    */
   readonly remainingMs: number;
   /** How long the caller waited for the lock, in milliseconds. */
   readonly waitedMs: number;
   /**
-   * Releases the lock. Later calls return the same result. true: it was held until now. false: it had been lost before,
-   * or that is not known. Never rejects: a release that fails is reported as an event, and retried until the lease
-   * ends.
+   * Releases the lock. Later calls return the same result. The promise never rejects: a release that fails is reported
+   * as an event, and is retried until the lease has expired.
+   *
+   * @returns true if the lock was held until now. false if it had been lost before, or if that is not known.
    */
   release(): Promise<boolean>;
   /** @internal */

@@ -1,14 +1,19 @@
 /**
- * A set of claims or callers that share a key, in order of insertion. Tells whether one more may join, without a walk
- * over the members.
+ * A set of claims or callers that share a key, in insertion order. It can check in constant time whether one more
+ * member may hold the key together with the current members.
  *
- * It usually has one member or none. Then it needs no table: a Set and its table take 260 bytes for every lock that is
- * held.
+ * The set usually has at most one member, which it stores directly. It allocates a `Set` only for the second member,
+ * because a `Set` would cost 260 bytes for every held lock.
  */
 export class SharingSet<T extends { readonly maxHolders: number }> implements Iterable<T> {
-  size = 0;
+  private memberCount = 0;
   private members: T | Set<T> | undefined = undefined;
-  private lowest = Infinity;
+  /** The lowest `maxHolders` of all members, or Infinity if the set is empty. */
+  private lowestLimit = Infinity;
+
+  get size(): number {
+    return this.memberCount;
+  }
 
   get first(): T | undefined {
     return this.members instanceof Set ? this.members.values().next().value : this.members;
@@ -18,38 +23,44 @@ export class SharingSet<T extends { readonly maxHolders: number }> implements It
     return this.members instanceof Set ? this.members.has(member) : this.members === member;
   }
 
-  /** Returns whether one more may hold the key beside the members and `others` that are not in this set. */
-  canAdmit(maxHolders: number, others = 0): boolean {
-    // A shared claim stands for any number of callers, which a claim with a limit could not count.
-    if (this.size > 0 && (maxHolders === Infinity) !== (this.lowest === Infinity)) return false;
-    return this.size + others < Math.min(this.lowest, maxHolders);
+  /**
+   * Returns whether a candidate with this `maxHolders` may hold the key together with the members.
+   *
+   * @param otherCount The number of additional holders that are not in this set.
+   */
+  canAdmit(maxHolders: number, otherCount = 0): boolean {
+    // Shared and limited claims never hold a key together. A shared claim may serve any number of callers, so they
+    // could not be counted toward the limit.
+    if (this.memberCount > 0 && (maxHolders === Infinity) !== (this.lowestLimit === Infinity)) return false;
+    return this.memberCount + otherCount < Math.min(this.lowestLimit, maxHolders);
   }
 
   add(member: T): void {
     if (this.members === undefined) this.members = member;
     else if (this.members instanceof Set) this.members.add(member);
     else if (this.members !== member) this.members = new Set([this.members, member]);
-    this.size = this.members instanceof Set ? this.members.size : 1;
-    this.lowest = Math.min(this.lowest, member.maxHolders);
+    this.memberCount = this.members instanceof Set ? this.members.size : 1;
+    this.lowestLimit = Math.min(this.lowestLimit, member.maxHolders);
   }
 
   delete(member: T): void {
     const { members } = this;
     if (members instanceof Set ? !members.delete(member) : members !== member) return;
-    this.size -= 1;
-    if (this.size === 0) {
+    this.memberCount -= 1;
+    if (this.memberCount === 0) {
       this.members = undefined;
-      this.lowest = Infinity;
-    } else if (member.maxHolders === this.lowest) this.findLowest();
+      this.lowestLimit = Infinity;
+    } else if (member.maxHolders === this.lowestLimit) this.recomputeLowestLimit();
   }
 
-  private findLowest(): void {
-    const before = this.lowest;
-    this.lowest = Infinity;
+  private recomputeLowestLimit(): void {
+    const previousLimit = this.lowestLimit;
+    this.lowestLimit = Infinity;
     for (const { maxHolders } of this) {
-      this.lowest = Math.min(this.lowest, maxHolders);
-      // Most members of a crowd have the same.
-      if (this.lowest === before) return;
+      this.lowestLimit = Math.min(this.lowestLimit, maxHolders);
+      // Removing a member cannot lower the limit, so stop at the first member that has the previous limit. That is
+      // usually the first member, because most members of a large set have the same limit.
+      if (this.lowestLimit === previousLimit) return;
     }
   }
 

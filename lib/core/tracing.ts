@@ -3,27 +3,30 @@ import type { EventOrigin } from './lock-event.interface.js';
 import type { Lock } from './lock.interface.js';
 
 /**
- * What the subscribers of a tracing channel get for one call. Node adds `result` or `error` when the call has settled.
+ * The context object that the subscribers of a tracing channel receive for one call. Node adds `result` or `error` when
+ * the call has settled.
  */
 export interface LockTrace extends EventOrigin {
   readonly keys: readonly string[];
-  /** `operation` of the caller, such as `'Orders.ship'`. */
+  /** The caller's `operation` option, such as `'Orders.ship'`. */
   readonly operation: string | undefined;
-  /** For `hold`: the lock, which was the result of `acquire`. */
+  /** The lock that is held. It is set only on the `hold` channel. */
   readonly lock?: Lock;
-  /** For `acquire` the Lock, for `hold` what the body returned. */
+  /** The acquired Lock on the `acquire` channel, and the return value of the body on the `hold` channel. */
   readonly result?: unknown;
   readonly error?: unknown;
 }
 
 /**
- * Two tracing channels of `node:diagnostics_channel`, for tools that make spans. `nestjs-locked:acquire` covers the
- * time from the call until the lock is acquired or not. `nestjs-locked:hold` covers a `run` from then until its body
- * has ended and the lock is released, or its release is sent.
+ * The two tracing channels of `node:diagnostics_channel`, for tools that create spans:
+ * - `nestjs-locked:acquire` covers the time from the call until the lock is acquired or the call fails.
+ * - `nestjs-locked:hold` covers a `run` call from the acquisition until the body has ended and the release has
+ *   completed. If the call does not wait for the release, it ends when the release is sent.
  *
- * Unlike an event, `start` is published in the async context of the caller. A store that is bound to it is there for
- * everything that the call does, so the spans that a body starts are children of its span.
+ * Unlike a lock event, the `start` message is published in the async context of the caller. An AsyncLocalStorage that
+ * is bound to the channel is therefore available during the whole call, and spans that a body starts become children of
+ * the call's span.
  */
-// Twice the same type, because the declarations of Node 26 have the two parameters in the other order.
+// Both type arguments are the same, because the type declarations of Node 26 swap the two type parameters.
 export const acquireChannel = tracingChannel<LockTrace, LockTrace>('nestjs-locked:acquire');
 export const holdChannel = tracingChannel<LockTrace, LockTrace>('nestjs-locked:hold');

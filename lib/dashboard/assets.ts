@@ -1,11 +1,11 @@
 import { readdirSync, readFileSync } from 'node:fs';
 
-const FOLDER = new URL('./public/', import.meta.url);
+const PUBLIC_DIRECTORY = new URL('./public/', import.meta.url);
 
 /**
- * The source of the page: the text of each file by its name. The build replaces this module with one that contains the
- * texts (rollup.config.mjs), so that an application can be bundled into one file.
+ * The contents of the static files of the dashboard, by file name. The build replaces this module with one that embeds
+ * the contents (see rollup.config.mjs), so that an application can be bundled into a single file.
  */
-export const PAGE_SOURCE: Readonly<Record<string, string>> = Object.fromEntries(
-  readdirSync(FOLDER).map((name) => [name, readFileSync(new URL(name, FOLDER), 'utf8')]),
+export const ASSETS: Readonly<Record<string, string>> = Object.fromEntries(
+  readdirSync(PUBLIC_DIRECTORY).map((name) => [name, readFileSync(new URL(name, PUBLIC_DIRECTORY), 'utf8')]),
 );

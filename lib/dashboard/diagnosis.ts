@@ -1,399 +1,477 @@
-import { duration, quote } from '../errors/messages.js';
+import { formatDuration, quote } from '../errors/messages.js';
 import type { LockOwner } from '../core/lock-event.interface.js';
-import { sentenceOf } from '../scheduling/job.messages.js';
+import { describeOutcome } from '../scheduling/job.messages.js';
 import type { HoldingCaller, ProcessReport, WaitingCaller } from '../diagnostics/process-report.js';
-import { SLOW_MS } from '../diagnostics/process-reporter.js';
-import { type SeenRun, timeOf } from './job-runs.js';
+import { SLOW_BACKEND_MS } from '../diagnostics/process-reporter.js';
+import { type RunSnapshot, formatTickTime } from './job-runs.js';
 
-/** Something that a person should know, with what to do about it. */
+/** A problem that the dashboard shows to an operator. Also published on the channel `nestjs-locked:finding`. */
 export interface Finding {
+  /** The description of the problem. */
   readonly sentence: string;
+  /** What the operator can do about the problem. */
   readonly remedy: string;
+  /** The affected keys. Empty if the problem is not about specific keys. */
   readonly keys: readonly string[];
-  /** Whether a holder of the keys hangs, so that it may help to free one of them. */
+  /** Whether a holder of the keys appears to hang, so that force-releasing one of the keys may help. */
   readonly isHanging: boolean;
-  /** The job that it is about. Its replicas have logged it already. */
+  /** The affected job. Such a finding is not logged, because a replica that runs the job has already logged it. */
   readonly job?: string;
 }
 
-export interface SeenProcess extends ProcessReport {
-  /** How old the report is. Times in the report count from then. */
+/** The latest report of one process. */
+export interface ProcessSnapshot extends ProcessReport {
+  /**
+   * The age of the report in milliseconds. The durations in the report are relative to the time when it was written.
+   */
   readonly ageMs: number;
-  /** Where the process keeps its locks, if not with this one. */
-  readonly place: string | undefined;
+  /** The namespace in which the process stores its locks, or undefined if it is the namespace of this process. */
+  readonly namespace: string | undefined;
 }
 
-/** A key for which claims wait. */
-export interface SeenQueue {
+/** The queue of a key that has waiting claims. */
+export interface QueueSnapshot {
   readonly key: string;
-  /** Description of the holder; undefined: not known. */
+  /** The owner of the claim that holds the key, or undefined if it is not known. */
   readonly owner: LockOwner | undefined;
-  /** For how long the same claim has been seen as the holder. */
+  /** For how long the scanner has observed the same claim as the holder. */
   readonly heldMs: number;
-  /** How many claims wait, and how long the first of them has waited. */
+  /** The number of waiting claims. */
   readonly waiters: number;
+  /** How long the first waiting claim has waited. */
   readonly waitingMs: number;
 }
 
-/** One lock service at one time, as far as it is known. */
-export interface Situation {
-  /** In milliseconds, by any clock. */
+/** The known state of one lock service at one point in time. */
+export interface Snapshot {
+  /** When the snapshot was taken, in milliseconds. Only the difference between two snapshots is meaningful. */
   readonly at: number;
   readonly backend: string;
-  /** Why the backend could not be read; undefined: it was. */
-  readonly problem: string | undefined;
-  readonly processes: readonly SeenProcess[];
-  readonly queues: readonly SeenQueue[];
-  /** The last runs of each job, the latest first. */
-  readonly runs: readonly SeenRun[];
+  /** The reason why the backend could not be read, or undefined if it was read successfully. */
+  readonly backendError: string | undefined;
+  readonly processes: readonly ProcessSnapshot[];
+  readonly queues: readonly QueueSnapshot[];
+  /** The most recent runs of each job, newest first. */
+  readonly runs: readonly RunSnapshot[];
 }
 
-/** Two reports are missing. */
-const SILENT_MS = 7_000;
-/** A single process may be busy with its own work, such as the renewals of thousands of locks. */
-const SLOW_ALONE_MS = 1_000;
-/** A holder that makes others wait for so long needs a look. */
-const HANGING_MS = 5_000;
-/** A person reads no more sentences than that, and they would keep the process busy. */
-const MAX_HANGING = 50;
-/** A report has room for more callers than that. */
-const MANY_CALLERS = 10;
-const LONG_QUEUE = 100;
-/** A queue that has not become shorter in this time does not get shorter. */
-const PACE_MS = 5_000;
-/** For how long a run that went wrong is told of, although a later one is done. */
-const RECENT_MS = 300_000;
+/** A process counts as unresponsive after this time. It reports every 3 seconds, so it has missed two reports. */
+const UNRESPONSIVE_AFTER_MS = 7_000;
+/**
+ * The latency from which a single slow process is reported. It is higher than the threshold for a slow backend, because
+ * one process may just be busy, for example with renewing thousands of locks.
+ */
+const SLOW_SINGLE_PROCESS_MS = 1_000;
+/** A holder counts as hanging if it has held its key for this long, and another claim has waited for this long. */
+const HANGING_AFTER_MS = 5_000;
+/** The maximum number of findings about hanging holders. Nobody reads more, and sending more would slow the process. */
+const MAX_HANGING_FINDINGS = 50;
+/** A report has room for more waiting callers than this, so a shorter list cannot have been truncated. */
+const MIN_TRUNCATED_LIST_LENGTH = 10;
+/** A queue is reported as long from this number of waiting callers. */
+const LONG_QUEUE_LENGTH = 100;
+/** A queue counts as not draining if its length has not fallen within this window. */
+const DRAIN_WINDOW_MS = 5_000;
+/** An unsuccessful run is reported for this long even if a later tick of the job has completed. */
+const RECENT_FAILURE_MS = 300_000;
 
-type Rule = (now: Situation, past: readonly Situation[]) => readonly Finding[];
+type Rule = (current: Snapshot, history: readonly Snapshot[]) => readonly Finding[];
 
-/** In the order of urgency. A finding also explains the later ones about its keys. */
+/** The rules, most urgent first. A finding is omitted if earlier findings already cover all of its keys. */
 const RULES: readonly Rule[] = [
-  silentBackend,
-  lostData,
-  deadlocks,
-  silentProcesses,
-  pauses,
-  slowBackend,
-  hangingHolders,
-  longQueues,
-  unfinishedRuns,
-  otherPlaces,
-  otherVersions,
+  detectUnavailableBackend,
+  detectDataLoss,
+  detectDeadlocks,
+  detectUnresponsiveProcesses,
+  detectPauses,
+  detectSlowBackend,
+  detectHangingHolders,
+  detectLongQueues,
+  detectUnsuccessfulRuns,
+  detectNamespaceMismatch,
+  detectVersionMismatch,
 ];
 
-/** Returns what is wrong, the most urgent first. `past`: the last seconds in order, which show the pace of a queue. */
-export function diagnose(now: Situation, past: readonly Situation[] = []): readonly Finding[] {
-  const explained = new Set<string>();
-  return RULES.flatMap((rule) => rule(now, past)).filter(({ keys }) => {
-    const isNews = keys.length === 0 || keys.some((key) => !explained.has(key));
-    for (const key of keys) explained.add(key);
-    return isNews;
+/**
+ * Returns the problems of a lock service, most urgent first.
+ *
+ * @param history The snapshots of the last few seconds, oldest first. They show how fast a queue drains.
+ */
+export function diagnose(current: Snapshot, history: readonly Snapshot[] = []): readonly Finding[] {
+  const coveredKeys = new Set<string>();
+  return RULES.flatMap((rule) => rule(current, history)).filter(({ keys }) => {
+    const isNew = keys.length === 0 || keys.some((key) => !coveredKeys.has(key));
+    for (const key of keys) coveredKeys.add(key);
+    return isNew;
   });
 }
 
-function finding(sentence: string, remedy: string, keys: readonly string[] = [], isHanging = false): Finding {
+function createFinding(sentence: string, remedy: string, keys: readonly string[] = [], isHanging = false): Finding {
   return { sentence, remedy, keys, isHanging };
 }
 
-function silentBackend({ backend, problem }: Situation): readonly Finding[] {
-  if (problem === undefined) return [];
+function detectUnavailableBackend({ backend, backendError }: Snapshot): readonly Finding[] {
+  if (backendError === undefined) return [];
   const remedy =
     'Until it answers, no lock is granted, and those that are held end with their leases. Check its server.';
-  return [finding(`${capital(backend)} does not answer: ${problem}.`, remedy)];
+  return [createFinding(`${capitalize(backend)} does not answer: ${backendError}.`, remedy)];
 }
 
-function lostData({ backend, processes }: Situation): readonly Finding[] {
-  const lost = processes.flatMap((each) => (isHere(each) ? each.losses : [])).filter(isForgotten);
+function detectDataLoss({ backend, processes }: Snapshot): readonly Finding[] {
+  const lost = processes
+    .flatMap((process) => (isInSameNamespace(process) ? process.losses : []))
+    .filter(isLostByBackend);
   const [first] = lost;
   if (first === undefined) return [];
   return [
-    finding(
-      `${capital(backend)} has forgotten ${count(lost.length, 'lock')} that ${lost.length === 1 ? 'was' : 'were'} held, such as that on ${shown(first.key)}.`,
-      'It has restarted without its data, or deleted keys because its memory was full. Two callers may have worked at the ' +
-        'same time, so check what they wrote. Let it save its data, and never evict keys.',
+    createFinding(
+      `${capitalize(backend)} has forgotten ${formatCount(lost.length, 'lock')} ` +
+        `that ${lost.length === 1 ? 'was' : 'were'} held, such as that on ${formatKey(first.key)}.`,
+      'It has restarted without its data, or deleted keys because its memory was full. Two callers may have worked ' +
+        'at the same time, so check what they wrote. Let it save its data, and never evict keys.',
     ),
   ];
 }
 
-/** The process ran, and yet the backend no longer had the claim. */
-function isForgotten({ reason, lateMs }: ProcessReport['losses'][number]): boolean {
+/** Returns whether the backend no longer had a claim although its process was running and renewing it on time. */
+function isLostByBackend({ reason, lateMs }: ProcessReport['losses'][number]): boolean {
   return reason === 'not-found' && lateMs < 1_000;
 }
 
-/** A caller that waits while it holds other keys. */
-interface Link extends WaitingCaller {
-  readonly process: SeenProcess;
-  /** When it began to wait, and when it was seen waiting, in milliseconds before now. */
-  readonly from: number;
-  readonly until: number;
+/** A caller that waits for a key while it holds other keys. */
+interface BlockedCaller extends WaitingCaller {
+  readonly process: ProcessSnapshot;
+  /** How many milliseconds ago the caller started to wait. */
+  readonly startedAgoMs: number;
+  /** How many milliseconds ago the caller was last known to be waiting. */
+  readonly observedAgoMs: number;
 }
 
-/** A deadlock is a circle of callers, each of which waits for a key of the next one, all at the same time. */
-function deadlocks({ processes }: Situation): readonly Finding[] {
-  const links = processes.flatMap((process): Link[] => {
-    const { ageMs, place, waiting } = process;
-    if (place !== undefined) return [];
+/** Finds cycles of callers in which each caller waits for a key that the next one holds, all at the same time. */
+function detectDeadlocks({ processes }: Snapshot): readonly Finding[] {
+  const blockedCallers = processes.flatMap((process): BlockedCaller[] => {
+    const { ageMs, namespace, waiting } = process;
+    if (namespace !== undefined) return [];
     const blocked = waiting.filter(({ holds }) => holds.length > 0);
-    return blocked.map((caller) => ({ ...caller, process, from: ageMs + caller.forMs, until: ageMs }));
+    return blocked.map((caller) => ({ ...caller, process, startedAgoMs: ageMs + caller.forMs, observedAgoMs: ageMs }));
   });
-  return links.flatMap((link) => {
-    const circle = circleFrom([link], links, new Set());
-    if (circle === undefined) return [];
-    const parts = circle.map(({ key, process, operation }, index) => {
-      const held = circle.at(index - 1)!.key;
-      return `${callerAt(operation, process.owner, processes)} holds ${shown(held)} and waits for ${shown(key)}`;
+  return blockedCallers.flatMap((blockedCaller) => {
+    const cycle = findCycle([blockedCaller], blockedCallers, new Set());
+    if (cycle === undefined) return [];
+    const descriptions = cycle.map(({ key, process, operation }, index) => {
+      const held = cycle.at(index - 1)!.key;
+      const caller = formatCaller(operation, process.owner, processes);
+      return `${caller} holds ${formatKey(held)} and waits for ${formatKey(key)}`;
     });
-    const keys = circle.map(({ key }) => key);
-    const all = keys.toSorted().map((key) => `'${shown(key)}'`);
+    const keys = cycle.map(({ key }) => key);
+    const quotedKeys = keys.toSorted().map((key) => `'${formatKey(key)}'`);
     const remedy =
-      'None of them can go on until the waitMs of one is over. Free one of the keys to end it now. To prevent it, lock all ' +
-      `keys in one call, such as run([${all.join(', ')}], …), or always in the same order.`;
-    return [finding(`Deadlock: ${parts.join(', ')}.`, remedy, keys, true)];
+      'None of them can go on until the waitMs of one is over. Free one of the keys to end it now. To prevent it, ' +
+      `lock all keys in one call, such as run([${quotedKeys.join(', ')}], …), or always in the same order.`;
+    return [createFinding(`Deadlock: ${descriptions.join(', ')}.`, remedy, keys, true)];
   });
 }
 
-/** Returns a path that leads back to its first link. */
-function circleFrom(path: readonly Link[], links: readonly Link[], seen: Set<Link>): readonly Link[] | undefined {
+/** Extends `path` by depth-first search until it leads back to its first caller. Returns undefined if it never does. */
+function findCycle(
+  path: readonly BlockedCaller[],
+  blockedCallers: readonly BlockedCaller[],
+  visited: Set<BlockedCaller>,
+): readonly BlockedCaller[] | undefined {
   const last = path.at(-1)!;
-  for (const next of links) {
+  for (const next of blockedCallers) {
     if (!next.holds.includes(last.key)) continue;
-    // Reports are of different times. While a caller waits, it keeps its keys. So all waits must overlap.
+    // The reports were written at different times. A caller holds its keys for as long as it waits, so the cycle is a
+    // real deadlock only if all waits overlap in time.
     if (next === path[0]) {
-      const isAtOnce = Math.min(...path.map(({ from }) => from)) > Math.max(...path.map(({ until }) => until));
-      if (isAtOnce) return path;
+      const areSimultaneous =
+        Math.min(...path.map(({ startedAgoMs }) => startedAgoMs)) >
+        Math.max(...path.map(({ observedAgoMs }) => observedAgoMs));
+      if (areSimultaneous) return path;
     }
-    if (seen.has(next)) continue;
-    seen.add(next);
-    const circle = circleFrom([...path, next], links, seen);
-    if (circle !== undefined) return circle;
+    if (visited.has(next)) continue;
+    visited.add(next);
+    const cycle = findCycle([...path, next], blockedCallers, visited);
+    if (cycle !== undefined) return cycle;
   }
   return undefined;
 }
 
-function silentProcesses({ processes }: Situation): readonly Finding[] {
-  const silent = processes.filter(isSilent);
-  // If no process reports, the backend is the problem.
-  if (silent.length === processes.length && silent.length > 1) return [];
-  return silent.flatMap((process) => {
-    const { ageMs, holding, owner, place } = process;
+function detectUnresponsiveProcesses({ processes }: Snapshot): readonly Finding[] {
+  const unresponsive = processes.filter(isUnresponsive);
+  // If several processes exist and none of them reports, the cause is the backend and not the processes.
+  if (unresponsive.length === processes.length && unresponsive.length > 1) return [];
+  return unresponsive.flatMap((process) => {
+    const { ageMs, holding, owner, namespace } = process;
     const [first] = holding;
-    if (first === undefined || place !== undefined) return [];
-    const others = holding.length > 1 ? ` and ${count(holding.length - 1, 'other key')}` : '';
+    if (first === undefined || namespace !== undefined) return [];
+    const otherKeysText = holding.length > 1 ? ` and ${formatCount(holding.length - 1, 'other key')}` : '';
     return [
-      finding(
-        `${nameOf(owner, processes)} has been silent for ${duration(ageMs)}, and holds ${shown(first.key)}${others}.`,
-        'It is paused, it has died, or its event loop is blocked. Its keys become free when their leases end, and a process ' +
-          'that runs again is told of the loss. Restart it if it does not come back.',
+      createFinding(
+        `${formatProcessName(owner, processes)} has been silent for ${formatDuration(ageMs)}, ` +
+          `and holds ${formatKey(first.key)}${otherKeysText}.`,
+        'It is paused, it has died, or its event loop is blocked. Its keys become free when their leases end, ' +
+          'and a process that runs again is told of the loss. Restart it if it does not come back.',
         holding.map(({ key }) => key),
       ),
     ];
   });
 }
 
-function isSilent({ ageMs }: SeenProcess): boolean {
-  return ageMs >= SILENT_MS;
+function isUnresponsive({ ageMs }: ProcessSnapshot): boolean {
+  return ageMs >= UNRESPONSIVE_AFTER_MS;
 }
 
-/** Returns whether the process keeps its locks with this one. The trouble of others is for their own dashboards. */
-export function isHere({ place }: SeenProcess): boolean {
-  return place === undefined;
+/**
+ * Returns whether a process stores its locks in the same namespace as this process. Problems in other namespaces are
+ * left to their own dashboards.
+ */
+export function isInSameNamespace({ namespace }: ProcessSnapshot): boolean {
+  return namespace === undefined;
 }
 
-function pauses({ processes }: Situation): readonly Finding[] {
-  const paused = processes.filter((process) => isHere(process) && process.pauses.count > 0 && !isSilent(process));
+/** Finds processes whose event loop was blocked, or that were paused, within the last five minutes. */
+function detectPauses({ processes }: Snapshot): readonly Finding[] {
+  const paused = processes.filter(
+    (process) => isInSameNamespace(process) && process.pauses.count > 0 && !isUnresponsive(process),
+  );
   return paused.map(({ lossCount, owner, pauses: { count: times, longestMs } }) => {
-    const often = times === 1 ? '' : `, ${times === 2 ? 'twice' : `${times} times`} in five minutes`;
-    const lost = lossCount === 0 ? '' : `${often && ','} and lost ${count(lossCount, 'lock')}`;
-    return finding(
-      `${nameOf(owner, processes)} did not run for ${duration(longestMs)}${often}${lost}.`,
-      'Look for code that blocks its event loop, such as a large JSON.parse or a synchronous call, and move it to a worker ' +
-        'thread. If there is none, the machine was paused or has too little CPU time.',
+    const frequencyText = times === 1 ? '' : `, ${times === 2 ? 'twice' : `${times} times`} in five minutes`;
+    const lossText = lossCount === 0 ? '' : `${frequencyText && ','} and lost ${formatCount(lossCount, 'lock')}`;
+    return createFinding(
+      `${formatProcessName(owner, processes)} did not run for ${formatDuration(longestMs)}${frequencyText}${lossText}.`,
+      'Look for code that blocks its event loop, such as a large JSON.parse or a synchronous call, and move it to ' +
+        'a worker thread. If there is none, the machine was paused or has too little CPU time.',
     );
   });
 }
 
-function slowBackend({ backend, processes }: Situation): readonly Finding[] {
-  const measured = processes.filter(({ latencyMs, place }) => latencyMs !== undefined && place === undefined);
-  const slow = measured.filter((process) => process.latencyMs! >= SLOW_MS && process.pauses.count === 0);
+/**
+ * Reports a slow backend if most processes measure a high latency, and otherwise the slowest process, if it is very
+ * slow.
+ */
+function detectSlowBackend({ backend, processes }: Snapshot): readonly Finding[] {
+  const measured = processes.filter(({ latencyMs, namespace }) => latencyMs !== undefined && namespace === undefined);
+  const slow = measured.filter((process) => process.latencyMs! >= SLOW_BACKEND_MS && process.pauses.count === 0);
   const [first] = slow.toSorted((a, b) => b.latencyMs! - a.latencyMs!);
   if (first === undefined) return [];
-  const time = duration(first.latencyMs!);
+  const time = formatDuration(first.latencyMs!);
   if (slow.length * 2 > measured.length) {
     const remedy =
       'Each lock takes as long, and locks are lost if it gets slower. Look for slow commands, and check its CPU time.';
-    return [finding(`${capital(backend)} answers in ${time}.`, remedy)];
+    return [createFinding(`${capitalize(backend)} answers in ${time}.`, remedy)];
   }
-  if (first.latencyMs! < SLOW_ALONE_MS) return [];
+  if (first.latencyMs! < SLOW_SINGLE_PROCESS_MS) return [];
   const remedy = 'Other processes get their answers sooner. So check its network, and whether its event loop is busy.';
-  return [finding(`${nameOf(first.owner, processes)} waits ${time} for an answer of ${backend}.`, remedy)];
+  return [
+    createFinding(`${formatProcessName(first.owner, processes)} waits ${time} for an answer of ${backend}.`, remedy),
+  ];
 }
 
-function hangingHolders({ processes, queues }: Situation): readonly Finding[] {
-  const hanging = queues.filter((queue) => queue.waitingMs >= HANGING_MS && !isLed(queue.key, processes));
+function detectHangingHolders({ processes, queues }: Snapshot): readonly Finding[] {
+  const hanging = queues.filter(
+    (queue) => queue.waitingMs >= HANGING_AFTER_MS && !hasOnlyLeaderCandidates(queue.key, processes),
+  );
   return hanging
     .toSorted((a, b) => b.waitingMs - a.waitingMs)
     .flatMap((queue) => {
       const { key, owner, heldMs } = queue;
-      const known = holderOf(key, owner, processes);
-      const forMs = Math.max(heldMs, known?.forMs ?? 0);
-      if (forMs < HANGING_MS) return [];
-      const holder = callerAt(known?.operation ?? owner?.operation, owner, processes);
-      const callers = lengthOf(key, { processes, queues: [queue] });
-      const wait = `while ${count(callers, 'caller')} ${callers === 1 ? 'waits' : 'wait'}`;
-      if (known?.hasBody === false) {
+      const reportedHolder = findReportedHolder(key, owner, processes);
+      const forMs = Math.max(heldMs, reportedHolder?.forMs ?? 0);
+      if (forMs < HANGING_AFTER_MS) return [];
+      const holder = formatCaller(reportedHolder?.operation ?? owner?.operation, owner, processes);
+      const callers = countWaiters(key, { processes, queues: [queue] });
+      const waitersText = `while ${formatCount(callers, 'caller')} ${callers === 1 ? 'waits' : 'wait'}`;
+      if (reportedHolder?.hasBody === false) {
         const remedy =
-          'If its code has ended, a release is missing: use run() or await using. Free the key to let the next caller go on.';
-        return finding(
-          `${holder} acquired ${shown(key)} ${duration(forMs)} ago and has not released it, ${wait}.`,
+          'If its code has ended, a release is missing: use run() or await using. ' +
+          'Free the key to let the next caller go on.';
+        return createFinding(
+          `${holder} acquired ${formatKey(key)} ${formatDuration(forMs)} ago and has not released it, ${waitersText}.`,
           remedy,
           [key],
           true,
         );
       }
       const remedy =
-        'Look for what it waits for, such as a request without a timeout. If it hangs, free the key: the next caller gets ' +
-        `it, but the code of this one is not stopped.${known === undefined ? ' A leader may hold its key for ever.' : ''}`;
-      return finding(`${holder} has held ${shown(key)} for ${duration(forMs)}, ${wait}.`, remedy, [key], true);
+        'Look for what it waits for, such as a request without a timeout. If it hangs, free the key: ' +
+        'the next caller gets it, but the code of this one is not stopped.' +
+        (reportedHolder === undefined ? ' A leader may hold its key for ever.' : '');
+      return createFinding(
+        `${holder} has held ${formatKey(key)} for ${formatDuration(forMs)}, ${waitersText}.`,
+        remedy,
+        [key],
+        true,
+      );
     })
-    .slice(0, MAX_HANGING);
+    .slice(0, MAX_HANGING_FINDINGS);
 }
 
-/** Returns whether only callers wait for the key that want to lead next. */
-export function isLed(key: string, processes: readonly SeenProcess[]): boolean {
-  const here = processes.filter(isHere);
-  const callers = here.flatMap(({ waiting }) => waiting).filter((caller) => caller.key === key);
+/** Returns whether all callers that wait for the key are leader candidates, for which a long wait is normal. */
+export function hasOnlyLeaderCandidates(key: string, processes: readonly ProcessSnapshot[]): boolean {
+  const peers = processes.filter(isInSameNamespace);
+  const callers = peers.flatMap(({ waiting }) => waiting).filter((caller) => caller.key === key);
   if (callers.length > 0) return callers.every(({ isPatient }) => isPatient);
-  // These callers come last in a report. So a long list that ends with one may have left out others like it.
-  return here.some(({ waiting }) => waiting.length >= MANY_CALLERS && waiting.at(-1)!.isPatient);
+  // No report mentions the key. Leader candidates come last in a report, so if a long list ends with one, the
+  // candidates for this key may have been truncated.
+  return peers.some(({ waiting }) => waiting.length >= MIN_TRUNCATED_LIST_LENGTH && waiting.at(-1)!.isPatient);
 }
 
 function isSameProcess(a: LockOwner, b: LockOwner | undefined): boolean {
   return a.host === b?.host && a.pid === b?.pid;
 }
 
-/** Returns what the process of the holder says. */
-export function holderOf(
+/**
+ * Returns the caller that holds the key according to the report of the owner's process, or undefined if there is none.
+ */
+export function findReportedHolder(
   key: string,
   owner: LockOwner | undefined,
-  processes: readonly SeenProcess[],
+  processes: readonly ProcessSnapshot[],
 ): HoldingCaller | undefined {
-  // Each lock service of a process has a report.
+  // Check all reports of the process, because it writes one for each of its lock services.
   for (const process of processes) {
-    if (!isHere(process) || !isSameProcess(process.owner, owner)) continue;
-    const holding = process.holding.find((each) => each.key === key);
+    if (!isInSameNamespace(process) || !isSameProcess(process.owner, owner)) continue;
+    const holding = process.holding.find((caller) => caller.key === key);
     if (holding !== undefined) return { ...holding, forMs: holding.forMs + process.ageMs };
   }
   return undefined;
 }
 
-function longQueues(now: Situation, past: readonly Situation[]): readonly Finding[] {
-  const { processes, queues } = now;
-  const long = queues.filter(({ waiters }) => waiters >= LONG_QUEUE);
-  const keys = new Set([...long, ...processes.flatMap(({ waiting }) => waiting)].map(({ key }) => key));
+function detectLongQueues(current: Snapshot, history: readonly Snapshot[]): readonly Finding[] {
+  const { processes, queues } = current;
+  const longQueues = queues.filter(({ waiters }) => waiters >= LONG_QUEUE_LENGTH);
+  const keys = new Set([...longQueues, ...processes.flatMap(({ waiting }) => waiting)].map(({ key }) => key));
   return [...keys].flatMap((key) => {
-    const length = lengthOf(key, now);
-    if (length < LONG_QUEUE || isLed(key, processes)) return [];
-    const before = past.find((each) => lengthOf(key, each) > 0) ?? now;
-    const passedMs = countedAt(key, now) - countedAt(key, before);
-    const served = lengthOf(key, before) - length;
-    const isStuck = served <= 0 && passedMs >= PACE_MS;
-    const pace =
-      served > 0 ? ` At this pace, its queue will be empty in ${duration((length / served) * passedMs)}.` : '';
+    const length = countWaiters(key, current);
+    if (length < LONG_QUEUE_LENGTH || hasOnlyLeaderCandidates(key, processes)) return [];
+    const earliest = history.find((snapshot) => countWaiters(key, snapshot) > 0) ?? current;
+    const elapsedMs = getCountTime(key, current) - getCountTime(key, earliest);
+    const drained = countWaiters(key, earliest) - length;
+    const isStuck = drained <= 0 && elapsedMs >= DRAIN_WINDOW_MS;
+    const estimateText =
+      drained > 0 ? ` At this pace, its queue will be empty in ${formatDuration((length / drained) * elapsedMs)}.` : '';
     const remedy =
-      'Callers fail when their waitMs is over. Do less under the lock, lock smaller parts with a key for each, or let ' +
-      'several callers in with mode: { limit: n }.';
-    const sentence = `${count(length, 'caller')} wait for ${shown(key)}.${isStuck ? ' They do not get fewer.' : pace}`;
-    return [finding(sentence, remedy, [key])];
+      'Callers fail when their waitMs is over. Do less under the lock, lock smaller parts with a key for each, ' +
+      'or let several callers in with mode: { limit: n }.';
+    const trendText = isStuck ? ' They do not get fewer.' : estimateText;
+    const sentence = `${formatCount(length, 'caller')} wait for ${formatKey(key)}.${trendText}`;
+    return [createFinding(sentence, remedy, [key])];
   });
 }
 
-/** Returns when the callers were counted. */
-function countedAt(key: string, { at, processes }: Situation): number {
+/**
+ * Returns when the waiters of a key were counted, which is earlier than the snapshot if the count comes from a report.
+ */
+function getCountTime(key: string, { at, processes }: Snapshot): number {
   return at - (processes.find(({ waiting }) => waiting.some((caller) => caller.key === key))?.ageMs ?? 0);
 }
 
-/** Returns how many callers wait. Only their processes know those without a claim. */
-export function lengthOf(key: string, { processes, queues }: Pick<Situation, 'processes' | 'queues'>): number {
-  const here = processes.filter(isHere);
-  const callers = here.map(({ waiting }) => waiting.find((caller) => caller.key === key)?.callers ?? 0);
-  const reported = callers.reduce((sum, number) => sum + number, 0);
+/**
+ * Returns the number of callers that wait for a key. The process reports are needed for this, because the backend does
+ * not know the callers that wait in memory without a claim.
+ */
+export function countWaiters(key: string, { processes, queues }: Pick<Snapshot, 'processes' | 'queues'>): number {
+  const peers = processes.filter(isInSameNamespace);
+  const callers = peers.map(({ waiting }) => waiting.find((caller) => caller.key === key)?.callers ?? 0);
+  const reported = callers.reduce((sum, value) => sum + value, 0);
   return Math.max(reported, queues.find((queue) => queue.key === key)?.waiters ?? 0);
 }
 
-/** Tells of the latest run of each job that went wrong, unless it was repeated. */
-function unfinishedRuns({ processes, runs }: Situation): readonly Finding[] {
+/**
+ * Finds the latest unsuccessful run of each job, unless it was retried or a later tick completed and it is no longer
+ * recent.
+ */
+function detectUnsuccessfulRuns({ processes, runs }: Snapshot): readonly Finding[] {
   return [...new Set(runs.map(({ job }) => job))].flatMap((job) => {
-    const own = runs.filter((run) => run.job === job);
-    const latestDone = own.find(({ outcome }) => outcome === 'completed');
-    const run = own.find(({ begunAt = 0, number, outcome, ranMs = 0, tick }) => {
-      const isRepeated = own.some((other) => other.tick === tick && other.number > number);
-      const isOutdated = latestDone !== undefined && latestDone.tick > tick && Date.now() - begunAt - ranMs > RECENT_MS;
-      return !['running', 'completed', 'skipped'].includes(outcome) && !isRepeated && !isOutdated;
+    const jobRuns = runs.filter((run) => run.job === job);
+    const latestCompleted = jobRuns.find(({ outcome }) => outcome === 'completed');
+    const run = jobRuns.find(({ startedAt = 0, attemptNumber, outcome, ranMs = 0, tick }) => {
+      const wasRetried = jobRuns.some((other) => other.tick === tick && other.attemptNumber > attemptNumber);
+      const isOutdated =
+        latestCompleted !== undefined &&
+        latestCompleted.tick > tick &&
+        Date.now() - startedAt - ranMs > RECENT_FAILURE_MS;
+      return !['running', 'completed', 'skipped'].includes(outcome) && !wasRetried && !isOutdated;
     });
     if (run === undefined || run.outcome === 'running') return [];
-    const replica = run.owner && nameOf(run.owner, processes);
+    const replica = run.owner && formatProcessName(run.owner, processes);
     return {
-      ...finding(...sentenceOf({ job, tick: timeOf(run), outcome: run.outcome, ranMs: run.ranMs, replica })),
+      ...createFinding(
+        ...describeOutcome({ job, tick: formatTickTime(run), outcome: run.outcome, ranMs: run.ranMs, replica }),
+      ),
       job,
     };
   });
 }
 
-function otherPlaces({ processes }: Situation): readonly Finding[] {
-  const here = processes.filter(isHere);
-  const isSame = ({ owner }: SeenProcess): boolean =>
-    owner.application !== undefined && here.some((each) => each.owner.application === owner.application);
-  // An application may have several lock modules, each with a place of its own.
-  const own = processes.filter(({ owner }) => here.some((each) => isSameProcess(each.owner, owner)));
-  const ownPlaces = new Set(own.map(({ place }) => place));
+/** Finds replicas of the same application that use a different namespace, and so do not exclude each other. */
+function detectNamespaceMismatch({ processes }: Snapshot): readonly Finding[] {
+  const peers = processes.filter(isInSameNamespace);
+  const isSameApplication = ({ owner }: ProcessSnapshot): boolean =>
+    owner.application !== undefined && peers.some((peer) => peer.owner.application === owner.application);
+  // An application may have several lock modules with different namespaces. So a namespace is not a mismatch if a
+  // process of this namespace also uses it.
+  const peerReports = processes.filter(({ owner }) => peers.some((peer) => isSameProcess(peer.owner, owner)));
+  const knownNamespaces = new Set(peerReports.map(({ namespace }) => namespace));
   return processes
-    .filter((process) => !ownPlaces.has(process.place) && isSame(process))
-    .map(({ owner, place }) =>
-      finding(
-        `${nameOf(owner, processes)} runs ${owner.application}, too, but keeps its locks elsewhere (${place}).`,
+    .filter((process) => !knownNamespaces.has(process.namespace) && isSameApplication(process))
+    .map(({ owner, namespace }) =>
+      createFinding(
+        `${formatProcessName(owner, processes)} runs ${owner.application}, too, ` +
+          `but keeps its locks elsewhere (${namespace}).`,
         'So it does not exclude the others: both may work on the same thing at once. Give all replicas the same ' +
           'settings, or another environment a name of its own with owner: { application }.',
       ),
     );
 }
 
-function otherVersions({ processes }: Situation): readonly Finding[] {
-  const byVersion = new Map<string, SeenProcess>();
+/**
+ * Reports if incompatible versions of this package share a namespace: different major versions, or minor versions of
+ * 0.x.
+ */
+function detectVersionMismatch({ processes }: Snapshot): readonly Finding[] {
+  const byVersion = new Map<string, ProcessSnapshot>();
   for (const process of processes) {
     const [major, minor] = process.version.split('.');
-    if (process.place === undefined) byVersion.set(major === '0' ? `0.${minor}` : major!, process);
+    if (process.namespace === undefined) byVersion.set(major === '0' ? `0.${minor}` : major!, process);
   }
   if (byVersion.size < 2) return [];
-  const each = [...byVersion.values()].map(({ owner, version }) => `${version} on ${nameOf(owner, processes)}`);
+  const versions = [...byVersion.values()].map(
+    ({ owner, version }) => `${version} on ${formatProcessName(owner, processes)}`,
+  );
   const remedy = 'They may not understand each other. Finish the deployment, or give one application another prefix.';
-  return [finding(`Several versions of nestjs-locked share these locks: ${each.join(', ')}.`, remedy)];
+  return [createFinding(`Several versions of nestjs-locked share these locks: ${versions.join(', ')}.`, remedy)];
 }
 
-/** Returns the host of a process, with its id if others run there. */
-export function nameOf({ application, host, pid }: LockOwner, processes: readonly SeenProcess[]): string {
+/** Returns the display name of a process: its host, with its process ID if other processes run on the same host. */
+export function formatProcessName(
+  { application, host, pid }: LockOwner,
+  processes: readonly ProcessSnapshot[],
+): string {
   if (host === undefined) return application ?? `process ${pid}`;
-  const isAlone = processes.every(({ owner }) => owner.host !== host || owner.pid === pid);
-  return isAlone ? host : `${host} (pid ${pid})`;
+  const isOnlyProcessOnHost = processes.every(({ owner }) => owner.host !== host || owner.pid === pid);
+  return isOnlyProcessOnHost ? host : `${host} (pid ${pid})`;
 }
 
-function callerAt(
+function formatCaller(
   operation: string | undefined,
   owner: LockOwner | undefined,
-  processes: readonly SeenProcess[],
+  processes: readonly ProcessSnapshot[],
 ): string {
   const name = operation === undefined ? 'A caller' : `\`${operation}\``;
-  return owner === undefined ? name : `${name} on ${nameOf(owner, processes)}`;
+  return owner === undefined ? name : `${name} on ${formatProcessName(owner, processes)}`;
 }
 
-/** Keys with spaces or strange characters are quoted. */
-function shown(key: string): string {
+/** Formats a key for a message. Quotes the key if it is long, or contains spaces or unusual characters. */
+function formatKey(key: string): string {
   return /^[\w:./@#-]{1,100}$/.test(key) ? key : quote(key);
 }
 
-function capital(text: string): string {
+function capitalize(text: string): string {
   return text.slice(0, 1).toUpperCase() + text.slice(1);
 }
 
-function count(number: number, one: string): string {
-  return `${number.toLocaleString('en')} ${one}${number === 1 ? '' : 's'}`;
+function formatCount(value: number, noun: string): string {
+  return `${value.toLocaleString('en')} ${noun}${value === 1 ? '' : 's'}`;
 }

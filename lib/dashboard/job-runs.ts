@@ -1,81 +1,106 @@
 import type { LockOwner, TickOutcome } from '../core/lock-event.interface.js';
 import type { Runtime } from '../core/runtime.js';
 import {
-  heartbeatAgeMs,
-  jobOfNote,
-  keyOfRun,
-  readEnding,
-  readNote,
-  type RunName,
-  runOfKey,
-  SILENT_MS,
+  readHeartbeatAgeMs,
+  getJobNameFromRecordKey,
+  getRunKey,
+  readRunResult,
+  readRecord,
+  type RunId,
+  parseRunKey,
+  HEARTBEAT_TIMEOUT_MS,
 } from '../scheduling/job-history.js';
 
-export interface SeenRun extends RunName {
+/** The status of one run of a job at the time of a scan. */
+export interface RunSnapshot extends RunId {
   readonly outcome: TickOutcome | 'running';
-  /** In milliseconds. */
+  /** The duration of the run in milliseconds, if it is known. */
   readonly ranMs: number | undefined;
-  /** Who has begun it and when, by the clock of the backend, as long as its key is kept. */
+  /** The process that started the run. Known only while the key of the run is still locked. */
   readonly owner: LockOwner | undefined;
-  readonly begunAt: number | undefined;
+  /** When the run started, by the clock of the backend. Known only while the key of the run is still locked. */
+  readonly startedAt: number | undefined;
 }
 
-/** How many of the latest runs of a job are read, and of its latest that died, were missed, or have a heartbeat. */
-const LATEST = 5;
-const NOTABLE = 3;
+/** The number of most recent runs that are read for each job. */
+const MAX_RECENT_RUNS = 5;
+/**
+ * The number of unfinished or still running runs that are read for each job, even if they are not among the most
+ * recent.
+ */
+const MAX_NOTABLE_RUNS = 3;
 const MAX_JOBS = 100;
 
-/** Separates the keys of jobs from the others. A key of the application may look like that of a run, but has no notes. */
-export function splitKeys(keys: readonly string[]): { readonly ofJobs: string[]; readonly others: string[] } {
-  const jobs = new Set(keys.map(jobOfNote));
-  const split = { ofJobs: [] as string[], others: [] as string[] };
+/**
+ * Separates the keys of job histories from all other keys. A key counts as that of a run only if its job also has
+ * records, because an application key may have the same format by chance.
+ */
+export function partitionKeys(keys: readonly string[]): { readonly jobKeys: string[]; readonly otherKeys: string[] } {
+  const jobs = new Set(keys.map(getJobNameFromRecordKey));
+  const partitions = { jobKeys: [] as string[], otherKeys: [] as string[] };
   for (const key of keys) {
-    const job = jobOfNote(key) ?? runOfKey(key)?.job;
-    split[job !== undefined && jobs.has(job) ? 'ofJobs' : 'others'].push(key);
+    const job = getJobNameFromRecordKey(key) ?? parseRunKey(key)?.job;
+    partitions[job !== undefined && jobs.has(job) ? 'jobKeys' : 'otherKeys'].push(key);
   }
-  return split;
+  return partitions;
 }
 
-/** Returns the last runs of each job, the latest first. `keys` are from A to Z. Runs that had ended `before` are not read again. */
-export async function readRuns(
+/**
+ * Reads the most recent runs of each job, newest first.
+ *
+ * @param keys The keys of the job histories, in ascending order.
+ * @param previousRuns The result of the previous call. Runs that already had a final outcome are not read again.
+ */
+export async function readJobRuns(
   runtime: Runtime,
   keys: readonly string[],
-  before: readonly SeenRun[],
-): Promise<SeenRun[]> {
-  const ended = new Map(
-    before.filter(({ outcome }) => outcome !== 'running' && outcome !== 'crashed').map((run) => [keyOfRun(run), run]),
+  previousRuns: readonly RunSnapshot[],
+): Promise<RunSnapshot[]> {
+  const finishedRuns = new Map(
+    previousRuns
+      .filter(({ outcome }) => outcome !== 'running' && outcome !== 'crashed')
+      .map((run) => [getRunKey(run), run]),
   );
-  const jobs = new Map<string, { readonly runs: Map<string, RunName>; notable: number }>();
-  for (const { note, ...run } of keys.toReversed().flatMap((key) => runOfKey(key) ?? [])) {
-    const chosen = jobs.get(run.job) ?? { runs: new Map(), notable: 0 };
-    const isNotable = (note === 'unfinished' || note === 'running') && (chosen.notable += 1) <= NOTABLE;
-    if (isNotable || chosen.runs.size < LATEST) chosen.runs.set(keyOfRun(run), run);
-    jobs.set(run.job, chosen);
+  const jobs = new Map<string, { readonly runs: Map<string, RunId>; notableCount: number }>();
+  for (const { recordType, ...run } of keys.toReversed().flatMap((key) => parseRunKey(key) ?? [])) {
+    const selection = jobs.get(run.job) ?? { runs: new Map(), notableCount: 0 };
+    const isNotable =
+      (recordType === 'unfinished' || recordType === 'running') && (selection.notableCount += 1) <= MAX_NOTABLE_RUNS;
+    if (isNotable || selection.runs.size < MAX_RECENT_RUNS) selection.runs.set(getRunKey(run), run);
+    jobs.set(run.job, selection);
   }
-  const seen: SeenRun[] = [];
+  const snapshots: RunSnapshot[] = [];
   for (const { runs } of [...jobs.values()].toReversed().slice(0, MAX_JOBS)) {
-    const read = await Promise.all([...runs].map(([key, run]) => ended.get(key) ?? readRun(runtime, run)));
-    seen.push(...read.flat().toSorted((a, b) => b.tick.localeCompare(a.tick) || b.number - a.number));
+    const jobRuns = await Promise.all([...runs].map(([key, run]) => finishedRuns.get(key) ?? readRun(runtime, run)));
+    snapshots.push(
+      ...jobRuns.flat().toSorted((a, b) => b.tick.localeCompare(a.tick) || b.attemptNumber - a.attemptNumber),
+    );
   }
-  return seen;
+  return snapshots;
 }
 
-/** Returns nothing if its keys have expired since they were listed. */
-async function readRun(runtime: Runtime, run: RunName): Promise<SeenRun | []> {
-  const begun = await readNote(runtime, keyOfRun(run));
-  const ageMs = await heartbeatAgeMs(runtime, keyOfRun(run));
-  const ending = await readEnding(runtime, keyOfRun(run));
-  if (begun === undefined && ending === undefined) return [];
-  const forMs = begun?.since && Math.max(0, Date.now() - begun.since);
-  // No replica may be left that could report the death.
-  const isDead = ageMs === undefined && forMs !== undefined && forMs > SILENT_MS;
-  const { outcome, ranMs } = ending ?? (isDead ? { outcome: 'crashed' } : { outcome: 'running', ranMs: forMs });
-  // A replica takes the key of a missed tick only to report it.
-  return { ...run, outcome, ranMs, owner: outcome === 'missed' ? undefined : begun?.owner, begunAt: begun?.since };
+/** Reads the status of one run. Returns an empty array if its keys have expired since they were listed. */
+async function readRun(runtime: Runtime, run: RunId): Promise<RunSnapshot | []> {
+  const runClaim = await readRecord(runtime, getRunKey(run));
+  const heartbeatAgeMs = await readHeartbeatAgeMs(runtime, getRunKey(run));
+  const result = await readRunResult(runtime, getRunKey(run));
+  if (runClaim === undefined && result === undefined) return [];
+  const elapsedMs = runClaim?.since && Math.max(0, Date.now() - runClaim.since);
+  // Detect a crash here as well, because there may be no replica left to record it.
+  const hasCrashed = heartbeatAgeMs === undefined && elapsedMs !== undefined && elapsedMs > HEARTBEAT_TIMEOUT_MS;
+  const { outcome, ranMs } = result ?? (hasCrashed ? { outcome: 'crashed' } : { outcome: 'running', ranMs: elapsedMs });
+  // A missed tick has no owner, because the holder of its key only acquired the key to report the miss.
+  return {
+    ...run,
+    outcome,
+    ranMs,
+    owner: outcome === 'missed' ? undefined : runClaim?.owner,
+    startedAt: runClaim?.since,
+  };
 }
 
-/** Returns the planned time for people, such as `06:00 UTC`, with its date unless that is today. */
-export function timeOf({ tick }: RunName): string {
+/** Formats the planned time of a run, such as `06:00 UTC`. Includes the date unless it is today. */
+export function formatTickTime({ tick }: RunId): string {
   const [date, time] = tick.split('T');
   if (time === undefined) return tick;
   return `${new Date().toISOString().startsWith(date!) ? '' : `${date} `}${time.replace(/(:00)?Z$/, '')} UTC`;

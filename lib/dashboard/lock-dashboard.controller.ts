@@ -3,18 +3,18 @@ import { Get, Inject, Logger, type OnModuleInit, Param, Post, Req, Res, SetMetad
 import { ModuleRef } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { isLockError } from '../errors/lock.error.js';
-import { PAGE_SOURCE } from './assets.js';
-import { Polling } from './lock-dashboard.service.js';
-import type { Survey } from './lock-scanner.js';
+import { ASSETS } from './assets.js';
+import { LockDashboardService } from './lock-dashboard.service.js';
+import type { LockScanner } from './lock-scanner.js';
 import type { FrameworkRequest } from './guards/access.guard.js';
-import { refusalOf } from './guards/same-origin.guard.js';
+import { validateRequestOrigin } from './guards/validate-request-origin.js';
 
-/** A response of Express or Fastify. */
+/** An Express or Fastify response. */
 type FrameworkResponse = ServerResponse & { readonly raw?: ServerResponse; hijack?(): void };
 
-const HEADERS: OutgoingHttpHeaders = {
-  // Blocks inline code and files of other origins. No other site can show the page in a frame, which prevents
-  // clickjacking.
+const SECURITY_HEADERS: OutgoingHttpHeaders = {
+  // Blocks inline code and resources from other origins. Also prevents clickjacking, because no other site may embed
+  // the page in a frame.
   'content-security-policy':
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -25,114 +25,122 @@ const HEADERS: OutgoingHttpHeaders = {
   'cache-control': 'no-store',
 };
 
-/** The files that the page loads. A request gets one of them or none, so no URL can reach another file. */
-const FILE_TYPES = new Map([
+/** The content type of each static file. Only these files are served, so no URL can reach any other file. */
+const CONTENT_TYPES = new Map([
   ['page.css', 'text/css; charset=utf-8'],
   ['page.js', 'text/javascript; charset=utf-8'],
   ['icon.svg', 'image/svg+xml'],
 ]);
 
 /**
- * The routes of the page. They write the responses themselves, so interceptors of the application cannot change them.
- * They are no part of its public API: `@nestjs/swagger` leaves them out, and `@nestjs/throttler` does not count them. Both
- * packages read that from metadata.
+ * The routes of the dashboard. The handlers write their responses directly, so that the interceptors of the application
+ * cannot change them. The routes are not part of the API of the application, so the controller has metadata that
+ * excludes it from `@nestjs/swagger` and `@nestjs/throttler`.
  */
 @SetMetadata('swagger/apiExcludeController', [true])
 export class LockDashboardController implements OnModuleInit {
-  private readonly log = new Logger('LockDashboard');
+  private readonly logger = new Logger('LockDashboard');
 
   constructor(
-    @Inject(Polling) private readonly polling: Polling,
-    @Inject(ModuleRef) private readonly modules: ModuleRef,
+    @Inject(LockDashboardService) private readonly dashboardService: LockDashboardService,
+    @Inject(ModuleRef) private readonly moduleRef: ModuleRef,
   ) {}
 
-  /** Each rate limit has a name, which the application chooses, and metadata of its own. */
+  /**
+   * Exempts the controller from all throttlers. This cannot be done with a static decorator, because the metadata key
+   * contains the name of each throttler, which the application chooses.
+   */
   onModuleInit(): void {
-    for (const { name = 'default' } of rateLimitsOf(this.modules)) {
+    for (const { name = 'default' } of getThrottlers(this.moduleRef)) {
       SetMetadata(`THROTTLER:SKIP${name}`, true)(this.constructor);
     }
   }
 
   /**
-   * Sends the page with links that are relative to its URL, because a proxy may have removed a prefix from the path.
-   * From `…/locks` they are `locks/files/…`, and from `…/locks/` they are `files/…`.
+   * Sends the HTML page. Its links are relative, because a proxy may have removed a prefix from the path:
+   * `locks/files/…` if the URL ends with `/locks`, and `files/…` if it ends with `/locks/`.
    */
   @Get()
-  show(@Req() { originalUrl, url = '' }: FrameworkRequest, @Res() response: FrameworkResponse): void {
-    const last = (originalUrl ?? url).split('?')[0]!.split('/').at(-1)!;
-    const here = last === '' ? '' : `${encodeURIComponent(decodeURIComponent(last))}/`;
-    send(response, 200, 'text/html; charset=utf-8', PAGE_SOURCE['page.html']!.replaceAll('{{here}}', here));
+  getPage(@Req() { originalUrl, url = '' }: FrameworkRequest, @Res() response: FrameworkResponse): void {
+    const lastSegment = (originalUrl ?? url).split('?')[0]!.split('/').at(-1)!;
+    const basePath = lastSegment === '' ? '' : `${encodeURIComponent(decodeURIComponent(lastSegment))}/`;
+    send(response, 200, 'text/html; charset=utf-8', ASSETS['page.html']!.replaceAll('{{here}}', basePath));
   }
 
   @Get('files/:name')
-  file(@Param('name') name: string, @Res() response: FrameworkResponse): void {
-    const type = FILE_TYPES.get(name);
+  getFile(@Param('name') name: string, @Res() response: FrameworkResponse): void {
+    const type = CONTENT_TYPES.get(name);
     if (type === undefined) return sendJson(response, 404, { message: 'The lock dashboard has no such file.' });
-    send(response, 200, type, PAGE_SOURCE[name]!);
+    send(response, 200, type, ASSETS[name]!);
   }
 
   @Post('state')
-  async state(@Req() request: FrameworkRequest, @Res() response: FrameworkResponse): Promise<void> {
-    const message = refusalOf(request.headers);
+  async getState(@Req() request: FrameworkRequest, @Res() response: FrameworkResponse): Promise<void> {
+    const message = validateRequestOrigin(request.headers);
     if (message !== undefined) return sendJson(response, 403, { message });
-    const { prefix = '', key, service } = textsOf(request.body);
-    sendJson(response, 200, await this.polling.answer(prefix, key, service));
+    const { prefix = '', key, service } = pickStringFields(request.body);
+    sendJson(response, 200, await this.dashboardService.getState(prefix, key, service));
   }
 
   @Post('release')
   async release(@Req() request: FrameworkRequest, @Res() response: FrameworkResponse): Promise<void> {
-    const message = refusalOf(request.headers);
+    const message = validateRequestOrigin(request.headers);
     if (message !== undefined) return sendJson(response, 403, { message });
-    const { service, key, claim } = textsOf(request.body);
+    const { service, key, claim } = pickStringFields(request.body);
     if (service === undefined || key === undefined || claim === undefined) {
       return sendJson(response, 400, { message: 'The body must have the strings service, key and claim.' });
     }
-    const survey = this.polling.surveys.find(({ name }) => name === service);
-    if (survey === undefined) {
+    const scanner = this.dashboardService.scanners.find(({ name }) => name === service);
+    if (scanner === undefined) {
       return sendJson(response, 404, { message: `There is no lock service ${JSON.stringify(service)}.` });
     }
     try {
-      sendJson(response, 200, { released: await this.free(survey, key, claim, viewerOf(request)) });
+      sendJson(response, 200, { released: await this.forceRelease(scanner, key, claim, describeUser(request)) });
     } catch (error) {
       if (!isLockError(error)) throw error;
       sendJson(response, error instanceof LockConfigError ? 400 : 503, { message: error.message });
     }
   }
 
-  /** Takes the key from a holder, and logs from whom, and who did it. Returns false if the claim no longer held the key. */
-  private async free(survey: Survey, key: string, claim: string, viewer: string): Promise<boolean> {
-    const { locks, name: service } = survey;
-    // Read before the release, because the backend forgets the owner with the claim.
+  /**
+   * Force-releases a claim, and logs its owner and the user who released it. Returns false if the claim no longer held
+   * the key.
+   */
+  private async forceRelease(scanner: LockScanner, key: string, claim: string, user: string): Promise<boolean> {
+    const { locks, name: service } = scanner;
+    // Read the holder before the release, because its owner is deleted together with the claim.
     const holder = (await locks.inspect(key)).holders.find((entry) => entry.claim === claim);
     if (holder === undefined) return false;
-    const removed = await locks.forceRelease(key, { claim });
-    survey.expire();
-    if (removed) {
-      this.log.warn(
-        `Lock ${JSON.stringify(key)} of service ${service}: ${viewer} has freed the key on the lock dashboard. Its holder ` +
-          `was claim ${claim} of ${JSON.stringify(holder.owner ?? 'an unknown process')}`,
+    const wasReleased = await locks.forceRelease(key, { claim });
+    scanner.invalidate();
+    if (wasReleased) {
+      this.logger.warn(
+        `Lock ${JSON.stringify(key)} of service ${service}: ${user} has freed the key on the lock dashboard. ` +
+          `Its holder was claim ${claim} of ${JSON.stringify(holder.owner ?? 'an unknown process')}`,
       );
     }
-    return removed;
+    return wasReleased;
   }
 }
 
-/** Returns the properties of a body that are strings. */
-function textsOf(body: unknown): Readonly<Record<string, string | undefined>> {
+/** Returns the properties of a request body whose values are strings. */
+function pickStringFields(body: unknown): Readonly<Record<string, string | undefined>> {
   return Object.fromEntries(Object.entries(body ?? {}).filter(([, value]) => typeof value === 'string'));
 }
 
-/** Returns who sent the request, for the log: the user as the application knows him, and the address. */
-function viewerOf({ ip, socket, user }: FrameworkRequest): string {
+/** Describes the sender of a request for the log: the authenticated user, if any, and the IP address. */
+function describeUser({ ip, socket, user }: FrameworkRequest): string {
   const { username, email, name, id, sub } = (user ?? {}) as Readonly<Record<string, unknown>>;
-  const known = [username, email, name, id, sub].find((fact) => typeof fact === 'string' || typeof fact === 'number');
-  return `${known === undefined ? 'a user' : JSON.stringify(known)} at ${ip ?? socket.remoteAddress}`;
+  const identifier = [username, email, name, id, sub].find(
+    (value) => typeof value === 'string' || typeof value === 'number',
+  );
+  return `${identifier === undefined ? 'a user' : JSON.stringify(identifier)} at ${ip ?? socket.remoteAddress}`;
 }
 
-/** Takes the response over from the framework, and sends it with the headers that all responses have. */
+/** Sends a response with the security headers, bypassing Express or Fastify. */
 function send(response: FrameworkResponse, status: number, type: string, body: string): void {
   response.hijack?.();
-  const headers = { ...HEADERS, 'content-type': type, 'content-length': Buffer.byteLength(body) };
+  const headers = { ...SECURITY_HEADERS, 'content-type': type, 'content-length': Buffer.byteLength(body) };
   (response.raw ?? response).writeHead(status, headers).end(body);
 }
 
@@ -140,12 +148,14 @@ function sendJson(response: FrameworkResponse, status: number, body: object): vo
   send(response, status, 'application/json; charset=utf-8', JSON.stringify(body));
 }
 
-type RateLimits = readonly { readonly name?: string }[];
+type Throttlers = readonly { readonly name?: string }[];
 
-/** Returns the rate limits of ThrottlerModule, or none if the application does not import it. */
-function rateLimitsOf(modules: ModuleRef): RateLimits {
+/**
+ * Returns the throttlers of the `ThrottlerModule`, or an empty array if the application does not import that module.
+ */
+function getThrottlers(moduleRef: ModuleRef): Throttlers {
   try {
-    const options: RateLimits | { readonly throttlers: RateLimits } = modules.get('THROTTLER:MODULE_OPTIONS', {
+    const options: Throttlers | { readonly throttlers: Throttlers } = moduleRef.get('THROTTLER:MODULE_OPTIONS', {
       strict: false,
     });
     return 'throttlers' in options ? options.throttlers : options;

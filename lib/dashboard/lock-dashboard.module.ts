@@ -9,33 +9,34 @@ import {
 import { ModuleRef } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockDashboardExtras, LockDashboardOptions } from './lock-dashboard.options.js';
-import { Polling } from './lock-dashboard.service.js';
+import { LockDashboardService } from './lock-dashboard.service.js';
 import { LockDashboardController } from './lock-dashboard.controller.js';
-import { ACCESS, AccessGuard, readAccess } from './guards/access.guard.js';
+import { ACCESS_CONFIG, AccessGuard, createAccessConfig } from './guards/access.guard.js';
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } =
-  // Without `alwaysTransient`, Nest 10 would merge two pages that differ only in their paths or guards.
+  // Without `alwaysTransient`, Nest 10 would merge two dashboards that differ only in their paths or guards.
   new ConfigurableModuleBuilder<LockDashboardOptions>({ moduleName: 'LockDashboard', alwaysTransient: true })
     .setClassMethodName('forRoot')
-    .setExtras<LockDashboardExtras>({ path: '/locks', imports: [] }, withPage)
+    .setExtras<LockDashboardExtras>({ path: '/locks', imports: [] }, addDashboard)
     .build();
 
-function withPage(definition: DynamicModule, { path, imports = [] }: LockDashboardExtras): DynamicModule {
+/** Adds the controller and the providers of the dashboard to the module definition. */
+function addDashboard(definition: DynamicModule, { path, imports = [] }: LockDashboardExtras): DynamicModule {
   return {
     ...definition,
     imports: [...(definition.imports ?? []), ...imports],
-    controllers: [controllerAt(path)],
+    controllers: [createController(path)],
     providers: [
       ...(definition.providers ?? []),
-      { provide: ACCESS, inject: [MODULE_OPTIONS_TOKEN, ModuleRef], useFactory: readAccess },
-      Polling,
+      { provide: ACCESS_CONFIG, inject: [MODULE_OPTIONS_TOKEN, ModuleRef], useFactory: createAccessConfig },
+      LockDashboardService,
     ],
   };
 }
 
-/** Makes a class for each page, because Nest reads the path from the class. */
-function controllerAt(path = '/locks'): typeof LockDashboardController {
-  // Nest would put the page at the root of the application.
+/** Creates a controller subclass for each dashboard, because Nest reads the path from the metadata of the class. */
+function createController(path = '/locks'): typeof LockDashboardController {
+  // Reject other types, because Nest would mount the dashboard at the root of the application.
   if (typeof path !== 'string') {
     throw new LockConfigError(`LockDashboardModule: path must be a string such as '/locks', not ${typeof path}`);
   }
@@ -46,29 +47,30 @@ function controllerAt(path = '/locks'): typeof LockDashboardController {
 }
 
 /**
- * Adds the lock dashboard: a web page that says what is wrong with the locks of the application, which process causes it,
- * and what to do. It can also free the key of a holder that hangs. If callers of this process suffer, the log says the same.
+ * Adds the lock dashboard: a web page that shows what is wrong with the locks of the application, which process causes
+ * it, and how to fix it. The page can also force-release the key of a holder that hangs. If a caller in this process
+ * times out after a long wait or loses a lock, the findings are also logged.
  */
 @Module({})
 export class LockDashboardModule extends ConfigurableModuleClass {
   /**
-   * Adds the page at `path`, by default `/locks`.
+   * Registers the dashboard at `path`, which defaults to `/locks`.
    *
-   * @throws LockConfigError at once if `path` is wrong. At start-up, if another option is wrong, if no LockModule is
-   * imported, or if NODE_ENV is `production` and neither `guard` nor `insecure: true` is set.
+   * @throws LockConfigError immediately if `path` is invalid. At startup, if another option is invalid, if no
+   * LockModule is imported, or if NODE_ENV is `production` and neither `guard` nor `insecure: true` is set.
    */
   static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
     const { guard } = options;
     if (typeof guard !== 'function') return super.forRoot(options);
-    // Nest creates the guard, so that it may be request-scoped, and a test can override it.
+    // Let Nest instantiate a guard class, so that the guard can be request-scoped and a test can override it.
     const module = super.forRoot({ ...options, guard: { canActivate: () => true } });
-    module.controllers?.forEach((page) => UseGuards(guard)(page));
+    module.controllers?.forEach((controller) => UseGuards(guard)(controller));
     return module;
   }
 
   /**
-   * Adds the page with options that are known only at start-up, such as a password from ConfigService. `path` stands
-   * next to the factory.
+   * Registers the dashboard with options that are known only at startup, such as a password from ConfigService. Set
+   * `path` next to `useFactory`, not in the object that the factory returns.
    *
    * ```ts
    * LockDashboardModule.forRootAsync({
@@ -79,7 +81,7 @@ export class LockDashboardModule extends ConfigurableModuleClass {
    * })
    * ```
    *
-   * @throws LockConfigError as `forRoot` does.
+   * @throws LockConfigError in the same cases as `forRoot`.
    */
   static override forRootAsync(options: typeof ASYNC_OPTIONS_TYPE): DynamicModule {
     return super.forRootAsync(options);

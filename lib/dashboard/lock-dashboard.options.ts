@@ -1,40 +1,48 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { assertKnownOptions } from '../core/utils/validate-options.js';
-import { requireOptions } from '../lock.providers.js';
+import { assertFactoryOptions } from '../lock.providers.js';
 
 /** Options of `LockDashboardModule.forRoot` and of the factory of `forRootAsync`. */
 export interface LockDashboardOptions {
   /**
-   * Decides who may see the page and free keys: a guard of Nest, as a class or an instance. Nest calls it for every request,
-   * which an open page sends every few seconds. A class can inject global providers and what `imports` exports. From a
-   * factory, it cannot be request-scoped. `basicAuth({ user, password })` makes one. Default: none, which is an error if
-   * `NODE_ENV` is `production`.
+   * A Nest guard, as a class or an instance, that decides who may view the dashboard and release keys. Use
+   * `basicAuth({ user, password })` for a simple one. The guard runs for every request, and an open page sends a
+   * request every few seconds.
+   *
+   * A guard class can inject global providers and the providers that the modules in `imports` export. A class that is
+   * returned by a factory cannot be request-scoped.
+   *
+   * Default: no guard, which is an error if `NODE_ENV` is `production`.
    */
   readonly guard?: Type<CanActivate> | CanActivate | undefined;
   /**
-   * true: allows a page without a guard in production. Then everyone who can reach the page can release locks, so set
-   * it only if something else protects the page, such as a proxy. Default: false.
+   * Allows a dashboard without a guard in production. Everyone who can reach the page can then release locks, so enable
+   * this option only if something else, such as a proxy, protects the page. Default: false.
    */
   readonly insecure?: boolean | undefined;
   /**
-   * Host names under which people open the page, such as `['shop.example.com']`. Requests for other names are refused,
-   * because another web site may have sent them. Default: none. `localhost` and IP addresses need not be listed.
+   * The host names under which users open the dashboard, such as `['shop.example.com']`. Requests for other host names
+   * are rejected, because they may come from another website (DNS rebinding). `localhost` and IP addresses are always
+   * allowed. Default: none.
    */
   readonly hosts?: readonly string[] | undefined;
 }
 
-/** Options next to the factory of `LockDashboardModule.forRootAsync`, because Nest needs them before the factory runs. */
+/**
+ * Options that Nest needs before a factory runs. With `LockDashboardModule.forRootAsync`, set them next to
+ * `useFactory`.
+ */
 export interface LockDashboardExtras {
-  /** Path of the page. A global prefix of the application comes before it. Default: `'/locks'`. */
+  /** The path of the dashboard. The global prefix of the application is prepended to it. Default: `'/locks'`. */
   readonly path?: string | undefined;
-  /** Modules that export the providers which `guard` or the factory injects. Default: none. */
+  /** The modules that export the providers that `guard` or the factory injects. Default: none. */
   readonly imports?: ModuleMetadata['imports'] | undefined;
 }
 
-/** @throws LockConfigError if an option is wrong, or if everyone could open the page in production. */
-export function checkOptions(options: LockDashboardOptions & Partial<LockDashboardExtras>): void {
-  requireOptions(options, 'LockDashboardModule');
+/** @throws LockConfigError if an option is invalid, or if the dashboard would be unprotected in production. */
+export function validateDashboardOptions(options: LockDashboardOptions & Partial<LockDashboardExtras>): void {
+  assertFactoryOptions(options, 'LockDashboardModule');
   if (options.path !== undefined) {
     throw new LockConfigError(
       'LockDashboardModule.forRootAsync: set path next to useFactory, because Nest needs it before the factory runs',
@@ -54,9 +62,9 @@ export function checkOptions(options: LockDashboardOptions & Partial<LockDashboa
   }
   if (process.env.NODE_ENV === 'production' && guard === undefined && !insecure) {
     throw new LockConfigError(
-      'LockDashboardModule needs a guard with NODE_ENV=production, because the dashboard can release locks. To protect it, ' +
-        'set guard to a guard of Nest, such as basicAuth({ user, password }). If a proxy already protects it, set ' +
-        'insecure: true',
+      'LockDashboardModule needs a guard with NODE_ENV=production, because the dashboard can release locks. ' +
+        'To protect it, set guard to a guard of Nest, such as basicAuth({ user, password }). ' +
+        'If a proxy already protects it, set insecure: true',
     );
   }
 }

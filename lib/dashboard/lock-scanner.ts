@@ -1,130 +1,154 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { INTERNALS } from '../core/internals.js';
-import type { LockInfo } from '../core/inspection.js';
+import type { LockInfo } from '../core/lock-info.js';
 import type { LockManager } from '../core/lock-manager.js';
-import { readReport } from '../diagnostics/process-report.js';
-import { diagnose, type Finding, isHere, type SeenProcess, type Situation } from './diagnosis.js';
-import { readRuns, type SeenRun, splitKeys } from './job-runs.js';
+import { parseReport } from '../diagnostics/process-report.js';
+import { diagnose, type Finding, isInSameNamespace, type ProcessSnapshot, type Snapshot } from './diagnosis.js';
+import { readJobRuns, type RunSnapshot, partitionKeys } from './job-runs.js';
 
-/** A queue as the survey saw it last. */
-export interface KnownQueue extends LockInfo {
-  /** Since when its first holder has been seen in front. By the monotonic clock, in milliseconds. */
+/** The queue of a key as the scanner last read it. Times are in milliseconds by the monotonic clock. */
+export interface CachedQueue extends LockInfo {
+  /** Since when the first holder is known to hold the key. */
   readonly heldSince: number;
   readonly readAt: number;
 }
 
-/** A single page finds new facts each time that it asks. */
-const INTERVAL_MS = 1_500;
-/** A backend that takes longer does not answer. */
-const TIMEOUT_MS = 2_000;
-/** On Redis, a list reads the whole database. If it takes longer, the queues are read meanwhile. */
+/**
+ * The minimum time between two scans. It is shorter than the poll interval, so a single page gets new data each time.
+ */
+const MIN_SCAN_INTERVAL_MS = 1_500;
+/** The backend is reported as unavailable if it has not responded for this long. */
+const BACKEND_TIMEOUT_MS = 2_000;
+/**
+ * How long a scan waits for the list of keys before it continues with the queues. Listing can be slow, because on Redis
+ * it scans the whole database.
+ */
 const LIST_WAIT_MS = 1_000;
 const MAX_KEYS = 20_000;
-const LIST_INTERVAL_MS = 5_000;
-/** Longer than any page waits before it asks again. */
-const VIEWED_MS = 30_000;
-/** A list of 20,000 keys is expensive. So the process and the backend are busy with it for at most 1 % of the time. */
-const INTERVAL_PER_COST = 100;
-/** How many keys are listed or read before the event loop can do other things, which takes a few milliseconds. */
-const KEYS_AT_A_TIME = 500;
-const QUEUES_AT_A_TIME = 10;
-/** How many keys without known waiters are read in a round: of those that viewers see, and of all others in turn. */
-const SEEN_PER_ROUND = 50;
-const OTHERS_PER_ROUND = 100;
-/** Two reports of each process. */
-const PAST_MS = 7_000;
+const MIN_LIST_INTERVAL_MS = 5_000;
+/** The dashboard counts as open for this long after a request. This is longer than the longest poll interval. */
+const VIEWER_TIMEOUT_MS = 30_000;
+/**
+ * The interval between two listings is at least this multiple of their duration. Listing 20,000 keys is expensive, so
+ * this limits it to 1 % of the time of the process and the backend.
+ */
+const LIST_INTERVAL_FACTOR = 100;
+/** The number of keys that are listed before the scanner yields to the event loop. A batch takes a few milliseconds. */
+const KEY_BATCH_SIZE = 500;
+/** The number of queues that are read before the scanner yields to the event loop. */
+const QUEUE_BATCH_SIZE = 10;
+/** The number of keys that a scan reads among those that are visible on a page, in addition to all contended keys. */
+const VISIBLE_KEYS_PER_SCAN = 50;
+/** The number of further keys that a scan reads. Successive scans go through all keys in round-robin order. */
+const OTHER_KEYS_PER_SCAN = 100;
+/** How long snapshots are retained. This period covers two reports of each process. */
+const HISTORY_MS = 7_000;
 
-/** Reads the locks of one lock service, once for all viewers, and only while there are some. */
-export class Survey {
+/**
+ * Reads the state of one lock service from the backend, and diagnoses its problems. The scanner has no timer: it scans
+ * only on request, and all viewers of the dashboard share the result.
+ */
+export class LockScanner {
   findings: readonly Finding[] = [];
-  /** Called when the findings are new. */
-  onRound = (): void => undefined;
-  /** Up to MAX_KEYS, without those of jobs, from A to Z, so that a filter need not look at each. */
+  /** Called after each scan, when `findings` has been updated. */
+  onScanCompleted = (): void => undefined;
+  /** The locked keys, without those of job histories. Sorted, so that a prefix filter can use binary search. */
   keys: readonly string[] = [];
+  /** Whether the backend has more than `MAX_KEYS` keys, so that `keys` is incomplete. */
   isTruncated = false;
-  /** The queues of the keys that were read. */
-  readonly queues = new Map<string, KnownQueue>();
-  /** The latest situations, in order. */
-  private readonly past: Situation[] = [];
-  private readonly wanted = new Set<string>();
-  private processes: readonly SeenProcess[] = [];
-  private runs: readonly SeenRun[] = [];
-  private round: Promise<void> | undefined;
-  private roundEndedAt = -Infinity;
-  /** A round that takes long goes on, and the next one waits for it. */
-  private work: Promise<void> | undefined;
-  private failure: string | undefined;
-  private answeredAt = 0;
-  private listDueAt = 0;
-  /** When a viewer asked last. */
-  private viewedAt = -Infinity;
-  /** The list that is under way. */
-  private listing: Promise<void> | undefined;
-  /** The keys before this one have been read in this turn. */
-  private next = 0;
+  /** The cached queues, by key. */
+  readonly queues = new Map<string, CachedQueue>();
+  /** The most recent snapshots, oldest first. */
+  private readonly history: Snapshot[] = [];
+  private readonly visibleKeys = new Set<string>();
+  private processes: readonly ProcessSnapshot[] = [];
+  private runs: readonly RunSnapshot[] = [];
+  private scanInProgress: Promise<void> | undefined;
+  private lastScanEndedAt = -Infinity;
+  /**
+   * The backend reads of a scan. If they outlast the scan, the next scan waits for them instead of starting new ones.
+   */
+  private readInProgress: Promise<void> | undefined;
+  private lastError: string | undefined;
+  private lastResponseAt = 0;
+  private nextListAt = 0;
+  private lastViewedAt = -Infinity;
+  private listInProgress: Promise<void> | undefined;
+  /** The index in `keys` at which the next scan continues its round-robin pass. */
+  private cursor = 0;
 
   constructor(
     readonly name: string,
     readonly locks: LockManager,
   ) {}
 
-  get situation(): Situation {
-    return this.past.at(-1) ?? this.look();
+  get snapshot(): Snapshot {
+    return this.history.at(-1) ?? this.createSnapshot();
   }
 
-  /** Lets the next viewer see what has changed just now. */
-  expire(): void {
-    this.roundEndedAt = -Infinity;
+  /** Makes the next refresh scan at once, so that a viewer sees a change that was just made. */
+  invalidate(): void {
+    this.lastScanEndedAt = -Infinity;
   }
 
-  /** Reads keys in the next round, because a viewer sees them. If viewers see many, those that were read last must wait. */
-  want(keys: readonly string[]): void {
-    for (const key of keys) this.wanted.add(key);
+  /**
+   * Gives keys priority in the next scan, because a page shows them. If there are too many such keys, those that were
+   * read most recently are left out.
+   */
+  markVisible(keys: readonly string[]): void {
+    for (const key of keys) this.visibleKeys.add(key);
   }
 
-  /** Shows the locks to a viewer, the selected key as it is now. Never rejects. */
-  async view(selected: string | undefined): Promise<void> {
-    this.viewedAt = performance.now();
+  /**
+   * Refreshes the data for a request from the page, and always reads the selected key again. Backend errors do not
+   * cause a rejection.
+   */
+  async refreshForViewer(selectedKey: string | undefined): Promise<void> {
+    this.lastViewedAt = performance.now();
     await this.refresh();
-    // A link may have a key that no lock can have. The page then says that its holder is not known.
-    if (selected !== undefined) await endsInTime(this.readQueue(selected).catch(() => undefined));
+    // Ignore errors, because a link may contain an invalid key. The page then says that the holder is not known.
+    if (selectedKey !== undefined) await waitAtMost(this.readQueue(selectedKey).catch(() => undefined));
   }
 
-  /** Reads again if the latest round is over for a while. Without a viewer, it reads only what the reports name. */
+  /**
+   * Starts a scan unless the last one is recent, and waits for the scan in progress. Without viewers, a scan does not
+   * list the keys, so it finds contended keys only through the process reports.
+   */
   async refresh(): Promise<void> {
-    if (this.round === undefined && performance.now() - this.roundEndedAt >= INTERVAL_MS) {
-      this.round = this.read().finally(() => (this.round = undefined));
+    if (this.scanInProgress === undefined && performance.now() - this.lastScanEndedAt >= MIN_SCAN_INTERVAL_MS) {
+      this.scanInProgress = this.scan().finally(() => (this.scanInProgress = undefined));
     }
-    await this.round;
+    await this.scanInProgress;
   }
 
-  private async read(): Promise<void> {
-    this.work ??= this.readAll()
+  private async scan(): Promise<void> {
+    this.readInProgress ??= this.readAll()
       .then(
-        () => (this.failure = undefined),
-        (error: Error) => (this.failure = error.message),
+        () => (this.lastError = undefined),
+        (error: Error) => (this.lastError = error.message),
       )
-      .then(() => (this.work = undefined));
-    await endsInTime(this.work);
-    const situation = this.look();
-    this.findings = diagnose(situation, this.past);
-    this.past.push(situation);
-    while (situation.at - this.past[0]!.at > PAST_MS) this.past.shift();
-    this.roundEndedAt = performance.now();
-    this.onRound();
+      .then(() => (this.readInProgress = undefined));
+    await waitAtMost(this.readInProgress);
+    const snapshot = this.createSnapshot();
+    this.findings = diagnose(snapshot, this.history);
+    this.history.push(snapshot);
+    while (snapshot.at - this.history[0]!.at > HISTORY_MS) this.history.shift();
+    this.lastScanEndedAt = performance.now();
+    this.onScanCompleted();
   }
 
-  private look(): Situation {
+  private createSnapshot(): Snapshot {
     const now = performance.now();
-    const isSilent = this.work !== undefined && now - this.answeredAt >= TIMEOUT_MS;
+    const hasTimedOut = this.readInProgress !== undefined && now - this.lastResponseAt >= BACKEND_TIMEOUT_MS;
     const contended = [...this.queues.values()].filter(({ waiters }) => waiters.length > 0);
     return {
       at: now,
       backend: this.locks.backend.name,
-      problem: this.failure ?? (isSilent ? `no answer within ${TIMEOUT_MS} ms` : undefined),
+      backendError: this.lastError ?? (hasTimedOut ? `no answer within ${BACKEND_TIMEOUT_MS} ms` : undefined),
       processes: this.processes,
       runs: this.runs,
-      // As they were when they were read. While the backend is silent, it is not known who holds a key.
+      // Calculate the durations as of the time when each queue was read, because the holder may have changed since then
+      // if the backend is unavailable.
       queues: contended.map(({ key, holders, waiters, heldSince, readAt }) => ({
         key,
         owner: holders[0]?.owner,
@@ -136,29 +160,29 @@ export class Survey {
   }
 
   private async readAll(): Promise<void> {
-    const stored = (await this.locks.backend.readReports?.()) ?? [];
-    this.answeredAt = performance.now();
-    const processes = stored.flatMap(({ report, ageMs, namespace: place }) => {
-      const read = readReport(report);
-      return read === undefined ? [] : [{ ...read, ageMs, place }];
+    const storedReports = (await this.locks.backend.readReports?.()) ?? [];
+    this.lastResponseAt = performance.now();
+    const processes = storedReports.flatMap(({ report, ageMs, namespace }) => {
+      const parsed = parseReport(report);
+      return parsed === undefined ? [] : [{ ...parsed, ageMs, namespace }];
     });
-    const nameOf = ({ owner }: SeenProcess): string => `${owner.host} ${owner.pid}`;
-    // Always in the same order, so that sentences do not change without a reason.
-    this.processes = processes.toSorted((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1));
-    const isViewed = performance.now() - this.viewedAt < VIEWED_MS;
-    if (isViewed && performance.now() >= this.listDueAt) {
-      this.listing ??= this.list().finally(() => (this.listing = undefined));
-      await endsInTime(this.listing, LIST_WAIT_MS);
+    const getSortKey = ({ owner }: ProcessSnapshot): string => `${owner.host} ${owner.pid}`;
+    // Sort the processes, so that the text of a finding does not change with the order of the reports.
+    this.processes = processes.toSorted((a, b) => (getSortKey(a) < getSortKey(b) ? -1 : 1));
+    const hasViewers = performance.now() - this.lastViewedAt < VIEWER_TIMEOUT_MS;
+    if (hasViewers && performance.now() >= this.nextListAt) {
+      this.listInProgress ??= this.listKeys().finally(() => (this.listInProgress = undefined));
+      await waitAtMost(this.listInProgress, LIST_WAIT_MS);
     }
-    const due = [...this.due()];
-    for (let from = 0; from < due.length; from += QUEUES_AT_A_TIME) {
-      await Promise.all(due.slice(from, from + QUEUES_AT_A_TIME).map((key) => this.readQueue(key)));
+    const keysToRead = [...this.selectKeysToRead()];
+    for (let from = 0; from < keysToRead.length; from += QUEUE_BATCH_SIZE) {
+      await Promise.all(keysToRead.slice(from, from + QUEUE_BATCH_SIZE).map((key) => this.readQueue(key)));
       await nextTurn();
     }
-    if (!isViewed) for (const [key, { waiters }] of this.queues) if (waiters.length === 0) this.queues.delete(key);
+    if (!hasViewers) for (const [key, { waiters }] of this.queues) if (waiters.length === 0) this.queues.delete(key);
   }
 
-  private async list(): Promise<void> {
+  private async listKeys(): Promise<void> {
     const startedAt = performance.now();
     const found = new Set<string>();
     const sorted: string[] = [];
@@ -168,53 +192,64 @@ export class Survey {
       this.isTruncated = found.size === MAX_KEYS;
       if (this.isTruncated) break;
       found.add(key);
-      if (sorted.push(key) % KEYS_AT_A_TIME !== 0) continue;
-      // Sorting all at once would keep the process busy for too long. This merges the new keys with the sorted ones.
+      if (sorted.push(key) % KEY_BATCH_SIZE !== 0) continue;
+      // Sort after each batch, which only merges the new keys into the sorted ones. Sorting all keys at the end would
+      // block the event loop for too long.
       sorted.sort();
       await nextTurn();
     }
-    this.answeredAt = performance.now();
-    const { ofJobs, others } = splitKeys(sorted.toSorted());
-    this.keys = others;
-    // Those with waiting callers are read in each round anyway, also if the list has no room for them.
+    this.lastResponseAt = performance.now();
+    const { jobKeys, otherKeys } = partitionKeys(sorted.toSorted());
+    this.keys = otherKeys;
+    // Drop the cached queues of keys that are no longer listed. Contended queues stay, because every scan reads them,
+    // even if they did not fit into the list.
     for (const [key, { waiters }] of this.queues) if (waiters.length === 0 && !found.has(key)) this.queues.delete(key);
-    const tookMs = this.answeredAt - startedAt;
-    this.listDueAt = this.answeredAt + Math.max(LIST_INTERVAL_MS, INTERVAL_PER_COST * tookMs);
-    this.runs = await readRuns(this.locks[INTERNALS].runtime, ofJobs, this.runs);
+    const durationMs = this.lastResponseAt - startedAt;
+    this.nextListAt = this.lastResponseAt + Math.max(MIN_LIST_INTERVAL_MS, LIST_INTERVAL_FACTOR * durationMs);
+    this.runs = await readJobRuns(this.locks[INTERNALS].runtime, jobKeys, this.runs);
   }
 
-  /** Returns the keys that are read in this round: first those with waiting callers and those that viewers see. */
-  private due(): ReadonlySet<string> {
-    const { keys, processes, queues, situation, wanted } = this;
-    const reported = processes.filter(isHere).flatMap(({ waiting }) => waiting);
-    const contended = [...reported, ...situation.queues].map(({ key }) => key);
-    const readAt = (key: string): number => queues.get(key)?.readAt ?? 0;
-    const seen = [...wanted].toSorted((a, b) => readAt(a) - readAt(b)).slice(0, SEEN_PER_ROUND);
-    wanted.clear();
-    if (this.next >= keys.length) this.next = 0;
-    const others = keys.slice(this.next, (this.next += OTHERS_PER_ROUND));
-    return new Set([...contended, ...seen, ...others]);
+  /** Returns the keys to read in this scan: the contended keys, the visible keys, and the next round-robin batch. */
+  private selectKeysToRead(): ReadonlySet<string> {
+    const { keys, processes, queues, snapshot, visibleKeys } = this;
+    const reported = processes.filter(isInSameNamespace).flatMap(({ waiting }) => waiting);
+    const contended = [...reported, ...snapshot.queues].map(({ key }) => key);
+    const getReadTime = (key: string): number => queues.get(key)?.readAt ?? 0;
+    const visible = [...visibleKeys]
+      .toSorted((a, b) => getReadTime(a) - getReadTime(b))
+      .slice(0, VISIBLE_KEYS_PER_SCAN);
+    visibleKeys.clear();
+    if (this.cursor >= keys.length) this.cursor = 0;
+    const otherKeys = keys.slice(this.cursor, (this.cursor += OTHER_KEYS_PER_SCAN));
+    return new Set([...contended, ...visible, ...otherKeys]);
   }
 
   private async readQueue(key: string): Promise<void> {
-    const report = await this.locks.inspect(key);
+    const info = await this.locks.inspect(key);
     const now = performance.now();
-    this.answeredAt = now;
-    this.queues.set(key, { ...report, heldSince: heldSince(report, this.queues.get(key), now), readAt: now });
+    this.lastResponseAt = now;
+    this.queues.set(key, { ...info, heldSince: estimateHeldSince(info, this.queues.get(key), now), readAt: now });
   }
 }
 
-/** Returns since when a claim is known to hold the key. One that may have waited before has held it since now. */
-function heldSince({ holders: [holder], waiters }: LockInfo, before: KnownQueue | undefined, now: number): number {
+/**
+ * Returns since when the first holder is known to hold the key. The creation time of its claim is used only if there is
+ * no sign that the claim had to wait. Otherwise a new holder counts from now.
+ */
+function estimateHeldSince(
+  { holders: [holder], waiters }: LockInfo,
+  previous: CachedQueue | undefined,
+  now: number,
+): number {
   if (holder === undefined) return now;
-  if (before?.holders[0]?.claim === holder.claim) return before.heldSince;
-  const isFirst = before === undefined && waiters.length === 0 && holder.since !== undefined;
-  return isFirst ? now - Math.max(0, Date.now() - holder.since) : now;
+  if (previous?.holders[0]?.claim === holder.claim) return previous.heldSince;
+  const isNewAndUncontended = previous === undefined && waiters.length === 0 && holder.since !== undefined;
+  return isNewAndUncontended ? now - Math.max(0, Date.now() - holder.since) : now;
 }
 
-/** Waits for the work, but not for longer than `limitMs`. */
-async function endsInTime(work: Promise<unknown>, limitMs = TIMEOUT_MS): Promise<void> {
+/** Waits until the promise settles or `timeoutMs` has passed. A timeout is not an error. */
+async function waitAtMost(promise: Promise<unknown>, timeoutMs = BACKEND_TIMEOUT_MS): Promise<void> {
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise((resolve) => (timer = setTimeout(resolve, limitMs)));
-  await Promise.race([work, late]).finally(() => clearTimeout(timer));
+  const timeout = new Promise((resolve) => (timer = setTimeout(resolve, timeoutMs)));
+  await Promise.race([promise, timeout]).finally(() => clearTimeout(timer));
 }

@@ -1,134 +1,160 @@
-import type { ClaimInfo } from '../core/inspection.js';
-import { holderOf, isLed, lengthOf, nameOf } from './diagnosis.js';
-import { timeOf } from './job-runs.js';
-import type { Survey } from './lock-scanner.js';
+import type { ClaimInfo } from '../core/lock-info.js';
+import { findReportedHolder, hasOnlyLeaderCandidates, countWaiters, formatProcessName } from './diagnosis.js';
+import { formatTickTime } from './job-runs.js';
+import type { LockScanner } from './lock-scanner.js';
 
 const MAX_ROWS = 50;
 const MAX_CLAIMS = 20;
 
 /**
- * Returns everything that the page shows to a viewer: the keys that begin with `prefix`, and the queue of a selected key.
- * Each key comes with its lock service, because two services may use the same key. Durations are in milliseconds.
+ * Builds the data that public/page.js renders. Each key comes with the name of its lock service, because two services
+ * may use the same key. Durations are in milliseconds.
+ *
+ * @param prefix Only keys that start with this prefix are listed.
+ * @param key The selected key, whose queue is included.
+ * @param service The name of the lock service of the selected key.
  */
-export function pageState(
-  surveys: readonly Survey[],
+export function buildViewModel(
+  scanners: readonly LockScanner[],
   prefix: string,
   key: string | undefined,
   service: string,
 ): object {
-  const matches = surveys.map((survey) => matchingKeys(survey, prefix));
-  const sum = (size: (survey: Survey) => number): number => surveys.reduce((total, survey) => total + size(survey), 0);
-  const chosen = surveys.find(({ name }) => name === service);
+  const matches = scanners.map((scanner) => findMatchingKeys(scanner, prefix));
+  const sum = (getCount: (scanner: LockScanner) => number): number =>
+    scanners.reduce((total, scanner) => total + getCount(scanner), 0);
+  const selectedScanner = scanners.find(({ name }) => name === service);
   return {
-    services: surveys.map(({ name }) => name),
-    findings: surveys.flatMap(({ findings, name }) => findings.map((finding) => ({ ...finding, service: name }))),
-    processes: surveys.flatMap(processRows),
-    runs: surveys.flatMap(runRows),
+    services: scanners.map(({ name }) => name),
+    findings: scanners.flatMap(({ findings, name }) => findings.map((finding) => ({ ...finding, service: name }))),
+    processes: scanners.flatMap(buildProcessRows),
+    runs: scanners.flatMap(buildRunRows),
     keys: {
-      // How many keys begin with the prefix, how many all are, and how many of them have been read so far.
+      // `matching` counts the keys with the prefix, `total` all keys, and `checked` those whose queue has been read.
       matching: matches.reduce((total, { count }) => total + count, 0),
       total: sum(({ keys }) => keys.length),
       checked: sum(({ keys, queues }) => Math.min(keys.length, queues.size)),
-      isTruncated: surveys.some(({ isTruncated }) => isTruncated),
-      rows: surveys
-        .flatMap((survey, index) => matches[index]!.first.map((each) => keyRow(survey, each)))
+      isTruncated: scanners.some(({ isTruncated }) => isTruncated),
+      rows: scanners
+        .flatMap((scanner, index) => matches[index]!.visibleKeys.map((rowKey) => buildKeyRow(scanner, rowKey)))
         .toSorted((a, b) => b.waiters - a.waiters)
         .slice(0, MAX_ROWS),
     },
-    queue: key === undefined ? undefined : chosen && queueView(chosen, key),
+    queue: key === undefined ? undefined : selectedScanner && buildQueueView(selectedScanner, key),
   };
 }
 
-/** Returns the keys with waiting callers, and then the others from A to Z, as far as there is room for them. */
-function matchingKeys(survey: Survey, prefix: string): { first: readonly string[]; count: number } {
-  const { keys, situation } = survey;
-  const queues = situation.queues.filter(({ key }) => key.startsWith(prefix));
+/**
+ * Returns the number of keys with the prefix, and up to `MAX_ROWS` of them: first the contended keys, then the others
+ * in ascending order. Also marks the returned keys as visible in the scanner.
+ */
+function findMatchingKeys(scanner: LockScanner, prefix: string): { visibleKeys: readonly string[]; count: number } {
+  const { keys, snapshot } = scanner;
+  const queues = snapshot.queues.filter(({ key }) => key.startsWith(prefix));
   const contended = queues.toSorted((a, b) => b.waitingMs - a.waitingMs).map(({ key }) => key);
   const from = countWhile(keys, (key) => key < prefix);
   const to = countWhile(keys, (key) => key < prefix || key.startsWith(prefix));
-  const others = keys.slice(from, Math.min(to, from + MAX_ROWS));
-  const first = [...new Set([...contended, ...others])].slice(0, MAX_ROWS);
-  survey.want(first);
-  // The list of keys may be some seconds older than the queues.
-  const unlisted = contended.filter((key) => keys[countWhile(keys, (each) => each < key)] !== key);
-  return { first, count: to - from + unlisted.length };
+  const otherKeys = keys.slice(from, Math.min(to, from + MAX_ROWS));
+  const visibleKeys = [...new Set([...contended, ...otherKeys])].slice(0, MAX_ROWS);
+  scanner.markVisible(visibleKeys);
+  // Also count contended keys that are missing from the list of keys, which may be a few seconds older than the queues.
+  const unlisted = contended.filter((key) => keys[countWhile(keys, (candidate) => candidate < key)] !== key);
+  return { visibleKeys, count: to - from + unlisted.length };
 }
 
-/** Returns how many keys at the front pass a test that all later ones fail, by binary search. */
-function countWhile(keys: readonly string[], passes: (key: string) => boolean): number {
+/**
+ * Returns the number of leading keys that satisfy the predicate, by binary search. The predicate must be false for all
+ * keys after those.
+ */
+function countWhile(keys: readonly string[], predicate: (key: string) => boolean): number {
   let [low, high] = [0, keys.length];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if (passes(keys[middle]!)) low = middle + 1;
+    if (predicate(keys[middle]!)) low = middle + 1;
     else high = middle;
   }
   return low;
 }
 
-function processRows({ name: service, situation: { processes } }: Survey): readonly object[] {
+function buildProcessRows({ name: service, snapshot: { processes } }: LockScanner): readonly object[] {
   return processes.map((process) => {
-    const { ageMs, latencyMs, lossCount, owner, pauses, place, renewedMs, version } = process;
-    const name = nameOf(owner, processes);
+    const { ageMs, latencyMs, lossCount, owner, pauses, namespace, renewedMs, version } = process;
+    const name = formatProcessName(owner, processes);
     const { application } = owner;
-    // Those who may see this page need not know the keys of other applications.
-    const losses = place === undefined ? process.losses.slice(0, 1) : [];
-    return { service, name, application, version, place, ageMs, renewedMs, latencyMs, pauses, lossCount, losses };
+    // Hide the lost keys of other namespaces, because they may belong to an application that the viewer has no access
+    // to.
+    const losses = namespace === undefined ? process.losses.slice(0, 1) : [];
+    return { service, name, application, version, namespace, ageMs, renewedMs, latencyMs, pauses, lossCount, losses };
   });
 }
 
-function runRows({ name: service, situation: { processes, runs } }: Survey): readonly object[] {
+function buildRunRows({ name: service, snapshot: { processes, runs } }: LockScanner): readonly object[] {
   return runs.map((run) => {
-    const { job, number, outcome, owner, ranMs } = run;
-    return { service, job, tick: timeOf(run), number, outcome, ranMs, process: owner && nameOf(owner, processes) };
+    const { job, attemptNumber, outcome, owner, ranMs } = run;
+    return {
+      service,
+      job,
+      tick: formatTickTime(run),
+      attemptNumber,
+      outcome,
+      ranMs,
+      process: owner && formatProcessName(owner, processes),
+    };
   });
 }
 
-function keyRow(survey: Survey, key: string): { readonly waiters: number; readonly [fact: string]: unknown } {
-  // undefined: the key has not been read yet, or no caller holds it.
-  const holder = survey.queues.get(key)?.holders[0];
-  const { name: service, situation } = survey;
-  const waiters = lengthOf(key, situation);
+function buildKeyRow(
+  scanner: LockScanner,
+  key: string,
+): { readonly waiters: number; readonly [field: string]: unknown } {
+  // The holder is undefined if the key has not been read yet, or is free.
+  const holder = scanner.queues.get(key)?.holders[0];
+  const { name: service, snapshot } = scanner;
+  const waiters = countWaiters(key, snapshot);
   return {
     service,
     key,
     waiters,
-    isHanging: isHangingIn(survey, key),
-    holder: holder && callerOf(survey, key, holder),
+    isHanging: hasHangingHolder(scanner, key),
+    holder: holder && buildCallerView(scanner, key, holder),
   };
 }
 
-/** Returns the claims from the front, as far as there is room for them. Returns undefined if the queue is not known. */
-function queueView(survey: Survey, key: string): object | undefined {
-  const queue = survey.queues.get(key);
+/**
+ * Builds the detail view of a key, with its first `MAX_CLAIMS` claims. Returns undefined if the key has not been read.
+ */
+function buildQueueView(scanner: LockScanner, key: string): object | undefined {
+  const queue = scanner.queues.get(key);
   if (queue === undefined) return undefined;
-  const claims = [...queue.holders, ...queue.waiters].slice(0, MAX_CLAIMS).map((report, rank) => ({
-    ...callerOf(survey, key, report),
-    claim: report.claim,
-    isHolder: rank < queue.holders.length,
-    leaseLeftMs: report.leaseLeftMs === Infinity ? null : report.leaseLeftMs,
-    token: report.fencingToken?.toString(),
+  const claims = [...queue.holders, ...queue.waiters].slice(0, MAX_CLAIMS).map((claimInfo, index) => ({
+    ...buildCallerView(scanner, key, claimInfo),
+    claim: claimInfo.claim,
+    isHolder: index < queue.holders.length,
+    leaseLeftMs: claimInfo.leaseLeftMs === Infinity ? null : claimInfo.leaseLeftMs,
+    token: claimInfo.fencingToken?.toString(),
   }));
-  return { ...keyRow(survey, key), claims };
+  return { ...buildKeyRow(scanner, key), claims };
 }
 
-/** Returns whether the holder hangs. Only then it helps to free the key. */
-function isHangingIn({ findings }: Survey, key: string): boolean {
+/** Returns whether the holder of a key appears to hang. The page offers to force-release a key only in that case. */
+function hasHangingHolder({ findings }: LockScanner, key: string): boolean {
   return findings.some(({ isHanging, keys }) => isHanging && keys.includes(key));
 }
 
-/** Returns who is behind a claim, and for how long it has held the key or waited for it. */
-function callerOf({ queues, situation: { processes } }: Survey, key: string, claim: ClaimInfo): object {
+/** Returns the process and the operation of a claim, and how long the claim has held the key or waited for it. */
+function buildCallerView({ queues, snapshot: { processes } }: LockScanner, key: string, claim: ClaimInfo): object {
   const { owner, since } = claim;
   const { heldSince, holders, waiters } = queues.get(key)!;
-  const process = owner && nameOf(owner, processes);
+  const process = owner && formatProcessName(owner, processes);
   if (claim !== holders[0])
     return { process, operation: owner?.operation, forMs: since && Math.max(0, Date.now() - since) };
-  // A claim names the first caller of its process. A report knows the present one.
-  const reported = holderOf(key, owner, processes);
+  // Prefer the process report, which names the current holder. The claim names only the caller that created it, and may
+  // have been handed off since then.
+  const reported = findReportedHolder(key, owner, processes);
   return {
     process,
     operation: reported?.operation ?? owner?.operation,
     forMs: reported?.forMs ?? Math.round(performance.now() - heldSince),
-    isLeader: reported?.isPatient === true && (waiters.length === 0 || isLed(key, processes)),
+    isLeader: reported?.isPatient === true && (waiters.length === 0 || hasOnlyLeaderCandidates(key, processes)),
   };
 }

@@ -2,14 +2,13 @@ import { Inject } from '@nestjs/common';
 import { getLockServiceToken } from '../invocation/get-lock-service-token.util.js';
 
 /**
- * Injects the LockService of the LockModule with this name, if an application has several:
+ * Injects the LockService of the LockModule with this name, for applications that have several LockModules:
  *
  * ```ts
  * constructor(@InjectLockService('reports') private readonly locks: LockService) {}
  * ```
  *
- * Default: the LockModule without a name.
- *
+ * @param name The `name` option of the LockModule. Default: the LockModule without a name.
  * @throws LockConfigError if the name is not a string or is empty.
  */
 export function InjectLockService(name?: string): ParameterDecorator & PropertyDecorator {

@@ -1,30 +1,30 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Logger, type Type } from '@nestjs/common';
 import type { LockManager } from '../core/lock-manager.js';
-import type { Lock } from '../core/lock.interface.js';
 import type { LeaderOptions } from '../core/lock-options.interface.js';
+import type { Lock } from '../core/lock.interface.js';
 import { onAbort } from '../core/utils/abort.js';
 import { assertKnownOptions } from '../core/utils/validate-options.js';
 import { quote } from '../errors/messages.js';
-import { onStart } from '../invocation/lock-service-injection.util.js';
-import { problemOf, readTerms } from '../invocation/resolve-invocation.js';
-import { DEFAULT_NAME } from '../lock.constants.js';
+import { addBootstrapHook } from '../invocation/inject-lock-service.util.js';
+import { captureConfigError, resolveLockedOptions } from '../invocation/resolve-invocation.js';
+import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import type {
   LeaderElectionOptions,
   OnLeadershipAcquired,
   OnLeadershipLost,
 } from '../scheduling/leader-election.interface.js';
 
-/** How long a replica waits before it competes again, if its `onLeadershipAcquired` failed, in milliseconds. */
-const RETRY_MS = 1_000;
+/** The delay before a replica competes again after its `onLeadershipAcquired` failed, in milliseconds. */
+const RETRY_DELAY_MS = 1_000;
 
 type Leader = OnLeadershipAcquired & Partial<OnLeadershipLost>;
 
-const OPTIONS: Record<keyof LeaderElectionOptions, true> = { leaseMs: true, service: true };
+const KNOWN_OPTIONS: Record<keyof LeaderElectionOptions, true> = { leaseMs: true, service: true };
 
 /**
- * Lets one replica of the application lead, for as long as it lives. Put it on a provider with the method
- * `onLeadershipAcquired(lock)`, and with `onLeadershipLost(lock)` if it has to stop something:
+ * Elects one replica of the application as the leader, for as long as that replica runs. Apply it to a provider that
+ * implements `onLeadershipAcquired(lock)`, and also `onLeadershipLost(lock)` if the provider has work to stop:
  *
  * ```ts
  * @Injectable()
@@ -32,63 +32,63 @@ const OPTIONS: Record<keyof LeaderElectionOptions, true> = { leaseMs: true, serv
  * export class InvoiceSender implements OnLeadershipAcquired, OnLeadershipLost { … }
  * ```
  *
- * All replicas compete when the application has started. After an orderly shutdown, the next replica leads when
- * `onLeadershipLost` has ended, and at the latest after `drainMs`. After a crash, it leads when the lease of the old leader
- * has expired. A leader that is paused for longer than its lease may not know yet that another one leads. So check
- * `lock.held`, or use `lock.fencingToken`, before a step that must not happen twice.
+ * Each replica joins the election when its application has started. If the leader shuts down gracefully, the next
+ * replica takes over when `onLeadershipLost` has finished, or after `drainMs` at the latest. If the leader crashes, the
+ * next replica takes over when the lease has expired. A leader that is paused for longer than its lease may not know
+ * yet that it was replaced. So check `lock.held`, or use `lock.fencingToken`, before a step that must not happen twice.
  *
- * Nest calls no hooks of request-scoped providers, so they never lead. A subclass with an `onApplicationBootstrap` of its own
- * has to call that of its base class.
+ * A request-scoped provider never becomes the leader, because Nest does not call its lifecycle hooks. A subclass that
+ * overrides `onApplicationBootstrap` must call `super.onApplicationBootstrap()`.
  *
- * @param key the leaders of one key exclude each other.
- *
- * @throws LockConfigError at start-up if there is no LockModule, or if the key or an option is wrong.
+ * @param key The key of the lock. At most one provider with this key is the leader at a time.
+ * @throws LockConfigError at startup if there is no LockModule, or if the key or an option is invalid.
  */
 export function LeaderElection(
   key: string,
   options: LeaderElectionOptions = {},
 ): (target: Type<OnLeadershipAcquired>) => void {
   return ({ name, prototype }) => {
-    const { service = DEFAULT_NAME, ...terms } = options;
-    onStart(prototype as object, service, name, (instance, locks) => {
-      const problem =
-        problemOf(name, () => assertKnownOptions(options, OPTIONS)) ?? readTerms(name, key, options).problem;
-      if (problem !== undefined) throw problem;
-      void compete(locks, key, instance as Leader, { operation: name, ...terms });
+    const { service = DEFAULT_MODULE_NAME, ...leaderOptions } = options;
+    addBootstrapHook(prototype as object, service, name, (instance, locks) => {
+      const configError =
+        captureConfigError(name, () => assertKnownOptions(options, KNOWN_OPTIONS)) ??
+        resolveLockedOptions(name, key, options).configError;
+      if (configError !== undefined) throw configError;
+      void runElection(locks, key, instance as Leader, { operation: name, ...leaderOptions });
     });
   };
 }
 
-/** Leads whenever it can, until the application shuts down. */
-async function compete(locks: LockManager, key: string, leader: Leader, options: LeaderOptions): Promise<void> {
+/** Competes for leadership until the application shuts down. After an error, it logs the error and competes again. */
+async function runElection(locks: LockManager, key: string, leader: Leader, options: LeaderOptions): Promise<void> {
   const logger = new Logger(leader.constructor.name);
-  for (let isOver = false; !isOver;) {
+  for (let isFinished = false; !isFinished;) {
     try {
-      await locks.runAsLeader(key, (lock) => serve(leader, lock, logger), options);
-      isOver = true;
+      await locks.runAsLeader(key, (lock) => runLeadershipHooks(leader, lock, logger), options);
+      isFinished = true;
     } catch (error) {
       logger.error(error);
-      await sleep(RETRY_MS, undefined, { ref: false });
+      await sleep(RETRY_DELAY_MS, undefined, { ref: false });
     }
   }
 }
 
 /**
- * Leads until the signal of the lock aborts, or until `onLeadershipAcquired` fails. Calls `onLeadershipLost` after
- * `onLeadershipAcquired` has ended, so that it can stop all that the other hook has started.
+ * Calls `onLeadershipAcquired`, and waits until the signal of the lock aborts or that hook fails. Then calls
+ * `onLeadershipLost`. The two hooks never overlap, so the second one can stop everything that the first one started.
  */
-async function serve(leader: Leader, lock: Lock, logger: Logger): Promise<void> {
+async function runLeadershipHooks(leader: Leader, lock: Lock, logger: Logger): Promise<void> {
   const key = quote(lock.key);
-  const mustStop = new Promise<void>((resolve) => onAbort(lock.signal, () => resolve()));
+  const aborted = new Promise<void>((resolve) => onAbort(lock.signal, () => resolve()));
   logger.log(`Leads ${key}`);
   try {
     await leader.onLeadershipAcquired(lock);
-    await mustStop;
+    await aborted;
   } finally {
     try {
       await leader.onLeadershipLost?.(lock);
     } catch (error) {
-      // Not thrown, because it would hide an error of the other hook.
+      // Log the error instead of throwing it, because it would replace an error from `onLeadershipAcquired`.
       logger.error(error);
     }
     logger.log(`No longer leads ${key}`);

@@ -1,96 +1,111 @@
 import 'reflect-metadata';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { heldPromise, holdOf } from '../invocation/result-handlers.js';
-import { declareLocked } from '../invocation/lock-metadata.util.js';
-import { imitate, type Method } from '../invocation/wrap-method.util.js';
-import { Client } from '../invocation/client-disconnect.js';
-import type { LockedOptions, LockSignal } from '../invocation/locked-options.interface.js';
-import { type LockTerms, readTerms } from '../invocation/resolve-invocation.js';
-import type { LockBusyContext, OnBusy } from '../invocation/locked-options.interface.js';
+import { ClientConnection } from '../invocation/client-connection.js';
+import { injectLockService } from '../invocation/inject-lock-service.util.js';
+import { addLockDeclaration, type LockDeclaration } from '../invocation/locked-metadata.util.js';
+import type { LockBusyContext, LockedOptions, LockSignal, OnBusy } from '../invocation/locked-options.interface.js';
+import { type ResolvedLockedOptions, resolveLockedOptions } from '../invocation/resolve-invocation.js';
+import { runAsPromise, selectResultHandler } from '../invocation/result-handlers.js';
+import { copyMethodMetadata, type Method } from '../invocation/wrap-method.util.js';
 import type {
-  ChosenOf,
-  Literal,
+  AllowedOnBusy,
+  AnyLiteral,
+  InferredOnBusy,
   LockableMethod,
   LockedDecorator,
-  LockKey,
-  NoAnswer,
-  OnBusyOf,
-  ResultOf,
+  LockKeysOrResolver,
+  NoFallback,
+  ResultValue,
 } from './locked.types.js';
-import { injectLockService } from '../invocation/lock-service-injection.util.js';
 
 /**
- * Runs a method under a lock: calls with the same key run one after the other. That holds in all replicas of the
- * application if the `backend` of LockModule is a server that they share.
+ * Runs a method under a lock, so that calls with the same key run one at a time. This applies across all replicas of
+ * the application if the `backend` of LockModule is a server that they share.
  *
  * For example, put ``@Locked((order: Order) => `order:${order.id}`)`` above the method `ship(order: Order)`. A second
- * call for the same order then waits until the first one has ended.
+ * call for the same order then waits until the first one has finished.
  *
  * Put `@Locked` above `@Transactional()`. Otherwise the lock is released before the commit, and updates are lost.
  *
- * Works in every class that Nest creates: providers, controllers, resolvers, gateways, message handlers and jobs. The
- * method must return a promise, an Observable or an async iterable, because it may have to wait. The lock is held until
- * the promise settles or the stream ends, also if the promise resolves with a stream. Set `maxHoldMs` if its reader may
- * never finish.
+ * The decorator works in every class that Nest creates: providers, controllers, resolvers, gateways, message handlers
+ * and jobs. The method must return a promise, an Observable or an async iterable, because a call may have to wait. The
+ * lock is held until the promise settles or the stream ends. If the promise resolves with a stream, the lock is held
+ * until that stream ends. Set `maxHoldMs` if the reader of a stream may never finish.
  *
- * If your method returns an Observable, write that return type, and import `Observable` as a value, not with `import type`.
- * Otherwise the call may return a promise of the Observable.
+ * If your method returns an Observable, declare that return type, and import `Observable` as a value, not with
+ * `import type`. Otherwise the call may return a promise of the Observable.
  *
- * @param key a string, a list of strings that are locked together, or a function of the method's arguments that returns
- * one of these. In a `function`, `this` is the instance.
- * @param options such as `waitMs`: how long a call waits for the lock, in milliseconds (default: `waitMs` of
- * LockModule, 20 000), and `onBusy`: what happens after that (default: `'throw'`).
+ * @param key A string, a list of strings that are locked together, or a function that computes one of these from the
+ * method's arguments. In a regular `function`, `this` is the instance.
+ * @param options For example, `waitMs` is how long a call waits for the lock, in milliseconds (default: `waitMs` of
+ * LockModule, 20,000), and `onBusy` is what happens after that time (default: `'throw'`).
  *
  * @throws LockNotAcquiredError from the method, if other callers held the lock for `waitMs`. The method did not run.
- * @throws LockBackendError from the method, if the server with the locks did not answer or the application is shutting
- * down. The method did not run.
- * @throws LockLostError from the method, if the lock was lost while it ran, for example because the process was paused
- * for longer than `leaseMs`. Another caller may have run at the same time.
+ * @throws LockBackendError from the method, if the backend did not respond or the application is shutting down. The
+ * method did not run.
+ * @throws LockLostError from the method, if the lock was lost while the method ran, for example because the process was
+ * paused for longer than `leaseMs`. Another caller may have run at the same time.
  * @throws LockReentrancyError from the method, if its caller already holds the lock.
- * @throws LockConfigError at start-up if a key or an option is wrong, and at once if the method cannot wait for a lock.
+ * @throws LockConfigError at startup if a key or an option is invalid, and when the class is defined if the method is
+ * synchronous.
  */
 export function Locked<
-  const Key extends LockKey,
+  const Key extends LockKeysOrResolver,
   Policy extends 'throw' | 'skip' = 'throw',
-  Answer extends Literal = NoAnswer,
+  Fallback extends AnyLiteral = NoFallback,
   Signal extends LockSignal = AbortSignal,
 >(
   key: Key,
-  options?: LockedOptions<Policy | ((busy: LockBusyContext) => Answer), Signal>,
-): LockedDecorator<Key, ChosenOf<Policy, Answer>, Signal>;
+  options?: LockedOptions<Policy | ((busy: LockBusyContext) => Fallback), Signal>,
+): LockedDecorator<Key, InferredOnBusy<Policy, Fallback>, Signal>;
 /**
  * Runs a method under a lock, as `@Locked(key, options)` does, and infers the types of the arguments from the method:
  * ``@Locked<Orders['ship']>((order) => `order:${order.id}`)``.
  */
 export function Locked<Method extends LockableMethod>(
-  key: LockKey<Parameters<Method>>,
-  options?: LockedOptions<OnBusyOf<Method>, LockSignal<Parameters<Method>>>,
-): LockedDecorator<(...args: Parameters<Method>) => string, (busy: LockBusyContext) => ResultOf<Method>>;
+  key: LockKeysOrResolver<Parameters<Method>>,
+  options?: LockedOptions<AllowedOnBusy<Method>, LockSignal<Parameters<Method>>>,
+): LockedDecorator<(...args: Parameters<Method>) => string, (busy: LockBusyContext) => ResultValue<Method>>;
 export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> = {}): unknown {
   return (target: object, name: string | symbol, descriptor?: PropertyDescriptor): PropertyDescriptor => {
-    const operation = operationOf(target, name);
-    const method = methodOf(operation, target, descriptor);
-    const hold = holdOf(operation, method, Reflect.getMetadata('design:returntype', target, name));
-    const read = readTerms(operation, key, options);
-    const { service } = read;
-    const locksOf = injectLockService(target, service, operation);
-    let terms: LockTerms | undefined;
+    const operation = getOperationName(target, name);
+    const method = getDecoratedMethod(operation, target, descriptor);
+    const resultHandler = selectResultHandler(
+      operation,
+      method,
+      Reflect.getMetadata('design:returntype', target, name),
+    );
+    const declaredOptions = resolveLockedOptions(operation, key, options);
+    const { service } = declaredOptions;
+    const getLockService = injectLockService(target, service, operation);
+    let lockedOptions: ResolvedLockedOptions | undefined;
 
     const wrapper: Method = function (...args) {
-      const client = args.at(-1) instanceof Client ? (args.pop() as Client) : undefined;
-      // Not sooner, because `@OnEvent` may stand above.
-      terms ??= isEventListener(wrapper) ? afterCaller(read) : read;
-      return hold({ terms, operation, instance: this, locksOf, args, client }, () => method.apply(this, args));
+      // For an `@Sse` method, `wrapRouteHandlers` appends the client connection to the arguments.
+      const client = args.at(-1) instanceof ClientConnection ? (args.pop() as ClientConnection) : undefined;
+      // Check this at the first call, because an `@OnEvent` above `@Locked` is applied after this decorator.
+      lockedOptions ??= isEventListener(wrapper) ? applyListenerDefaults(declaredOptions) : declaredOptions;
+      return resultHandler({ lockedOptions, operation, instance: this, getLockService, args, client }, () =>
+        method.apply(this, args),
+      );
     };
-    imitate(wrapper, method);
-    const transaction = read.options.transaction === true;
-    const problem =
-      transaction && hold !== heldPromise
+    copyMethodMetadata(wrapper, method);
+    const transaction = declaredOptions.options.transaction === true;
+    const configError =
+      transaction && resultHandler !== runAsPromise
         ? new LockConfigError(`${operation}: with transaction: true, the method must return a promise`)
-        : read.problem;
-    const declaration = { name, operation, method: wrapper, below: method, service, transaction, problem };
-    declareLocked(target, declaration, { key, options, service });
-    // Changes the descriptor itself, because `applyDecorators` ignores a returned one.
+        : declaredOptions.configError;
+    const declaration: LockDeclaration = {
+      name,
+      operation,
+      method: wrapper,
+      originalMethod: method,
+      service,
+      transaction,
+      configError,
+    };
+    addLockDeclaration(target, declaration, { key, options, service });
+    // Modify the descriptor in place, because `applyDecorators` ignores a returned descriptor.
     return Object.assign(descriptor!, { value: wrapper });
   };
 }
@@ -99,19 +114,26 @@ function isEventListener(method: object): boolean {
   return Reflect.hasOwnMetadata('EVENT_LISTENER_METADATA', method);
 }
 
-/** The code that emits an event calls its listeners, and does not await them. So they wait for its locks. */
-function afterCaller(terms: LockTerms): LockTerms {
-  const { reentrant = 'wait', ...options } = terms.options;
-  return { ...terms, options: Object.freeze({ ...options, reentrant }) };
+/**
+ * Makes `reentrant: 'wait'` the default for an event listener. A listener runs in the async context of the code that
+ * emits the event, but that code does not await it. So the listener can safely wait for a lock that the emitter holds.
+ */
+function applyListenerDefaults(resolved: ResolvedLockedOptions): ResolvedLockedOptions {
+  const { reentrant = 'wait', ...options } = resolved.options;
+  return { ...resolved, options: Object.freeze({ ...options, reentrant }) };
 }
 
-/** Returns class and method. In a standard decorator, `name` is an object with the name. */
-function operationOf(target: object, name: string | symbol | { readonly name?: string }): string {
+/**
+ * Returns a name such as `'Orders.ship'`. If the compiler emits standard (TC39) decorators, `name` is a context object
+ * that contains the name of the method.
+ */
+function getOperationName(target: object, name: string | symbol | { readonly name?: string }): string {
   const type = typeof target === 'function' ? target : target.constructor;
   return `${type.name}.${String((name as { readonly name?: string }).name ?? name)}`;
 }
 
-function methodOf(operation: string, target: object, descriptor: PropertyDescriptor | undefined): Method {
+/** @throws LockConfigError if the decorator is not on an instance method, or `experimentalDecorators` is off. */
+function getDecoratedMethod(operation: string, target: object, descriptor: PropertyDescriptor | undefined): Method {
   if (typeof target !== 'function' && typeof descriptor?.value === 'function') return descriptor.value as Method;
   throw new LockConfigError(
     `${operation}: @Locked works only on methods of instances, and with experimentalDecorators in tsconfig.json, as Nest needs ` +

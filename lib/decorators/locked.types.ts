@@ -2,100 +2,116 @@ import type { Observable } from 'rxjs';
 import type { LockKeys } from '../core/lock-options.interface.js';
 import type { LockBusyContext } from '../invocation/locked-options.interface.js';
 
-/** The allowed results of a locked method. Others are refused, because the call may have to wait for the lock. */
-export type Pending<Result = unknown> = PromiseLike<Result> | Observable<Result> | AsyncIterable<Result>;
+/** The return types that a locked method may have. They are all asynchronous, because a call may wait for the lock. */
+export type AsyncResult<Result = unknown> = PromiseLike<Result> | Observable<Result> | AsyncIterable<Result>;
 
-export type LockableMethod = (...args: never[]) => Pending;
+export type LockableMethod = (...args: never[]) => AsyncResult;
 
 /** The value that a method resolves to, emits or yields. */
-export type ResultOf<Method> = Method extends (...args: never[]) => infer Returned
-  ? Returned extends Pending<infer Result>
+export type ResultValue<Method> = Method extends (...args: never[]) => infer Returned
+  ? Returned extends AsyncResult<infer Result>
     ? Result
     : never
   : never;
 
 /**
- * The key of a lock: a string, a list of strings that are locked together, or a function of the method's arguments that
- * returns one of these. In a `function`, `this` is the instance.
+ * The `key` argument of `@Locked`: a string, a list of strings that are locked together, or a function that computes
+ * one of these from the method's arguments. In a regular `function`, `this` is the instance.
  */
-export type LockKey<Args extends readonly unknown[] = never[]> = LockKeys | ((this: never, ...args: Args) => LockKeys);
+export type LockKeysOrResolver<Args extends readonly unknown[] = never[]> =
+  LockKeys | ((this: never, ...args: Args) => LockKeys);
 
-/** Any value. With this constraint, the compiler infers `'busy'` for `() => 'busy'`, and not `string`. */
-export type Literal = string | number | bigint | boolean | {} | null | undefined | void;
+/** Matches any value. As a constraint, it makes the compiler infer `'busy'` for `() => 'busy'` instead of `string`. */
+export type AnyLiteral = string | number | bigint | boolean | {} | null | undefined | void;
 
-/** The `Answer` of options in which `onBusy` is no function. */
-export interface NoAnswer {
+/** The default of the `Fallback` type parameter of `@Locked`. It means that `onBusy` is not a function. */
+export interface NoFallback {
   readonly none: unique symbol;
 }
 
-/** The chosen `onBusy`, from what the compiler infers. If it infers nothing about one of them, that is its constraint. */
-export type ChosenOf<Policy, Answer> = [Literal] extends [Answer]
+/**
+ * Reconstructs the type of the `onBusy` option from two inferred type parameters: `Policy` for a string, and `Fallback`
+ * for the result of a function. If the compiler infers nothing for one of them, it may use the constraint of that
+ * parameter, which counts as `'throw'`.
+ */
+export type InferredOnBusy<Policy, Fallback> = [AnyLiteral] extends [Fallback]
   ? 'throw'
-  : [NoAnswer, Answer] extends [Answer, NoAnswer]
+  : [NoFallback, Fallback] extends [Fallback, NoFallback]
     ? Policy
-    : ('throw' extends Policy ? 'throw' : 'skip') | ((busy: LockBusyContext) => Answer);
+    : ('throw' extends Policy ? 'throw' : 'skip') | ((busy: LockBusyContext) => Fallback);
 
-/** The values of `onBusy` that fit a method. */
-export type OnBusyOf<Method> = 'throw' | SkipOf<Method> | AnswerOf<Method>;
+/** The values of `onBusy` that are compatible with the return type of a method. */
+export type AllowedOnBusy<Method> = 'throw' | AllowedSkip<Method> | AllowedFallback<Method>;
 
-/** `'skip'` if the method can return undefined. A generator ends without an item. */
-type SkipOf<Method> = Method extends (...args: never[]) => AsyncIterable<unknown>
+/** `'skip'` if the method may return undefined, or returns an async iterable, which can end without an item. */
+type AllowedSkip<Method> = Method extends (...args: never[]) => AsyncIterable<unknown>
   ? 'skip'
-  : Returns<undefined> extends Returns<ResultOf<Method>>
+  : Returns<undefined> extends Returns<ResultValue<Method>>
     ? 'skip'
     : never;
 
 /**
- * Compared in place of the value itself. Otherwise the compiler would decide nothing about a result with a type parameter,
- * such as `T | undefined`.
+ * Wraps a type in a function type for comparison. Without the wrapper, the compiler defers a conditional type whose
+ * operand contains a type parameter, such as `T | undefined`.
  */
 type Returns<Value> = () => Value;
 
-type AnswerOf<Method> = (busy: LockBusyContext) => ResultOf<Method> | PromiseLike<ResultOf<Method>> | StreamOf<Method>;
+/** An `onBusy` function whose result is compatible with the return type of a method. */
+type AllowedFallback<Method> = (
+  busy: LockBusyContext,
+) => ResultValue<Method> | PromiseLike<ResultValue<Method>> | FallbackStream<Method>;
 
-/** What `onBusy` may also return if the method returns an Observable or an async iterable. */
-type StreamOf<Method> = Method extends (...args: never[]) => Observable<infer Result>
+/** The stream that an `onBusy` function may return if the method returns an Observable or an async iterable. */
+type FallbackStream<Method> = Method extends (...args: never[]) => Observable<infer Result>
   ? Observable<Result>
   : Method extends (...args: never[]) => AsyncIterable<infer Result>
     ? AsyncIterable<Result>
     : never;
 
-/** The result of `@Locked(…)`. It fits methods that have the arguments of the key function, and can wait for a lock. */
-export interface LockedDecorator<Key = string, Chosen = 'throw', Signal = AbortSignal> {
-  /** For `applyDecorators` and other code that needs a MethodDecorator. The types of the method are not checked. */
+/**
+ * The decorator that `@Locked(…)` returns. It can be applied to an asynchronous method whose parameters match those of
+ * the key function.
+ */
+export interface LockedDecorator<Key = string, OnBusyOption = 'throw', Signal = AbortSignal> {
+  /** The overload for code that needs a MethodDecorator, such as `applyDecorators`. It does not check the method. */
   <Name extends string | symbol, Method>(
     target: object,
     name: string extends Name ? Name : never,
     descriptor: TypedPropertyDescriptor<Method>,
   ): void;
-  /** The compiler only compares types for the arguments, which also works with the type parameters of a generic class. */
+  /**
+   * The overload for use as a decorator. It checks the arguments with constraints instead of conditional types, because
+   * constraints also work with the type parameters of a generic class.
+   */
   <
-    Target extends ThisOf<Key> & ThisOf<Signal>,
-    Args extends ArgumentsOf<Key> & ArgumentsOf<Signal>,
-    Returned extends Pending,
+    Target extends RequiredThis<Key> & RequiredThis<Signal>,
+    Args extends RequiredArguments<Key> & RequiredArguments<Signal>,
+    Returned extends AsyncResult,
   >(
     target: Target,
     name: string | symbol,
     descriptor: { readonly value?: ((...args: Args) => Returned) | undefined },
-  ): [Chosen] extends [FittingOf<() => Returned, Chosen>] ? void : OnBusyMustReturnTheResultOfTheMethod;
+  ): [OnBusyOption] extends [AllowedOnBusyOfKind<() => Returned, OnBusyOption>]
+    ? void
+    : OnBusyMustReturnTheResultOfTheMethod;
 }
 
-/** A type that no decorator may return. So the compiler reports an error with its name. */
+/** An invalid return type for a decorator. The compiler prints its name, which serves as the error message. */
 interface OnBusyMustReturnTheResultOfTheMethod {
   readonly withSkip: 'The method must be able to return undefined';
 }
 
 /** The type of `this` in the key function or the signal function. */
-type ThisOf<Given> = Given extends (this: infer This, ...args: never[]) => unknown ? This : unknown;
+type RequiredThis<Resolver> = Resolver extends (this: infer This, ...args: never[]) => unknown ? This : unknown;
 
-/** The arguments that a method needs for the key function or the signal function, and any others behind them. */
-type ArgumentsOf<Given> = Given extends (this: never, ...args: infer Wanted) => unknown
-  ? [...Wanted, ...unknown[]]
+/** The parameters that a method must have for the key function or the signal function. More may follow them. */
+type RequiredArguments<Resolver> = Resolver extends (this: never, ...args: infer Args) => unknown
+  ? [...Args, ...unknown[]]
   : unknown[];
 
-/** The values of `onBusy` that fit, only of the same kind as the chosen one. */
-type FittingOf<Method, Chosen> = Chosen extends 'throw'
+/** Like `AllowedOnBusy`, but limited to the kind of value that was passed: `'throw'`, `'skip'` or a function. */
+type AllowedOnBusyOfKind<Method, OnBusyOption> = OnBusyOption extends 'throw'
   ? 'throw'
-  : Chosen extends 'skip'
-    ? SkipOf<Method>
-    : AnswerOf<Method>;
+  : OnBusyOption extends 'skip'
+    ? AllowedSkip<Method>
+    : AllowedFallback<Method>;

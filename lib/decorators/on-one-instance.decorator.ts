@@ -1,8 +1,8 @@
 import type { OnOneInstanceOptions } from '../scheduling/job-options.interface.js';
-import { type JobDecorator, withRule } from '../scheduling/scheduled-job.js';
+import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-job.js';
 
 /**
- * Runs each tick of a scheduled method on one replica. Put it above or below `@Cron`, `@Interval` or `@Timeout`:
+ * Runs each tick of a scheduled method on only one replica. Put it above or below `@Cron`, `@Interval` or `@Timeout`:
  *
  * ```ts
  * @Cron('0 7 * * *')
@@ -10,18 +10,18 @@ import { type JobDecorator, withRule } from '../scheduling/scheduled-job.js';
  * async sendReports() { … }
  * ```
  *
- * Each time the job is due, every replica asks for the lock of that time, and the first one runs the job. `@Timeout` runs once
- * for all replicas that start within 30 seconds. A tick that ran on no replica, or died with its replica, is logged, and is
- * an event of the type `'tick'`. See `catchUpMs` and `crashRetries` to run it after all.
+ * Each time the job is due, every replica tries to acquire the lock for that tick, and the first one runs the job. A
+ * `@Timeout` job runs once for all replicas that start within 30 seconds. If no replica ran a tick, or its replica
+ * crashed during the run, this is logged and emitted as a `'tick'` event. Set `catchUpMs` and `crashRetries` to run
+ * such ticks later.
  *
- * Without a schedule decorator, each call runs. Runs may overlap, unless you add `@WithoutOverlapping()`.
+ * Without a schedule decorator, every call runs the method. Runs may overlap, unless you add `@WithoutOverlapping()`.
  *
- * What it cannot promise: the job may run twice if the clocks of the replicas differ by more than 30 seconds, or if the
- * backend loses its locks.
+ * A tick may run twice if the clocks of the replicas differ by more than 30 seconds, or if the backend loses its data.
  *
- * @throws LockConfigError at start-up if there is no LockModule, if an option is wrong, or if two classes have a job with
- * the same name and no `key`.
+ * @throws LockConfigError at startup if there is no LockModule, if an option is invalid, or if two classes have a job
+ * with the same name and no `key`.
  */
 export function OnOneInstance(options: OnOneInstanceOptions = {}): JobDecorator {
-  return withRule('oneInstance', options);
+  return createJobDecorator('oneInstance', options);
 }

@@ -1,15 +1,17 @@
 import type { JobOptions } from '../scheduling/job-options.interface.js';
-import { type JobDecorator, withRule } from '../scheduling/scheduled-job.js';
+import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-job.js';
 
 /**
- * Skips a tick of a scheduled method while an earlier run goes on, on any replica. Put it above or below `@Cron` or
- * `@Interval`. The log says since when that run goes on, and where. Alone, it does not choose a replica: add `@OnOneInstance()` if each tick should run only once.
+ * Skips a tick of a scheduled method while an earlier run is still in progress on any replica. Put it above or below
+ * `@Cron` or `@Interval`. Each skipped tick is logged, with the start time and the host of the earlier run.
  *
- * After a crash, ticks are skipped until the lease of the dead replica has expired, because the
- * others cannot know whether it still runs.
+ * This decorator does not select a replica. Add `@OnOneInstance()` if each tick should run only once.
  *
- * @throws LockConfigError at start-up, as `@OnOneInstance`.
+ * After a crash, ticks are skipped until the lease of the crashed replica has expired, because the other replicas
+ * cannot know whether it is still running.
+ *
+ * @throws LockConfigError at startup, in the same cases as `@OnOneInstance`.
  */
 export function WithoutOverlapping(options: JobOptions = {}): JobDecorator {
-  return withRule('withoutOverlapping', options);
+  return createJobDecorator('withoutOverlapping', options);
 }

@@ -1,31 +1,32 @@
 import type { LockBackend } from '../core/lock-backend.interface.js';
-import { ownerOf, parseOwner } from '../core/lock-owner.js';
-import { readReport } from './process-report.js';
+import { createOwnerEncoder, parseOwner } from '../core/lock-owner.js';
+import { parseReport } from './process-report.js';
 
-const own = parseOwner(ownerOf()(undefined))!;
+const thisProcess = parseOwner(createOwnerEncoder()(undefined))!;
 
 /** A key that a caller of this process holds while others wait for it. */
 export interface ContendedHold {
   readonly operation: string | undefined;
+  /** How long the caller has held the key, in milliseconds. */
   readonly forMs: number;
 }
 
 /**
- * Returns them as the reports of the processes tell, so they are some seconds old. A leader does not count, because those
- * that want to lead next expect to wait.
+ * Returns the locks of this process that other callers are waiting for. The data comes from the process reports, so it
+ * is a few seconds old. Candidates for leadership do not count as waiters, because they expect to wait.
  */
-export async function contendedHolds(backend: LockBackend): Promise<readonly ContendedHold[]> {
+export async function findContendedHolds(backend: LockBackend): Promise<readonly ContendedHold[]> {
   const stored = (await backend.readReports?.()) ?? [];
-  const reports = stored.flatMap(({ ageMs, namespace: place, report }) => {
-    const read = place === undefined ? readReport(report) : undefined;
-    return read === undefined ? [] : [{ ...read, ageMs }];
+  const reports = stored.flatMap(({ ageMs, namespace, report }) => {
+    const parsed = namespace === undefined ? parseReport(report) : undefined;
+    return parsed === undefined ? [] : [{ ...parsed, ageMs }];
   });
   const waiting = reports.flatMap((report) => report.waiting).filter(({ isPatient }) => !isPatient);
-  const wanted = new Set(waiting.map(({ key }) => key));
+  const contendedKeys = new Set(waiting.map(({ key }) => key));
   return reports.flatMap(({ ageMs, holding, owner }) => {
-    if (owner.pid !== own.pid || owner.host !== own.host) return [];
+    if (owner.pid !== thisProcess.pid || owner.host !== thisProcess.host) return [];
     return holding
-      .filter(({ key }) => wanted.has(key))
+      .filter(({ key }) => contendedKeys.has(key))
       .map(({ forMs, operation }) => ({ operation, forMs: forMs + ageMs }));
   });
 }

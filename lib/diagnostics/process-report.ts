@@ -1,94 +1,107 @@
 import type { LockOwner } from '../core/lock-event.interface.js';
 import type { Loss } from '../core/runtime.js';
 
-/** Version of this package, for people who read a report. */
+/** The version of this package. Reports include it for display only. */
 export const VERSION = '0.1.0';
 
-/** A report has at most this many bytes. */
-const MAX_BYTES = 4_000;
-/** Versions of the package with the same format understand each other's reports. */
-const FORMAT = 1;
+/** The size limit of `LockBackend.writeReport`. */
+const MAX_REPORT_BYTES = 4_000;
+/** Versions of the package can read each other's reports if they have the same format version. */
+const FORMAT_VERSION = 1;
 
 /**
- * The facts about the locks of one process that no queue has. The other processes read them. All times are in milliseconds
- * before the report was written, so readers need not have the same clock.
+ * The diagnostics of one process that the backend's queues do not contain. The process stores them in the backend for
+ * other processes to read. All times are in milliseconds and relative to when the report was written, so the readers do
+ * not need synchronized clocks.
  */
 export interface ProcessReport {
   readonly version: string;
-  /** Description of the process, as its claims have it. */
+  /** The description of the process, which is also stored with its claims. */
   readonly owner: LockOwner;
-  /** Callers that have waited for a while. Those that hold other keys come first, and those that want to lead last. */
+  /**
+   * The callers that have waited for at least a second. Callers that hold other keys come first, and candidates for
+   * leadership come last.
+   */
   readonly waiting: readonly WaitingCaller[];
-  /** Callers that hold a key. Those for whose key others of the process wait come first, and then the longest holds. */
+  /**
+   * The callers that hold a key. Keys with waiters in this process come first, followed by the keys that have been in
+   * use the longest.
+   */
   readonly holding: readonly HoldingCaller[];
   /** The locks that the process has lost in the last five minutes, the latest first. */
   readonly losses: readonly ReportedLoss[];
-  /** How many locks were lost in that time because a lease ended, or the backend no longer knew them. */
+  /** How many locks were lost in the last five minutes with the reason `'lease-expired'` or `'not-found'`. */
   readonly lossCount: number;
   /**
-   * How often the process did not run for so long that it lost locks or was close to it, in the last five minutes, and for how
-   * long at most.
+   * The number of long pauses of the process in the last five minutes, and the duration of the longest. A pause counts
+   * if it caused the loss of a lock or came close to that.
    */
   readonly pauses: { readonly count: number; readonly longestMs: number };
-  /** How long the backend took to store the reports before this one. undefined: there were none, or the latest one failed. */
+  /**
+   * How long the backend took to store a report: the shorter time of the previous two writes. It is undefined until two
+   * writes in a row have succeeded.
+   */
   readonly latencyMs?: number | undefined;
-  /** When a lock was renewed last. */
+  /** The time since the last successful renewal of any lock. */
   readonly renewedMs?: number | undefined;
 }
 
+/** A caller that has been waiting for a key for `forMs` milliseconds. */
 export interface WaitingCaller {
   readonly key: string;
   readonly operation?: string | undefined;
   readonly forMs: number;
   /** How many callers of the process wait for the key. */
   readonly callers: number;
-  /** The keys that the caller keeps locked meanwhile. */
+  /** The other keys that the caller holds while it waits. */
   readonly holds: readonly string[];
-  /** Whether it wants to be the next leader, and so expects to wait. */
+  /** Whether the caller is a candidate for leadership, and therefore expects to wait for a long time. */
   readonly isPatient: boolean;
 }
 
+/** A caller that has been holding a key for `forMs` milliseconds. */
 export interface HoldingCaller {
   readonly key: string;
   readonly operation?: string | undefined;
   readonly forMs: number;
-  /** Whether the lock ends with a method or a function. Otherwise the code has to release it. */
+  /** Whether the lock is released automatically when a method or callback ends, and not by a call of `release`. */
   readonly hasBody: boolean;
-  /** Whether it would have waited without a limit, as a leader does. */
+  /** Whether the caller requested the lock with `waitMs: Infinity`, as a leader does. */
   readonly isPatient: boolean;
 }
 
+/** A lock that was lost `agoMs` milliseconds before the report was written. */
 export interface ReportedLoss extends Loss {
   readonly agoMs: number;
 }
 
-const LISTS = ['waiting', 'holding', 'losses'] as const;
-type Lists = Pick<ProcessReport, (typeof LISTS)[number]>;
+const LIST_NAMES = ['waiting', 'holding', 'losses'] as const;
+type Lists = Pick<ProcessReport, (typeof LIST_NAMES)[number]>;
 
-/** Returns the report as text. Leaves out the end of each list if the text would be too long. */
-export function writeReport(report: ProcessReport): string {
+/** Serializes a report as JSON. Drops the list entries that do not fit into the size limit, favoring earlier ones. */
+export function serializeReport(report: ProcessReport): string {
   const lists: { [Name in keyof Lists]: Lists[Name][number][] } = { waiting: [], holding: [], losses: [] };
-  const text = (): string => JSON.stringify({ format: FORMAT, ...report, ...lists });
-  const longest = Math.max(...LISTS.map((name) => report[name].length));
-  let bytes = Buffer.byteLength(text());
-  // In turn, so that no list takes the place of the others.
-  for (let index = 0; index < longest; index += 1) {
-    for (const name of LISTS) {
+  const serialize = (): string => JSON.stringify({ format: FORMAT_VERSION, ...report, ...lists });
+  const maxLength = Math.max(...LIST_NAMES.map((name) => report[name].length));
+  let bytes = Buffer.byteLength(serialize());
+  // Add entries from the lists in round-robin order, so that one long list cannot use up all of the space.
+  for (let index = 0; index < maxLength; index += 1) {
+    for (const name of LIST_NAMES) {
       const entry = report[name][index];
       const size = entry === undefined ? 0 : Buffer.byteLength(JSON.stringify(entry)) + 1;
-      if (entry === undefined || bytes + size > MAX_BYTES) continue;
+      if (entry === undefined || bytes + size > MAX_REPORT_BYTES) continue;
       bytes += size;
       (lists[name] as unknown[]).push(entry);
     }
   }
-  return text();
+  return serialize();
 }
 
-/** Returns undefined for a report of another format. */
-export function readReport(text: string): ProcessReport | undefined {
+/** Parses a stored report. Returns undefined if it is not valid JSON or has another format version. */
+export function parseReport(text: string): ProcessReport | undefined {
   try {
     const report = JSON.parse(text) as ProcessReport & { readonly format: unknown };
-    return report.format === FORMAT ? report : undefined;
+    return report.format === FORMAT_VERSION ? report : undefined;
   } catch {
     return undefined;
   }

@@ -6,205 +6,233 @@ import type { LockOwner } from '../core/lock-event.interface.js';
 import type { LocalQueue } from '../core/local-queue.js';
 import type { LockManagerInternals } from '../core/lock-manager.js';
 import type { Loss, RecordedLoss } from '../core/runtime.js';
-import { type HoldingCaller, type ProcessReport, VERSION, type WaitingCaller, writeReport } from './process-report.js';
+import {
+  type HoldingCaller,
+  type ProcessReport,
+  VERSION,
+  type WaitingCaller,
+  serializeReport,
+} from './process-report.js';
 
-/** Often enough to notice how long the event loop was blocked. */
-export const LOOK_MS = 500;
-const LOOKS_PER_REPORT = 6;
-/** Shorter waits are normal. */
-const WAITING_MS = 1_000;
-/** Half of the usual lease. Shorter pauses count only if they have cost a lock. */
-const PAUSE_MS = 5_000;
-export const SLOW_MS = 300;
-/** How far back pauses and losses go. */
-const WINDOW_MS = 300_000;
-/** More than fit into a report. */
+/** The time between two polls. It is short, so that a late poll shows how long the event loop was blocked. */
+export const POLL_INTERVAL_MS = 500;
+const POLLS_PER_REPORT = 6;
+/** A waiter is reported after it has waited this long. Shorter waits are normal. */
+const MIN_REPORTED_WAIT_MS = 1_000;
+/**
+ * A pause of at least this length, which is half of the default lease, is always reported. A shorter pause is reported
+ * only if it caused the loss of a lock.
+ */
+const MIN_REPORTED_PAUSE_MS = 5_000;
+/** The backend counts as slow if it takes this long to store a report. */
+export const SLOW_BACKEND_MS = 300;
+/** A report includes the pauses and losses within this time. */
+const HISTORY_WINDOW_MS = 300_000;
+/** The maximum length of each list. It is more than the number of entries that fit into a stored report. */
 const MAX_ENTRIES = 40;
 
-/** What a reporter reads of a lock service. */
-interface Subject extends LockManagerInternals {
-  /** Writes a line to the log. */
+/** The members of a lock service that the reporter uses. */
+interface ReportSource extends LockManagerInternals {
+  /** Logs a warning. */
   warn(text: string): void;
 }
 
 /**
- * Looks at a lock service twice a second. It logs lost locks, and writes the report of the process every three seconds, as
- * long as there are callers. It reads what the core remembers anyway, so a lock costs nothing more.
+ * Polls the state of a lock service twice a second. It logs lost locks, and writes a process report every three seconds
+ * while the service is in use. It only reads state that the core keeps anyway, so it adds no cost to acquiring or
+ * releasing a lock.
  */
-export class Reporter {
+export class ProcessReporter {
   private interval: NodeJS.Timeout | undefined = undefined;
-  private lookedAt: number;
-  /** The latest loss in the log. */
-  private latestLoss: RecordedLoss | undefined = undefined;
-  /** How many looks are left until the next report. */
-  private looksLeft = LOOKS_PER_REPORT;
-  /** Names the report, as long as there is one. */
-  private id: string | undefined = undefined;
-  /** How many calls the backend had answered at the latest report. */
-  private answers = 0;
-  /** How long the backend took to store the latest two reports. */
+  private lastPollAt: number;
+  /** The most recent loss that a poll has processed. */
+  private lastSeenLoss: RecordedLoss | undefined = undefined;
+  private pollsUntilReport = POLLS_PER_REPORT;
+  /** The ID of the stored report, or undefined if no report is stored. */
+  private reportId: string | undefined = undefined;
+  /** The value of `runtime.responseCount` at the time of the last report. */
+  private lastResponseCount = 0;
+  /** How long the backend took to store each of the last two reports. */
   private latenciesMs: readonly number[] = [];
   private pauses: { readonly endedAt: number; readonly ms: number }[] = [];
-  /** The call that is under way. */
-  private publishing: Promise<void> | undefined = undefined;
+  private writeInFlight: Promise<void> | undefined = undefined;
 
-  constructor(private readonly subject: Subject) {
-    this.lookedAt = subject.runtime.clock.now();
+  constructor(private readonly source: ReportSource) {
+    this.lastPollAt = source.runtime.clock.now();
   }
 
-  /** Looks regularly from now on, until `end`, or until the application has forgotten the lock service, as tests do. */
+  /**
+   * Starts polling. Polling ends with `stop`, or when the lock service is garbage collected, because tests often
+   * discard a service without closing it.
+   */
   start(): this {
-    const reporter = new WeakRef(this);
-    // The timers are those of Node, because a test that runs all of its own must come to an end.
+    const weakReporter = new WeakRef(this);
+    // Use the real `setInterval` from `node:timers`. With a fake interval, a test that runs all of its fake timers
+    // would never finish.
     const interval = setInterval(() => {
-      const present = reporter.deref();
-      if (present === undefined) clearInterval(interval);
-      else present.look();
-    }, LOOK_MS);
+      const reporter = weakReporter.deref();
+      if (reporter === undefined) clearInterval(interval);
+      else reporter.poll();
+    }, POLL_INTERVAL_MS);
     this.interval = interval.unref();
     return this;
   }
 
-  /** Deletes the report. `close` of the lock service waits for that, as it does for its claims. */
-  end(): void {
-    const { pendingWork: unfinished } = this.subject.runtime;
-    this.look();
+  /** Stops polling and deletes the stored report. The lock service's `close` waits for the deletion. */
+  stop(): void {
+    const { pendingWork } = this.source.runtime;
+    this.poll();
     clearInterval(this.interval);
-    if (this.id === undefined) return;
-    unfinished.add();
-    void Promise.resolve(this.publishing)
-      .then(() => this.publish(undefined))
-      .then(() => unfinished.done());
+    if (this.reportId === undefined) return;
+    pendingWork.add();
+    void Promise.resolve(this.writeInFlight)
+      .then(() => this.sendReport(undefined))
+      .then(() => pendingWork.done());
   }
 
-  look(): void {
-    const { runtime, warn } = this.subject;
-    // After a pause, overdue timers tell first which locks it has cost.
+  /** Logs new losses, detects a pause of the process, and updates the report if it is due. */
+  poll(): void {
+    const { runtime, warn } = this.source;
+    // Run the overdue timers first, so that leases which expired during a pause are recorded as lost.
     runtime.timers.runOverdue();
     const now = runtime.clock.now();
     const { losses } = runtime;
-    const lost = losses
-      .slice(losses.findIndex((loss) => loss === this.latestLoss) + 1)
+    const newLosses = losses
+      .slice(losses.findIndex((loss) => loss === this.lastSeenLoss) + 1)
       .filter(({ reason }) => reason !== 'closed');
-    this.latestLoss = losses.at(-1);
-    if (lost.length > 0) warn(textOf(lost));
-    const pausedMs = now - this.lookedAt - LOOK_MS;
-    this.lookedAt = now;
-    this.looksLeft -= 1;
-    if (pausedMs >= PAUSE_MS || lost.some((loss) => loss.reason === 'lease-expired' && wasPaused(loss))) {
+    this.lastSeenLoss = losses.at(-1);
+    if (newLosses.length > 0) warn(formatLossWarning(newLosses));
+    const pausedMs = now - this.lastPollAt - POLL_INTERVAL_MS;
+    this.lastPollAt = now;
+    this.pollsUntilReport -= 1;
+    if (
+      pausedMs >= MIN_REPORTED_PAUSE_MS ||
+      newLosses.some((loss) => loss.reason === 'lease-expired' && wasPaused(loss))
+    ) {
       this.pauses.push({ endedAt: now, ms: pausedMs });
-      this.looksLeft = 0;
+      this.pollsUntilReport = 0;
     }
-    if (this.looksLeft <= 0 && this.publishing === undefined) this.write(now);
+    if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined) this.updateReport(now);
   }
 
-  /** Writes the report, or deletes it if there is nothing to say. */
-  private write(now: number): void {
-    const { owner, queues, runtime } = this.subject;
-    this.looksLeft = LOOKS_PER_REPORT;
+  /** Writes a new report, or deletes the stored one if the service is idle and has no recent losses or pauses. */
+  private updateReport(now: number): void {
+    const { owner, queues, runtime } = this.source;
+    this.pollsUntilReport = POLLS_PER_REPORT;
     if (owner === undefined || runtime.backend.writeReport === undefined) return;
-    const report = this.report(now, owner);
+    const report = this.createReport(now, owner);
     const { losses, pauses } = report;
-    const isActive = queues.size > 0 || runtime.responseCount !== this.answers;
-    this.answers = runtime.responseCount;
-    if (isActive || losses.length + pauses.count > 0) void this.publish(writeReport(report));
-    else if (this.id !== undefined) void this.publish(undefined);
+    const isActive = queues.size > 0 || runtime.responseCount !== this.lastResponseCount;
+    this.lastResponseCount = runtime.responseCount;
+    if (isActive || losses.length + pauses.count > 0) void this.sendReport(serializeReport(report));
+    else if (this.reportId !== undefined) void this.sendReport(undefined);
   }
 
-  private publish(report: string | undefined): Promise<void> {
-    const { backend, clock, random } = this.subject.runtime;
-    const id = (this.id ??= random.id());
+  /** Stores the report in the backend, or deletes it if `report` is undefined. It also measures the latency. */
+  private sendReport(report: string | undefined): Promise<void> {
+    const { backend, clock, random } = this.source.runtime;
+    const id = (this.reportId ??= random.id());
     const sentAt = clock.now();
-    const call = async (): Promise<void> => {
+    const send = async (): Promise<void> => {
       try {
         await backend.writeReport?.(id, report);
-        if (report === undefined) this.id = undefined;
+        if (report === undefined) this.reportId = undefined;
         const { latencyMs = 0 } = this;
         this.latenciesMs = [...this.latenciesMs.slice(-1), clock.now() - sentAt];
-        // The others learn soon whether the backend has become slow.
-        if (latencyMs < SLOW_MS && this.latenciesMs.at(-1)! >= SLOW_MS) this.looksLeft = 0;
+        // If the backend has just become slow, write the next report early, so that other processes find out soon.
+        if (latencyMs < SLOW_BACKEND_MS && this.latenciesMs.at(-1)! >= SLOW_BACKEND_MS) this.pollsUntilReport = 0;
       } catch {
-        // A report is for people. Its loss must not disturb a lock.
+        // Ignore the error. Reports are only diagnostics, so a failed write must not affect any lock.
         this.latenciesMs = [];
       }
-      this.publishing = undefined;
+      this.writeInFlight = undefined;
     };
-    return (this.publishing = call());
+    return (this.writeInFlight = send());
   }
 
-  /** One answer alone may have waited for the renewals of thousands of locks. So it takes two to call a backend slow. */
+  /**
+   * The lower of the last two latencies. One slow write does not show a slow backend, because it may have been queued
+   * behind the renewals of thousands of locks.
+   */
   private get latencyMs(): number | undefined {
     return this.latenciesMs.length < 2 ? undefined : Math.round(Math.min(...this.latenciesMs));
   }
 
-  private report(now: number, owner: LockOwner): ProcessReport {
-    const { losses, lastRenewalAt: renewedAt } = this.subject.runtime;
-    this.pauses = this.pauses.filter(({ endedAt }) => now - endedAt < WINDOW_MS);
-    const recent = losses.filter(({ at, reason }) => reason !== 'closed' && now - at < WINDOW_MS).toReversed();
+  private createReport(now: number, owner: LockOwner): ProcessReport {
+    const { losses, lastRenewalAt } = this.source.runtime;
+    this.pauses = this.pauses.filter(({ endedAt }) => now - endedAt < HISTORY_WINDOW_MS);
+    const recent = losses.filter(({ at, reason }) => reason !== 'closed' && now - at < HISTORY_WINDOW_MS).toReversed();
     return {
       version: VERSION,
       owner,
-      ...this.callers(now),
+      ...this.collectCallers(now),
       losses: recent.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
       lossCount: recent.filter(({ reason }) => reason === 'lease-expired' || reason === 'not-found').length,
       pauses: { count: this.pauses.length, longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))) },
       latencyMs: this.latencyMs,
-      renewedMs: renewedAt && Math.round(now - renewedAt),
+      renewedMs: lastRenewalAt && Math.round(now - lastRenewalAt),
     };
   }
 
-  private callers(now: number): Pick<ProcessReport, 'waiting' | 'holding'> {
+  private collectCallers(now: number): Pick<ProcessReport, 'waiting' | 'holding'> {
     const waiting: WaitingCaller[] = [];
     const contended: HoldingCaller[] = [];
-    const others: HoldingCaller[] = [];
-    // The queues that have existed longest come first.
-    for (const queue of this.subject.queues.values()) {
-      if (queue.size > 0) waiting.push(...this.waitingFor(queue, now));
-      else if (others.length === MAX_ENTRIES) continue;
+    const uncontended: HoldingCaller[] = [];
+    // The map iterates in insertion order, so the oldest queues come first.
+    for (const queue of this.source.queues.values()) {
+      if (queue.size > 0) waiting.push(...this.collectWaiters(queue, now));
+      else if (uncontended.length === MAX_ENTRIES) continue;
       const lock = queue.holders.claims.first?.locks.first;
       if (lock === undefined || lock.isReleased) continue;
       const { operation, hasBody, waitMs } = lock.request;
       const forMs = Math.round(now - lock.acquiredAt);
-      const list = queue.size > 0 ? contended : others;
+      const list = queue.size > 0 ? contended : uncontended;
       list.push({ key: queue.key, operation, forMs, hasBody, isPatient: waitMs === Infinity });
     }
-    const urgency = ({ holds, isPatient }: WaitingCaller): number => (holds.length > 0 ? 2 : Number(!isPatient));
+    const getPriority = ({ holds, isPatient }: WaitingCaller): number => (holds.length > 0 ? 2 : Number(!isPatient));
     return {
-      waiting: waiting.toSorted((a, b) => urgency(b) - urgency(a) || b.forMs - a.forMs).slice(0, MAX_ENTRIES),
-      holding: [...contended.toSorted((a, b) => b.forMs - a.forMs), ...others].slice(0, MAX_ENTRIES),
+      waiting: waiting.toSorted((a, b) => getPriority(b) - getPriority(a) || b.forMs - a.forMs).slice(0, MAX_ENTRIES),
+      holding: [...contended.toSorted((a, b) => b.forMs - a.forMs), ...uncontended].slice(0, MAX_ENTRIES),
     };
   }
 
-  /** Returns the caller that has waited longest, and those that hold other keys meanwhile. */
-  private waitingFor(queue: LocalQueue, now: number): WaitingCaller[] {
-    const callers = queue.getWaiters().filter(({ startedAt: joinedAt }) => now - joinedAt >= WAITING_MS);
-    return callers.flatMap(({ context: callChain, startedAt: joinedAt, request }, rank) => {
-      const holds = callChain === undefined ? [] : keysOf(callChain, this.subject.runtime.backend);
-      if (rank > 0 && holds.length === 0) return [];
+  /** Returns the waiters of a queue that are worth reporting: the first one, and all that hold other keys. */
+  private collectWaiters(queue: LocalQueue, now: number): WaitingCaller[] {
+    const waiters = queue.getWaiters().filter(({ startedAt }) => now - startedAt >= MIN_REPORTED_WAIT_MS);
+    return waiters.flatMap(({ context, startedAt, request }, index) => {
+      const holds = context === undefined ? [] : getHeldKeys(context, this.source.runtime.backend);
+      if (index > 0 && holds.length === 0) return [];
       const { onLost, operation, waitMs } = request;
-      const forMs = Math.round(now - joinedAt);
-      // As `runAsLeader` waits. Other callers may wait without a limit, too, and still suffer.
+      const forMs = Math.round(now - startedAt);
+      // `runAsLeader` uses these two options. `waitMs` alone is not enough to recognize it, because ordinary callers
+      // may also wait without a limit, and their long waits are a problem.
       const isPatient = waitMs === Infinity && onLost === 'ignore';
       return [{ key: queue.key, operation, forMs, callers: queue.size, holds, isPatient }];
     });
   }
 }
 
-/** Returns a line for the log, with the cause. After a pause, a process may lose thousands of locks at once. */
-function textOf([first, ...others]: readonly Loss[]): string {
+/**
+ * Returns one log message that explains the first loss and counts the others, because a process may lose thousands of
+ * locks at once after a pause.
+ */
+function formatLossWarning([first, ...others]: readonly Loss[]): string {
   const { key, reason, operation } = first!;
-  const problem = reason === 'lease-expired' ? describeLeaseExpiry(first!) : undefined;
-  const { message } = new LockLostError(key, reason, problem);
-  const more = others.length === 0 ? '' : ` Other locks that were lost at the same time: ${others.length}.`;
-  return `${operation === undefined ? '' : `${operation}: `}${message}${more}`;
+  const description = reason === 'lease-expired' ? describeLeaseExpiry(first!) : undefined;
+  const { message } = new LockLostError(key, reason, description);
+  const suffix = others.length === 0 ? '' : ` Other locks that were lost at the same time: ${others.length}.`;
+  return `${operation === undefined ? '' : `${operation}: `}${message}${suffix}`;
 }
 
-/** Returns the keys that a call chain keeps locked for others. A key with a limit may have room for them. */
-function keysOf(callChain: LockContext, backend: LockBackend): readonly string[] {
+/**
+ * Returns the keys that a context and its outer contexts hold on this backend. Keys with `mode: { limit }` above 1 are
+ * left out, because they may still have room for a waiter.
+ */
+function getHeldKeys(context: LockContext, backend: LockBackend): readonly string[] {
   const keys: string[] = [];
-  for (const link of callChain.walkOutward()) {
-    const { lock } = link;
-    if (lock === undefined || lock.loss !== undefined || link.backend !== backend) continue;
+  for (const ancestor of context.walkOutward()) {
+    const { lock } = ancestor;
+    if (lock === undefined || lock.loss !== undefined || ancestor.backend !== backend) continue;
     keys.push(...lock.keys.filter((key) => [1, Infinity].includes(lock.getMaxHolders(key))));
   }
   return [...new Set(keys)];

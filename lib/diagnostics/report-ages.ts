@@ -1,11 +1,18 @@
-/** Measures how old reports are, for a store that does not tell: since this process saw each of them first. */
+/**
+ * Estimates the ages of process reports for a store that does not provide them. The age of a report is the time since
+ * this process first saw it.
+ */
 export class ReportAges {
   private firstSeen: ReadonlyMap<string, number> = new Map();
 
-  /** Returns the ages in milliseconds. `names`: those of all reports. Each new report of a process needs a new name. */
-  of(names: readonly string[], now: number): readonly number[] {
-    const before = this.firstSeen;
-    this.firstSeen = new Map(names.map((name) => [name, before.get(name) ?? now]));
-    return names.map((name) => now - (before.get(name) ?? now));
+  /**
+   * Returns the age of each report in milliseconds, and forgets the reports that no longer exist.
+   *
+   * @param names The names of all current reports. A name must change whenever its process writes a new report.
+   */
+  measure(names: readonly string[], now: number): readonly number[] {
+    const previous = this.firstSeen;
+    this.firstSeen = new Map(names.map((name) => [name, previous.get(name) ?? now]));
+    return names.map((name) => now - (previous.get(name) ?? now));
   }
 }

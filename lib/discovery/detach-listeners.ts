@@ -4,45 +4,53 @@ import type { ModulesContainer } from '@nestjs/core';
 import { runOutsideOfLocks } from '../core/lock-context.js';
 import { isLockError } from '../errors/lock.error.js';
 import { type Method, wrapMethod } from '../invocation/wrap-method.util.js';
-import { type ClassMethod, findProvided, methodsIn } from './lock.explorer.js';
+import { type ClassMethod, findClassMethods, findProvidersWithMethods } from './providers.util.js';
 
 const GATEWAY_HOOKS = ['afterInit', 'handleConnection', 'handleDisconnect'];
-/** The metadata of `@OnWorkerEvent` and `@OnQueueEvent` of `@nestjs/bullmq`, and of the listeners of `@nestjs/bull`. */
-const QUEUE_EVENTS = ['bullmq:worker_events_metadata', 'bullmq:queue_events_metadata', 'bull:module_on_queue_event'];
+/**
+ * The metadata keys of `@OnWorkerEvent` and `@OnQueueEvent` in `@nestjs/bullmq`, and of listeners in `@nestjs/bull`.
+ */
+const QUEUE_LISTENER_METADATA = [
+  'bullmq:worker_events_metadata',
+  'bullmq:queue_events_metadata',
+  'bull:module_on_queue_event',
+];
 
 /**
- * Nest and other libraries call some methods without awaiting them. Such a call waits for its lock like any other caller,
- * also if the code that caused the call holds the lock. If the call does not get the lock, the process logs the error, and
- * goes on.
+ * Wraps the methods that Nest and other libraries call without awaiting them: CQRS event handlers, gateway hooks and
+ * queue listeners. A wrapped method runs outside the lock context of the code that triggered it. So it waits for a lock
+ * like any other caller, even if that code holds the lock. A lock error is logged, and does not crash the process.
  *
- * Call this before Nest reads the methods.
+ * Call this function before Nest reads the methods from their classes.
  */
-export function separateUnawaitedCalls(modules: ModulesContainer): void {
-  // The handlers of CQRS events, and the commands of sagas. The EventBus logs their errors.
-  for (const { metatype } of findProvided(modules, 'publish', 'publishAll', 'registerSagas')) {
-    // A test may have put a value or a factory in its place.
+export function detachListeners(modules: ModulesContainer): void {
+  // The EventBus of `@nestjs/cqrs` starts event handlers and the commands of sagas. It already logs their errors.
+  for (const { metatype } of findProvidersWithMethods(modules, 'publish', 'publishAll', 'registerSagas')) {
+    // A test may have replaced the EventBus with a value or a factory.
     const prototype = metatype?.prototype as object | undefined;
     if (prototype === undefined) continue;
-    for (const name of ['publish', 'publishAll']) wrapMethod(prototype, name, 'separate', separated);
+    for (const name of ['publish', 'publishAll']) wrapMethod(prototype, name, 'detach', detachFromLockContext);
   }
-  for (const listener of methodsIn(modules))
+  for (const listener of findClassMethods(modules))
     if (isListener(listener))
-      wrapMethod(listener.prototype, listener.name, 'separate', (method) => logged(separated(method)));
+      wrapMethod(listener.prototype, listener.name, 'detach', (method) =>
+        catchLockErrors(detachFromLockContext(method)),
+      );
 }
 
 function isListener({ type, name, method }: ClassMethod): boolean {
-  if (QUEUE_EVENTS.some((key) => Reflect.hasOwnMetadata(key, method))) return true;
+  if (QUEUE_LISTENER_METADATA.some((key) => Reflect.hasOwnMetadata(key, method))) return true;
   return GATEWAY_HOOKS.includes(name) && Reflect.hasMetadata('websockets:is_gateway', type);
 }
 
-function separated(method: Method): Method {
+function detachFromLockContext(method: Method): Method {
   return function (...args) {
     return runOutsideOfLocks(() => method.apply(this, args));
   };
 }
 
-/** Logs lock errors. All others end the process, as they do without a lock. */
-function logged(method: Method): Method {
+/** Wraps a method so that lock errors are logged. Other errors remain unhandled rejections, as without a lock. */
+function catchLockErrors(method: Method): Method {
   return function (...args) {
     const result = method.apply(this, args);
     if (!(result instanceof Promise)) return result;

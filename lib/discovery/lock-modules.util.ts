@@ -7,14 +7,14 @@ import { LockService } from '../lock.service.js';
 /** A LockModule that an application has imported. */
 export interface ImportedLockModule {
   readonly name: string;
-  /** Empty if the module is request-scoped. */
+  /** The options of the module. The object is empty if the module is request-scoped. */
   readonly options: Partial<LockModuleOptions>;
   readonly service: LockService | undefined;
   readonly isRequestScoped: boolean;
 }
 
 /** Returns the LockModules of an application. Call it after Nest has created the providers. */
-export function importedLockModules(modules: ModulesContainer): ImportedLockModule[] {
+export function getLockModules(modules: ModulesContainer): ImportedLockModule[] {
   const imported: ImportedLockModule[] = [];
   for (const { providers } of modules.values()) {
     const name: unknown = providers.get(LOCK_MODULE_NAME)?.instance;
@@ -32,6 +32,6 @@ export function importedLockModules(modules: ModulesContainer): ImportedLockModu
 }
 
 /** Returns the lock services of the LockModules of an application. */
-export function lockServicesOf(modules: ModulesContainer): LockService[] {
-  return importedLockModules(modules).flatMap(({ service }) => service ?? []);
+export function getLockServices(modules: ModulesContainer): LockService[] {
+  return getLockModules(modules).flatMap(({ service }) => service ?? []);
 }

@@ -2,66 +2,73 @@ import { types } from 'node:util';
 import { Inject, Injectable, Logger, type OnModuleDestroy, type OnModuleInit } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { type ImportedLockModule, importedLockModules } from './lock-modules.util.js';
-import { ScheduledJob } from '../scheduling/scheduled-job.js';
-import { declarationsOf, type LockedDeclaration } from '../invocation/lock-metadata.util.js';
-import { reportHandlers } from '../interceptors/handler-tracker.js';
-import { hasLockService, withoutService } from '../invocation/lock-service-injection.util.js';
+import { wrapRouteHandlers } from '../interceptors/wrap-route-handlers.js';
+import { describeMissingService, hasLockService } from '../invocation/inject-lock-service.util.js';
+import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import type { LockService } from '../lock.service.js';
-import { copiesProblem } from './duplicate-package.check.js';
-import { findProvided, type LockedMethod, lockedMethodsIn, methodsIn } from './lock.explorer.js';
-import { separateUnawaitedCalls } from './detach-listeners.js';
+import { ScheduledJob } from '../scheduling/scheduled-job.js';
+import { detachListeners } from './detach-listeners.js';
+import { detectDuplicatePackage } from './detect-duplicate-package.js';
+import { findLockedMethods, type LockedMethod } from './find-locked-methods.js';
+import { getLockModules, type ImportedLockModule } from './lock-modules.util.js';
+import { findClassMethods, findProvidersWithMethods } from './providers.util.js';
 
-/** A key that no caller locks, to ask whether a backend answers. */
+/** The key that is inspected at startup to check whether a backend responds. No caller locks it. */
 const STARTUP_KEY = 'nestjs-locked:startup';
 
 /**
- * Checks all LockModules, and all methods with a lock decorator such as `@Locked`, when the application starts. Throws one
- * LockConfigError that lists everything that would fail at the first call. Logs one warning that lists methods which may
- * run without a lock, and one for each backend that does not answer. The locks themselves do not need this check.
+ * Validates all LockModules, and all methods with a lock decorator such as `@Locked`, when the application starts. It
+ * throws a single LockConfigError that lists everything that would fail at the first call. It logs one warning that
+ * lists the methods that may run without their lock, and one warning for each backend that does not respond. The locks
+ * themselves do not depend on this validation.
+ *
+ * The constructor also wraps listeners and route handlers, because it runs before Nest reads those methods.
  */
 @Injectable()
-export class LockStartupCheck implements OnModuleInit, OnModuleDestroy {
+export class LockValidationService implements OnModuleInit, OnModuleDestroy {
   private readonly logger = new Logger('LockModule');
-  private readonly inTransactions: readonly LockedDeclaration[];
+  private readonly locksInTransactions: readonly LockDeclaration[];
   private isClosing = false;
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
-    this.inTransactions = locksInTransactions(modules);
-    separateUnawaitedCalls(modules);
-    reportHandlers(modules);
-    const problem = copiesProblem(modules);
-    if (problem === undefined) return;
-    // Also in the log, because Nest may report a class that lacks its LockService first.
-    this.logger.error(problem);
-    throw new LockConfigError(problem);
+    this.locksInTransactions = findLocksInTransactions(modules);
+    detachListeners(modules);
+    wrapRouteHandlers(modules);
+    const message = detectDuplicatePackage(modules);
+    if (message === undefined) return;
+    // Log the message too, because Nest may first fail with its own error about the unresolved LockService.
+    this.logger.error(message);
+    throw new LockConfigError(message);
   }
 
   onModuleInit(): void {
-    const imported = importedLockModules(this.modules);
-    const methods = [...lockedMethodsIn(this.modules)];
+    const lockModules = getLockModules(this.modules);
+    const methods = [...findLockedMethods(this.modules)];
     const warnings = new Set([
-      ...methods.flatMap(overrideWarning),
-      ...methods.flatMap(jobNameWarning),
-      ...this.transactionWarnings(imported),
+      ...methods.flatMap(getOverrideWarnings),
+      ...methods.flatMap(getJobNameWarnings),
+      ...this.getTransactionWarnings(lockModules),
     ]);
     if (warnings.size > 0) this.logger.warn([...warnings].join('\n'));
-    const problems = new Set([
-      ...moduleProblems(imported),
-      ...methods.flatMap((method) => methodProblem(method, imported) ?? []),
-      ...sameJobNames(methods),
+    const errors = new Set([
+      ...getModuleErrors(lockModules),
+      ...methods.flatMap((method) => getMethodError(method, lockModules) ?? []),
+      ...getDuplicateJobErrors(methods),
     ]);
-    if (problems.size > 0) throw new LockConfigError([...problems].join('\n'));
-    for (const { name, service } of imported) if (service !== undefined) void this.checkBackend(name, service);
+    if (errors.size > 0) throw new LockConfigError([...errors].join('\n'));
+    for (const { name, service } of lockModules) if (service !== undefined) void this.checkBackend(name, service);
   }
 
   onModuleDestroy(): void {
     this.isClosing = true;
   }
 
-  /** With the option `transactions`, such a call fails instead. */
-  private transactionWarnings(imported: readonly ImportedLockModule[]): string[] {
-    const unchecked = this.inTransactions.filter(({ service }) => !hasTransactions(imported, service));
+  /**
+   * Returns a warning for each lock that seems to be acquired inside a transaction. A LockModule with the
+   * `transactions` option needs no warning, because it rejects such calls at run time.
+   */
+  private getTransactionWarnings(lockModules: readonly ImportedLockModule[]): string[] {
+    const unchecked = this.locksInTransactions.filter(({ service }) => !hasTransactions(lockModules, service));
     return unchecked.map(
       ({ operation }) =>
         `${operation}: a decorator above the lock decorator seems to open a transaction. Then the lock is released before the commit, ` +
@@ -69,7 +76,10 @@ export class LockStartupCheck implements OnModuleInit, OnModuleDestroy {
     );
   }
 
-  /** The application starts meanwhile, because the backend may answer by the time of the first call. */
+  /**
+   * Logs a warning if the backend does not respond. The startup does not wait for this check, because the backend may
+   * be available by the time of the first call.
+   */
   private async checkBackend(name: string, service: LockService): Promise<void> {
     try {
       await service.inspect(STARTUP_KEY);
@@ -81,71 +91,80 @@ export class LockStartupCheck implements OnModuleInit, OnModuleDestroy {
   }
 }
 
-function* moduleProblems(imported: readonly ImportedLockModule[]): Iterable<string> {
-  for (const module of imported) {
+/** Yields a message for each configuration error of the LockModules themselves. */
+function* getModuleErrors(lockModules: readonly ImportedLockModule[]): Iterable<string> {
+  for (const module of lockModules) {
     const { name, isRequestScoped } = module;
     if (isRequestScoped)
       yield `LockModule '${name}' depends on a request-scoped provider, so each request would get its own locks. Inject only singletons into its options.`;
     const { backend } = module.options;
-    const others = imported.filter((other) => other !== module && other.name === name);
+    const others = lockModules.filter((other) => other !== module && other.name === name);
     if (others.some(({ options }) => backend === undefined || options.backend !== backend))
       yield `LockModule '${name}' is imported twice with different backends, so their locks do not exclude each other. Import it once in the root module, or give the second one another name.`;
   }
-  const answers = new Set(imported.flatMap(({ options }) => options.errorResponseFactory ?? []));
-  if (answers.size > 1)
+  const responseFactories = new Set(lockModules.flatMap(({ options }) => options.errorResponseFactory ?? []));
+  if (responseFactories.size > 1)
     yield 'Several LockModules set errorResponseFactory. Set it in one of them, because it applies to the whole application.';
 }
 
-/** Returns why the calls of a method would fail. */
-function methodProblem(
-  { locked, module, instance, overriddenIn }: LockedMethod,
-  imported: readonly ImportedLockModule[],
+/** Returns the reason why every call of a method would fail, or undefined if the method is configured correctly. */
+function getMethodError(
+  { declaration, module, instance, overriddenIn }: LockedMethod,
+  lockModules: readonly ImportedLockModule[],
 ): string | undefined {
-  const { service, transaction, problem } = locked;
-  if (problem !== undefined) return problem.message;
+  const { service, transaction, configError } = declaration;
+  if (configError !== undefined) return configError.message;
   if (overriddenIn !== undefined) return undefined;
   const hasService =
-    instance === undefined ? imported.some(({ name }) => name === service) : hasLockService(instance, service);
-  const operation = `${locked.operation} in ${module}`;
-  if (!hasService) return withoutService(operation, service);
-  if (!transaction || hasTransactions(imported, service)) return undefined;
+    instance === undefined ? lockModules.some(({ name }) => name === service) : hasLockService(instance, service);
+  const operation = `${declaration.operation} in ${module}`;
+  if (!hasService) return describeMissingService(operation, service);
+  if (!transaction || hasTransactions(lockModules, service)) return undefined;
   return (
     `${operation} has transaction: true, but its LockModule has no option transactions. Add new FencedTransactions({ … }) ` +
     'of nestjs-locked/transactions.'
   );
 }
 
-function overrideWarning({ locked, overriddenIn }: LockedMethod): string[] {
-  // Only prototypes have a constructor of their own. A method of an instance is a stub of a test.
+/** Returns a warning if a subclass overrides a locked method without repeating the lock decorator. */
+function getOverrideWarnings({ declaration, overriddenIn }: LockedMethod): string[] {
+  // Ignore an override on the instance, which is usually a test stub. Only a prototype has its own `constructor`.
   if (overriddenIn === undefined || !Object.hasOwn(overriddenIn, 'constructor')) return [];
-  if (declarationsOf(overriddenIn).some(({ name }) => name === locked.name)) return [];
+  if (getLockDeclarations(overriddenIn).some(({ name }) => name === declaration.name)) return [];
   return [
-    `${overriddenIn.constructor.name}.${String(locked.name)} overrides ${locked.operation}, but does not repeat its lock decorator. ` +
+    `${overriddenIn.constructor.name}.${String(declaration.name)} overrides ${declaration.operation}, but does not repeat its lock decorator. ` +
       'It runs without the lock, except where it calls super. Repeat the decorator, or rename the method.',
   ];
 }
 
-/** Returns the name of a job that its class gives it. Jobs that a class inherits are its own. */
-function jobNameOf({ locked, instance }: LockedMethod): string | undefined {
-  return locked.isNamedByClass && instance ? `${instance.constructor.name}.${String(locked.name)}` : undefined;
+/**
+ * Returns the `Class.method` name of a job that has no `key` option, or undefined for any other method. An inherited
+ * job is named after the subclass.
+ */
+function getDefaultJobName({ declaration, instance }: LockedMethod): string | undefined {
+  return declaration.isNamedByClass && instance
+    ? `${instance.constructor.name}.${String(declaration.name)}`
+    : undefined;
 }
 
-/** Returns the jobs of which one would never run, because another class has a job with its name. */
-function sameJobNames(methods: readonly LockedMethod[]): string[] {
-  const classes = new Map<string, unknown>();
+/** Returns an error for each job name that two classes use, because one of those jobs would never run. */
+function getDuplicateJobErrors(methods: readonly LockedMethod[]): string[] {
+  const classesByJobName = new Map<string, unknown>();
   return methods.flatMap((method) => {
-    const name = jobNameOf(method);
+    const name = getDefaultJobName(method);
     const type = method.instance?.constructor;
     if (name === undefined) return [];
-    const isFirst = (classes.get(name) ?? type) === type;
-    classes.set(name, type);
+    const isFirst = (classesByJobName.get(name) ?? type) === type;
+    classesByJobName.set(name, type);
     return isFirst ? [] : `Two classes have a job with the name ${name}. Set another key in one of them.`;
   });
 }
 
-function jobNameWarning(method: LockedMethod): string[] {
-  const name = jobNameOf(method);
-  // esbuild may call this class _ScheduledJob. A bundle of the application alone does not rename it.
+/** Returns a warning if a job is named after a class whose name seems to be minified. */
+function getJobNameWarnings(method: LockedMethod): string[] {
+  const name = getDefaultJobName(method);
+  // A class name counts as minified if it has fewer than three characters, or if ScheduledJob was renamed too. esbuild
+  // may rename that class to _ScheduledJob without minifying. A bundle that excludes this package never renames it.
   const isMinified = name !== undefined && (name.indexOf('.') < 3 || !ScheduledJob.name.endsWith('ScheduledJob'));
   if (!isMinified) return [];
   return [
@@ -155,28 +174,39 @@ function jobNameWarning(method: LockedMethod): string[] {
 }
 
 /** Returns whether the LockModule with this name can open transactions. */
-function hasTransactions(imported: readonly ImportedLockModule[], service: string): boolean {
-  return imported.some(({ name, options }) => name === service && options.transactions !== undefined);
+function hasTransactions(lockModules: readonly ImportedLockModule[], service: string): boolean {
+  return lockModules.some(({ name, options }) => name === service && options.transactions !== undefined);
 }
 
 /**
- * Returns the lock decorators below a decorator that seems to open a transaction. Call it before other methods are wrapped.
+ * Returns the lock decorators that are below a decorator that seems to open a transaction. Call this function before
+ * `detachListeners` and `wrapRouteHandlers`, whose wrappers would hide that decorator.
  *
- * The source text tells, for example with `typeorm-transactional`. A Proxy has none: `@nestjs-cls/transactional` uses one, and
- * its applications have a TransactionHost. If one stands below, that is the transaction, and the one above is `@UseCls`.
+ * Most such decorators, like that of `typeorm-transactional`, are recognized by the source text of their wrapper.
+ * `@nestjs-cls/transactional` wraps the method in a Proxy, which has no source text. So a Proxy counts as a transaction
+ * if the application has a TransactionHost. The exception is a method that also has a Proxy below the lock decorator:
+ * then the lower Proxy is the transaction, and the upper one is `@UseCls`.
  */
-function locksInTransactions(modules: ModulesContainer): readonly LockedDeclaration[] {
-  const hasHost = findProvided(modules, 'withoutTransaction').length > 0;
-  const opensTransaction = (above: object, below: unknown): boolean =>
-    types.isProxy(above) ? hasHost && !types.isProxy(below) : callsTransaction(String(above));
-  return [...methodsIn(modules)].flatMap(({ prototype, name, method }) =>
-    declarationsOf(prototype).filter(
-      (locked) => locked.name === name && locked.method !== method && opensTransaction(method, locked.below),
+function findLocksInTransactions(modules: ModulesContainer): readonly LockDeclaration[] {
+  const hasTransactionHost = findProvidersWithMethods(modules, 'withoutTransaction').length > 0;
+  const opensTransaction = (outerMethod: object, innerMethod: unknown): boolean =>
+    types.isProxy(outerMethod)
+      ? hasTransactionHost && !types.isProxy(innerMethod)
+      : hasTransactionCall(String(outerMethod));
+  return [...findClassMethods(modules)].flatMap(({ prototype, name, method }) =>
+    getLockDeclarations(prototype).filter(
+      (declaration) =>
+        declaration.name === name &&
+        declaration.method !== method &&
+        opensTransaction(method, declaration.originalMethod),
     ),
   );
 }
 
-/** `startTransaction` alone may be a tool that measures the call. */
-function callsTransaction(source: string): boolean {
+/**
+ * Returns whether source text calls a function such as `runInTransaction`. Names such as `startTransaction` do not
+ * count, because monitoring tools use them to measure a call.
+ */
+function hasTransactionCall(source: string): boolean {
   return /(?<!\b(?:start|get|end|set)\w*)transaction(?:al)?\)?\(/i.test(source);
 }

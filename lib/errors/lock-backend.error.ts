@@ -1,23 +1,26 @@
 import { LockConfigError } from './lock-config.error.js';
 import { LockError } from './lock.error.js';
-import { explained, problemOf, quote } from './messages.js';
+import { withDocsLink, getMessageWithoutDocsLink, quote } from './messages.js';
 
 /**
- * The backend did not answer or refused the request, or the application is shutting down. The code did not run. `cause`
- * has the original error.
+ * The backend did not respond or rejected the request, or the application is shutting down. The locked code did not
+ * run. `cause` contains the original error.
  */
 export class LockBackendError extends LockError {
   readonly code = 'LOCK_BACKEND';
 
-  constructor(key: string | undefined, problem: string, cause?: unknown) {
-    const message = key === undefined ? problem : `Lock ${quote(key)}: ${problem}`;
-    super(explained(message, 'lockbackenderror'), key, cause === undefined ? {} : { cause });
+  constructor(key: string | undefined, description: string, cause?: unknown) {
+    const message = key === undefined ? description : `Lock ${quote(key)}: ${description}`;
+    super(withDocsLink(message, 'lockbackenderror'), key, cause === undefined ? {} : { cause });
   }
 }
 
-/** Returns the error of a failed request to a backend, a new one for each caller. */
+/**
+ * Wraps the error of a failed backend request in a LockError. It always creates a new error, so that callers which
+ * waited for the same request do not share one error object.
+ */
 export function toLockError(error: unknown, { key, backend }: { key: string | undefined; backend: string }): LockError {
-  const problem = problemOf(error);
-  if (error instanceof LockConfigError) return new LockConfigError(problem, key, { cause: error });
-  return new LockBackendError(key, `the request to the ${backend} backend failed: ${problem}`, error);
+  const description = getMessageWithoutDocsLink(error);
+  if (error instanceof LockConfigError) return new LockConfigError(description, key, { cause: error });
+  return new LockBackendError(key, `the request to the ${backend} backend failed: ${description}`, error);
 }

@@ -1,14 +1,16 @@
 import { LockError } from './lock.error.js';
 
 /**
- * A key, an option or a decorated method is wrong. Thrown at start-up where possible, otherwise at the call. The message
- * has the remedy, so it rarely names a page.
+ * A key, an option or a decorated method is invalid, or the backend is misconfigured. This error is thrown at startup
+ * where possible, and otherwise by the call. Its message explains how to fix the problem, so it rarely links to the
+ * documentation.
  */
 export class LockConfigError extends LockError {
   readonly code = 'LOCK_CONFIG';
 }
 
-// Checked while the package is loaded, because nearly everything in it needs functions that Node 18 does not have.
+// Check the Node.js version when the package is loaded, because most of the package needs functions that Node.js 18
+// does not have.
 if (typeof String.prototype.isWellFormed !== 'function') {
   throw new LockConfigError(`nestjs-locked needs Node.js 20.19 or newer. This is Node.js ${process.version}.`);
 }

@@ -1,12 +1,12 @@
 import { isLockError, LockError } from './lock.error.js';
-import { explained, quote } from './messages.js';
+import { withDocsLink, quote } from './messages.js';
 
-/** Returns whether the error says that `forceRelease` removed the claim. */
+/** Returns whether the error reports that `forceRelease` removed the claim. */
 export function isForcedRelease(error: unknown): boolean {
   return isLockError(error) && (error as Partial<LockLostError>).reason === 'forced';
 }
 
-/** Why a lock was lost, and how the message says it. */
+/** The text of the error message for each reason why a lock can be lost. */
 export const LOSS_DESCRIPTIONS = {
   'lease-expired':
     'the lease expired before it was renewed. Check for a blocked event loop or a slow backend, or increase leaseMs.',
@@ -17,45 +17,48 @@ export const LOSS_DESCRIPTIONS = {
     'the system clock jumped, for example because the machine slept, and no renewal has confirmed the lock yet.',
   fenced: 'a later holder has already used the database, so the transaction was rolled back.',
   closed: 'the application shut down, or its lock manager was closed.',
-  // Only `assertHeld` reports this, and a stream that is read too late.
+  // This reason occurs only in `assertHeld`, and when a stream is read after its lock was released.
   released: 'it was already released.',
 };
+/** The reason why a lock was lost. */
 export type LossReason = keyof typeof LOSS_DESCRIPTIONS;
 
-/** Measured when a lock was lost, in milliseconds. */
+/** The measurements that the process took when it noticed the loss of a lock. */
 export interface LossDetails {
-  /** For how long the process did not run. */
+  /** How long the process was paused or its event loop was blocked, in milliseconds. */
   readonly lateMs: number;
-  /** For how long the backend had not confirmed the lock. */
+  /** The time since the backend last confirmed the lock, in milliseconds. */
   readonly unconfirmedMs: number;
 }
 
-/** Returns whether a lease ended because the process did not run. Otherwise the backend was silent. */
+/** Returns whether a lease expired because the process was paused, and not because the backend did not respond. */
 export function wasPaused({ lateMs, unconfirmedMs }: LossDetails): boolean {
-  // The rest of the time passed before the next renewal was due.
+  // A pause never accounts for all of the unconfirmed time, because part of that time passed before the next renewal
+  // was due. More than half is enough to blame the pause.
   return lateMs > unconfirmedMs / 2;
 }
 
-/** Says why a lease was not renewed in time. */
-export function describeLeaseExpiry(facts: LossDetails): string {
-  const { lateMs, unconfirmedMs } = facts;
-  const seconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`;
-  return wasPaused(facts)
-    ? `this process did not run for ${seconds(lateMs)}. Look for code that blocks the event loop, or increase leaseMs.`
-    : `the backend had not confirmed it for ${seconds(unconfirmedMs)}. Check the backend, or increase leaseMs.`;
+/** Returns the part of an error message that explains why a lease was not renewed in time. */
+export function describeLeaseExpiry(details: LossDetails): string {
+  const { lateMs, unconfirmedMs } = details;
+  const formatSeconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`;
+  return wasPaused(details)
+    ? `this process did not run for ${formatSeconds(lateMs)}. ` +
+        'Look for code that blocks the event loop, or increase leaseMs.'
+    : `the backend had not confirmed it for ${formatSeconds(unconfirmedMs)}. Check the backend, or increase leaseMs.`;
 }
 
 /**
  * The lock was lost while your code was running. Another process may hold it by now, so stop writing. The work may have
- * been done in part or in full. Also the `reason` of `lock.signal`.
+ * been done in part or in full. This error is also the `reason` of `lock.signal`.
  */
 export class LockLostError extends LockError {
   readonly code = 'LOCK_LOST';
   readonly reason: LossReason;
 
-  /** `problem`: what the process has measured, in place of the general text for the reason. */
-  constructor(key: string, reason: LossReason, problem: string = LOSS_DESCRIPTIONS[reason]) {
-    super(explained(`Lock ${quote(key)} was lost: ${problem}`, reason), key);
+  /** @param description A specific explanation that replaces the general text for the reason. */
+  constructor(key: string, reason: LossReason, description: string = LOSS_DESCRIPTIONS[reason]) {
+    super(withDocsLink(`Lock ${quote(key)} was lost: ${description}`, reason), key);
     this.reason = reason;
   }
 }

@@ -1,7 +1,7 @@
 import { LockError } from './lock.error.js';
-import { explained, quote } from './messages.js';
+import { withDocsLink, quote } from './messages.js';
 
-const ADVICE = {
+const DEFAULT_ADVICE = {
   busy: 'Increase waitMs or retry later.',
   forced: 'Its claim was removed from the queue with forceRelease.',
 };
@@ -14,15 +14,22 @@ export class LockNotAcquiredError extends LockError {
   readonly code = 'LOCK_NOT_ACQUIRED';
   /** How long the call waited, in milliseconds. */
   readonly waitedMs: number;
-  /** How many callers were ahead in the queue, as last reported by the backend, or when the call began to wait. */
+  /**
+   * How many callers were ahead in the queue, according to the backend's last response, or else at the time when the
+   * call started to wait.
+   */
   readonly ahead: number;
-  /** `'busy'`: other callers hold the lock. `'forced'`: `forceRelease` removed the waiting claim from the queue. */
+  /**
+   * Why the lock was not acquired:
+   * - `'busy'`: other callers hold the lock.
+   * - `'forced'`: `forceRelease` removed the waiting claim from the queue.
+   */
   readonly reason: 'busy' | 'forced';
 
-  constructor(key: string, facts: { waitedMs: number; ahead: number; reason?: 'busy' | 'forced'; advice?: string }) {
-    const { waitedMs, ahead, reason = 'busy', advice = ADVICE[reason] } = facts;
-    const within = `within ${Math.round(waitedMs)} ms (${ahead} ahead in the queue)`;
-    super(explained(`Could not acquire lock ${quote(key)} ${within}. ${advice}`, 'locknotacquirederror'), key);
+  constructor(key: string, details: { waitedMs: number; ahead: number; reason?: 'busy' | 'forced'; advice?: string }) {
+    const { waitedMs, ahead, reason = 'busy', advice = DEFAULT_ADVICE[reason] } = details;
+    const summary = `within ${Math.round(waitedMs)} ms (${ahead} ahead in the queue)`;
+    super(withDocsLink(`Could not acquire lock ${quote(key)} ${summary}. ${advice}`, 'locknotacquirederror'), key);
     this.waitedMs = waitedMs;
     this.ahead = ahead;
     this.reason = reason;

@@ -1,14 +1,16 @@
+/** Marks the errors of this package. `Symbol.for` makes the mark the same in every copy of the package. */
 const BRAND = Symbol.for('nestjs-locked:LockError');
 
+/** The `code` of a LockError. Each error class has one stable code. */
 export type LockErrorCode = 'LOCK_NOT_ACQUIRED' | 'LOCK_LOST' | 'LOCK_BACKEND' | 'LOCK_REENTRANCY' | 'LOCK_CONFIG';
 
 /**
- * Base class of all errors of this package. Contention, loss and "not known" have a class each, because each needs
- * another reaction: retry later, stop working, or check the backend.
+ * The base class of all errors of this package. Contention, a lost lock and a backend failure have separate classes,
+ * because each needs a different reaction: retry later, stop working, or check the backend.
  */
 export abstract class LockError extends Error {
   abstract readonly code: LockErrorCode;
-  /** The key that the error is about; undefined if there is none. */
+  /** The key that the error is about, or undefined if it is not about one key. */
   readonly key: string | undefined;
 
   constructor(message: string, key?: string, options?: ErrorOptions) {
@@ -20,20 +22,24 @@ export abstract class LockError extends Error {
 }
 
 /**
- * Returns whether it is an error of this package. Works for another copy of the package in the same process, too, where
- * `instanceof` fails.
+ * Returns whether the value is an error of this package. Unlike `instanceof`, it also recognizes the errors of another
+ * copy of the package in the same process.
  */
 export function isLockError(error: unknown): error is LockError {
   return typeof error === 'object' && error !== null && BRAND in error;
 }
 
-const errorsOfBodies = new WeakSet<object>();
+const errorsThrownByHandlers = new WeakSet<object>();
 
+/** Records that a lock error was thrown by code that ran under a lock, for example by a nested locked call. */
 export function markThrownByHandler(error: unknown): void {
-  if (isLockError(error)) errorsOfBodies.add(error);
+  if (isLockError(error)) errorsThrownByHandlers.add(error);
 }
 
-/** Returns whether work may have been done before this error, because it is about a lock that a locked body needed. */
+/**
+ * Returns whether the error was thrown by code that ran under a lock. In that case, part of the work may have been
+ * done, even if the error itself says that a lock was not acquired.
+ */
 export function wasThrownByHandler(error: LockError): boolean {
-  return errorsOfBodies.has(error);
+  return errorsThrownByHandlers.has(error);
 }

@@ -1,8 +1,9 @@
 import { isLockError } from './lock.error.js';
 
 /**
- * A request was not sent, so it had no effect. Backends reject with it if they can tell, because the core has nothing
- * to undo then. A caller gets LockBackendError with its message.
+ * A request was not sent, so it had no effect. A backend should reject with this error when it is certain of that,
+ * because the core then has nothing to withdraw. The caller of the lock gets a LockBackendError with the message of
+ * this error.
  */
 export class NotSentError extends Error {
   constructor(cause: Error) {
@@ -11,7 +12,10 @@ export class NotSentError extends Error {
   }
 }
 
-/** Returns the error of a request that was not sent. A LockError stays as it is, because it is final. */
-export function notSent(error: Error): Error {
+/**
+ * Wraps the error of an unsent request in a NotSentError. A LockError is returned unchanged, because it marks a
+ * permanent failure that must not be retried.
+ */
+export function toNotSentError(error: Error): Error {
   return isLockError(error) ? error : new NotSentError(error);
 }

@@ -1,22 +1,29 @@
 import type { LockError } from '../errors/lock.error.js';
 
-/** The response to a client for a lock error. LockErrorFilter sends it in the format of each transport. */
+/**
+ * The response that a client receives for a lock error. LockErrorFilter converts it to the format of each transport.
+ */
 export interface LockErrorResponse {
-  /** HTTP status, 400 to 599, such as 423 if another request holds the lock. Other transports ignore it. */
+  /** The HTTP status, from 400 to 599, such as 423 if another request holds the lock. Other transports ignore it. */
   readonly status: number;
-  /** Error code for the client, such as `'LOCK_NOT_ACQUIRED'`. */
+  /** The error code for the client, such as `'LOCK_NOT_ACQUIRED'`. */
   readonly code: string;
-  /** Text for people. The usual text is not the message of the error, because that names keys and servers. */
+  /** A human-readable message. By default it is not the error's message, which would reveal keys and server names. */
   readonly message: string;
-  /** After how many seconds the client should retry. undefined: it should not. */
+  /** The number of seconds after which the client should retry, or undefined if the client should not retry. */
   readonly retryAfterSeconds?: number | undefined;
-  /** More properties of the response. They must be valid JSON, and replace usual properties of the same name. */
+  /**
+   * Additional properties of the response. They must be valid JSON, and replace default properties of the same name.
+   */
   readonly details?: Readonly<Record<string, unknown>> | undefined;
 }
 
 /**
- * The function in the option `errorResponseFactory` of LockModule. Gets the lock error and the usual response, and returns
- * another response, or undefined to send the usual one. If it throws, the usual response is sent and the error is
- * logged.
+ * The type of the `errorResponseFactory` option of LockModule. The function receives the lock error and the default
+ * response. It returns another response, or undefined to send the default one. If it throws, its error is logged and
+ * the default response is sent.
  */
-export type LockErrorResponseFactory = (error: LockError, usual: LockErrorResponse) => LockErrorResponse | undefined;
+export type LockErrorResponseFactory = (
+  error: LockError,
+  defaultResponse: LockErrorResponse,
+) => LockErrorResponse | undefined;

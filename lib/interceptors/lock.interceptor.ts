@@ -9,101 +9,108 @@ import {
 } from '@nestjs/common';
 import { defer, lastValueFrom, mergeMap, type Observable } from 'rxjs';
 import type { LockKeys } from '../core/lock-options.interface.js';
-import { asObservable, heldObservable, heldPromise } from '../invocation/result-handlers.js';
-import { type OpenRun, quietly } from '../invocation/stream-scope.js';
-import { declareLocked } from '../invocation/lock-metadata.util.js';
-import { callHandler } from './handler-tracker.js';
-import { Client } from '../invocation/client-disconnect.js';
-import type { LockedOptions, LockSignal } from '../invocation/locked-options.interface.js';
-import { type Caller, readTerms } from '../invocation/resolve-invocation.js';
-import type { OnBusy } from '../invocation/locked-options.interface.js';
-import { injectLockService } from '../invocation/lock-service-injection.util.js';
+import { ClientConnection } from '../invocation/client-connection.js';
+import { injectLockService } from '../invocation/inject-lock-service.util.js';
+import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
+import type { LockedOptions, LockSignal, OnBusy } from '../invocation/locked-options.interface.js';
+import { type Invocation, resolveLockedOptions } from '../invocation/resolve-invocation.js';
+import { runAsObservable, runAsPromise, toObservable } from '../invocation/result-handlers.js';
+import { ignoreErrors, type StreamScope } from '../invocation/stream-scope.js';
+import { callHandlerInScope } from './wrap-route-handlers.js';
 
 /**
- * Returns an interceptor that runs a handler under a lock: requests with the same key run one after the other. Use it
- * if the key comes from the request, such as its user:
+ * Creates an interceptor that runs a handler under a lock, so that requests with the same key run one at a time. Use it
+ * if the key comes from the request, for example from its user:
  *
  * ```ts
- * const cartOf = (context: ExecutionContext) => `cart:${context.switchToHttp().getRequest().user.id}`;
+ * const getCartKey = (context: ExecutionContext) => `cart:${context.switchToHttp().getRequest().user.id}`;
  * ```
  *
- * Then put `@UseInterceptors(LockInterceptor(cartOf))` above the handler or the controller.
+ * Then put `@UseInterceptors(LockInterceptor(getCartKey))` above the handler or the controller.
  *
- * If the arguments of the handler are enough for the key, `@Locked` is simpler.
+ * If the key can be computed from the arguments of the handler, `@Locked` is simpler.
  *
- * The lock is held until the result of the handler has ended: a promise, an Observable or a streamed response. If an
- * HTTP client disconnects while its request waits for the lock, the handler does not run. If a timeout interceptor
- * gives up a handler that already runs, the lock is held until the handler has ended. A handler that declares an
- * Observable as its return type is unsubscribed, and releases the lock at once.
+ * The lock is held until the handler's promise, Observable or streamed response has finished. If an HTTP client
+ * disconnects while its request waits for the lock, the handler does not run. If a timeout interceptor abandons a
+ * handler that is already running, the lock is held until the handler has finished. A handler that declares an
+ * Observable as its return type is unsubscribed instead, which releases the lock immediately.
  *
- * @param key a string, a list of strings that are locked together, or a function of the ExecutionContext that returns
- * one of these.
- * @param options such as `waitMs`: how long a request waits for the lock, in milliseconds. Default: `waitMs` of
- * LockModule, 20 000.
+ * @param key A string, a list of strings that are locked together, or a function that computes one of these from the
+ * ExecutionContext.
+ * @param options For example, `waitMs` is how long a request waits for the lock, in milliseconds. Default: `waitMs` of
+ * LockModule, 20,000.
  *
- * @throws LockConfigError if a key or an option is wrong, and at start-up if there is no LockModule for it. A request
- * fails with the same errors as a method with `@Locked`, and LockErrorFilter turns them into responses.
+ * @throws LockConfigError immediately if a key or an option is invalid, and at startup if the LockModule is missing. A
+ * request fails with the same errors as a method with `@Locked`, and LockErrorFilter converts them to responses.
  */
 export function LockInterceptor(
   key: LockKeys | ((context: ExecutionContext) => LockKeys),
   options: LockedOptions<OnBusy, LockSignal<[context: ExecutionContext]>> = {},
 ): Type<NestInterceptor> {
   const operation = 'LockInterceptor';
-  const terms = readTerms(operation, key, options);
-  const { service, problem } = terms;
-  if (problem !== undefined) throw problem;
-  const transaction = terms.options.transaction === true;
+  const lockedOptions = resolveLockedOptions(operation, key, options);
+  const { service, configError } = lockedOptions;
+  if (configError !== undefined) throw configError;
+  const transaction = lockedOptions.options.transaction === true;
 
   class KeyedLockInterceptor implements NestInterceptor, OnApplicationBootstrap {
-    /** Fails the start if there is no lock service, although the application may have no LockModule that checks it. */
+    /** Fails the startup if the lock service is missing. Without a LockModule, nothing else would check this. */
     onApplicationBootstrap(): void {
-      locksOf(this);
+      getLockService(this);
     }
 
     intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
       const handler = context.getHandler();
       const name = `${context.getClass().name}.${handler.name}`;
-      const caller = {
-        terms: { ...terms, options: { ...terms.options, operation: options.operation ?? name } },
+      const invocation = {
+        lockedOptions: {
+          ...lockedOptions,
+          options: { ...lockedOptions.options, operation: options.operation ?? name },
+        },
         operation: `${operation} of ${name}`,
         instance: this,
-        locksOf,
+        getLockService,
         args: [context],
-        ...clientOf(context),
+        ...getClientAndInput(context),
       };
-      const handle = (run: () => OpenRun) => callHandler(handler, run(), () => next.handle());
-      if (!transaction) return heldObservable(caller, handle);
-      return defer(() => heldPromise(caller, (run) => untilEnded(run(), handle(run)))).pipe(mergeMap(asObservable));
+      const callHandler = (getScope: () => StreamScope) => callHandlerInScope(handler, getScope(), () => next.handle());
+      if (!transaction) return runAsObservable(invocation, callHandler);
+      return defer(() =>
+        runAsPromise(invocation, (getScope) => waitForHandler(getScope(), callHandler(getScope))),
+      ).pipe(mergeMap(toObservable));
     }
   }
   const { prototype } = KeyedLockInterceptor;
   const method = prototype.intercept;
-  const locksOf = injectLockService(prototype, service, operation);
-  declareLocked(
+  const getLockService = injectLockService(prototype, service, operation);
+  addLockDeclaration(
     prototype,
-    { name: method.name, operation, method, service, transaction, problem },
+    { name: method.name, operation, method, service, transaction, configError },
     { key, options, service },
   );
   return mixin(KeyedLockInterceptor);
 }
 
-/** Returns the client, and what it has sent. Headers do not count, because any of them may contain the word `undefined`. */
-function clientOf(context: ExecutionContext): Pick<Caller, 'client' | 'input'> {
+/**
+ * Returns the connection of an HTTP request and the data that the client sent. See `Invocation.input`. Headers are left
+ * out, because an unrelated header may contain the text "undefined".
+ */
+function getClientAndInput(context: ExecutionContext): Pick<Invocation, 'client' | 'input'> {
   if (context.getType() !== 'http') return { client: undefined };
   const request = context.switchToHttp().getRequest<Record<string, unknown>>();
-  return { client: new Client(request), input: [request.params, request.query, request.body] };
+  return { client: new ClientConnection(request), input: [request.params, request.query, request.body] };
 }
 
 /**
- * Resolves with the last value of the handler. If an interceptor gives up the handler, it rejects when the handler has ended,
- * because the handler still uses the transaction.
+ * Resolves with the last value that the handler emits. If an inner interceptor abandons the handler with an error, the
+ * rejection is delayed until the handler has finished, because the handler still uses the transaction.
  */
-async function untilEnded(run: OpenRun, values: Observable<unknown>): Promise<unknown> {
-  const end = run.addStream();
+async function waitForHandler(scope: StreamScope, values: Observable<unknown>): Promise<unknown> {
+  const endStream = scope.addStream();
   try {
     return await lastValueFrom(values, { defaultValue: undefined });
   } finally {
-    void quietly(end);
-    await run.over;
+    void ignoreErrors(endStream);
+    await scope.closed;
   }
 }

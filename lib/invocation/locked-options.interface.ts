@@ -1,44 +1,46 @@
 import type { RunOptions } from '../core/lock-options.interface.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 
-/** Ends the waiting for a lock: one AbortSignal for all calls, or a function that returns the signal of each call. */
+/** Aborts the wait for a lock. It is one AbortSignal for all calls, or a function that returns a signal per call. */
 export type LockSignal<Args extends readonly unknown[] = never[]> =
   AbortSignal | ((this: never, ...args: Args) => AbortSignal | undefined);
 
 /** Options of `@Locked` and `LockInterceptor`. All durations are in milliseconds. */
-export interface LockedOptions<Chosen extends OnBusy = OnBusy, Signal = AbortSignal> extends Omit<
+export interface LockedOptions<OnBusyOption extends OnBusy = OnBusy, Signal = AbortSignal> extends Omit<
   RunOptions,
   'signal'
 > {
   /**
-   * Reaction if other callers hold the lock for `waitMs`. In any case the method does not run. Default: `'throw'`.
+   * What happens if other callers hold the lock for `waitMs`. The method does not run in any of these cases. Default:
+   * `'throw'`.
    * - `'throw'`: the call fails with LockNotAcquiredError.
    * - `'skip'`: the call returns undefined.
    * - a function: the call returns the result of the function.
    *
-   * With `'skip'` or a function, `waitMs` is 0 unless you set it, so the call does not wait. An Observable emits the
-   * result. An async generator yields it, and with `'skip'` ends without an item.
+   * With `'skip'` or a function, `waitMs` defaults to 0, so the call does not wait. If the method returns an
+   * Observable, the Observable emits the result. An async generator yields the result, or ends without an item for
+   * `'skip'`.
    */
-  readonly onBusy?: Chosen | undefined;
+  readonly onBusy?: OnBusyOption | undefined;
   /**
-   * Ends the waiting for the lock: the call fails with the signal's reason. Has no effect after the lock is acquired. A
-   * function returns the signal of each call. It gets the arguments of the method, and for `LockInterceptor` the
-   * ExecutionContext. Default: none.
+   * Aborts the wait for the lock, so that the call fails with the signal's reason. It has no effect after the lock is
+   * acquired. To use a different signal for each call, pass a function. It receives the arguments of the method, or the
+   * ExecutionContext in the case of `LockInterceptor`. Default: none.
    */
   readonly signal?: Signal | undefined;
-  /** Name of the LockModule whose locks are used, if there are several. Default: `'default'`. */
+  /** The name of the LockModule whose locks are used, if the application has several. Default: `'default'`. */
   readonly service?: string | undefined;
 }
 
-/** Describes a call that did not get its lock. The function in the option `onBusy` gets it. */
+/** The argument of an `onBusy` function. It describes the call that did not acquire its lock. */
 export interface LockBusyContext {
   /** The key of the lock. Several keys are joined with ` + `, for messages. */
   readonly key: string;
   /** The keys of the lock, sorted. */
   readonly keys: readonly string[];
-  /** The error that the call would throw without `onBusy`. It has the time that the call waited, in `waitedMs`. */
+  /** The error that the call would throw without `onBusy`. Its `waitedMs` is the time that the call waited. */
   readonly error: LockNotAcquiredError;
 }
 
-/** The reaction of a call if other callers hold the lock. See `LockedOptions.onBusy`. */
+/** What a call does if other callers hold the lock. See `LockedOptions.onBusy`. */
 export type OnBusy<Result = unknown> = 'throw' | 'skip' | ((busy: LockBusyContext) => Result);

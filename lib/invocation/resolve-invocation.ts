@@ -4,89 +4,116 @@ import type { RunOptions } from '../core/lock-options.interface.js';
 import { resolveLockRequest } from '../core/options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
-import { DEFAULT_NAME } from '../lock.constants.js';
-import type { Client } from './client-disconnect.js';
+import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
+import type { ClientConnection } from './client-connection.js';
 import { getLockServiceToken } from './get-lock-service-token.util.js';
 import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interface.js';
 import type { LockedCall } from './run-locked.js';
 
-type OfCall = (this: unknown, ...args: unknown[]) => unknown;
+/** A function that computes the key or the signal from the arguments of a call. */
+type ResolverFunction = (this: unknown, ...args: unknown[]) => unknown;
 
-/** The key and the options of one `@Locked` or `LockInterceptor`, checked. The lock manager adds its defaults later. */
-export interface LockTerms {
-  /** Frozen, because a lock manager reads options that cannot change only once. */
+/** The validated key and options of one `@Locked` or `LockInterceptor`. The lock manager adds its defaults later. */
+export interface ResolvedLockedOptions {
+  /** The options for `LockManager.run`. They are frozen, so that the lock manager can cache their resolved form. */
   readonly options: RunOptions;
   readonly onBusy: OnBusy;
   readonly service: string;
-  /** The keys of all calls, or the function that makes those of one. */
-  readonly keys: readonly string[] | OfCall;
-  /** Returns the signal of one call. undefined: all calls have the signal in `options`, or none. */
-  readonly signalOf?: OfCall | undefined;
-  /** The first mistake in the key or the options. With it, every call fails. */
-  readonly problem?: LockConfigError | undefined;
+  /** The keys that all calls use, or a function that computes the keys for each call. */
+  readonly keys: readonly string[] | ResolverFunction;
+  /** Computes the signal for each call. If it is undefined, all calls use `options.signal`, if any. */
+  readonly getSignal?: ResolverFunction | undefined;
+  /** The first error in the key or the options. If it is set, every call throws it. */
+  readonly configError?: LockConfigError | undefined;
 }
 
-/** Any valid defaults. The check of the options does not depend on them. */
-const VALID_DEFAULTS = { leaseMs: 1_000, waitMs: 0, ownerAt: () => undefined };
+/** Defaults for validating options before the lock manager is known. Their values do not affect the result. */
+const PLACEHOLDER_DEFAULTS = { leaseMs: 1_000, waitMs: 0, encodeOwner: () => undefined };
 
 /**
- * Checks the key and the options. `operation` is the locked method, such as `'Orders.ship'`. Messages begin with it, and it is the
- * default of the option `operation`.
+ * Validates the key and the options of a lock decorator. An error is returned in `configError` instead of being thrown.
+ *
+ * @param operation The locked method, such as `'Orders.ship'`. It is the prefix of error messages, and the default of
+ * the `operation` option.
  */
-export function readTerms(operation: string, key: unknown, options: LockedOptions<OnBusy, LockSignal>): LockTerms {
-  let terms: LockTerms = { options: {}, onBusy: 'throw', service: DEFAULT_NAME, keys: [] };
-  const problem = problemOf(operation, () => {
+export function resolveLockedOptions(
+  operation: string,
+  key: unknown,
+  options: LockedOptions<OnBusy, LockSignal>,
+): ResolvedLockedOptions {
+  let lockedOptions: ResolvedLockedOptions = { options: {}, onBusy: 'throw', service: DEFAULT_MODULE_NAME, keys: [] };
+  const configError = captureConfigError(operation, () => {
     if (typeof options !== 'object' || options === null) throw new LockConfigError('options must be an object');
-    const { onBusy = 'throw', service = DEFAULT_NAME, signal, ...rest } = options;
+    const { onBusy = 'throw', service = DEFAULT_MODULE_NAME, signal, ...rest } = options;
     if (onBusy !== 'throw' && onBusy !== 'skip' && typeof onBusy !== 'function')
       throw new LockConfigError(`onBusy must be 'throw', 'skip' or a function`);
+    // This throws if the name of the service is invalid.
     getLockServiceToken(service);
-    const isOfCall = typeof signal === 'function';
+    const isSignalFunction = typeof signal === 'function';
     const waitMs = rest.waitMs ?? (onBusy === 'throw' ? undefined : 0);
-    const run = { ...rest, waitMs, operation: rest.operation ?? operation, ...(!isOfCall && { signal }) };
-    resolveLockRequest(run, VALID_DEFAULTS, true);
-    const keys = typeof key === 'function' ? (key as OfCall) : normalizeKeys(key as string);
-    const signalOf = isOfCall ? (signal as OfCall) : undefined;
-    terms = { options: Object.freeze(run), onBusy, service, keys, signalOf };
+    const runOptions = {
+      ...rest,
+      waitMs,
+      operation: rest.operation ?? operation,
+      ...(!isSignalFunction && { signal }),
+    };
+    resolveLockRequest(runOptions, PLACEHOLDER_DEFAULTS, true);
+    const keys = typeof key === 'function' ? (key as ResolverFunction) : normalizeKeys(key as string);
+    const getSignal = isSignalFunction ? (signal as ResolverFunction) : undefined;
+    lockedOptions = { options: Object.freeze(runOptions), onBusy, service, keys, getSignal };
   });
-  return { ...terms, problem };
+  return { ...lockedOptions, configError };
 }
 
-/** Who calls a locked method or handler, and with what. */
-export interface Caller {
-  readonly terms: LockTerms;
+/** One call of a locked method or handler, before its keys and its signal are computed. */
+export interface Invocation {
+  readonly lockedOptions: ResolvedLockedOptions;
   readonly operation: string;
   readonly instance: unknown;
-  readonly locksOf: (instance: unknown) => LockManager;
-  /** The arguments of the functions in the terms. */
+  readonly getLockService: (instance: unknown) => LockManager;
+  /** The arguments for the key function and the signal function. */
   readonly args: unknown[];
-  /** What the client has sent. Default: `args`. */
+  /**
+   * The data that the caller sent. If it contains the text "undefined", a key with that text is not treated as a bug.
+   * Default: `args`.
+   */
   readonly input?: readonly unknown[];
-  /** If it leaves, the call stops waiting. */
-  readonly client: Client | undefined;
+  /** The connection of the HTTP client, if any. The call stops waiting for the lock when the client disconnects. */
+  readonly client: ClientConnection | undefined;
 }
 
 /**
- * Returns the call with its own keys and signal.
+ * Computes the keys and the signal of a call, and finds its lock service.
  *
- * @throws LockConfigError if the terms are wrong, a function in them returns something wrong, or there is no lock service.
+ * @throws LockConfigError if the options are invalid, if the key function or the signal function returns an invalid
+ * value, or if the instance has no lock service.
  */
-export function callOf({ terms, operation, instance, locksOf, args, input = args }: Caller): LockedCall {
-  const { options, onBusy, keys, signalOf } = terms;
-  if (terms.problem !== undefined) throw terms.problem;
-  const call = { locks: locksOf(instance), keys: keys as readonly string[], options, onBusy };
-  const made = typeof keys === 'function' ? keys.apply(instance, args) : undefined;
-  if (signalOf) call.options = { ...options, signal: signalOf.apply(instance, args) as AbortSignal | undefined };
-  const problem = problemOf(operation, () => {
-    if (typeof keys === 'function') call.keys = readKeysOfCall(made, input);
-    if (signalOf) resolveLockRequest(call.options, VALID_DEFAULTS, true);
+export function resolveInvocation({
+  lockedOptions,
+  operation,
+  instance,
+  getLockService,
+  args,
+  input = args,
+}: Invocation): LockedCall {
+  const { options, onBusy, keys, getSignal } = lockedOptions;
+  if (lockedOptions.configError !== undefined) throw lockedOptions.configError;
+  const call = { locks: getLockService(instance), keys: keys as readonly string[], options, onBusy };
+  const computedKeys = typeof keys === 'function' ? keys.apply(instance, args) : undefined;
+  if (getSignal) call.options = { ...options, signal: getSignal.apply(instance, args) as AbortSignal | undefined };
+  const configError = captureConfigError(operation, () => {
+    if (typeof keys === 'function') call.keys = normalizeComputedKeys(computedKeys, input);
+    if (getSignal) resolveLockRequest(call.options, PLACEHOLDER_DEFAULTS, true);
   });
-  if (problem !== undefined) throw problem;
+  if (configError !== undefined) throw configError;
   return call;
 }
 
-/** Returns the LockConfigError that the check throws, with the name of the locked method, so that others can be found, too. */
-export function problemOf(operation: string, check: () => void): LockConfigError | undefined {
+/**
+ * Runs `check`, and returns the LockConfigError that it throws, with `operation` as a prefix of the message. The error
+ * is returned instead of thrown, so that the startup validation can report the errors of all methods together.
+ */
+export function captureConfigError(operation: string, check: () => void): LockConfigError | undefined {
   try {
     check();
     return undefined;
@@ -97,18 +124,21 @@ export function problemOf(operation: string, check: () => void): LockConfigError
 }
 
 /**
- * Checks the keys that the key function has made of the arguments of one call.
+ * Validates and normalizes the result of a key function.
  *
- * @throws LockConfigError also for a name with nothing but `undefined`, such as `order:undefined`, because all calls without
- * an id would share its lock. A key with another value, such as `list:7:undefined`, is accepted: a filter may be optional.
+ * A key that has only `undefined` after its prefix, such as `order:undefined`, is rejected unless `input` contains that
+ * text, because all calls without an id would share one lock. A key that also has another value, such as
+ * `list:7:undefined`, is accepted, because the missing value may be an optional filter.
+ *
+ * @throws LockConfigError if a key is invalid.
  */
-function readKeysOfCall(made: unknown, input: readonly unknown[]): readonly string[] {
-  const keys = normalizeKeys(made as string);
-  const broken = keys.find((each) => /^([a-z]+[^a-z\d])?undefined$/i.test(each));
-  if (broken === undefined || hasUndefinedText(input)) return keys;
+function normalizeComputedKeys(computedKeys: unknown, input: readonly unknown[]): readonly string[] {
+  const keys = normalizeKeys(computedKeys as string);
+  const suspectKey = keys.find((item) => /^([a-z]+[^a-z\d])?undefined$/i.test(item));
+  if (suspectKey === undefined || hasUndefinedText(input)) return keys;
   throw new LockConfigError(
-    `key ${quote(broken)} was made of a value that is undefined. Check the arguments of this call.`,
-    broken,
+    `key ${quote(suspectKey)} was made of a value that is undefined. Check the arguments of this call.`,
+    suspectKey,
   );
 }
 
@@ -116,5 +146,5 @@ function readKeysOfCall(made: unknown, input: readonly unknown[]): readonly stri
 function hasUndefinedText(value: unknown, depth = 3): boolean {
   if (typeof value === 'string') return /undefined/i.test(value);
   if (typeof value !== 'object' || value === null || depth === 0) return false;
-  return Object.values(value).some((each) => hasUndefinedText(each, depth - 1));
+  return Object.values(value).some((item) => hasUndefinedText(item, depth - 1));
 }

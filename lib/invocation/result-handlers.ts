@@ -1,148 +1,155 @@
 import { defer, isObservable, Observable, of } from 'rxjs';
-import { LockConfigError } from '../errors/lock-config.error.js';
 import type { Lock } from '../core/lock.interface.js';
 import { onAbort } from '../core/utils/abort.js';
-import type { Client } from './client-disconnect.js';
-import { type Caller, callOf } from './resolve-invocation.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import type { ClientConnection } from './client-connection.js';
+import { type Invocation, resolveInvocation } from './resolve-invocation.js';
 import { type LockedCall, runLocked } from './run-locked.js';
-import { OpenRun } from './stream-scope.js';
-import { isAsyncIterable, isStream, streamWithin } from './stream-wrappers.js';
+import { StreamScope } from './stream-scope.js';
+import { isAsyncIterable, isStream, wrapStream } from './wrap-stream.js';
 
-/** Begins the work of a locked call. `run` returns what keeps the lock held until all work has ended. */
-type Start = (run: () => OpenRun) => unknown;
-
-/**
- * Returns a result for which `start` runs under the lock: a promise, an Observable or an async generator. It has to be known
- * before the method runs, because the caller gets the result while the method still waits for its lock.
- */
-export type Hold = (caller: Caller, start: Start) => unknown;
+/** The work that runs under the lock. `getScope` returns the scope that can keep the lock held after it returns. */
+type Body = (getScope: () => StreamScope) => unknown;
 
 /**
- * Returns the promise of a locked call. The lock is held until the promise settles. If the work results in a stream, the
- * promise resolves with it, and the lock is held until the stream has ended. `waiting` aborts the wait.
+ * Runs `body` under the lock, and returns a promise, an Observable or an async generator of its result. The handler
+ * must be selected before the method runs, because the caller receives that object while the call still waits for the
+ * lock.
  */
-export function heldPromise(
-  caller: Caller,
-  start: Start,
-  waiting = caller.client && new AbortController(),
+export type ResultHandler = (invocation: Invocation, body: Body) => unknown;
+
+/**
+ * Runs a locked call and returns its promise. The lock is held until the promise of `body` settles. If `body` produces
+ * a stream, the returned promise resolves with that stream, and the lock is held until the stream has ended.
+ *
+ * @param waitController Aborts the wait for the lock.
+ */
+export function runAsPromise(
+  invocation: Invocation,
+  body: Body,
+  waitController = invocation.client && new AbortController(),
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    const call = callOf(caller);
+    const call = resolveInvocation(invocation);
     const { onLost, transaction = false } = call.options;
-    const work = async (lock: Lock): Promise<unknown> => {
-      let opened: OpenRun | undefined;
-      // A transaction must not end before its work, lost or not.
-      const endsOnLoss = onLost !== 'ignore' && !transaction;
-      const run = (): OpenRun => (opened ??= new OpenRun(lock, () => released, endsOnLoss ? lock.signal : undefined));
-      const value = await start(run);
+    const runBody = async (lock: Lock): Promise<unknown> => {
+      let scope: StreamScope | undefined;
+      // A transaction must stay open until its work has finished, even if the lock is lost.
+      const shouldEndOnLoss = onLost !== 'ignore' && !transaction;
+      const getScope = (): StreamScope =>
+        (scope ??= new StreamScope(lock, () => released, shouldEndOnLoss ? lock.signal : undefined));
+      const value = await body(getScope);
       if (typeof value !== 'object' || !isStream(value)) return value;
       if (transaction) {
         throw new LockConfigError('With transaction: true, a method cannot return a stream or an Observable', lock.key);
       }
-      resolve(streamWithin(run(), value));
-      return run().over;
+      resolve(wrapStream(getScope(), value));
+      return getScope().closed;
     };
-    const released = waiting ? runWhileNeeded(call, work, waiting, caller.client) : runLocked(call, work);
-    // After the call has returned a stream, the stream reports errors, and this has no effect.
+    const released = waitController
+      ? runWithAbortableWait(call, runBody, waitController, invocation.client)
+      : runLocked(call, runBody);
+    // If the promise has already resolved with a stream, this has no effect, and the stream reports any error.
     released.then(resolve, reject);
   });
 }
 
-/** Aborts the wait also when the client leaves, and when the option `signal` aborts. */
-async function runWhileNeeded(
+/** Runs a locked call whose wait is aborted by `waitController`, by `options.signal`, or by a client disconnect. */
+async function runWithAbortableWait(
   call: LockedCall,
-  body: (lock: Lock) => unknown,
-  waiting: AbortController,
-  client?: Client,
+  callback: (lock: Lock) => unknown,
+  waitController: AbortController,
+  client?: ClientConnection,
 ) {
   const { options } = call;
-  const abort = (reason: unknown): void => waiting.abort(reason);
-  const stops = [client?.onLeave(abort), options.signal && onAbort(options.signal, abort)];
+  const abort = (reason: unknown): void => waitController.abort(reason);
+  const listenerRemovers = [client?.onDisconnect(abort), options.signal && onAbort(options.signal, abort)];
   try {
-    return await runLocked({ ...call, options: { ...options, signal: waiting.signal } }, body);
+    return await runLocked({ ...call, options: { ...options, signal: waitController.signal } }, callback);
   } finally {
-    for (const stop of stops) stop?.();
+    for (const removeListener of listenerRemovers) removeListener?.();
   }
 }
 
 /**
- * Returns the Observable of a locked call. Each subscription acquires the lock, and holds it until it completes, fails or is
- * unsubscribed. To unsubscribe during the wait removes the caller from the queue.
+ * Returns the Observable of a locked call. Each subscription acquires the lock, and holds it until the subscription
+ * completes, fails or is unsubscribed. Unsubscribing during the wait removes the caller from the queue.
  *
- * If `start` returns a promise, its work goes on after an unsubscription. So the lock is held until it has settled.
+ * If `body` returns a promise, the lock is held until the promise settles, because unsubscribing cannot stop its work.
  */
-export function heldObservable(caller: Caller, start: Start): Observable<unknown> {
+export function runAsObservable(invocation: Invocation, body: Body): Observable<unknown> {
   return new Observable((subscriber) => {
-    const waiting = new AbortController();
-    const subscribed: Start = (run) =>
+    const waitController = new AbortController();
+    const deferredBody: Body = (getScope) =>
       defer(() => {
-        const result = start(run) as Observable<unknown> | Promise<unknown>;
-        run().holdUntilSettled(result);
+        const result = body(getScope) as Observable<unknown> | Promise<unknown>;
+        getScope().holdUntilSettled(result);
         return result;
       });
-    heldPromise(caller, subscribed, waiting).then(
-      (result) => void asObservable(result).subscribe(subscriber),
+    runAsPromise(invocation, deferredBody, waitController).then(
+      (result) => void toObservable(result).subscribe(subscriber),
       (error: unknown) => subscriber.error(error),
     );
-    return () => waiting.abort();
+    return () => waitController.abort();
   });
 }
 
 /** Returns the value if it is an Observable, otherwise an Observable that emits it. */
-export function asObservable(value: unknown): Observable<unknown> {
+export function toObservable(value: unknown): Observable<unknown> {
   return isObservable(value) ? value : of(value);
 }
 
 /**
- * Returns the async generator of a locked method. The first `next` acquires the lock. The lock is held until the
- * generator has ended, with or without an error, or `return` is called. A `return` during the wait removes the caller
- * from the queue.
+ * Returns the async generator of a locked call. The first call of `next` acquires the lock. The lock is held until the
+ * generator finishes or throws, or until `return` is called. Calling `return` during the wait removes the caller from
+ * the queue.
  */
-function heldGenerator(caller: Caller, start: Start): AsyncGenerator {
-  const waiting = new AbortController();
-  let returned = false;
+function runAsGenerator(invocation: Invocation, body: Body): AsyncGenerator {
+  const waitController = new AbortController();
+  let isReturnCalled = false;
   const generator = (async function* (): AsyncGenerator {
     let result: unknown;
     try {
-      result = await heldPromise(caller, start, waiting);
+      result = await runAsPromise(invocation, body, waitController);
     } catch (error) {
-      if (returned) return undefined;
+      if (isReturnCalled) return undefined;
       throw error;
     }
     if (!isAsyncIterable(result)) {
-      // The value of `onBusy`.
+      // The lock was busy, and the result comes from `onBusy`.
       if (result !== undefined) yield result;
       return undefined;
     }
-    if (!returned) return yield* result;
-    // The lock was granted just when `return` was called. This releases it, and no step of the method runs.
+    if (!isReturnCalled) return yield* result;
+    // `return` was called just as the lock was granted. Release the lock without running any code of the method.
     await result[Symbol.asyncIterator]().return?.();
     return undefined;
   })();
 
-  const endGenerator = generator.return.bind(generator);
+  const originalReturn = generator.return.bind(generator);
   generator.return = (value) => {
-    returned = true;
-    waiting.abort();
-    return endGenerator(value);
+    isReturnCalled = true;
+    waitController.abort();
+    return originalReturn(value);
   };
   return generator;
 }
 
 /**
- * Returns how to hold the lock for the result of a method, from its kind of function and from its return type, which the
- * compiler writes into the metadata. The metadata is missing without a declared type. It is `Object` for an interface, a
- * union, and a class that is imported with `import type`. Then the method counts as one that returns a promise.
+ * Selects the result handler for a method, based on its kind of function and on its return type.
  *
- * @throws LockConfigError if the method returns its result at once, so that it cannot wait for a lock.
+ * @param returnType The `design:returntype` metadata. It is undefined if the method declares no return type. It is
+ * `Object` for an interface, a union, or a class that is imported with `import type`. In these cases, the method is
+ * assumed to return a promise.
+ * @throws LockConfigError if the method is synchronous, because it cannot wait for a lock.
  */
-export function holdOf(operation: string, method: object, returnType: unknown): Hold {
+export function selectResultHandler(operation: string, method: object, returnType: unknown): ResultHandler {
   const functionKind = method.constructor.name;
-  if (functionKind === 'AsyncFunction') return heldPromise;
-  if (functionKind === 'AsyncGeneratorFunction') return heldGenerator;
+  if (functionKind === 'AsyncFunction') return runAsPromise;
+  if (functionKind === 'AsyncGeneratorFunction') return runAsGenerator;
   if (functionKind !== 'GeneratorFunction') {
-    if (typeof returnType !== 'function' || returnType === Object || hasMethod(returnType, 'then')) return heldPromise;
-    if (hasMethod(returnType, 'subscribe')) return heldObservable;
+    if (typeof returnType !== 'function' || returnType === Object || hasMethod(returnType, 'then')) return runAsPromise;
+    if (hasMethod(returnType, 'subscribe')) return runAsObservable;
   }
   throw new LockConfigError(
     returnType === Function

@@ -1,108 +1,123 @@
 import { AsyncResource } from 'node:async_hooks';
-import { LockLostError } from '../errors/lock-lost.error.js';
 import type { Lock } from '../core/lock.interface.js';
+import { LockLostError } from '../errors/lock-lost.error.js';
 
-/** How long the lock of a result is held if no reader begins, in milliseconds. */
-const UNREAD_MS = 10_000;
+/** How long a returned stream keeps its lock held if nothing starts to read it, in milliseconds. */
+const READER_TIMEOUT_MS = 10_000;
 
 /**
- * Keeps a lock held after the locked method has returned, until the streams in its result have ended. "Stream" stands
- * for everything that takes time to read: an Observable, an async iterable, a stream of Node or of the web.
+ * Keeps a lock held after the locked method has returned, until all streams in its result have ended. A stream is any
+ * value that is read over time: an Observable, an async iterable, a Node.js stream or a web stream.
  *
- * The run is open while it has streams. When the last one has ended, it is over, and no stream can be added.
+ * | State  | Entered when              | `addStream` | `closed` |
+ * | ------ | ------------------------- | ----------- | -------- |
+ * | open   | the scope is created      | succeeds    | pending  |
+ * | lost   | `lossSignal` aborts       | throws      | resolved |
+ * | closed | the last stream has ended | throws      | resolved |
  */
-export class OpenRun {
-  /** Resolves when the lock may be released. The body of the run returns this promise. */
-  readonly over: Promise<void>;
-  private finish = (): void => undefined;
-  private streams = 0;
-  private isOver = false;
-  /** Remembers the call chain that holds the lock. Otherwise a stream would run in the call chain of its reader. */
-  private readonly callChain = new AsyncResource('nestjs-locked');
+export class StreamScope {
+  /** Resolves when the lock may be released. The callback of `LockManager.run` returns this promise. */
+  readonly closed: Promise<void>;
+  private resolveClosed = (): void => undefined;
+  private openStreamCount = 0;
+  private isClosed = false;
+  /** The async context that holds the lock. Without it, a stream would run in the context of its reader. */
+  private readonly asyncContext = new AsyncResource('nestjs-locked');
 
   constructor(
     private readonly lock: Lock,
-    private readonly released: () => Promise<unknown>,
-    /** Aborts when the lock is lost. undefined: a loss does not end the streams. */
+    /** Returns a promise that settles when the lock has been released. */
+    private readonly waitForRelease: () => Promise<unknown>,
+    /** Aborts when the lock is lost. It is undefined if the streams should continue after a loss. */
     readonly lossSignal: AbortSignal | undefined,
   ) {
-    this.over = new Promise((resolve) => (this.finish = resolve));
-    // Otherwise a stream without a reader would keep the run open for ever.
-    lossSignal?.addEventListener('abort', this.finish, { once: true });
+    this.closed = new Promise((resolve) => (this.resolveClosed = resolve));
+    // Resolve on a loss too, because a stream without a reader would otherwise keep the scope open forever.
+    lossSignal?.addEventListener('abort', this.resolveClosed, { once: true });
   }
 
-  /** Runs a step of a stream in the call chain that holds the lock. */
-  inside<T>(step: () => T): T {
-    return this.callChain.runInAsyncScope(step);
+  /** Runs a callback in the async context that holds the lock. */
+  runInLockContext<T>(callback: () => T): T {
+    return this.asyncContext.runInAsyncScope(callback);
   }
 
   /**
-   * Adds a stream. It keeps the run open until the returned function is called. After the last stream, that function
-   * resolves when the lock has been released, and rejects with LockLostError if the lock was lost.
+   * Adds a stream, which keeps the scope open.
    *
-   * @throws LockLostError as `assertOpen` does.
+   * @returns A function to call when the stream has ended. For the last stream, its promise resolves when the lock has
+   * been released, and rejects with LockLostError if the lock was lost.
+   * @throws LockLostError in the same cases as `assertOpen`.
    */
   addStream(): () => Promise<void> {
     this.assertOpen();
-    this.streams += 1;
+    this.openStreamCount += 1;
     let ended: Promise<void> | undefined;
-    return () => (ended ??= this.streamEnded());
+    return () => (ended ??= this.removeStream());
   }
 
   /**
-   * Calls `giveUp` after ten seconds, unless the returned function is called before. Streams need it: if the client has
-   * disconnected, its result is never read, and the lock would be held for ever.
+   * Starts a timer that calls `onTimeout` after `READER_TIMEOUT_MS`. If a client has disconnected, nothing ever reads
+   * its result, and without this timeout the lock would be held forever.
+   *
+   * @returns A function that cancels the timer.
    */
-  unlessRead(giveUp: (reason: LockLostError) => void): () => void {
-    const timer = setTimeout(() => giveUp(new LockLostError(this.lock.key, 'released')), UNREAD_MS).unref();
+  startReaderTimeout(onTimeout: (reason: LockLostError) => void): () => void {
+    const timer = setTimeout(() => onTimeout(new LockLostError(this.lock.key, 'released')), READER_TIMEOUT_MS).unref();
     return () => clearTimeout(timer);
   }
 
   /**
-   * Keeps the run open until the first reader begins, for ten seconds at most. The returned function lets a reader begin:
-   * it returns the result of `begin`, which adds the stream of the reader.
+   * Keeps the scope open until the first reader starts, but at most for `READER_TIMEOUT_MS`.
+   *
+   * @returns A function to call when a reader starts. It calls `startReading`, which must add the reader's stream to
+   * the scope, and returns the result of that callback.
    */
-  awaitReader(): <T>(begin: () => T) => T {
-    const end = this.addStream();
-    const stopTimer = this.unlessRead(() => void quietly(end));
-    return (begin) => {
-      stopTimer();
+  holdForFirstReader(): <T>(startReading: () => T) => T {
+    const endStream = this.addStream();
+    const cancelTimeout = this.startReaderTimeout(() => void ignoreErrors(endStream));
+    return (startReading) => {
+      cancelTimeout();
       try {
-        return begin();
+        return startReading();
       } finally {
-        void quietly(end);
+        void ignoreErrors(endStream);
       }
     };
   }
 
   /**
-   * If the value is a promise, keeps the run open until it has settled, although its caller may no longer wait for it. Then
-   * calls `settled` with the function that ends this.
+   * If `value` is a promise, keeps the scope open until it has settled, even if its caller no longer awaits it.
+   *
+   * @param onSettled Called when the promise has settled, with the function that stops keeping the scope open. By
+   * default, that function is called immediately.
    */
-  holdUntilSettled(work: unknown, settled = (end: () => void): void => end()): void {
-    if (!(work instanceof Promise) || this.isOver || this.lossSignal?.aborted === true) return;
-    const end = this.addStream();
-    const afterwards = (): void => settled(() => void quietly(end));
-    work.then(afterwards, afterwards);
+  holdUntilSettled(value: unknown, onSettled = (endStream: () => void): void => endStream()): void {
+    if (!(value instanceof Promise) || this.isClosed || this.lossSignal?.aborted === true) return;
+    const endStream = this.addStream();
+    const handleSettled = (): void => onSettled(() => void ignoreErrors(endStream));
+    value.then(handleSettled, handleSettled);
   }
 
-  /** @throws LockLostError if the run is over, or if the lock was lost and a loss ends the streams. */
+  /** @throws LockLostError if the scope is closed, or if `lossSignal` has aborted. */
   assertOpen(): void {
-    if (this.isOver) throw new LockLostError(this.lock.key, 'released');
-    // Not `lock.held`, which is false while a jump of the clock leaves the lock in doubt.
+    if (this.isClosed) throw new LockLostError(this.lock.key, 'released');
+    // Do not check `lock.held`, because it is also false while the lease is being confirmed after a clock jump.
     this.lossSignal?.throwIfAborted();
   }
 
-  private async streamEnded(): Promise<void> {
-    this.streams -= 1;
-    if (this.streams > 0) return;
-    this.isOver = true;
-    this.finish();
-    await this.released();
+  private async removeStream(): Promise<void> {
+    this.openStreamCount -= 1;
+    if (this.openStreamCount > 0) return;
+    this.isClosed = true;
+    this.resolveClosed();
+    await this.waitForRelease();
   }
 }
 
-/** Ends a stream and ignores a loss of the lock, because the reader is gone or gets another error. */
-export async function quietly(end: () => Promise<void>): Promise<void> {
-  await end().catch(() => undefined);
+/**
+ * Calls a cleanup function and ignores its rejection, such as a LockLostError. Use it if the reader of the stream is
+ * gone, or receives another error.
+ */
+export async function ignoreErrors(cleanup: () => Promise<void>): Promise<void> {
+  await cleanup().catch(() => undefined);
 }

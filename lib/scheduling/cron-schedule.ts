@@ -1,71 +1,84 @@
-/** The times of a cron expression, in milliseconds since 1970. */
-export interface Timetable {
-  /** Expression and time zone. */
+/** The times at which a cron expression fires. All times are in milliseconds since the Unix epoch. */
+export interface CronSchedule {
+  /** The expression and the time zone, which together identify the schedule. */
   readonly name: string;
-  /** Returns the first tick after this time. */
-  after(time: number): number;
+  /** Returns the time of the first tick after `time`. */
+  getNextTick(time: number): number;
 }
 
-/** What is used here of `CronTime` of the package `cron`, and of the dates of `luxon` that it returns. */
+/** The members that this library uses of `CronTime` from the `cron` package, and of the Luxon dates that it returns. */
 export interface CronTime {
-  /** An expression, or the only date of the job. */
+  /** The cron expression, or the date of a job that runs only once. */
   readonly source: unknown;
+  /** Whether `source` is a date. */
   readonly realDate: boolean;
   readonly timeZone?: string | undefined;
   readonly utcOffset?: number | undefined;
   getNextDateFrom(start: Date, zone: unknown): { toMillis(): number; zone: { offset(time: number): number } };
 }
 
-const SECOND = 1_000;
-const MINUTE = 60_000;
-const HOUR = 60 * MINUTE;
-/** Clocks change only at such times. */
-const QUARTER = 15 * MINUTE;
+const SECOND_MS = 1_000;
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+/** Daylight saving time always starts and ends at a multiple of 15 minutes. */
+const QUARTER_HOUR_MS = 15 * MINUTE_MS;
 
-/** The time zone of the process. Reading it takes long. */
-let systemZone: string | undefined;
+/** The time zone of the process. Cached, because reading it from `Intl` is slow. */
+let systemTimeZone: string | undefined;
 
-/** Returns the time zone of a job, or its offset in minutes. `cron` 3 does not store the default, the zone of the process. */
-export function zoneOf({ timeZone, utcOffset }: Pick<CronTime, 'timeZone' | 'utcOffset'>): string | number {
-  return timeZone ?? utcOffset ?? (systemZone ??= Intl.DateTimeFormat().resolvedOptions().timeZone);
+/**
+ * Returns the time zone of a job, or its UTC offset in minutes. Falls back to the time zone of the process, because
+ * `cron` 3 does not store that default.
+ */
+export function getTimeZone({ timeZone, utcOffset }: Pick<CronTime, 'timeZone' | 'utcOffset'>): string | number {
+  return timeZone ?? utcOffset ?? (systemTimeZone ??= Intl.DateTimeFormat().resolvedOptions().timeZone);
 }
 
 /**
- * When daylight saving time ends, an hour is repeated. `cron` runs a job of 02:30 once in that night, but a second time in a
- * process that starts in between. So within that hour, the timetable answers as for a process that was running before.
+ * Creates the schedule of a cron job.
+ *
+ * When daylight saving time ends, one hour occurs twice. `cron` runs a 02:30 job once in that night, but runs it a
+ * second time in a process that starts between the two occurrences. To prevent that second run, the schedule returns,
+ * during the repeated hour, the ticks of a process that was already running before it.
  */
-export function timetableOf(cronTime: CronTime): Timetable {
-  // `cron` takes an offset of 0 for none.
-  const zoneName = zoneOf(cronTime) || 'UTC';
-  // The time is rounded down, because `cron` 3 rounds it up, and then misses a tick at the start of daylight saving time.
-  const nextDate = (time: number) => cronTime.getNextDateFrom(new Date(time - (time % SECOND)), zoneName);
-  const after = (time: number): number => {
-    const date = nextDate(time);
+export function createCronSchedule(cronTime: CronTime): CronSchedule {
+  // `cron` treats an offset of 0 as if no offset were set, so pass the name of the zone instead.
+  const zoneName = getTimeZone(cronTime) || 'UTC';
+  // Round the time down to a full second. `cron` 3 would round it up, and then miss a tick at the start of daylight
+  // saving time.
+  const getNextDate = (time: number) => cronTime.getNextDateFrom(new Date(time - (time % SECOND_MS)), zoneName);
+  const getNextTick = (time: number): number => {
+    const date = getNextDate(time);
     const { zone } = date;
     const next = date.toMillis();
     const offset = zone.offset(time);
-    const repeatedMs = (zone.offset(time - HOUR) - offset) * MINUTE;
+    const repeatedMs = (zone.offset(time - HOUR_MS) - offset) * MINUTE_MS;
     if (repeatedMs <= 0) return next;
-    let changedAt = time - (time % QUARTER);
-    while (zone.offset(changedAt - SECOND) === offset) changedAt -= QUARTER;
-    const first = nextDate(changedAt - SECOND).toMillis();
-    return first > time ? first : next > time ? next : next + repeatedMs;
+    // The clocks were set back within the last hour. Find out when, and calculate the next tick from there.
+    let changedAt = time - (time % QUARTER_HOUR_MS);
+    while (zone.offset(changedAt - SECOND_MS) === offset) changedAt -= QUARTER_HOUR_MS;
+    const firstAfterChange = getNextDate(changedAt - SECOND_MS).toMillis();
+    return firstAfterChange > time ? firstAfterChange : next > time ? next : next + repeatedMs;
   };
-  return { name: `${String(cronTime.source)} ${zoneName}`, after };
+  return { name: `${String(cronTime.source)} ${zoneName}`, getNextTick };
 }
 
-/** Returns the latest tick until this time. Doubles the time to look back until it finds a tick, then halves it. */
-export function latestTick({ after }: Timetable, time: number): number {
-  let backMs = SECOND;
-  let latest = after(time - backMs);
-  while (latest > time) latest = after(time - (backMs *= 2));
-  for (let from = time - backMs, stepMs = backMs / 2; stepMs >= SECOND; stepMs /= 2) {
-    const tick = after(from + stepMs);
+/**
+ * Returns the time of the latest tick at or before `time`. `cron` can only search forward, so this function doubles the
+ * lookback period until it contains a tick, and then narrows it down by binary search.
+ */
+export function findLatestTick({ getNextTick }: CronSchedule, time: number): number {
+  let lookbackMs = SECOND_MS;
+  let latest = getNextTick(time - lookbackMs);
+  while (latest > time) latest = getNextTick(time - (lookbackMs *= 2));
+  for (let from = time - lookbackMs, stepMs = lookbackMs / 2; stepMs >= SECOND_MS; stepMs /= 2) {
+    const tick = getNextTick(from + stepMs);
     if (tick <= time) [from, latest] = [from + stepMs, tick];
   }
   return latest;
 }
 
-export function nameOfTick(time: number): string {
+/** Returns the name of the tick that is planned for `time`: the time in ISO format, without `.000`. */
+export function formatTickName(time: number): string {
   return new Date(time).toISOString().replace('.000', '');
 }

@@ -7,108 +7,129 @@ import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { sleep } from '../core/utils/sleep.js';
 
 /**
- * All that the replicas know of a job is in keys that stay locked for a while. The lock of a run is an ordinary one. The
- * other keys are notes: claims with a long lease, which have a short text in place of the operation of their caller.
+ * The history of a job is stored in keys that stay locked for a retention period. The key of a run is an ordinary lock.
+ * The other keys are records: claims with a long lease, whose owner has a short value in its `operation` field.
  *
  * ```text
- * KEY                               IT SAYS                                   TEXT
- * <job>@<tick>                      the run has begun, on the holder
- * <job>@<tick>#2                    the same for the first repetition
- * <run>/running                     its replica is alive
- * <run>/ended                       the method has ended, or was left out     done|failed|skipped <ms>
- * <run>/unfinished                  it has not, and one replica has said so   died|missed|unknown <ms>
- * <job>@schedule/<schedule>/<week>  a replica had this schedule in that week  since when, in ms since 1970
- * <job>@schedule/changed/<week>     the application has set other times
+ * KEY                               MEANING                                      VALUE
+ * <job>@<tick>                      the holder of the key has started the run
+ * <job>@<tick>#2                    the same for the first retry
+ * <run>/running                     the replica of the run is alive (heartbeat)
+ * <run>/ended                       the method has ended, or was skipped         completed|failed|skipped <ms>
+ * <run>/unfinished                  a replica has reported that it did not end   crashed|missed|unknown <ms>
+ * <job>@schedule/<schedule>/<week>  a replica used this schedule in that week    since when, in Unix milliseconds
+ * <job>@schedule/changed/<week>     the application changed the schedule         the same
  * ```
  */
-const KEY_OF_RUN = /^(.+)@(\d{4}-[\dT:.-]+Z|start)(?:#(\d+))?(?:\/(running|ended|unfinished))?$/s;
-const KEY_OF_SCHEDULE = /^(.+)@schedule\/.+\/\d+$/s;
+const RUN_KEY_PATTERN = /^(.+)@(\d{4}-[\dT:.-]+Z|start)(?:#(\d+))?(?:\/(running|ended|unfinished))?$/s;
+const SCHEDULE_KEY_PATTERN = /^(.+)@schedule\/.+\/\d+$/s;
 
-export interface RunName {
+/** Identifies one run of a job. */
+export interface RunId {
   readonly job: string;
   /** The planned time in ISO format, or `'start'`. */
   readonly tick: string;
-  /** 1, or more if the run repeats one that died. */
-  readonly number: number;
+  /** 1 for the first run of a tick, and higher for a retry after a crash. */
+  readonly attemptNumber: number;
 }
 
-export function keyOfRun({ job, tick, number }: RunName): string {
-  return `${job}@${tick}${number > 1 ? `#${number}` : ''}`;
+/** Returns the key of the lock that a replica must acquire to start the run. */
+export function getRunKey({ job, tick, attemptNumber }: RunId): string {
+  return `${job}@${tick}${attemptNumber > 1 ? `#${attemptNumber}` : ''}`;
 }
 
-/** Returns the run that a key is about, and which of its notes the key is. undefined: it is not about a run. */
-export function runOfKey(key: string): (RunName & { readonly note: string | undefined }) | undefined {
-  const [, job, tick, number = 1, note] = (key.includes('@') && KEY_OF_RUN.exec(key)) || [];
-  return job === undefined || tick === undefined ? undefined : { job, tick, number: Number(number), note };
+/**
+ * Parses the key of a run, or the key of one of its records. Returns undefined for any other key. `recordType` is the
+ * suffix of a record key, and undefined for the key of the run itself.
+ */
+export function parseRunKey(key: string): (RunId & { readonly recordType: string | undefined }) | undefined {
+  const [, job, tick, attemptNumber = 1, recordType] = (key.includes('@') && RUN_KEY_PATTERN.exec(key)) || [];
+  return job === undefined || tick === undefined
+    ? undefined
+    : { job, tick, attemptNumber: Number(attemptNumber), recordType };
 }
 
-export function keyOfSchedule(job: string, schedule: string, week: number): string {
-  return `${job}@schedule/${schedule}/${week}`;
+/** Returns the key of the record that says that a job had this schedule in this week, counted from the Unix epoch. */
+export function getScheduleKey(job: string, scheduleName: string, week: number): string {
+  return `${job}@schedule/${scheduleName}/${week}`;
 }
 
-/** Returns the job that a note is about. undefined: the key is no note. */
-export function jobOfNote(key: string): string | undefined {
+/** Returns the name of the job that a record belongs to, or undefined if the key is not that of a record. */
+export function getJobNameFromRecordKey(key: string): string | undefined {
   if (!key.includes('@')) return undefined;
-  const run = runOfKey(key);
-  return run?.note === undefined ? KEY_OF_SCHEDULE.exec(key)?.[1] : run.job;
+  const run = parseRunKey(key);
+  return run?.recordType === undefined ? SCHEDULE_KEY_PATTERN.exec(key)?.[1] : run.job;
 }
 
-/** How a run has ended, and after how many milliseconds, if that is known. */
-export interface Ending {
+/** The outcome of a run, and its duration in milliseconds if that is known. */
+export interface RunResult {
   readonly outcome: TickOutcome;
   readonly ranMs: number | undefined;
 }
 
-/** Returns what the notes of a run say. A run that was taken for dead may have ended after all. */
-export async function readEnding(runtime: Runtime, run: string): Promise<Ending | undefined> {
-  const note = (await readNote(runtime, `${run}/ended`)) ?? (await readNote(runtime, `${run}/unfinished`));
-  if (note === undefined) return undefined;
-  const [outcome, ranMs] = (note.owner?.operation ?? 'unknown').split(' ');
+/**
+ * Reads the result of a run, or returns undefined if none is recorded. The `ended` record takes precedence, because a
+ * run that was reported as crashed may have ended after all.
+ */
+export async function readRunResult(runtime: Runtime, runKey: string): Promise<RunResult | undefined> {
+  const record = (await readRecord(runtime, `${runKey}/ended`)) ?? (await readRecord(runtime, `${runKey}/unfinished`));
+  if (record === undefined) return undefined;
+  const [outcome, ranMs] = (record.owner?.operation ?? 'unknown').split(' ');
   return { outcome: outcome as TickOutcome, ranMs: ranMs === undefined ? undefined : Number(ranMs) };
 }
 
-/** Returns false if another replica has said before that the run is unfinished. */
-export function writeEnding(runtime: Runtime, run: string, ending: Ending, keptMs: number): Promise<boolean> {
-  const { outcome, ranMs } = ending;
-  const text = ranMs === undefined ? outcome : `${outcome} ${Math.round(ranMs)}`;
-  // Shared, because the note of an earlier `@Timeout` with the same key may still be there.
+/**
+ * Records the result of a run. Returns false if another replica has already recorded that the run is unfinished, or if
+ * the backend did not respond.
+ */
+export function writeRunResult(
+  runtime: Runtime,
+  runKey: string,
+  result: RunResult,
+  retentionMs: number,
+): Promise<boolean> {
+  const { outcome, ranMs } = result;
+  const value = ranMs === undefined ? outcome : `${outcome} ${Math.round(ranMs)}`;
+  // The `ended` record is a shared claim, because the record of an earlier `@Timeout` run with the same key may still
+  // exist.
   if (['completed', 'failed', 'skipped'].includes(outcome))
-    return writeNote(runtime, `${run}/ended`, text, keptMs, Infinity);
-  return writeNote(runtime, `${run}/unfinished`, text, keptMs);
+    return writeRecord(runtime, `${runKey}/ended`, value, retentionMs, Infinity);
+  return writeRecord(runtime, `${runKey}/unfinished`, value, retentionMs);
 }
 
-export interface Note {
+/** A record, or the first claim on any other key. */
+export interface JobRecord {
   readonly owner: LockOwner | undefined;
-  /** When it was written, by the clock of the backend. */
+  /** When the claim was created, by the clock of the backend. */
   readonly since: number | undefined;
   readonly leaseLeftMs: number;
 }
 
-/** Returns the first claim on a key. undefined: there is none. */
-export async function readNote(runtime: Runtime, key: string): Promise<Note | undefined> {
+/** Reads the first claim on a key. Returns undefined if the key has no claim. */
+export async function readRecord(runtime: Runtime, key: string): Promise<JobRecord | undefined> {
   const [first] = await withTimeout(runtime, () => runtime.backend.inspect(key));
   return first && { owner: parseOwner(first.owner), since: first.since, leaseLeftMs: first.leaseLeftMs };
 }
 
 /**
- * Keeps a text under a key, also after the end of this process. Asks until the backend answers, for `keptMs` at most.
- * Returns false if the key has a note already, or if there was no answer.
+ * Stores a value under a key for `retentionMs`, even if this process exits. Retries until the backend responds, for at
+ * most `retentionMs`. Returns false if the key already has `maxHolders` records, or if the backend did not respond.
  */
-export async function writeNote(
+export async function writeRecord(
   runtime: Runtime,
   key: string,
-  text: string,
-  keptMs: number,
+  value: string,
+  retentionMs: number,
   maxHolders = 1,
 ): Promise<boolean> {
   const { backend, clock, random } = runtime;
-  const owner = JSON.stringify([null, null, null, text]);
-  const claim = backend.claim({ key, id: random.id(), maxHolders, leaseMs: Math.ceil(keptMs), owner });
-  const until = clock.now() + keptMs;
-  for (let failures = 1; runtime.stage !== 'closed' && clock.now() < until; failures += 1) {
+  const owner = JSON.stringify([null, null, null, value]);
+  const claim = backend.claim({ key, id: random.id(), maxHolders, leaseMs: Math.ceil(retentionMs), owner });
+  const deadline = clock.now() + retentionMs;
+  for (let failures = 1; runtime.stage !== 'closed' && clock.now() < deadline; failures += 1) {
     try {
       const status = await withTimeout(runtime, () => claim.attempt({ enqueue: false }));
-      if (status.held) keep(runtime, claim, keptMs, status.leaseMs).catch(() => undefined);
+      if (status.held) withdrawAfterRetention(runtime, claim, retentionMs, status.leaseMs).catch(() => undefined);
       return status.held;
     } catch {
       await sleep(runtime, getRetryDelayMs(runtime, failures));
@@ -117,33 +138,45 @@ export async function writeNote(
   return false;
 }
 
-/** Withdraws a note when its time is over, because in memory and on ZooKeeper, a claim does not expire by itself. */
-async function keep(runtime: Runtime, claim: BackendClaim, keptMs: number, grantedMs: number): Promise<void> {
-  if (await sleep(runtime, keptMs, runtime.closingSignal)) await claim.withdraw();
-  // A renewal with another duration keeps the session of ZooKeeper for a while, so that the other replicas can read the note.
-  else if (grantedMs < keptMs / 2) await claim.renew(Math.ceil(keptMs / 2));
+/**
+ * Withdraws a record at the end of its retention period, because claims do not expire by themselves in memory and on
+ * ZooKeeper.
+ */
+async function withdrawAfterRetention(
+  runtime: Runtime,
+  claim: BackendClaim,
+  retentionMs: number,
+  grantedMs: number,
+): Promise<void> {
+  if (await sleep(runtime, retentionMs, runtime.closingSignal)) await claim.withdraw();
+  // The lock service is closing. A renewal with a different duration keeps the ZooKeeper session open for a while, so
+  // that the other replicas can still read the record.
+  else if (grantedMs < retentionMs / 2) await claim.renew(Math.ceil(retentionMs / 2));
 }
 
-const HEARTBEAT_MS = 2_500;
-/** The lease of a heartbeat. It is long, because a job may block its event loop for a while. */
-export const SILENT_MS = 30_000;
+const HEARTBEAT_INTERVAL_MS = 2_500;
+/** The lease of a heartbeat. The lease is long, because a job may block its event loop for a while. */
+export const HEARTBEAT_TIMEOUT_MS = 30_000;
 
 /**
- * Shows that a run goes on, until the signal aborts. It is no lock, so it cannot be lost: after a pause or an outage, the
- * next attempt brings the claim back. A short run needs no heartbeat.
+ * Sends heartbeats for a run until the signal aborts. A run that ends within the first interval sends none.
+ *
+ * The heartbeat is a bare claim and not a lock, so it cannot be lost for good: after a pause or an outage, the next
+ * attempt restores the claim.
  */
-export async function beat(runtime: Runtime, run: string, ended: AbortSignal): Promise<void> {
-  if (!(await sleep(runtime, HEARTBEAT_MS, ended))) return;
-  const terms = { key: `${run}/running`, id: runtime.random.id(), maxHolders: 1, leaseMs: SILENT_MS };
-  const claim = runtime.backend.claim(terms);
-  const quietly = (call: () => unknown): Promise<unknown> => withTimeout(runtime, call).catch(() => undefined);
-  do await quietly(() => claim.attempt({ enqueue: false }));
-  while ((await sleep(runtime, HEARTBEAT_MS, ended)) && runtime.stage !== 'closed');
-  await quietly(() => claim.withdraw());
+export async function sendHeartbeats(runtime: Runtime, runKey: string, signal: AbortSignal): Promise<void> {
+  if (!(await sleep(runtime, HEARTBEAT_INTERVAL_MS, signal))) return;
+  const request = { key: `${runKey}/running`, id: runtime.random.id(), maxHolders: 1, leaseMs: HEARTBEAT_TIMEOUT_MS };
+  const claim = runtime.backend.claim(request);
+  const sendIgnoringErrors = (call: () => unknown): Promise<unknown> =>
+    withTimeout(runtime, call).catch(() => undefined);
+  do await sendIgnoringErrors(() => claim.attempt({ enqueue: false }));
+  while ((await sleep(runtime, HEARTBEAT_INTERVAL_MS, signal)) && runtime.stage !== 'closed');
+  await sendIgnoringErrors(() => claim.withdraw());
 }
 
-/** Returns how many milliseconds ago the latest heartbeat of a run was. undefined: it has none. */
-export async function heartbeatAgeMs(runtime: Runtime, run: string): Promise<number | undefined> {
-  const note = await readNote(runtime, `${run}/running`);
-  return note && Math.max(0, SILENT_MS - note.leaseLeftMs);
+/** Reads the age of the latest heartbeat of a run, in milliseconds. Returns undefined if the run has no heartbeat. */
+export async function readHeartbeatAgeMs(runtime: Runtime, runKey: string): Promise<number | undefined> {
+  const record = await readRecord(runtime, `${runKey}/running`);
+  return record && Math.max(0, HEARTBEAT_TIMEOUT_MS - record.leaseLeftMs);
 }

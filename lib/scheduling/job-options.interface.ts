@@ -1,22 +1,28 @@
 /** Options of `@OnOneInstance` and `@WithoutOverlapping`. */
 export interface JobOptions {
-  /** Name of the job, the same in all replicas. Jobs with one name count as one. Default: class and method. */
+  /**
+   * The name of the job, which must be the same in all replicas. Methods with the same name count as one job. Default:
+   * the names of the class and the method, such as `'Reports.send'`.
+   */
   readonly key?: string | undefined;
-  /** Name of the LockModule whose locks are used. Default: `'default'`. */
+  /** The name of the LockModule that provides the locks. Default: `'default'`. */
   readonly service?: string | undefined;
 }
 
 /** Options of `@OnOneInstance`. */
 export interface OnOneInstanceOptions extends JobOptions {
   /**
-   * How late the latest missed tick of `@Cron` still runs, in milliseconds, at most 7 days: after a deploy, a crash of all
-   * replicas or an outage of the backend. It needs a backend other than memory and ZooKeeper. Each tick is worth running for
-   * 30 seconds in any case. Default: no longer.
+   * How late the latest missed tick of a `@Cron` job may still start, in milliseconds, up to 7 days. Ticks can be
+   * missed during a deployment, a crash of all replicas or a backend outage. Catching up after a restart does not work
+   * with the memory and ZooKeeper backends.
+   *
+   * A tick may always start up to 30 seconds late. Set this option to allow more. Default: 30,000.
    */
   readonly catchUpMs?: number | undefined;
   /**
-   * How often another replica repeats a run that has died with its replica. Set it only if the method may run twice for one
-   * tick, because the dead run may have done some of its work, or may only be paused. Default: 0.
+   * How many times another replica retries a run whose replica has crashed. Set this option only if the method may
+   * safely run twice for one tick: the first run may have done part of its work, or its process may only be paused.
+   * Default: 0.
    */
   readonly crashRetries?: number | undefined;
 }

@@ -8,92 +8,109 @@ import type { Runtime } from '../core/runtime.js';
 import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { sleep } from '../core/utils/sleep.js';
 import {
-  beat,
-  type Ending,
-  heartbeatAgeMs,
-  keyOfRun,
-  type Note,
-  readEnding,
-  readNote,
-  SILENT_MS,
-  writeEnding,
+  sendHeartbeats,
+  type RunResult,
+  readHeartbeatAgeMs,
+  getRunKey,
+  type JobRecord,
+  readRunResult,
+  readRecord,
+  HEARTBEAT_TIMEOUT_MS,
+  writeRunResult,
 } from './job-history.js';
-import { overdue, sentenceOf } from './job.messages.js';
+import { describeOverdueTick, describeOutcome } from './job.messages.js';
 
-/** One time at which a job is due. Times are by the system clock, and all figures in milliseconds. */
+/** One point in time at which a job is due. Times are by the wall clock, and all values are in milliseconds. */
 export interface Tick {
-  /** The planned time in ISO format, or `'start'` for `@Timeout`. All replicas find the same one. */
+  /** The planned time in ISO format, or `'start'` for `@Timeout`. All replicas calculate the same name. */
   readonly name: string;
-  /** When this replica was due to run it. */
+  /** When this replica was due to run the tick. */
   readonly dueAt: number;
-  /** Until when it is worth running. */
-  readonly worthUntil: number;
-  /** For how long after `dueAt` a free key proves that no replica has begun it. */
-  readonly knownMs: number;
-  /** How long its key stays locked: longer than `knownMs`, because other replicas may be due later. */
-  readonly keptMs: number;
-  /** Returns whether the backend still has what it had before the tick. Default: that is not known. */
-  readonly isRemembered?: () => Promise<boolean>;
+  /** The latest time at which a run may start. After that time, the tick counts as missed. */
+  readonly startDeadline: number;
+  /** For how long after `dueAt` a free key proves that no replica has started the tick. */
+  readonly historyWindowMs: number;
+  /**
+   * How long the key of the tick stays locked. Longer than `historyWindowMs`, because other replicas may be due later.
+   */
+  readonly retentionMs: number;
+  /** Checks whether the backend still has the data that it had before the tick. If omitted, that is not known. */
+  readonly isHistoryIntact?: () => Promise<boolean>;
 }
 
-/** By how much the clocks of two replicas may differ, and how late each tick is still worth running. */
-export const LATE_MS = 30_000;
-/** How often a replica looks at the run of another one. */
-const LOOK_MS = 5_000;
+/** How late any tick may still start, and by how much the clocks of two replicas may differ. */
+export const GRACE_PERIOD_MS = 30_000;
+/** The interval at which a replica polls the status of a run on another replica. */
+const POLL_INTERVAL_MS = 5_000;
 /**
- * A run has died if so many looks in a row find no heartbeat. Few, because this replica may not live long either. More after a
- * failed look, because the other replica may have had no connection, and if the run is too young to have had a heartbeat.
+ * A run counts as crashed after this many consecutive polls that find no heartbeat. The normal limit is low, because
+ * this replica may not live long either. The extended limit applies after a failed poll, because the other replica may
+ * also have lost its connection, and while the run is too young to be sure of a heartbeat.
  */
-const SILENT_LOOKS = { usually: 2, inDoubt: 7 };
+const MAX_POLLS_WITHOUT_HEARTBEAT = { normal: 2, extended: 7 };
 
+/** The description of a job that a `JobRunner` needs. */
 export interface Job {
-  /** The same in all replicas. */
+  /** The name of the job, which is the same in all replicas. */
   readonly name: string;
-  /** Class and method. */
+  /** The names of the class and the method, such as `'Reports.send'`. */
   readonly operation: string;
   readonly crashRetries: number;
-  /** Whether its schedule starts no run while an earlier one of this process goes on. */
+  /** Whether the scheduler skips ticks while an earlier run of this process is still in progress. */
   readonly waitsForCompletion: boolean;
-  /** Returns false while the application has stopped it, or has replaced the timetable of this name. */
-  isActive(timetable?: string): boolean;
-  /** Calls the method for a run that the schedule has not called it for. */
+  /** Returns false while the application has stopped the job, or has replaced the schedule with this name. */
+  isActive(scheduleName?: string): boolean;
+  /** Calls the method for a catch-up or a retry, which the scheduler does not start. */
   call(): unknown;
   log(error: unknown): void;
 }
 
-/** A run of this process, as the method and its decorators see it. */
+/** A run in this process, as seen by the method and its decorators. */
 export interface Run {
-  readonly runner: TickRunner;
+  readonly runner: JobRunner;
   readonly plannedAt: Date;
-  /** Whether it repeats a run that has died. */
-  readonly isRepetition: boolean;
-  /** `calling`: `Job.call` has not reached the method yet. `skipped`: an earlier run goes on. */
+  /** Whether this run retries a run that has crashed. */
+  readonly isRetry: boolean;
+  /**
+   * | State   | Meaning                                                                          |
+   * | ------- | -------------------------------------------------------------------------------- |
+   * | calling | `Job.call` was called, and the call has not reached the method yet               |
+   * | running | the call has reached the method, or came from the scheduler                      |
+   * | skipped | `@WithoutOverlapping` skipped the method, because an earlier run is still active |
+   */
   state: 'calling' | 'running' | 'skipped';
 }
 
-/** The first try of a tick, or a repetition. `dueAt` of a repetition is a time before the run before it was found dead. */
-interface Try extends Tick {
-  readonly number: number;
+/**
+ * The first attempt to run a tick, or a retry after a crash. For a retry, `dueAt` is the last time at which the
+ * previous attempt was seen unfinished.
+ */
+interface Attempt extends Tick {
+  readonly attemptNumber: number;
 }
 
-const runs = new WeakMap<Lock, Run>();
+const runsByLock = new WeakMap<Lock, Run>();
 
-/** Returns the run that the running code belongs to. */
-export function currentRun(): Run | undefined {
+/** Returns the run that the calling code belongs to, or undefined outside of a run. */
+export function getCurrentRun(): Run | undefined {
   for (const { lock } of lockContextStorage.getStore()?.walkOutward() ?? [])
-    if (lock && runs.has(lock)) return runs.get(lock);
+    if (lock && runsByLock.has(lock)) return runsByLock.get(lock);
   return undefined;
 }
 
 /**
- * Sees each tick of a job through to its outcome. Every replica asks for the key of the tick. The one that gets it runs the
- * method, or reports the tick as missed if it is too late for that. The others watch that run, and one of them reports it if
- * it dies. See docs/adr/0029-kept-keys-are-the-history-of-a-job.md.
+ * Runs each tick of a job on one replica, and makes sure that the tick gets an outcome:
+ *
+ * 1. Every replica tries to acquire the key of the tick.
+ * 2. The replica that gets the key runs the method, or reports the tick as missed if its start deadline has passed.
+ * 3. The other replicas monitor that run. If it crashes, one of them reports the crash.
+ *
+ * See docs/adr/0029-kept-keys-are-the-history-of-a-job.md.
  */
-export class TickRunner {
+export class JobRunner {
   readonly runtime: Runtime;
-  /** How many runs of this process go on. */
-  private running = 0;
+  /** The number of runs of this job that are in progress in this process. */
+  private activeRunCount = 0;
 
   constructor(
     private readonly locks: LockManager,
@@ -102,174 +119,212 @@ export class TickRunner {
     this.runtime = locks[INTERNALS].runtime;
   }
 
-  /** Runs `body` unless another replica runs the tick. Returns its result, and rethrows its error. */
+  /** Runs `body` unless another replica runs the tick. Returns the result of `body`, and rethrows its error. */
   run(tick: Tick, body: () => unknown): Promise<unknown> {
-    return this.compete({ ...tick, number: 1 }, body);
+    return this.competeForTick({ ...tick, attemptNumber: 1 }, body);
   }
 
-  /** The same for a tick that the schedule has left out. */
-  makeUp(tick: Tick, number = 1): void {
+  /**
+   * Competes in the background for a tick that the scheduler did not start, or for a retry. Does nothing if the job is
+   * stopped or the lock service is closing.
+   */
+  catchUp(tick: Tick, attemptNumber = 1): void {
     if (this.locks.isClosing || !this.job.isActive()) return;
-    this.runtime.runDetached(() => this.compete({ ...tick, number })).catch(this.job.log);
+    this.runtime.runDetached(() => this.competeForTick({ ...tick, attemptNumber })).catch(this.job.log);
   }
 
-  keyOf({ name }: Tick, number = 1): string {
-    return keyOfRun({ job: this.job.name, tick: name, number });
+  /** Returns the key of the lock for one attempt of a tick. */
+  getKey({ name }: Tick, attemptNumber = 1): string {
+    return getRunKey({ job: this.job.name, tick: name, attemptNumber });
   }
 
-  private async compete(attempt: Try, body?: () => unknown): Promise<unknown> {
+  /**
+   * Tries to acquire the key of an attempt, and retries after backend errors until the history window has passed.
+   *
+   * @param body The call from the scheduler. Without it, the method is called through `Job.call`.
+   */
+  private async competeForTick(attempt: Attempt, body?: () => unknown): Promise<unknown> {
     const { locks, runtime } = this;
-    const { dueAt, keptMs, knownMs, worthUntil } = attempt;
-    const key = this.keyOf(attempt, attempt.number);
-    const knownUntil = dueAt + knownMs;
-    // The lease is longer than the key is kept, so that a short run needs no renewal.
-    const terms = {
+    const { dueAt, retentionMs, historyWindowMs, startDeadline } = attempt;
+    const key = this.getKey(attempt, attempt.attemptNumber);
+    const historyDeadline = dueAt + historyWindowMs;
+    // The lease is longer than the retention period, so that a short run needs no renewal.
+    const lockOptions = {
       operation: this.job.operation,
       waitMs: 0,
-      minHoldMs: keptMs,
-      leaseMs: keptMs * 1.25,
+      minHoldMs: retentionMs,
+      leaseMs: retentionMs * 1.25,
       onLost: 'ignore',
     } as const;
-    for (let failures = 1; runtime.clock.wall() <= knownUntil; failures += 1) {
+    for (let failures = 1; runtime.clock.wall() <= historyDeadline; failures += 1) {
       const now = runtime.clock.wall();
-      // `backendTimeoutMs` does not count the time in which this process is busy. So only the backend can make it too late.
-      const isInTime = now < worthUntil;
-      const backendTimeoutMs = (isInTime ? Math.min(worthUntil, knownUntil) : knownUntil) - now;
+      // `backendTimeoutMs` does not count the time in which this process is busy. So once an attempt has started in
+      // time, only a slow backend can make it miss the start deadline.
+      const isInTime = now < startDeadline;
+      const backendTimeoutMs = (isInTime ? Math.min(startDeadline, historyDeadline) : historyDeadline) - now;
       let isGranted = false;
       try {
-        return await locks.run(key, { ...terms, backendTimeoutMs }, (lock) => {
+        return await locks.run(key, { ...lockOptions, backendTimeoutMs }, (lock) => {
           isGranted = true;
-          const isKnown = runtime.clock.wall() <= knownUntil;
-          const mustWait = this.job.waitsForCompletion && this.running > 0;
-          if (isKnown && isInTime && !mustWait) return this.perform(attempt, lock, body);
-          const ending = {
-            outcome: isKnown ? (isInTime ? 'skipped' : 'missed') : 'unknown',
+          const isWithinHistory = runtime.clock.wall() <= historyDeadline;
+          const shouldSkip = this.job.waitsForCompletion && this.activeRunCount > 0;
+          if (isWithinHistory && isInTime && !shouldSkip) return this.execute(attempt, lock, body);
+          const result = {
+            outcome: isWithinHistory ? (isInTime ? 'skipped' : 'missed') : 'unknown',
             ranMs: undefined,
           } as const;
-          this.report(attempt, ending);
-          return this.end(attempt, ending);
+          this.reportOutcome(attempt, result);
+          return this.finish(attempt, result);
         });
       } catch (error) {
         if (isGranted || !isLockError(error)) throw error;
-        if (error.code === 'LOCK_NOT_ACQUIRED') return runtime.runDetached(() => void this.watch(attempt));
-        if (error.code === 'LOCK_CONFIG') this.report(attempt, { outcome: 'unknown', ranMs: undefined });
+        if (error.code === 'LOCK_NOT_ACQUIRED') return runtime.runDetached(() => void this.monitorRun(attempt));
+        if (error.code === 'LOCK_CONFIG') this.reportOutcome(attempt, { outcome: 'unknown', ranMs: undefined });
         if (error.code !== 'LOCK_BACKEND') throw error;
         if (!(await sleep(runtime, getRetryDelayMs(runtime, failures), runtime.closingSignal))) return undefined;
-        if (isInTime && runtime.clock.wall() >= worthUntil) this.job.log(overdue(this.job.name, attempt.name));
+        if (isInTime && runtime.clock.wall() >= startDeadline)
+          this.job.log(describeOverdueTick(this.job.name, attempt.name));
       }
     }
-    return this.report(attempt, { outcome: 'unknown', ranMs: undefined });
+    return this.reportOutcome(attempt, { outcome: 'unknown', ranMs: undefined });
   }
 
-  private async perform(attempt: Try, lock: Lock, body: (() => unknown) | undefined): Promise<unknown> {
-    const { clock, runDetached: detached } = this.runtime;
-    const isRepetition = attempt.number > 1;
-    const run: Run = { runner: this, plannedAt: plannedAt(attempt), isRepetition, state: body ? 'running' : 'calling' };
-    const ended = new AbortController();
-    const begunAt = clock.now();
+  /** Calls the method under the lock of the tick, sends heartbeats meanwhile, and reports and records the result. */
+  private async execute(attempt: Attempt, lock: Lock, body: (() => unknown) | undefined): Promise<unknown> {
+    const { clock, runDetached } = this.runtime;
+    const isRetry = attempt.attemptNumber > 1;
+    const run: Run = { runner: this, plannedAt: getPlannedTime(attempt), isRetry, state: body ? 'running' : 'calling' };
+    const heartbeat = new AbortController();
+    const startedAt = clock.now();
     let outcome: TickOutcome = 'failed';
-    runs.set(lock, run);
-    this.running += 1;
-    void detached(() => beat(this.runtime, lock.key, ended.signal));
+    runsByLock.set(lock, run);
+    this.activeRunCount += 1;
+    void runDetached(() => sendHeartbeats(this.runtime, lock.key, heartbeat.signal));
     try {
-      const result = await (body ?? this.job.call)();
+      const returnValue = await (body ?? this.job.call)();
       outcome = run.state === 'skipped' ? 'skipped' : 'completed';
-      return result;
+      return returnValue;
     } finally {
-      const ending = { outcome, ranMs: clock.now() - begunAt };
-      this.running -= 1;
-      // `@WithoutOverlapping` has reported its skip, with the run that goes on.
-      if (outcome !== 'skipped') this.report(attempt, ending);
-      this.end(attempt, ending, ended);
+      const result = { outcome, ranMs: clock.now() - startedAt };
+      this.activeRunCount -= 1;
+      // `@WithoutOverlapping` has already reported a skip, with the details of the run that is still in progress.
+      if (outcome !== 'skipped') this.reportOutcome(attempt, result);
+      this.finish(attempt, result, heartbeat);
     }
   }
 
-  /** Writes how a tick with a key of this replica has ended. The caller does not wait for the backend, but a shutdown does. */
-  private end(attempt: Try, ending: Ending, heartbeat?: AbortController): void {
-    const unfinished = this.runtime.pendingWork.add();
+  /**
+   * Records the result of an attempt whose key this replica holds, and then stops its heartbeat. The caller does not
+   * wait for the write, but a shutdown does.
+   */
+  private finish(attempt: Attempt, result: RunResult, heartbeat?: AbortController): void {
+    const pendingWrite = this.runtime.pendingWork.add();
     void this.runtime.runDetached(async () => {
-      await this.write(attempt, ending);
+      await this.writeResult(attempt, result);
       heartbeat?.abort();
-      unfinished.done();
+      pendingWrite.done();
     });
   }
 
-  /** Looks at the run of another replica until it has ended or died. */
-  private async watch(attempt: Try): Promise<void> {
+  /** Polls the run of another replica until it has ended or crashed. Retries a crashed run if `crashRetries` allows. */
+  private async monitorRun(attempt: Attempt): Promise<void> {
     const { runtime } = this;
-    // The run had not ended by then.
-    let openAt: number | undefined;
-    let aliveAt: number | undefined;
-    let hasFailed = false;
-    let begun: Note | undefined;
-    let ending: Ending | undefined;
-    for (let silentLooks = 0; ending === undefined;) {
-      if (!(await sleep(runtime, LOOK_MS, runtime.closingSignal))) return;
+    let lastSeenUnfinishedAt: number | undefined;
+    let lastHeartbeatAt: number | undefined;
+    let hasPollFailed = false;
+    let runClaim: JobRecord | undefined;
+    let result: RunResult | undefined;
+    for (let pollsWithoutHeartbeat = 0; result === undefined;) {
+      if (!(await sleep(runtime, POLL_INTERVAL_MS, runtime.closingSignal))) return;
       const now = runtime.clock.wall();
-      const seen = await this.look(attempt, begun).catch(() => undefined);
-      hasFailed = seen === undefined || (hasFailed && seen.heartbeatAgeMs === undefined);
-      silentLooks = seen !== undefined && seen.heartbeatAgeMs === undefined ? silentLooks + 1 : 0;
-      if (seen === undefined) continue;
-      ({ begun, ending } = seen);
-      if (ending !== undefined) break;
-      if (seen.isWithdrawn) return this.makeUp(attempt, attempt.number);
-      if (seen.heartbeatAgeMs !== undefined) aliveAt = now - seen.heartbeatAgeMs;
-      // The note of its end may have come and gone since the look before.
-      else if (runtime.clock.wall() - (openAt ?? Math.min(attempt.dueAt, begun?.since ?? now)) > attempt.keptMs) {
-        return this.report(attempt, { outcome: 'unknown', ranMs: undefined });
+      const status = await this.pollRun(attempt, runClaim).catch(() => undefined);
+      hasPollFailed = status === undefined || (hasPollFailed && status.heartbeatAgeMs === undefined);
+      pollsWithoutHeartbeat =
+        status !== undefined && status.heartbeatAgeMs === undefined ? pollsWithoutHeartbeat + 1 : 0;
+      if (status === undefined) continue;
+      ({ runClaim, result } = status);
+      if (result !== undefined) break;
+      if (status.isWithdrawn) return this.catchUp(attempt, attempt.attemptNumber);
+      if (status.heartbeatAgeMs !== undefined) lastHeartbeatAt = now - status.heartbeatAgeMs;
+      // The previous poll was so long ago that the result may have been recorded and have expired since then.
+      else if (
+        runtime.clock.wall() - (lastSeenUnfinishedAt ?? Math.min(attempt.dueAt, runClaim?.since ?? now)) >
+        attempt.retentionMs
+      ) {
+        return this.reportOutcome(attempt, { outcome: 'unknown', ranMs: undefined });
       }
-      openAt = now;
-      const isInDoubt = hasFailed || now - (begun?.since ?? now) < SILENT_MS;
-      if (silentLooks < (isInDoubt ? SILENT_LOOKS.inDoubt : SILENT_LOOKS.usually)) continue;
-      const ranMs = (aliveAt ?? 0) - (begun?.since ?? Infinity);
-      ending = { outcome: 'crashed', ranMs: ranMs > 0 ? ranMs : undefined };
-      if (await this.write(attempt, ending)) this.report(attempt, ending, begun?.owner);
+      lastSeenUnfinishedAt = now;
+      const needsMorePolls = hasPollFailed || now - (runClaim?.since ?? now) < HEARTBEAT_TIMEOUT_MS;
+      const maxPolls = MAX_POLLS_WITHOUT_HEARTBEAT[needsMorePolls ? 'extended' : 'normal'];
+      if (pollsWithoutHeartbeat < maxPolls) continue;
+      const ranMs = (lastHeartbeatAt ?? 0) - (runClaim?.since ?? Infinity);
+      result = { outcome: 'crashed', ranMs: ranMs > 0 ? ranMs : undefined };
+      if (await this.writeResult(attempt, result)) this.reportOutcome(attempt, result, runClaim?.owner);
     }
-    if (ending.outcome !== 'crashed' || attempt.number > this.job.crashRetries) return;
-    this.makeUp({ ...attempt, dueAt: openAt ?? attempt.dueAt, worthUntil: Infinity }, attempt.number + 1);
+    if (result.outcome !== 'crashed' || attempt.attemptNumber > this.job.crashRetries) return;
+    this.catchUp(
+      { ...attempt, dueAt: lastSeenUnfinishedAt ?? attempt.dueAt, startDeadline: Infinity },
+      attempt.attemptNumber + 1,
+    );
   }
 
-  /** Returns what the keys of a run say. `before`: who had begun it, by the earlier looks. */
-  private async look(attempt: Try, before: Note | undefined) {
+  /**
+   * Reads the heartbeat, the result and the lock of a run.
+   *
+   * @param knownRunClaim The claim of the replica that started the run, if an earlier poll has found it.
+   */
+  private async pollRun(attempt: Attempt, knownRunClaim: JobRecord | undefined) {
     const { runtime } = this;
-    const key = this.keyOf(attempt, attempt.number);
-    // In this order, because a run writes how it has ended before its heartbeat stops.
-    const ageMs = await heartbeatAgeMs(runtime, key);
-    const ending = await readEnding(runtime, key);
-    if (ageMs !== undefined && before !== undefined) return { heartbeatAgeMs: ageMs, ending, begun: before };
-    const begun = ending === undefined ? await readNote(runtime, key) : before;
-    // The other replica has not learned that it had the key, and has given up. Or the backend has lost its data.
+    const key = this.getKey(attempt, attempt.attemptNumber);
+    // Read the heartbeat before the result. A run records its result before it stops its heartbeat, so in this order a
+    // finished run never appears to have neither.
+    const ageMs = await readHeartbeatAgeMs(runtime, key);
+    const result = await readRunResult(runtime, key);
+    if (ageMs !== undefined && knownRunClaim !== undefined)
+      return { heartbeatAgeMs: ageMs, result, runClaim: knownRunClaim };
+    const runClaim = result === undefined ? await readRecord(runtime, key) : knownRunClaim;
+    // A free key without a result has two possible causes. Either the other replica never received its grant and
+    // withdrew its claim, so the tick still has to run, or the backend has lost its data.
     const isFree =
-      begun === undefined && ending === undefined && runtime.clock.wall() <= attempt.dueAt + attempt.knownMs;
-    const isWithdrawn = isFree && (await attempt.isRemembered?.()) === true;
-    return { heartbeatAgeMs: ageMs, ending, begun: begun ?? before, isWithdrawn };
+      runClaim === undefined && result === undefined && runtime.clock.wall() <= attempt.dueAt + attempt.historyWindowMs;
+    const isWithdrawn = isFree && (await attempt.isHistoryIntact?.()) === true;
+    return { heartbeatAgeMs: ageMs, result, runClaim: runClaim ?? knownRunClaim, isWithdrawn };
   }
 
-  /** The note outlasts the key of the run, so that a replica which finds that key locked finds the note, too. */
-  private write(attempt: Try, ending: Ending): Promise<boolean> {
-    return writeEnding(this.runtime, this.keyOf(attempt, attempt.number), ending, attempt.keptMs + LATE_MS);
+  /**
+   * Writes the result record. It is retained longer than the key of the run, so that a replica that finds the key
+   * locked also finds the result.
+   */
+  private writeResult(attempt: Attempt, result: RunResult): Promise<boolean> {
+    return writeRunResult(
+      this.runtime,
+      this.getKey(attempt, attempt.attemptNumber),
+      result,
+      attempt.retentionMs + GRACE_PERIOD_MS,
+    );
   }
 
-  private report(attempt: Try, { outcome, ranMs }: Ending, owner?: LockOwner): void {
+  /** Emits the `'tick'` event, and logs an error if the tick crashed, was missed or has an unknown outcome. */
+  private reportOutcome(attempt: Attempt, { outcome, ranMs }: RunResult, owner?: LockOwner): void {
     const { name: job, operation, log } = this.job;
-    const key = this.keyOf(attempt, attempt.number);
+    const key = this.getKey(attempt, attempt.attemptNumber);
     this.runtime.events.emit({
       type: 'tick',
       key,
       operation,
       job,
-      plannedAt: plannedAt(attempt),
+      plannedAt: getPlannedTime(attempt),
       outcome,
       ranMs,
       owner,
     });
-    // The schedule logs the error of a method.
+    // A failed run needs no log entry here, because the error of the method is logged by its caller.
     if (outcome === 'completed' || outcome === 'failed' || outcome === 'skipped') return;
     const replica = owner && `${owner.host} (pid ${owner.pid})`;
-    log(sentenceOf({ job, tick: attempt.name, outcome, ranMs, replica }).join(' '));
+    log(describeOutcome({ job, tick: attempt.name, outcome, ranMs, replica }).join(' '));
   }
 }
 
-function plannedAt({ name, dueAt }: Tick): Date {
+function getPlannedTime({ name, dueAt }: Tick): Date {
   return new Date(name === 'start' ? dueAt : name);
 }

@@ -1,26 +1,32 @@
-import { duration } from '../errors/messages.js';
+import { formatDuration } from '../errors/messages.js';
 import type { TickOutcome } from '../core/lock-event.interface.js';
 
-interface Facts {
+interface OutcomeDetails {
   readonly job: string;
-  /** The planned time, as it is shown. */
+  /** The planned time, formatted for display. */
   readonly tick: string;
   readonly outcome: TickOutcome;
   readonly ranMs: number | undefined;
-  /** Name of the replica that ran it. */
+  /** The name of the replica that ran the tick. */
   readonly replica: string | undefined;
 }
 
-/** Returns what went wrong with a tick, and what to do, for the log and the lock dashboard. */
-export function sentenceOf({ job, tick, outcome, ranMs, replica }: Facts): readonly [sentence: string, remedy: string] {
-  const run = nameOf(job, tick);
-  const after = ranMs === undefined ? '' : ` after ${duration(ranMs)}`;
+/** Returns a message that says what went wrong with a tick, and a remedy. Used by the log and the lock dashboard. */
+export function describeOutcome({
+  job,
+  tick,
+  outcome,
+  ranMs,
+  replica,
+}: OutcomeDetails): readonly [message: string, remedy: string] {
+  const run = formatRunName(job, tick);
+  const durationText = ranMs === undefined ? '' : ` after ${formatDuration(ranMs)}`;
   switch (outcome) {
     case 'crashed':
       return [
-        `${run} died with ${replica ?? 'its replica'}${after}.`,
-        'The replica has crashed, was stopped, or has been silent for 30 s. Check what the run has left half done. If the ' +
-          'job may run twice, set crashRetries.',
+        `${run} died with ${replica ?? 'its replica'}${durationText}.`,
+        'The replica has crashed, was stopped, or has been silent for 30 s. Check what the run has left half done. ' +
+          'If the job may run twice, set crashRetries.',
       ];
     case 'missed':
       return [
@@ -29,7 +35,10 @@ export function sentenceOf({ job, tick, outcome, ranMs, replica }: Facts): reado
           'tick is run late, and only within catchUpMs.',
       ];
     case 'failed':
-      return [`${run} failed${replica ? ` on ${replica}` : ''}${after}.`, 'The log of that replica has the error.'];
+      return [
+        `${run} failed${replica ? ` on ${replica}` : ''}${durationText}.`,
+        'The log of that replica has the error.',
+      ];
     default:
       return [
         `It is not known whether ${run} ran, and the same may hold for earlier ticks.`,
@@ -38,14 +47,14 @@ export function sentenceOf({ job, tick, outcome, ranMs, replica }: Facts): reado
   }
 }
 
-/** Returns what to log during an outage, in which the outcome of a tick cannot be known yet. */
-export function overdue(job: string, tick: string): string {
+/** Returns the log message for a tick that is overdue during a backend outage, while its outcome is not known yet. */
+export function describeOverdueTick(job: string, tick: string): string {
   return (
-    `${nameOf(job, tick)} is overdue, because the backend does not answer. This replica keeps asking, and reports the ` +
-    'tick as missed unless another one has run it.'
+    `${formatRunName(job, tick)} is overdue, because the backend does not answer. This replica keeps ` +
+    'asking, and reports the tick as missed unless another one has run it.'
   );
 }
 
-function nameOf(job: string, tick: string): string {
+function formatRunName(job: string, tick: string): string {
   return `\`${job}\` of ${tick === 'start' ? 'the start' : tick}`;
 }

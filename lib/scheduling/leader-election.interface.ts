@@ -1,25 +1,33 @@
 import type { Lock } from '../core/lock.interface.js';
 
-/** Called on the replica that has become the leader. */
+/** Lifecycle hook of a provider with `@LeaderElection`, for the replica that becomes the leader. */
 export interface OnLeadershipAcquired {
   /**
-   * `lock.signal` aborts when the replica has to stop leading. A hook that lasts has to return then, because
-   * `onLeadershipLost` is called after it. An error ends the leadership, and so does `lock.release()`: another replica
-   * leads then, and this one competes again.
+   * Called when this replica has become the leader.
+   *
+   * `lock.signal` aborts when the replica must stop leading. A long-running hook must return at that point, because
+   * `onLeadershipLost` is called only after it has returned. If the hook throws or calls `lock.release()`, the
+   * leadership ends: another replica takes over, and this one becomes a candidate again.
    */
   onLeadershipAcquired(lock: Lock): unknown;
 }
 
-/** Called on the replica that no longer leads: it has lost or released the lock, or the application shuts down. */
+/** Lifecycle hook of a provider with `@LeaderElection`, for the replica that stops being the leader. */
 export interface OnLeadershipLost {
-  /** In an orderly shutdown, the next replica leads when this has ended. */
+  /**
+   * Called when this replica has lost or released the lock, or when the application shuts down. In a graceful shutdown,
+   * the next replica takes over only after this hook has finished.
+   */
   onLeadershipLost(lock: Lock): unknown;
 }
 
 /** Options of `@LeaderElection`. */
 export interface LeaderElectionOptions {
-  /** Lease duration in milliseconds: how long after a crash the next replica leads. Default: `leaseMs` of the LockModule. */
+  /**
+   * The lease duration in milliseconds, which determines how soon another replica takes over after a crash. Default:
+   * the `leaseMs` option of the LockModule.
+   */
   readonly leaseMs?: number | undefined;
-  /** Name of the LockModule whose locks are used. Default: `'default'`. */
+  /** The name of the LockModule that provides the locks. Default: `'default'`. */
   readonly service?: string | undefined;
 }

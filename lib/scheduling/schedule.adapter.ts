@@ -1,30 +1,32 @@
 import type { ModulesContainer } from '@nestjs/core';
-import type { MissedTicks } from './catch-up.js';
-import { LATE_MS, type Tick } from './job-runner.js';
-import { type CronTime, nameOfTick, type Timetable, timetableOf, zoneOf } from './cron-schedule.js';
-import { findProvided } from '../discovery/lock.explorer.js';
+import type { MissedTickDetector } from './missed-tick-detector.js';
+import { GRACE_PERIOD_MS, type Tick } from './job-runner.js';
+import { type CronTime, formatTickName, type CronSchedule, createCronSchedule, getTimeZone } from './cron-schedule.js';
+import { findProvidersWithMethods } from '../discovery/providers.util.js';
 
-/** What is used here of `SchedulerRegistry` of `@nestjs/schedule`, and of the package `cron`. */
+/** The members that this library uses of `SchedulerRegistry` from `@nestjs/schedule`. */
 interface SchedulerRegistry {
   getCronJobs(): ReadonlyMap<string, CronJob>;
 }
+
+/** The members that this library uses of `CronJob` from the `cron` package. */
 interface CronJob {
   readonly waitForCompletion?: boolean;
   readonly cronTime: CronTime;
-  /** Whether its timer runs. */
+  /** Whether the job is started. */
   readonly isActive?: boolean;
   /** The name of `isActive` in `cron` 3, which `@nestjs/schedule` 4 and 5 use. */
   readonly running?: boolean;
-  /** Whether it calls its method now. */
+  /** Whether the job is currently calling its method. */
   isCallbackRunning?: boolean;
   /** Calls the method. */
   fireOnTick(): unknown;
-  /** When it ran last. The job sets it just before it calls the method. */
+  /** Returns when the job last fired. The job sets this date just before it calls the method. */
   lastDate(): Date | null;
 }
 
-/** What `@Cron`, `@Interval` and `@Timeout` write into the metadata of a method. */
-interface Schedule {
+/** The options that `@Cron`, `@Interval` and `@Timeout` store in the metadata of a method. */
+interface ScheduleMetadata {
   readonly cron?: {
     readonly cronTime: unknown;
     readonly name?: string;
@@ -37,98 +39,133 @@ interface Schedule {
   readonly timeout?: { readonly timeout: number };
 }
 
-/** The decorators by the type that they write. */
-const KINDS = [undefined, 'CRON', 'TIMEOUT', 'INTERVAL'] as const;
+/** The names of the `SchedulerType` enum of `@nestjs/schedule`, indexed by their values. */
+const SCHEDULER_TYPES = [undefined, 'CRON', 'TIMEOUT', 'INTERVAL'] as const;
 
-const SECOND = 1_000;
-/** Longer intervals are rare, and longer leases are not possible. */
-const MAX_KEPT_MS = 2 ** 30;
+const SECOND_MS = 1_000;
+/**
+ * The longest time for which the key of a tick stays locked. Longer intervals are rare, and backends do not accept
+ * longer leases.
+ */
+const MAX_RETENTION_MS = 2 ** 30;
 
-/** Names the ticks of a scheduled method of one instance. */
-export class ScheduleTicks {
-  /** When the schedule began, until the first tick of `@Timeout`. */
+/**
+ * Determines which tick a call from `@nestjs/schedule` belongs to, because the scheduler does not pass that
+ * information. There is one adapter for each scheduled method of each provider instance.
+ */
+export class ScheduleAdapter {
+  /** When the application started the job. Cleared by the first call of a `@Timeout` method. */
   startedAt: number | undefined;
-  /** For when the last tick of `@Cron` was planned, and when the job called the method for it. */
-  private lastCron: { readonly due: number; readonly calledAt: number } | undefined;
-  /** The first run of `@Interval`, as a part of the interval. */
-  private phase: number | undefined;
-  /** The number of the last tick of `@Interval`, and its time. */
-  private last = Number.NaN;
-  private lastAt = 0;
+  /** The planned time of the last `@Cron` tick, and when the cron job called the method for it. */
+  private lastCronCall: { readonly dueAt: number; readonly calledAt: number } | undefined;
+  /** The offset of the first `@Interval` call within its interval, as a fraction from 0 to 1. */
+  private intervalPhase: number | undefined;
+  /** The index of the last `@Interval` tick, counted in intervals since the Unix epoch. */
+  private lastIntervalIndex = Number.NaN;
+  private lastIntervalCallAt = 0;
 
-  constructor(private readonly missed: MissedTicks) {}
+  constructor(private readonly missedTickDetector: MissedTickDetector) {}
 
   /**
-   * Returns the present tick, even if the call itself is late. undefined: the method has no schedule, or `@Cron` does not
-   * make this call. `now` is the time by the system clock.
+   * Returns the tick that the current call belongs to, even if the call is late. Returns undefined if the method has no
+   * schedule, or if the application itself is calling a `@Cron` method.
+   *
+   * @param now The current time by the wall clock.
    */
-  present(method: object, modules: ModulesContainer | undefined, now: number): Tick | undefined {
-    const { cron, interval, timeout } = scheduleOf(method);
+  resolveTick(method: object, modules: ModulesContainer | undefined, now: number): Tick | undefined {
+    const { cron, interval, timeout } = getScheduleMetadata(method);
     if (timeout !== undefined) {
       const { startedAt } = this;
-      // Later calls are not those of the schedule.
+      // The scheduler calls the method only once, so later calls come from the application and are due at once.
       this.startedAt = undefined;
-      return singleTick('start', startedAt === undefined ? now : startedAt + timeout.timeout);
+      return createStandaloneTick('start', startedAt === undefined ? now : startedAt + timeout.timeout);
     }
     if (interval !== undefined) {
-      // Replicas start at any time within the interval, and a late call gets the nearest number.
-      return singleTick(nameOfTick(this.intervalTick(interval.timeout, now)), now, 2 * interval.timeout);
+      // Other replicas may be due up to two intervals later: they start at any point within an interval, and a late
+      // call is rounded to the nearest tick.
+      return createStandaloneTick(
+        formatTickName(this.getIntervalTickTime(interval.timeout, now)),
+        now,
+        2 * interval.timeout,
+      );
     }
-    const job = cron && modules && callingJob(cron, modules, now);
+    const job = cron && modules && findCallingJob(cron, modules, now);
     if (job === undefined) return undefined;
-    const timetable = job.cronTime.realDate ? undefined : timetableOf(job.cronTime);
+    const schedule = job.cronTime.realDate ? undefined : createCronSchedule(job.cronTime);
     const calledAt = Number(job.lastDate());
-    const at = job.isCallbackRunning ? now : calledAt;
-    const due = timetable === undefined ? Number(job.cronTime.source) : this.missed.latest(timetable, at);
-    // The job calls the method once. If the system clock is set back, it repeats the tick.
-    if (!job.isCallbackRunning && (this.lastCron?.due === due || this.lastCron?.calledAt === calledAt))
+    const referenceTime = job.isCallbackRunning ? now : calledAt;
+    const dueAt =
+      schedule === undefined
+        ? Number(job.cronTime.source)
+        : this.missedTickDetector.getLatestDueTime(schedule, referenceTime);
+    // The cron job calls the method once per tick, so a further call for the same tick comes from the application. The
+    // exception is a call during the callback of the job, which repeats a tick if the system clock was set back.
+    if (!job.isCallbackRunning && (this.lastCronCall?.dueAt === dueAt || this.lastCronCall?.calledAt === calledAt))
       return undefined;
-    this.lastCron = { due, calledAt };
-    return timetable === undefined ? singleTick(nameOfTick(due), due) : this.missed.called(timetable, due);
+    this.lastCronCall = { dueAt, calledAt };
+    return schedule === undefined
+      ? createStandaloneTick(formatTickName(dueAt), dueAt)
+      : this.missedTickDetector.handleScheduledCall(schedule, dueAt);
   }
 
-  /** Counts intervals since 1970. Each replica has its own phase, so that none of its ticks is near the next number. */
-  private intervalTick(intervalMs: number, now: number): number {
-    this.phase ??= (now / intervalMs) % 1;
-    // A job that is registered twice has two timers. The calls of one may be a little less than an interval apart.
-    if (Math.abs(now - this.lastAt) >= intervalMs / 2) {
-      const tick = Math.round(now / intervalMs - this.phase);
-      this.last = tick === this.last ? tick + 1 : tick;
-      this.lastAt = now;
+  /**
+   * Returns the planned time of an `@Interval` tick, which is a multiple of the interval since the Unix epoch. The
+   * phase of this replica is subtracted before rounding, so that timer jitter does not move a call to a neighboring
+   * tick.
+   */
+  private getIntervalTickTime(intervalMs: number, now: number): number {
+    this.intervalPhase ??= (now / intervalMs) % 1;
+    // A job that is registered twice has two timers, so calls within half an interval belong to the same tick. The
+    // threshold is not a full interval, because the calls of one timer may be slightly less than that apart.
+    if (Math.abs(now - this.lastIntervalCallAt) >= intervalMs / 2) {
+      const index = Math.round(now / intervalMs - this.intervalPhase);
+      this.lastIntervalIndex = index === this.lastIntervalIndex ? index + 1 : index;
+      this.lastIntervalCallAt = now;
     }
-    return this.last * intervalMs;
+    return this.lastIntervalIndex * intervalMs;
   }
 }
 
-/** Returns a tick without a timetable. Other replicas may be late, and due up to 30 s and `spreadMs` later. */
-function singleTick(name: string, dueAt: number, spreadMs = 0): Tick {
-  const keptMs = Math.min(2 * LATE_MS + spreadMs, MAX_KEPT_MS);
-  return { name, dueAt, worthUntil: dueAt + LATE_MS, knownMs: LATE_MS, keptMs };
+/**
+ * Creates a tick that has no cron schedule: that of a `@Timeout`, an `@Interval`, or a `@Cron` with a date. Its key
+ * stays locked long enough for replicas that are due up to 30 seconds plus `spreadMs` later, and then start late.
+ */
+function createStandaloneTick(name: string, dueAt: number, spreadMs = 0): Tick {
+  const retentionMs = Math.min(2 * GRACE_PERIOD_MS + spreadMs, MAX_RETENTION_MS);
+  return { name, dueAt, startDeadline: dueAt + GRACE_PERIOD_MS, historyWindowMs: GRACE_PERIOD_MS, retentionMs };
 }
 
-/** Returns whether a method has `@Cron` with an expression, and not with a date. */
-export function hasTimetable(method: object): boolean {
-  return typeof scheduleOf(method).cron?.cronTime === 'string';
+/** Returns whether a method has `@Cron` with a cron expression rather than a date. */
+export function hasCronExpression(method: object): boolean {
+  return typeof getScheduleMetadata(method).cron?.cronTime === 'string';
 }
 
+/** Returns whether a method has `@Cron` with the `waitForCompletion` option. */
 export function waitsForCompletion(method: object): boolean {
-  return scheduleOf(method).cron?.waitForCompletion === true;
+  return getScheduleMetadata(method).cron?.waitForCompletion === true;
 }
 
-/** Returns the timetable of such a method. undefined: its job is not registered yet, or does not run. */
-export function activeTimetable(method: object, modules: ModulesContainer): Timetable | undefined {
-  const { cron } = scheduleOf(method);
-  // A job without a name cannot be told from another one with the same times.
+/**
+ * Returns the current schedule of a method with a cron expression. Returns undefined if its cron job is not registered
+ * yet, or is stopped.
+ */
+export function findActiveSchedule(method: object, modules: ModulesContainer): CronSchedule | undefined {
+  const { cron } = getScheduleMetadata(method);
+  // A disabled job without a name counts as stopped, because it cannot be distinguished from an active job with the
+  // same schedule.
   if (cron === undefined || (cron.disabled && cron.name === undefined)) return undefined;
-  const job = jobsOf(cron, modules).find((each) => each.isActive ?? each.running);
-  return job === undefined || job.cronTime.realDate ? undefined : timetableOf(job.cronTime);
+  const job = findCronJobs(cron, modules).find(({ isActive, running }) => isActive ?? running);
+  return job === undefined || job.cronTime.realDate ? undefined : createCronSchedule(job.cronTime);
 }
 
-/** Returns one for each `ScheduleModule.forRoot()` that the application imports. Each of them registers all jobs. */
-export function schedulerRegistriesIn(modules: ModulesContainer): readonly SchedulerRegistry[] {
-  const found = findProvided(modules, 'getCronJobs', 'addCronJob', 'getTimeouts');
-  // A test may have put a mock in its place.
-  return found.flatMap(({ instance }) => {
+/**
+ * Returns the `SchedulerRegistry` of each `ScheduleModule.forRoot()` that the application imports. Each registry
+ * contains all jobs.
+ */
+export function findSchedulerRegistries(modules: ModulesContainer): readonly SchedulerRegistry[] {
+  const providers = findProvidersWithMethods(modules, 'getCronJobs', 'addCronJob', 'getTimeouts');
+  // A test may have replaced the registry with a mock.
+  return providers.flatMap(({ instance }) => {
     const registry = instance as Partial<SchedulerRegistry> | undefined;
     return typeof registry?.getCronJobs === 'function' ? (registry as SchedulerRegistry) : [];
   });
@@ -139,45 +176,64 @@ export function hasSchedule(method: unknown): boolean {
   return typeof method === 'function' && Reflect.hasMetadata('SCHEDULER_TYPE', method);
 }
 
-/** Of several decorators, `@nestjs/schedule` uses only the topmost. */
-function scheduleOf(method: object): Schedule {
-  const kind = KINDS[Number(Reflect.getMetadata('SCHEDULER_TYPE', method) ?? 0)];
-  return kind === undefined ? {} : { [kind.toLowerCase()]: Reflect.getMetadata(`SCHEDULE_${kind}_OPTIONS`, method) };
+/**
+ * Returns the schedule options of a method. If the method has several schedule decorators, `@nestjs/schedule` uses only
+ * the topmost one, and so does this function.
+ */
+function getScheduleMetadata(method: object): ScheduleMetadata {
+  const type = SCHEDULER_TYPES[Number(Reflect.getMetadata('SCHEDULER_TYPE', method) ?? 0)];
+  return type === undefined ? {} : { [type.toLowerCase()]: Reflect.getMetadata(`SCHEDULE_${type}_OPTIONS`, method) };
 }
 
 /**
- * Returns the job that makes this call, or has made one within 30 s. undefined: the application makes it itself. A job that
- * waits for completion counts for a second only, because its last date may be that of a tick which it has left out.
+ * Returns the cron job that is making the current call, or that fired within the last 30 seconds. Returns undefined if
+ * there is none, which means that the application itself is calling the method.
+ *
+ * For a job with `waitForCompletion`, the limit is one second, because its `lastDate()` may be that of a skipped tick.
  */
-function callingJob(cron: NonNullable<Schedule['cron']>, modules: ModulesContainer, now: number): CronJob | undefined {
-  const recent = jobsOf(cron, modules)
-    .filter((job) => isCalling(job) || now - Number(job.lastDate()) < (job.waitForCompletion ? SECOND : LATE_MS))
+function findCallingJob(
+  cron: NonNullable<ScheduleMetadata['cron']>,
+  modules: ModulesContainer,
+  now: number,
+): CronJob | undefined {
+  const recentJobs = findCronJobs(cron, modules)
+    .filter(
+      (job) => isCalling(job) || now - Number(job.lastDate()) < (job.waitForCompletion ? SECOND_MS : GRACE_PERIOD_MS),
+    )
     .toSorted((a, b) => Number(b.lastDate()) - Number(a.lastDate()));
-  // If another decorator calls the method later, the job no longer counts as running.
-  return recent.find((job) => job.isCallbackRunning) ?? recent[0];
+  // Fall back to the job that fired last, because its callback may already have returned if another decorator delays
+  // the call.
+  return recentJobs.find((job) => job.isCallbackRunning) ?? recentJobs[0];
 }
 
-/** Returns whether the job calls its method now, however long ago it began: this process may have been paused. */
+/**
+ * Returns whether the job is calling its method now, regardless of when it fired, because this process may have been
+ * paused since then. With `waitForCompletion`, `isCallbackRunning` stays true for the whole run, so it does not
+ * identify the caller.
+ */
 function isCalling({ isCallbackRunning = false, waitForCompletion = false }: CronJob): boolean {
   return isCallbackRunning && !waitForCompletion;
 }
 
-/** Returns the registered jobs that may be that of a method: those with its name, or else those with its times. */
-function jobsOf(cron: NonNullable<Schedule['cron']>, modules: ModulesContainer): readonly CronJob[] {
+/**
+ * Returns the registered cron jobs that may belong to a method: those with the same name or, if the method has no job
+ * name, those with the same expression and time zone.
+ */
+function findCronJobs(cron: NonNullable<ScheduleMetadata['cron']>, modules: ModulesContainer): readonly CronJob[] {
   const { cronTime, name } = cron;
-  const hasSameTimes = (other: CronTime): boolean =>
+  const hasSameSchedule = (other: CronTime): boolean =>
     (other.source === cronTime || Number(other.source) === Number(cronTime)) &&
-    (isOfCron2(other) || zoneOf(other) === zoneOf(cron));
-  return schedulerRegistriesIn(modules)
+    (isCronV2(other) || getTimeZone(other) === getTimeZone(cron));
+  return findSchedulerRegistries(modules)
     .flatMap((registry) => [...registry.getCronJobs()])
-    .filter(([each, job]) => (name === undefined ? hasSameTimes(job.cronTime) : each === name))
+    .filter(([jobName, job]) => (name === undefined ? hasSameSchedule(job.cronTime) : jobName === name))
     .map(([, job]) => trackCallback(job));
 }
 
 /**
- * Adds `isCallbackRunning` to a job of `@nestjs/schedule` 4, which lacks it. Without it, a second call for one tick would
- * look like a call of the application, and run without the lock. That happens if a job is registered twice, or if the system
- * clock is set back.
+ * Adds `isCallbackRunning` to a cron job of `@nestjs/schedule` 4, which lacks that property. Without it, a second call
+ * for one tick would be treated as a call from the application, and run without the lock. Such a call occurs if a job
+ * is registered twice, or if the system clock is set back.
  */
 function trackCallback(job: CronJob): CronJob {
   if (job.isCallbackRunning !== undefined) return job;
@@ -194,12 +250,15 @@ function trackCallback(job: CronJob): CronJob {
   return job;
 }
 
-/** Returns whether the job of a method is one of `@nestjs/schedule` 3 or older, which stores time zones in another way. */
+/**
+ * Returns whether the cron job of a method comes from `@nestjs/schedule` 3 or older, which stores time zones
+ * differently.
+ */
 export function hasOutdatedJob(method: object, modules: ModulesContainer): boolean {
-  const { cron } = scheduleOf(method);
-  return cron !== undefined && jobsOf(cron, modules).some(({ cronTime }) => isOfCron2(cronTime));
+  const { cron } = getScheduleMetadata(method);
+  return cron !== undefined && findCronJobs(cron, modules).some(({ cronTime }) => isCronV2(cronTime));
 }
 
-function isOfCron2(cronTime: CronTime): boolean {
+function isCronV2(cronTime: CronTime): boolean {
   return '_getNextDateFrom' in cronTime;
 }

@@ -7,69 +7,74 @@ import { LockManager } from '../core/lock-manager.js';
 import { sleep } from '../core/utils/sleep.js';
 import { assertKnownOptions } from '../core/utils/validate-options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { duration, show } from '../errors/messages.js';
-import { declareLocked } from '../invocation/lock-metadata.util.js';
-import { onStart } from '../invocation/lock-service-injection.util.js';
-import { problemOf } from '../invocation/resolve-invocation.js';
+import { formatDuration, formatValue } from '../errors/messages.js';
+import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
+import { addBootstrapHook } from '../invocation/inject-lock-service.util.js';
+import { captureConfigError } from '../invocation/resolve-invocation.js';
 import { runLocked } from '../invocation/run-locked.js';
-import { imitate } from '../invocation/wrap-method.util.js';
-import { DEFAULT_NAME } from '../lock.constants.js';
-import { MAX_CATCH_UP_MS, MissedTicks } from './catch-up.js';
-import { readNote } from './job-history.js';
+import { copyMethodMetadata } from '../invocation/wrap-method.util.js';
+import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
+import { MAX_CATCH_UP_MS, MissedTickDetector } from './missed-tick-detector.js';
+import { readRecord } from './job-history.js';
 import type { JobOptions, OnOneInstanceOptions } from './job-options.interface.js';
-import { currentRun, LATE_MS, type Tick, TickRunner } from './job-runner.js';
+import { getCurrentRun, GRACE_PERIOD_MS, type Tick, JobRunner } from './job-runner.js';
 import {
-  activeTimetable,
+  findActiveSchedule,
   hasSchedule,
-  hasTimetable,
-  schedulerRegistriesIn,
-  ScheduleTicks,
+  hasCronExpression,
+  findSchedulerRegistries,
+  ScheduleAdapter,
   waitsForCompletion,
 } from './schedule.adapter.js';
 
+/** The property into which Nest injects its `ModulesContainer`, which is used to find the `SchedulerRegistry`. */
 const MODULES = Symbol.for('nestjs-locked:modules');
 
-/** An instance with a scheduled method. */
-type Scheduled = object & { readonly [MODULES]?: ModulesContainer } & Readonly<Record<string | symbol, unknown>>;
+/** A provider instance that has a scheduled method. */
+type ScheduledInstance = object & { readonly [MODULES]?: ModulesContainer } & Readonly<
+    Record<string | symbol, unknown>
+  >;
 type Method = (this: object, ...args: unknown[]) => unknown;
 
 const JOB_OPTIONS: Record<keyof JobOptions, true> = { key: true, service: true };
-const OPTIONS = {
+const KNOWN_OPTIONS = {
   withoutOverlapping: JOB_OPTIONS,
   oneInstance: { ...JOB_OPTIONS, catchUpMs: true, crashRetries: true } satisfies Record<
     keyof OnOneInstanceOptions,
     true
   >,
 };
-type RuleName = keyof typeof OPTIONS;
+type DecoratorName = keyof typeof KNOWN_OPTIONS;
 
-/** One rule of a job, with the lock that it uses. */
-interface JobRule extends OnOneInstanceOptions {
-  readonly locksOf: (instance: unknown) => LockManager;
+/** The options of one `@OnOneInstance` or `@WithoutOverlapping` decorator, and the accessor for its lock service. */
+interface DecoratorConfig extends OnOneInstanceOptions {
+  readonly getLockManager: (instance: unknown) => LockManager;
 }
 
-/** What sees the ticks of a job of one instance through. */
-interface Keepers {
-  readonly runner: TickRunner;
-  readonly missed: MissedTicks;
-  readonly ticks: ScheduleTicks;
+/** The state of one scheduled method on one provider instance. */
+interface JobState {
+  readonly runner: JobRunner;
+  readonly missedTickDetector: MissedTickDetector;
+  readonly adapter: ScheduleAdapter;
 }
 
-/** How long a replica that shuts down leaves a tick to the others, in milliseconds. */
-const HAND_OVER_MS = 1_000;
+/**
+ * How long a replica that is shutting down waits before it competes for a tick, so that another replica gets the tick.
+ */
+const SHUTDOWN_DELAY_MS = 1_000;
 
 const logger = new Logger('LockModule');
 
 /**
- * The methods of jobs that have asked for a lock, such as `'Reports.send'`. By them, metrics tell a skipped job from
- * contention.
+ * The operation names of the scheduled methods that use a lock, such as `'Reports.send'`. The metrics use this set to
+ * distinguish a skipped job from lock contention.
  */
-export const operationsOfJobs = new Set<string>();
+export const jobOperations = new Set<string>();
 
-/** The jobs by their methods, as the classes have them. */
-const jobs = new WeakMap<object, ScheduledJob>();
+/** Maps the wrapper that replaces a method to its job, so that both decorators on one method share the job. */
+const jobsByMethod = new WeakMap<object, ScheduledJob>();
 
-/** Fits methods that return nothing or a promise. */
+/** A decorator for methods that return nothing or a promise. */
 export type JobDecorator = <Method extends (...args: never[]) => PromiseLike<unknown> | void>(
   target: object,
   name: string | symbol,
@@ -77,51 +82,55 @@ export type JobDecorator = <Method extends (...args: never[]) => PromiseLike<unk
 ) => void;
 
 /**
- * Returns the time for which the running tick of a method with `@OnOneInstance` was planned, also in the code that the method
- * calls. A tick may run late, so use it in place of `new Date()` to choose the work. undefined: no tick runs, as
- * when your code has called a method with `@Cron`.
+ * Returns the planned time of the current tick, inside a method with `@OnOneInstance` and in any code that it calls. A
+ * tick may run late, so use this time instead of `new Date()` to decide which work to do.
+ *
+ * Returns undefined outside of a tick, for example when your own code calls a `@Cron` method.
  */
 export function currentTick(): Date | undefined {
-  return currentRun()?.plannedAt;
+  return getCurrentRun()?.plannedAt;
 }
 
-export function withRule(rule: RuleName, options: OnOneInstanceOptions): JobDecorator {
+/** Creates the `@OnOneInstance` or `@WithoutOverlapping` decorator. */
+export function createJobDecorator(decorator: DecoratorName, options: OnOneInstanceOptions): JobDecorator {
   return (target, name, descriptor) => {
-    ScheduledJob.of(target, name, descriptor).add(rule, target, descriptor.value!, options);
+    ScheduledJob.getOrCreate(target, name, descriptor).addDecorator(decorator, target, descriptor.value!, options);
   };
 }
 
-/** @throws LockConfigError if an option is wrong. */
-function checkOptions(rule: RuleName, options: OnOneInstanceOptions): void {
+/** @throws LockConfigError if an option is unknown or invalid. */
+function validateOptions(decorator: DecoratorName, options: OnOneInstanceOptions): void {
   const { key, catchUpMs = 0, crashRetries = 0 } = options;
-  assertKnownOptions(options, OPTIONS[rule]);
+  assertKnownOptions(options, KNOWN_OPTIONS[decorator]);
   if (key !== undefined) normalizeKeys(key);
   if (typeof catchUpMs !== 'number' || !(catchUpMs >= 0 && catchUpMs <= MAX_CATCH_UP_MS))
     throw new LockConfigError(
-      `catchUpMs must be from 0 to ${MAX_CATCH_UP_MS} milliseconds (7 days), not ${show(catchUpMs)}`,
+      `catchUpMs must be from 0 to ${MAX_CATCH_UP_MS} milliseconds (7 days), not ${formatValue(catchUpMs)}`,
     );
   if (!Number.isSafeInteger(crashRetries) || crashRetries < 0)
-    throw new LockConfigError(`crashRetries must be a whole number from 0, not ${show(crashRetries)}`);
+    throw new LockConfigError(`crashRetries must be a whole number from 0, not ${formatValue(crashRetries)}`);
 }
 
 /** A scheduled method with `@OnOneInstance`, `@WithoutOverlapping` or both. */
 export class ScheduledJob {
-  private oneInstance: JobRule | undefined;
-  private withoutOverlapping: JobRule | undefined;
-  private readonly keepers = new WeakMap<object, Keepers>();
+  private oneInstance: DecoratorConfig | undefined;
+  private withoutOverlapping: DecoratorConfig | undefined;
+  private readonly stateByInstance = new WeakMap<object, JobState>();
 
-  /** Returns the job of a method. The first call puts it in the place of the method. */
-  static of(target: object, name: string | symbol, descriptor: PropertyDescriptor): ScheduledJob {
+  /**
+   * Returns the job of a method. The first call creates the job, and replaces the method with a wrapper that runs it.
+   */
+  static getOrCreate(target: object, name: string | symbol, descriptor: PropertyDescriptor): ScheduledJob {
     const method = descriptor.value as Method;
-    const existing = jobs.get(method);
+    const existing = jobsByMethod.get(method);
     if (existing !== undefined) return existing;
     const job = new ScheduledJob(name, method);
-    const run = async function (this: Scheduled, ...args: unknown[]): Promise<unknown> {
+    const wrapper = async function (this: ScheduledInstance, ...args: unknown[]): Promise<unknown> {
       return job.run(this, args);
     };
-    imitate(run, method);
-    jobs.set(run, job);
-    descriptor.value = run;
+    copyMethodMetadata(wrapper, method);
+    jobsByMethod.set(wrapper, job);
+    descriptor.value = wrapper;
     Inject(ModulesContainer)(target, MODULES);
     Optional()(target, MODULES);
     return job;
@@ -132,146 +141,179 @@ export class ScheduledJob {
     private readonly method: Method,
   ) {}
 
-  /** Adds a rule. It is checked when the application has started. */
-  add(rule: RuleName, target: object, method: object, options: OnOneInstanceOptions): void {
-    const { key, service = DEFAULT_NAME } = options;
-    const operation = this.operationOf(target);
-    const problem = problemOf(operation, () => checkOptions(rule, options));
-    const job = { isNamedByClass: key === undefined, needsTicks: rule === 'oneInstance' };
-    declareLocked(target, { name: this.name, operation, method, service, problem, ...job });
-    const locksOf = onStart(target, service, operation, (instance) => {
-      if (rule === 'withoutOverlapping' || problem !== undefined) return;
-      this.warnIfNotScheduled(operation, [target, instance], (instance as Scheduled)[MODULES]);
-      this.start(instance as Scheduled, { ...options, locksOf });
+  /** Applies one of the two decorators to the job. Invalid options are reported when the application starts. */
+  addDecorator(decorator: DecoratorName, target: object, method: object, options: OnOneInstanceOptions): void {
+    const { key, service = DEFAULT_MODULE_NAME } = options;
+    const operation = this.getOperation(target);
+    const configError = captureConfigError(operation, () => validateOptions(decorator, options));
+    const job = { isNamedByClass: key === undefined, needsTicks: decorator === 'oneInstance' };
+    addLockDeclaration(target, { name: this.name, operation, method, service, configError, ...job });
+    const getLockManager = addBootstrapHook(target, service, operation, (instance) => {
+      if (decorator === 'withoutOverlapping' || configError !== undefined) return;
+      this.warnIfNotScheduled(operation, [target, instance], (instance as ScheduledInstance)[MODULES]);
+      this.start(instance as ScheduledInstance, { ...options, getLockManager });
     });
-    this[rule] = { ...options, locksOf };
+    this[decorator] = { ...options, getLockManager };
   }
 
-  /** Looks for missed ticks as soon as the schedule runs the job. */
-  private start(instance: Scheduled, rule: JobRule): void {
+  /**
+   * Starts the detection of missed ticks as soon as the scheduler has started the cron job.
+   *
+   * @throws LockConfigError if `catchUpMs` is set on a method without a cron expression.
+   */
+  private start(instance: ScheduledInstance, config: DecoratorConfig): void {
     const method = instance[this.name] as object;
     const modules = instance[MODULES];
-    if (rule.catchUpMs !== undefined && !hasTimetable(method))
+    if (config.catchUpMs !== undefined && !hasCronExpression(method))
       throw new LockConfigError(
-        `${this.operationOf(instance)}: catchUpMs needs @Cron with an expression, such as '0 3 * * *'`,
+        `${this.getOperation(instance)}: catchUpMs needs @Cron with an expression, such as '0 3 * * *'`,
       );
-    const { missed, runner, ticks } = this.keepersOf(instance, rule);
+    const { missedTickDetector, runner, adapter } = this.getState(instance, config);
     const { runtime } = runner;
-    ticks.startedAt = Date.now();
-    if (modules === undefined || !hasTimetable(method) || isMock(rule.locksOf(instance))) return;
-    const whenActive = async (): Promise<void> => {
+    adapter.startedAt = Date.now();
+    if (modules === undefined || !hasCronExpression(method) || isMock(config.getLockManager(instance))) return;
+    const startWhenActive = async (): Promise<void> => {
       for (
         let waitMs = 100;
         await sleep(runtime, waitMs, runtime.closingSignal);
-        waitMs = Math.min(2 * waitMs, LATE_MS)
+        waitMs = Math.min(2 * waitMs, GRACE_PERIOD_MS)
       ) {
-        const timetable = activeTimetable(method, modules);
-        if (timetable !== undefined) return missed.start(timetable);
+        const schedule = findActiveSchedule(method, modules);
+        if (schedule !== undefined) return missedTickDetector.start(schedule);
       }
     };
-    runtime.runDetached(whenActive).catch(runner.job.log);
+    runtime.runDetached(startWhenActive).catch(runner.job.log);
   }
 
-  /** A subclass may override the method and add the schedule. */
+  /**
+   * Logs a warning if the scheduler will never call the method.
+   *
+   * @param objects The prototype that declares the method, and the instance. Both are checked, because a subclass may
+   * override the method and add the schedule.
+   */
   private warnIfNotScheduled(
     operation: string,
     objects: readonly object[],
     modules: ModulesContainer | undefined,
   ): void {
-    if (!objects.some((each) => hasSchedule(Reflect.get(each, this.name)))) {
+    if (!objects.some((target) => hasSchedule(Reflect.get(target, this.name)))) {
       logger.warn(
         `${operation} has @OnOneInstance, but no schedule, so each call runs. Add @Cron, @Interval or @Timeout.`,
       );
-    } else if (modules !== undefined && schedulerRegistriesIn(modules).length === 0) {
+    } else if (modules !== undefined && findSchedulerRegistries(modules).length === 0) {
       logger.warn(`${operation} has a schedule, but never runs. Import ScheduleModule.forRoot() of @nestjs/schedule.`);
     }
   }
 
-  /** The tick is taken first. A replica that loses it must not keep another one from running the job. */
-  private async run(instance: Scheduled, args: unknown[]): Promise<unknown> {
+  /**
+   * Handles a call of the method. Acquires the lock of the tick before the lock of `@WithoutOverlapping`, so that a
+   * replica that loses the tick cannot prevent the winner from running the job.
+   */
+  private async run(instance: ScheduledInstance, args: unknown[]): Promise<unknown> {
     const { oneInstance, withoutOverlapping } = this;
     const body = (): unknown => this.method.apply(instance, args);
-    const apart = withoutOverlapping ? () => this.runApart(instance, withoutOverlapping, body) : body;
-    if (oneInstance === undefined || isMock(oneInstance.locksOf(instance))) return apart();
-    const { runner, ticks } = this.keepersOf(instance, oneInstance);
-    const run = currentRun();
+    const guardedBody = withoutOverlapping ? () => this.runWithoutOverlap(instance, withoutOverlapping, body) : body;
+    if (oneInstance === undefined || isMock(oneInstance.getLockManager(instance))) return guardedBody();
+    const { runner, adapter } = this.getState(instance, oneInstance);
+    const run = getCurrentRun();
+    // The runner itself is calling the method for a catch-up or a retry, and already holds the lock of the tick.
     if (run?.runner === runner && run.state === 'calling') {
       run.state = 'running';
-      return apart();
+      return guardedBody();
     }
-    const find = (): Tick | undefined => ticks.present(instance[this.name] as object, instance[MODULES], Date.now());
-    // A job that is due while the application starts is called just before it is registered.
-    const tick = find() ?? (await Promise.resolve().then(find));
-    if (tick === undefined) return apart();
-    return (await mayAsk(oneInstance.locksOf(instance))) ? runner.run(tick, apart) : undefined;
+    const resolveTick = (): Tick | undefined =>
+      adapter.resolveTick(instance[this.name] as object, instance[MODULES], Date.now());
+    // A job that is due while the application starts is called just before it is registered, so try again one microtask
+    // later.
+    const tick = resolveTick() ?? (await Promise.resolve().then(resolveTick));
+    if (tick === undefined) return guardedBody();
+    return (await shouldCompete(oneInstance.getLockManager(instance))) ? runner.run(tick, guardedBody) : undefined;
   }
 
-  private keepersOf(instance: Scheduled, { catchUpMs, crashRetries = 0, key, locksOf }: JobRule): Keepers {
-    const existing = this.keepers.get(instance);
+  private getState(
+    instance: ScheduledInstance,
+    { catchUpMs, crashRetries = 0, key, getLockManager }: DecoratorConfig,
+  ): JobState {
+    const existing = this.stateByInstance.get(instance);
     if (existing !== undefined) return existing;
-    const operation = this.operationOf(instance);
-    // With the decorators above this one, as the schedule would call it.
+    const operation = this.getOperation(instance);
+    // Call the method through the instance, as the scheduler does, so that the decorators above this one also apply.
     const call = (): unknown => (instance[this.name] as Method).call(instance);
     const log = (error: unknown): void => logger.error(error);
     const [method, modules] = [instance[this.name] as object, instance[MODULES]];
-    const isActive = (timetable?: string): boolean => {
-      const active = modules && activeTimetable(method, modules);
-      return !hasTimetable(method) || (active !== undefined && active.name === (timetable ?? active.name));
+    const isActive = (scheduleName?: string): boolean => {
+      const active = modules && findActiveSchedule(method, modules);
+      return !hasCronExpression(method) || (active !== undefined && active.name === (scheduleName ?? active.name));
     };
     const job = { name: key ?? operation, operation, crashRetries, waitsForCompletion: waitsForCompletion(method) };
-    const runner = new TickRunner(locksOf(instance), { ...job, isActive, call, log });
-    const missed = new MissedTicks(runner, catchUpMs, (text) => logger.warn(text));
-    const keepers = { runner, missed, ticks: new ScheduleTicks(missed) };
-    operationsOfJobs.add(operation);
-    this.keepers.set(instance, keepers);
-    return keepers;
+    const runner = new JobRunner(getLockManager(instance), { ...job, isActive, call, log });
+    const missedTickDetector = new MissedTickDetector(runner, catchUpMs, (message) => logger.warn(message));
+    const state = { runner, missedTickDetector, adapter: new ScheduleAdapter(missedTickDetector) };
+    jobOperations.add(operation);
+    this.stateByInstance.set(instance, state);
+    return state;
   }
 
-  /** Runs `body` unless an earlier run goes on. Otherwise, it tells since when and where. */
-  private async runApart(instance: Scheduled, { key, locksOf }: JobRule, body: () => unknown): Promise<unknown> {
-    const locks = locksOf(instance);
-    const operation = this.operationOf(instance);
+  /**
+   * Runs `body` unless an earlier run is still in progress. In that case, logs and emits when and where that run
+   * started.
+   */
+  private async runWithoutOverlap(
+    instance: ScheduledInstance,
+    { key, getLockManager }: DecoratorConfig,
+    body: () => unknown,
+  ): Promise<unknown> {
+    const locks = getLockManager(instance);
+    const operation = this.getOperation(instance);
     const job = key ?? operation;
-    const current = currentRun();
-    const run = current?.runner === this.keepers.get(instance)?.runner ? current : undefined;
-    const skip = async (): Promise<void> => {
+    const current = getCurrentRun();
+    const run = current?.runner === this.stateByInstance.get(instance)?.runner ? current : undefined;
+    const reportSkip = async (): Promise<void> => {
       const runtime = locks[INTERNALS].runtime;
       if (run !== undefined) run.state = 'skipped';
-      const { owner, since } = (await readNote(runtime, job).catch(() => undefined)) ?? {};
+      const { owner, since } = (await readRecord(runtime, job).catch(() => undefined)) ?? {};
       const ranMs = since && Math.max(0, Date.now() - since);
       const plannedAt = run?.plannedAt;
       runtime.events.emit({ type: 'tick', key: job, operation, job, plannedAt, outcome: 'skipped', ranMs, owner });
       const tick = plannedAt === undefined ? '' : ` of ${plannedAt.toISOString()}`;
-      const earlier = since === undefined ? 'an earlier run' : `the run of ${new Date(since).toISOString()}`;
-      const where = owner === undefined ? '' : ` at ${owner.host} (pid ${owner.pid})`;
+      const earlierRunText = since === undefined ? 'an earlier run' : `the run of ${new Date(since).toISOString()}`;
+      const locationText = owner === undefined ? '' : ` at ${owner.host} (pid ${owner.pid})`;
+      const durationText = ranMs ? `, for ${formatDuration(ranMs)} now` : '';
       logger.log(
-        `Skipped \`${job}\`${tick}, because ${earlier} is still going on${where}${ranMs ? `, for ${duration(ranMs)} now` : ''}.`,
+        `Skipped \`${job}\`${tick}, because ${earlierRunText} is still going on${locationText}${durationText}.`,
       );
     };
-    if (!(await mayAsk(locks))) return undefined;
-    operationsOfJobs.add(operation);
-    // The run that has died may still hold the key.
-    const waitMs = run?.isRepetition ? Infinity : 0;
+    if (!(await shouldCompete(locks))) return undefined;
+    jobOperations.add(operation);
+    // A retry waits for the lock, because the crashed run may hold it until its lease expires.
+    const waitMs = run?.isRetry ? Infinity : 0;
     return runLocked(
-      { locks, keys: [job], options: { operation, waitMs, backendTimeoutMs: LATE_MS }, onBusy: skip },
+      { locks, keys: [job], options: { operation, waitMs, backendTimeoutMs: GRACE_PERIOD_MS }, onBusy: reportSkip },
       body,
     );
   }
 
-  /** Jobs that a class inherits are its own, so the name comes from the class of the instance. */
-  private operationOf(instance: object): string {
+  /**
+   * Returns the operation name, such as `'Reports.send'`. It uses the class of the instance, so that each subclass that
+   * inherits the method has a separate job.
+   */
+  private getOperation(instance: object): string {
     return `${instance.constructor.name}.${String(this.name)}`;
   }
 }
 
-/** A replica that shuts down asks after the others, if it has not closed by then. But a tick that it has won must run. */
-async function mayAsk(locks: LockManager): Promise<boolean> {
+/**
+ * Returns whether this replica should try to acquire the lock of a job. During shutdown, first waits one second so that
+ * another replica gets the tick, and returns false if the lock service has closed meanwhile. Does not wait if the call
+ * already holds a lock, because a tick that this replica has won must run.
+ */
+async function shouldCompete(locks: LockManager): Promise<boolean> {
   if (!locks.isClosing || LockManager.current() !== undefined) return true;
-  await delay(HAND_OVER_MS);
+  await delay(SHUTDOWN_DELAY_MS);
   return !locks.isClosed;
 }
 
-/** A test may have put a mock in the place of the lock service. */
+/** Returns whether a test has replaced the lock service with a mock. */
 function isMock(locks: LockManager): boolean {
   return typeof locks[INTERNALS]?.runtime?.stage !== 'string';
 }

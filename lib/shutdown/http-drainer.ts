@@ -6,118 +6,133 @@ import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promi
 type Response = ServerResponse | Http2ServerResponse;
 
 /**
- * Idle connections are closed when no request has arrived for so long. A request that is sent at that moment gets a reset, and
- * requests often come in bursts.
+ * Idle connections are closed when no request has arrived for this time. Closing a connection resets a request that is
+ * sent at the same moment, and requests often come in bursts, so the drainer waits for a gap.
  */
-const LULL_MS = 100;
-/** How long a client may take from opening a connection to its first request. Browsers open some in advance. */
-const FIRST_REQUEST_MS = 1_000;
-/** The server stops listening once so many polls have found no new connection, unless that takes too long. */
-const QUIET_POLLS = 5;
-const LONGEST_BURST_MS = 1_000;
-const POLL_MS = 5;
+const IDLE_TIMEOUT_MS = 100;
+/** How long a new connection may stay open before its first request. Browsers open connections in advance. */
+const FIRST_REQUEST_TIMEOUT_MS = 1_000;
+/** The server stops listening when this many polls in a row have found no new connection. */
+const REQUIRED_EMPTY_POLLS = 5;
+/** The server stops listening after this time, even if new connections keep arriving. */
+const ACCEPT_TIMEOUT_MS = 1_000;
+const POLL_INTERVAL_MS = 5;
 
 /**
- * Lets an HTTP server leave without losing a request: it accepts no connections, answers all requests of those that it has,
- * and tells their clients to close them.
+ * Drains an HTTP server without dropping a request. The server stops accepting connections, responds to all requests on
+ * its open connections, and signals to the clients that they should close those connections.
  *
- * Nest would close the server later, with connections whose clients go on sending.
+ * Nest itself closes the server only later in the shutdown, and clients would keep sending requests on open
+ * connections.
  */
-export class HttpLeave {
+export class HttpDrainer {
   private readonly responses = new Set<Response>();
   private readonly sockets = new Set<Socket>();
   private readonly sessions = new Set<ServerHttp2Session>();
-  private isLeaving = false;
-  /** When idle connections are closed, unless a request arrives before. */
-  private lullEnd = 0;
+  private isDraining = false;
+  /** The time at which idle connections are closed. Each new request moves it. */
+  private idleDeadline = 0;
 
   constructor(private readonly server: Server) {
-    // First, because the application may answer at once.
+    // Prepend the listener, because the listener of the application may respond synchronously.
     server.prependListener('request', (_request: IncomingMessage | Http2ServerRequest, response: Response) => {
-      track(this.responses, response);
-      if (!this.isLeaving) return;
-      this.lullEnd = performance.now() + LULL_MS;
-      tellToClose(response);
+      trackUntilClosed(this.responses, response);
+      if (!this.isDraining) return;
+      this.idleDeadline = performance.now() + IDLE_TIMEOUT_MS;
+      setConnectionCloseHeader(response);
     });
-    server.on('connection', (socket: Socket) => track(this.sockets, socket));
-    server.on('session', (session: ServerHttp2Session) => track(this.sessions, session));
+    server.on('connection', (socket: Socket) => trackUntilClosed(this.sockets, socket));
+    server.on('session', (session: ServerHttp2Session) => trackUntilClosed(this.sessions, session));
   }
 
   /**
-   * Resolves when all requests have been answered, except for responses that are streams, or when the signal aborts.
-   * `nextRequestMs`: how long idle connections stay open for the next request, whose answer tells the client to close.
+   * Drains the server. Resolves when all requests have received their responses, or when `signal` aborts. It does not
+   * wait for the end of streamed responses.
+   *
+   * @param nextRequestMs How long idle connections stay open for another request, in milliseconds. The response to that
+   * request has the header `Connection: close`.
    */
-  async leave(signal: AbortSignal, nextRequestMs = LULL_MS): Promise<void> {
+  async drain(signal: AbortSignal, nextRequestMs = IDLE_TIMEOUT_MS): Promise<void> {
     if (!this.server.listening) return;
-    await this.acceptAll();
-    this.isLeaving = true;
-    // Not `close` of an HTTP server, which also ends idle connections at once.
+    await this.acceptPendingConnections();
+    this.isDraining = true;
+    // Use `close` of net.Server, because `close` of http.Server also closes idle connections immediately.
     Server.prototype.close.call(this.server);
-    for (const response of this.responses) tellToClose(response);
-    // The client opens no more streams. Those that it has opened before are served.
+    for (const response of this.responses) setConnectionCloseHeader(response);
+    // GOAWAY stops an HTTP/2 client from opening streams. With the highest stream ID, those in flight are still served.
     for (const session of this.sessions) session.goaway(0, 2 ** 31 - 1);
-    this.lullEnd = performance.now() + nextRequestMs;
-    while (!signal.aborted && this.isNeeded) {
-      await arrivals();
-      // Before the last answer, which may call forth the next requests.
-      if (performance.now() >= this.lullEnd) this.closeIdleConnections();
+    this.idleDeadline = performance.now() + nextRequestMs;
+    while (!signal.aborted && this.hasPendingRequests) {
+      await waitForNextPoll();
+      // Close idle connections before the last response is sent, because that response may trigger new requests on
+      // them.
+      if (performance.now() >= this.idleDeadline) this.closeIdleConnections();
     }
     for (const session of this.sessions) session.close();
     this.closeIdleConnections();
-    // Node would wait for their first request.
-    for (const socket of this.sockets) if (isSilent(socket)) socket.destroy();
+    // Node.js does not treat unused connections as idle, and would wait for their first request.
+    for (const socket of this.sockets) if (isUnused(socket)) socket.destroy();
   }
 
-  /** Whether a request is under way, or may be on its way. */
-  private get isNeeded(): boolean {
-    if ([...this.responses].some(isUnderWay)) return true;
-    const waitMs = [...this.sockets].some(isSilent) ? FIRST_REQUEST_MS : 0;
-    return this.sockets.size > 0 && performance.now() < this.lullEnd + waitMs;
+  /** Whether a request is in progress, or may still arrive on an open connection. */
+  private get hasPendingRequests(): boolean {
+    if ([...this.responses].some(shouldWaitForResponse)) return true;
+    const waitMs = [...this.sockets].some(isUnused) ? FIRST_REQUEST_TIMEOUT_MS : 0;
+    return this.sockets.size > 0 && performance.now() < this.idleDeadline + waitMs;
   }
 
   private closeIdleConnections(): void {
-    // A server of HTTP/2 has no such method.
+    // An HTTP/2 server does not have this method.
     (this.server as Partial<HttpServer>).closeIdleConnections?.();
   }
 
   /**
-   * Closing a server resets the connections that the system has accepted and Node has not. Clients open many at once, and
-   * Node takes in one a turn, between their requests. So this waits for a moment in which none arrive.
+   * Waits until no new connections arrive, but at most for `ACCEPT_TIMEOUT_MS`. Closing a server resets the connections
+   * that the operating system has accepted but Node.js has not. Clients open many connections at once, and Node.js
+   * accepts only one in each turn of the event loop.
    */
-  private async acceptAll(): Promise<void> {
-    const end = performance.now() + LONGEST_BURST_MS;
-    let quietPolls = 0;
-    const accepted = (): void => void (quietPolls = 0);
-    this.server.on('connection', accepted);
-    while (quietPolls < QUIET_POLLS && performance.now() < end) {
-      quietPolls += 1;
-      await arrivals();
+  private async acceptPendingConnections(): Promise<void> {
+    const deadline = performance.now() + ACCEPT_TIMEOUT_MS;
+    let emptyPolls = 0;
+    const onConnection = (): void => void (emptyPolls = 0);
+    this.server.on('connection', onConnection);
+    while (emptyPolls < REQUIRED_EMPTY_POLLS && performance.now() < deadline) {
+      emptyPolls += 1;
+      await waitForNextPoll();
     }
-    this.server.off('connection', accepted);
+    this.server.off('connection', onConnection);
   }
 }
 
-/** Waits for a moment. Node runs timers before it takes in the connections and requests that have arrived. */
-async function arrivals(): Promise<void> {
-  await sleep(POLL_MS);
+/**
+ * Waits for the poll interval and then for the I/O phase of the event loop. Node.js runs timers before it processes new
+ * connections and requests, so a timer alone could miss them.
+ */
+async function waitForNextPoll(): Promise<void> {
+  await sleep(POLL_INTERVAL_MS);
   await nextTurn();
 }
 
-function track<T extends { once(event: 'close', listener: () => void): unknown }>(all: Set<T>, one: T): void {
-  all.add(one);
-  one.once('close', () => all.delete(one));
+function trackUntilClosed<T extends { once(event: 'close', listener: () => void): unknown }>(
+  items: Set<T>,
+  item: T,
+): void {
+  items.add(item);
+  item.once('close', () => items.delete(item));
 }
 
-function tellToClose(response: Response): void {
+function setConnectionCloseHeader(response: Response): void {
   if (response.req.httpVersionMajor < 2 && !response.headersSent) response.setHeader('Connection', 'close');
 }
 
-/** A stream may never end, so a restart does not wait for it. */
-function isUnderWay({ headersSent, writableEnded }: Response): boolean {
+/**
+ * Returns false for a response that is being streamed. A stream may never end, so the shutdown does not wait for it.
+ */
+function shouldWaitForResponse({ headersSent, writableEnded }: Response): boolean {
   return !headersSent || writableEnded;
 }
 
-/** Returns whether the client has not sent anything. */
-function isSilent({ bytesRead }: Socket): boolean {
+/** Returns whether the client has sent nothing on this connection yet. */
+function isUnused({ bytesRead }: Socket): boolean {
   return bytesRead === 0;
 }

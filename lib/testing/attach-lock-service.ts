@@ -1,12 +1,12 @@
 import type { LockManager } from '../core/lock-manager.js';
-import { declarationsOf } from '../invocation/lock-metadata.util.js';
-import { prototypeChainOf } from '../invocation/wrap-method.util.js';
-import { giveLockService } from '../invocation/lock-service-injection.util.js';
+import { getLockDeclarations } from '../invocation/locked-metadata.util.js';
+import { walkPrototypeChain } from '../invocation/wrap-method.util.js';
+import { setLockService } from '../invocation/inject-lock-service.util.js';
 
 /**
- * Gives a LockService to an instance that a test creates with `new`. Otherwise calls of its `@Locked` methods fail,
- * because only Nest injects the LockService. All of them use this one, even if their option `service` names another
- * one. Returns the instance.
+ * Attaches a LockService to an instance that a test creates with `new`, and returns the instance. Without it, the
+ * `@Locked` methods of that instance fail, because Nest has not injected a LockService. All `@Locked` methods of the
+ * instance use the given service, regardless of their `service` option.
  *
  * ```ts
  * const orders = attachLockService(new Orders(), new NoopLockService());
@@ -15,11 +15,11 @@ import { giveLockService } from '../invocation/lock-service-injection.util.js';
  * @throws Error if the instance has no `@Locked` method.
  */
 export function attachLockService<Instance extends object>(instance: Instance, locks: LockManager): Instance {
-  const names = [...prototypeChainOf(instance)].flatMap(declarationsOf).map(({ service }) => service);
-  if (names.length === 0)
+  const serviceNames = [...walkPrototypeChain(instance)].flatMap(getLockDeclarations).map(({ service }) => service);
+  if (serviceNames.length === 0)
     throw new Error(
       `${instance.constructor.name} has no @Locked method. Call attachLockService only for classes that have one.`,
     );
-  for (const name of names) giveLockService(instance, name, locks);
+  for (const name of serviceNames) setLockService(instance, name, locks);
   return instance;
 }

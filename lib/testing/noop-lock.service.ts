@@ -15,9 +15,9 @@ import { LockService } from '../lock.service.js';
  * attachLockService(new Orders(), new NoopLockService()) // for an instance without Nest
  * ```
  *
- * Keys and options are checked, and `LockService.current()` returns the lock of the running code. `inspect` finds no
- * locks, and `subscribe` reports no events. With `transaction: true`, the code runs without a transaction. No setting or
- * environment variable turns another LockService into this one.
+ * Keys and options are still validated, and `LockService.current()` returns the lock of the running code. `inspect`
+ * finds no locks, and `subscribe` reports no events. With `transaction: true`, the code runs without a transaction.
+ * This class is the only way to turn locking off: no option or environment variable does that.
  *
  * @throws LockConfigError if NODE_ENV is `production`.
  */
@@ -32,33 +32,36 @@ export class NoopLockService extends LockService {
   }
 
   override async acquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
-    return alone().acquire(keys, options);
+    return createIsolatedManager().acquire(keys, options);
   }
 
   override async tryAcquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock | null> {
-    return alone().tryAcquire(keys, options);
+    return createIsolatedManager().tryAcquire(keys, options);
   }
 
   override async run<T>(keys: LockKeys, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   override async run<T>(keys: LockKeys, options: RunOptions, body: (lock: Lock) => T | PromiseLike<T>): Promise<T>;
   override async run(...args: unknown[]): Promise<unknown> {
-    return alone().run(...(args as Parameters<LockManager['run']>));
+    return createIsolatedManager().run(...(args as Parameters<LockManager['run']>));
   }
 }
 
-/** Returns a lock manager with a backend of its own, so that no other caller has the key. */
-function alone(): LockManager {
-  return new LockManager({ backend: new MemoryBackend({ clock }), transactions });
+/** Creates a lock manager with its own empty backend, so that every key is free. */
+function createIsolatedManager(): LockManager {
+  return new LockManager({
+    backend: new MemoryBackend({ clock: strictlyIncreasingClock }),
+    transactions: noopTransactions,
+  });
 }
 
-const transactions: TransactionRunner = { assertNotInTransaction: () => undefined, run: (_lock, body) => body() };
+const noopTransactions: TransactionRunner = { assertNotInTransaction: () => undefined, run: (_lock, body) => body() };
 
-let lastTime = 0;
+let lastWallTime = 0;
 /**
- * Rises by at least two microseconds with each call, of which rounding may take one. So the fencing tokens of two calls
- * are never the same.
+ * A clock whose wall time advances by at least two microseconds on each read, or by one after rounding. Fencing tokens
+ * are derived from the wall time, so two calls never get the same token, although their backends are separate.
  */
-const clock = {
+const strictlyIncreasingClock = {
   ...systemClock,
-  wall: () => (lastTime = Math.max(lastTime + 0.002, Date.now())),
+  wall: () => (lastWallTime = Math.max(lastWallTime + 0.002, Date.now())),
 };

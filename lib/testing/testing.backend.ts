@@ -4,36 +4,36 @@ import { quote } from '../errors/messages.js';
 import type { Lock } from '../core/lock.interface.js';
 import { LockManager } from '../core/lock-manager.js';
 import type { AcquireOptions } from '../core/lock-options.interface.js';
-import { jobOfNote } from '../scheduling/job-history.js';
+import { getJobNameFromRecordKey } from '../scheduling/job-history.js';
 import { MemoryBackend } from '../backends/memory/memory.backend.js';
 
 /** A claim of the application under test. */
 interface ObservedClaim {
   readonly claim: BackendClaim;
-  /** Makes the holder check whether it still has the lock. Resolves when it knows that the claim is gone. */
-  tell?: () => Promise<void>;
+  /** Makes the holder renew its claim now. Resolves when the holder has noticed that the claim is lost. */
+  notifyHolder?: () => Promise<void>;
 }
 
 /**
- * Keeps locks in memory for tests: `LockModule.forRoot({ backend: new TestingBackend() })`. The locks are real. A test
- * can keep a key locked, take a lock away, and list the locks that are held.
+ * An in-memory backend for tests: `LockModule.forRoot({ backend: new TestingBackend() })`. Its locks really exclude
+ * each other. In addition, a test can hold a key itself, revoke or expire a lock, and list the locked keys.
  */
 export class TestingBackend extends MemoryBackend {
   override readonly name = 'testing';
-  /** Holds the locks of `hold`. */
-  private otherProcess: LockManager;
-  /** Claims of the application that are in a queue, by their ids. */
+  /** Simulates another replica. It owns the locks that `hold` acquires. */
+  private otherReplica: LockManager;
+  /** The queued claims of the application, by claim id. */
   private readonly claims = new Map<string, ObservedClaim>();
 
-  /** `dependencies` are for simulations. */
+  /** @param dependencies A replacement for the clock, for simulations. */
   constructor(private readonly dependencies: { readonly clock?: Clock } = {}) {
     super({ ...dependencies, expires: true });
-    this.otherProcess = this.newProcess();
+    this.otherReplica = this.createOtherReplica();
   }
 
   /**
    * Locks the key as if another replica held it, until you release the returned lock. With `{ mode: 'shared' }`, other
-   * shared callers still get the lock. Default: `'exclusive'`.
+   * shared callers still get the lock. The default mode is `'exclusive'`.
    *
    * ```ts
    * await using _ = await backend.hold('order:7');
@@ -43,41 +43,44 @@ export class TestingBackend extends MemoryBackend {
    * @throws Error if the key is already locked.
    */
   async hold(key: string, options: Pick<AcquireOptions, 'mode'> = {}): Promise<Lock> {
-    const lock = await this.otherProcess.tryAcquire(key, options);
+    const lock = await this.otherReplica.tryAcquire(key, options);
     if (lock !== null) return lock;
     throw new Error(`hold(${quote(key)}) failed, because the key is already locked. Release that lock first.`);
   }
 
   /**
-   * Takes the lock on the key from the application. When this resolves, `lock.signal` of the locked code has aborted.
-   * The call that held the lock fails with LockLostError after its code has ended.
+   * Revokes the application's lock on the key. When the returned promise resolves, `lock.signal` has aborted. The call
+   * that held the lock rejects with LockLostError once its body has finished.
    *
    * @throws Error if the application does not hold the key.
    */
   async revoke(key: string): Promise<void> {
-    const held = await this.heldClaims(key);
+    const held = await this.getHeldClaims(key);
     for (const { claim } of held) await claim.withdraw();
-    await Promise.all(held.map(async ({ tell }) => tell?.()));
+    await Promise.all(held.map(async ({ notifyHolder }) => notifyHolder?.()));
   }
 
   /**
-   * Lets the lock on the key expire, as if the process of the application had been paused for longer than `leaseMs`.
-   * Another caller can get the lock at once, for example with `hold`. The first one believes that it still holds the
-   * lock, until its next renewal after a third of `leaseMs`.
+   * Expires the application's lock on the key, as if its process had been paused for longer than `leaseMs`. Another
+   * caller can get the lock at once, for example with `hold`. The former holder does not notice the loss until its next
+   * renewal, which is due after a third of `leaseMs`.
    *
-   * Use it to test that your database refuses the late write of the first caller: it has a smaller `lock.fencingToken`,
-   * a number that rises with each holder.
+   * Use this method to test that your database rejects a late write of the former holder. That holder has a smaller
+   * `lock.fencingToken`, because the token increases with each holder.
    *
    * @throws Error if the application does not hold the key.
    */
   async expire(key: string): Promise<void> {
-    for (const { claim } of await this.heldClaims(key)) await claim.withdraw();
+    for (const { claim } of await this.getHeldClaims(key)) await claim.withdraw();
   }
 
-  /** Returns the keys that are locked now, sorted. Includes those of `hold`, but not the history that jobs keep beside their locks. */
+  /**
+   * Returns the keys that are currently locked, sorted. Includes the keys locked with `hold`, but not the keys in which
+   * scheduled jobs store their history.
+   */
   async heldKeys(): Promise<string[]> {
     const keys: string[] = [];
-    for await (const key of this.list()) if (jobOfNote(key) === undefined) keys.push(key);
+    for await (const key of this.list()) if (getJobNameFromRecordKey(key) === undefined) keys.push(key);
     return keys.toSorted();
   }
 
@@ -95,28 +98,28 @@ export class TestingBackend extends MemoryBackend {
         return claim.withdraw();
       },
       watch: (notify) => {
-        let noticed: () => void;
-        const unwatched = new Promise<void>((resolve) => (noticed = resolve));
-        observed.tell = () => (notify(), unwatched);
+        let resolveUnwatched: () => void;
+        const unwatched = new Promise<void>((resolve) => (resolveUnwatched = resolve));
+        observed.notifyHolder = () => (notify(), unwatched);
         const unwatch = claim.watch!(notify);
         return () => {
           unwatch();
-          noticed();
+          resolveUnwatched();
           this.claims.delete(request.id);
         };
       },
     };
   }
 
-  /** Releases the locks of `hold`. The backend can be used by another application after that. */
+  /** Releases the locks that were acquired with `hold`. Afterwards, another application can use the backend. */
   async close(): Promise<void> {
-    const { otherProcess } = this;
-    this.otherProcess = this.newProcess();
-    await otherProcess.close();
+    const { otherReplica } = this;
+    this.otherReplica = this.createOtherReplica();
+    await otherReplica.close();
   }
 
-  /** The other process has the same queues. Its claims are not those of the application. */
-  private newProcess(): LockManager {
+  /** Creates a lock manager that uses the same queues, but whose claims are not recorded in `claims`. */
+  private createOtherReplica(): LockManager {
     const backend: LockBackend = {
       name: this.name,
       claim: (request) => super.claim(request),
@@ -127,7 +130,7 @@ export class TestingBackend extends MemoryBackend {
     return new LockManager({ backend, drainMs: 0 }, this.dependencies);
   }
 
-  private async heldClaims(key: string): Promise<ObservedClaim[]> {
+  private async getHeldClaims(key: string): Promise<ObservedClaim[]> {
     const entries = await this.inspect(key);
     const held = entries.flatMap(({ id, held }) => (held ? (this.claims.get(id) ?? []) : []));
     if (held.length > 0) return held;

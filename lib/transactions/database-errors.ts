@@ -1,55 +1,59 @@
-import { STALE_TOKEN } from './fence.sql.js';
+import { STALE_TOKEN_CONSTRAINT } from './fence.sql.js';
 
-/** What an error of a database may say, with its codes in PostgreSQL, MySQL and MariaDB, and Prisma. */
-const CODES = {
-  /** The transaction was rolled back because of another one. */
+/** The kinds of database errors that are handled, with their codes in PostgreSQL, MySQL, MariaDB and Prisma. */
+const ERROR_CODES = {
+  /** The transaction was rolled back because of a serialization failure or a deadlock. */
   conflict: ['40001', '40P01', 'ER_LOCK_DEADLOCK', 'ER_CHECKREAD', 'P2034', '1213', '1020'],
   missingTable: ['42P01', 'ER_NO_SUCH_TABLE', '1146'],
-  /** PostgreSQL has another code if the user may not even use the schema. */
+  /** The user may not create the table. PostgreSQL reports 3F000 if the user may not even use the schema. */
   creationDenied: ['42501', '3F000', 'ER_TABLEACCESS_DENIED_ERROR', 'ER_DBACCESS_DENIED_ERROR', '1142', '1044'],
-  /** PostgreSQL refuses all statements until the end of the transaction, because an earlier one has failed. */
+  /** An earlier statement has failed, so PostgreSQL rejects all statements until the end of the transaction. */
   aborted: ['25P02'],
-  /** The database has refused a token that is too old. */
+  /** The database rejected a stale fencing token. This error is recognized by its message only. */
   staleToken: [],
 };
 
-/** What has no code, but a message that all clients keep. */
-const MESSAGES: Partial<Record<keyof typeof CODES, string>> = {
-  // Of SQLite.
+/** Parts of the messages of errors that have no specific code. All clients preserve these parts. */
+const MESSAGE_FRAGMENTS: Partial<Record<keyof typeof ERROR_CODES, string>> = {
+  // This is the message of SQLite.
   missingTable: 'no such table: ',
-  staleToken: STALE_TOKEN,
+  staleToken: STALE_TOKEN_CONSTRAINT,
 };
 
-/** Returns whether the error, or one of its causes, says this. */
-export function says(error: unknown, problem: keyof typeof CODES): boolean {
-  const codes: readonly unknown[] = CODES[problem];
-  const part = MESSAGES[problem];
-  return causesOf(error).some(
-    (cause) => codes.includes(codeOf(cause)) || (part !== undefined && String(cause.message).includes(part)),
+/** Returns whether the error, or one of its causes, is a database error of this kind. */
+export function isDatabaseError(error: unknown, kind: keyof typeof ERROR_CODES): boolean {
+  const codes: readonly unknown[] = ERROR_CODES[kind];
+  const fragment = MESSAGE_FRAGMENTS[kind];
+  return getCauseChain(error).some(
+    (cause) =>
+      codes.includes(getErrorCode(cause)) || (fragment !== undefined && String(cause.message).includes(fragment)),
   );
 }
 
-interface Cause {
+interface ErrorLike {
   readonly code?: unknown;
   readonly message?: unknown;
   readonly cause?: unknown;
-  /** The cause in the errors of Sequelize. */
+  /** Sequelize stores the cause of an error in this property. */
   readonly parent?: unknown;
 }
 
-/** Returns the code of an error. If `$queryRawUnsafe` fails, Prisma has the code of the database only in the message. */
-function codeOf({ code, message }: Cause): unknown {
+/**
+ * Returns the code of an error. If Prisma's `$queryRawUnsafe` fails (P2010), the code of the database is only in the
+ * message.
+ */
+function getErrorCode({ code, message }: ErrorLike): unknown {
   return code === 'P2010' ? /Code: `(\w+)`/.exec(String(message))?.[1] : code;
 }
 
-/** Returns the error with its causes, because clients and mappers wrap the error of the database. */
-export function causesOf(error: unknown): Cause[] {
-  const causes = new Set<Cause>();
-  // In Jest, the errors of Node are no instances of the classes of the test.
-  for (let each = error; typeof each === 'object' && each !== null && !causes.has(each);) {
-    causes.add(each);
-    const { cause, parent } = each as Cause;
-    each = cause ?? parent;
+/** Returns the error and all of its causes, because clients and ORMs wrap the error of the database. */
+export function getCauseChain(error: unknown): ErrorLike[] {
+  const causes = new Set<ErrorLike>();
+  // Do not use `instanceof Error`, because in Jest the errors of Node's own modules come from another realm.
+  for (let current = error; typeof current === 'object' && current !== null && !causes.has(current);) {
+    causes.add(current);
+    const { cause, parent } = current as ErrorLike;
+    current = cause ?? parent;
   }
   return [...causes];
 }

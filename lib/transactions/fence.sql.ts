@@ -1,88 +1,127 @@
-/** The databases that have SQL of their own here. `'mysql'` is MySQL 8.0.16 or newer, which checks constraints, and MariaDB. */
+/**
+ * The supported SQL dialects. `'mysql'` covers MariaDB, and MySQL 8.0.16 or newer. Older versions of MySQL do not
+ * enforce CHECK constraints.
+ */
 export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
 
-/** Its name is in the error of the database when a statement would accept a token that is too old. */
-export const STALE_TOKEN = 'nestjs_locked_stale_token';
+/** The name of the CHECK constraint that rejects stale tokens. It appears in the error message of the database. */
+export const STALE_TOKEN_CONSTRAINT = 'nestjs_locked_stale_token';
 
 export const DEFAULT_TABLE = 'nestjs_locked_fences';
 
-/** Returns the statement that creates the table of `fence`, unless it exists. Use it in a migration. */
+/**
+ * Returns the statement that creates the table of fencing tokens if it does not exist. Use it in a migration.
+ *
+ * @param table The name of the table. Default: `'nestjs_locked_fences'`.
+ */
 export function fenceTableSql(dialect: SqlDialect, table: string = DEFAULT_TABLE): string {
-  // The longest result of `storedKey` for a key of 1024 bytes. Other collations of MySQL ignore case.
-  const key = dialect === 'mysql' ? 'varchar(1375) CHARACTER SET ascii COLLATE ascii_bin' : 'text';
+  // 1375 is the longest result of `encodeKey` for a key of 1024 bytes. The collation is binary, because MySQL's default
+  // collations ignore case.
+  const keyType = dialect === 'mysql' ? 'varchar(1375) CHARACTER SET ascii COLLATE ascii_bin' : 'text';
   return (
-    `CREATE TABLE IF NOT EXISTS ${table} (lock_key ${key} NOT NULL, mode varchar(9) NOT NULL, token bigint NOT NULL, ` +
-    `writer varchar(36), PRIMARY KEY (lock_key, mode), CONSTRAINT ${STALE_TOKEN} CHECK (token >= 0))`
+    `CREATE TABLE IF NOT EXISTS ${table} (lock_key ${keyType} NOT NULL, mode varchar(9) NOT NULL, ` +
+    'token bigint NOT NULL, writer varchar(36), PRIMARY KEY (lock_key, mode), ' +
+    `CONSTRAINT ${STALE_TOKEN_CONSTRAINT} CHECK (token >= 0))`
   );
 }
 
 /**
- * Returns the key as the table has it. A client and a server may convert or escape other characters than these, each
- * connection in its own way, so that two keys would become one, or one key two.
+ * Returns the key in the form in which the table stores it. A key is encoded as Base64 unless it consists of printable
+ * ASCII characters without spaces, quotes and backslashes. Clients and servers may convert or escape other characters
+ * differently on each connection, which could merge two keys or split one key into two.
  */
-export function storedKey(key: string): string {
+export function encodeKey(key: string): string {
   return /^(?!base64:|.*['"\\])[!-~]+$/.test(key) ? key : `base64:${Buffer.from(key).toString('base64')}`;
 }
 
 /**
- * The statements of `fence` for one dialect. A key has two rows, with its largest exclusive and its largest shared token.
- * Exclusive transactions lock both rows until their commit. Shared ones do not wait for each other: they write before they
- * begin, and then lock only the exclusive row, against changes. Each statement is for a number of keys, which must always
- * have the same order, because two transactions would otherwise wait for each other.
+ * Builds the statements of `fence` for one dialect.
+ *
+ * Each key has two rows: the exclusive row stores its largest exclusive token, and the shared row its largest shared
+ * token. A transaction with an exclusive lock locks both rows until its commit. Transactions with shared locks do not
+ * wait for each other: they write their token before they begin, and later take only a read lock on the exclusive row.
+ *
+ * Each method returns one statement for `keyCount` keys. The keys must always be passed in the same order, because two
+ * transactions could otherwise deadlock.
  */
 export interface FenceSql {
   /**
-   * Raises both rows. Values for each key: the key, its token, the writer, the key, its token minus one. That is the largest
-   * shared token that may be there. A token must not fall: the statement would write -1, which the table refuses. So the result is
-   * an error with every client, whatever it returns for a number of rows.
+   * Raises the tokens in both rows of each key. If a stored token is larger than the new one, the statement writes -1,
+   * which violates the CHECK constraint. A stale token therefore causes an error with every client, regardless of how
+   * the client reports affected rows.
+   *
+   * Parameters for each key: key, token, writer, key, token - 1. The last one is the largest shared token that is
+   * allowed to be stored already.
    */
-  raiseExclusive(keys: number): string;
+  raiseExclusive(keyCount: number): string;
   /**
-   * Raises the shared row, if the token is larger, and creates the exclusive one. Values for each key: the key, 0, the writer,
-   * the key, its token. A row that stays as it is must not be written, because readers with REPEATABLE READ would fail.
+   * Raises the token in the shared row if the new token is larger, and creates the exclusive row if it is missing. The
+   * statement must not rewrite an unchanged row, because concurrent readers with REPEATABLE READ would fail.
+   *
+   * Parameters for each key: key, 0, writer, key, token.
    */
-  raiseShared(keys: number): string;
+  raiseShared(keyCount: number): string;
   /**
-   * Returns each exclusive row that this writer has raised. Values: the key, the writer. A savepoint would show the same, but
-   * MySQL refuses it in a prepared statement, as Prisma sends it.
+   * Selects the exclusive rows that this writer has raised, which shows whether the transaction has been rolled back. A
+   * savepoint could show that too, but Prisma sends prepared statements, in which MySQL does not allow savepoints.
+   *
+   * Parameters for each key: key, writer.
    */
-  findExclusive(keys: number): string;
-  /** Returns two rows for each key whose shared row has this token or a larger one. Values: the key, its token. */
-  findRaised(keys: number): string;
-  /** Returns each exclusive row whose token is smaller, and keeps it unchanged until the commit. Values: the key, its token. */
-  keepExclusive(keys: number): string;
+  findRowsByWriter(keyCount: number): string;
+  /**
+   * Selects the exclusive row of each key, and its shared row if that has at least the given token. Two rows for a key
+   * mean that `raiseShared` is not needed.
+   *
+   * Parameters for each key: key, token.
+   */
+  findRaisedRows(keyCount: number): string;
+  /**
+   * Selects the exclusive rows whose token is smaller than the given one, and locks them against changes until the
+   * commit.
+   *
+   * Parameters for each key: key, token.
+   */
+  lockExclusiveRows(keyCount: number): string;
 }
 
-export function fenceSql(dialect: SqlDialect, table: string): FenceSql {
+export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
   const isMySql = dialect === 'mysql';
-  /** Repeats `text` for each key, with parameters in the place of its question marks. */
-  const forKeys = (keys: number, text: string, separator: string): string => {
+  /** Repeats `text` for each key. For PostgreSQL, it replaces the question marks with numbered parameters. */
+  const repeatForKeys = (keyCount: number, text: string, separator: string): string => {
     let parameter = 0;
-    const repeated = Array<string>(keys).fill(text).join(separator);
+    const repeated = Array<string>(keyCount).fill(text).join(separator);
     return dialect === 'postgres' ? repeated.replaceAll('?', () => `$${(parameter += 1)}`) : repeated;
   };
-  const upsert = (keys: number, update: string): string =>
+  const upsert = (keyCount: number, update: string): string =>
     `INSERT INTO ${table} (lock_key, mode, token, writer) VALUES ` +
-    `${forKeys(keys, "(?, 'exclusive', ?, ?), (?, 'shared', ?, NULL)", ', ')} ` +
+    `${repeatForKeys(keyCount, "(?, 'exclusive', ?, ?), (?, 'shared', ?, NULL)", ', ')} ` +
     `${isMySql ? 'ON DUPLICATE KEY UPDATE' : 'ON CONFLICT (lock_key, mode) DO UPDATE SET'} ${update}`;
-  const select = (keys: number, condition: string): string =>
-    `SELECT mode FROM ${table} WHERE ${forKeys(keys, `(lock_key = ? AND ${condition})`, ' OR ')}`;
-  const [given, stored, writer] = isMySql
+  const select = (keyCount: number, condition: string): string =>
+    `SELECT mode FROM ${table} WHERE ${repeatForKeys(keyCount, `(lock_key = ? AND ${condition})`, ' OR ')}`;
+  const [newToken, storedToken, newWriter] = isMySql
     ? ['VALUES(token)', 'token', 'VALUES(writer)']
     : ['excluded.token', `${table}.token`, 'excluded.writer'];
-  const lock = {
+  const readLockClause = {
     postgres: ' ORDER BY lock_key COLLATE "C" FOR SHARE',
     mysql: ' LOCK IN SHARE MODE',
     sqlite: '',
   }[dialect];
   return {
-    raiseExclusive: (keys) =>
-      upsert(keys, `token = CASE WHEN ${stored} <= ${given} THEN ${given} ELSE -1 END, writer = ${writer}`),
-    raiseShared: (keys) =>
-      // MySQL does not write a row that has the value already.
-      upsert(keys, isMySql ? `token = GREATEST(${stored}, ${given})` : `token = ${given} WHERE ${stored} < ${given}`),
-    findExclusive: (keys) => select(keys, "mode = 'exclusive' AND writer = ?"),
-    findRaised: (keys) => select(keys, "(mode = 'exclusive' OR token >= ?)"),
-    keepExclusive: (keys) => select(keys, "mode = 'exclusive' AND token < ?") + lock,
+    raiseExclusive: (keyCount) =>
+      upsert(
+        keyCount,
+        `token = CASE WHEN ${storedToken} <= ${newToken} THEN ${newToken} ELSE -1 END, writer = ${newWriter}`,
+      ),
+    raiseShared: (keyCount) =>
+      // MySQL needs no condition, because it does not write a row whose values are unchanged.
+      upsert(
+        keyCount,
+        isMySql
+          ? `token = GREATEST(${storedToken}, ${newToken})`
+          : `token = ${newToken} WHERE ${storedToken} < ${newToken}`,
+      ),
+    findRowsByWriter: (keyCount) => select(keyCount, "mode = 'exclusive' AND writer = ?"),
+    findRaisedRows: (keyCount) => select(keyCount, "(mode = 'exclusive' OR token >= ?)"),
+    lockExclusiveRows: (keyCount) => select(keyCount, "mode = 'exclusive' AND token < ?") + readLockClause,
   };
 }

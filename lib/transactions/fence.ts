@@ -2,21 +2,30 @@ import { randomUUID } from 'node:crypto';
 import { INTERNALS } from '../core/internals.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
-import { quote, show } from '../errors/messages.js';
+import { quote, formatValue } from '../errors/messages.js';
 import type { Lock } from '../core/lock.interface.js';
-import { says } from './database-errors.js';
-import { DEFAULT_TABLE, type FenceSql, fenceSql, fenceTableSql, type SqlDialect, storedKey } from './fence.sql.js';
+import { isDatabaseError } from './database-errors.js';
+import {
+  DEFAULT_TABLE,
+  type FenceSql,
+  createFenceSql,
+  fenceTableSql,
+  type SqlDialect,
+  encodeKey,
+} from './fence.sql.js';
 
 /**
- * Runs a statement in the open transaction. Returns what the client of the database returns, with the rows of a SELECT. The
- * values belong to the parameters `$1`, `$2` … of PostgreSQL, or `?` of the other databases, in this order.
+ * Runs a statement in the open transaction, and returns the result of the database client. For a SELECT, that result
+ * must contain the rows. `values` are bound in order to the parameters of the statement, which are `$1`, `$2` and so on
+ * for PostgreSQL, and `?` for the other databases.
  */
 export type Query = (sql: string, values: string[]) => Promise<unknown>;
 
+/** Options of `fence` and FencedTransactions. */
 export interface FenceOptions {
   /** The kind of database. Default: `'postgres'`. */
   readonly dialect?: SqlDialect | undefined;
-  /** Table with the fencing tokens, as `fenceTableSql` creates it. Default: `'nestjs_locked_fences'`. */
+  /** The table of fencing tokens, as `fenceTableSql` creates it. Default: `'nestjs_locked_fences'`. */
   readonly table?: string | undefined;
 }
 
@@ -27,17 +36,18 @@ export interface FenceOptions {
  * await fence(lock, (sql, values) => transaction.query(sql, values));
  * ```
  *
- * It stores the fencing token of the lock in a row of its key. From then on, the database refuses a transaction with an
- * older token, and the row makes transactions of the same key wait for each other. It costs one statement.
+ * It stores the lock's fencing token in a row for the key. From then on, the database rejects any transaction with an
+ * older token, and the row lock makes transactions for the same key wait for each other. This costs one statement.
  *
- * With a shared lock, call it before the transaction begins, and again as its last statement. Then the transactions of
- * shared locks do not wait for each other.
+ * With a shared lock, call `fence` before the transaction begins, and again as its last statement. Transactions with
+ * shared locks then do not wait for each other.
  *
- * What it cannot promise: it protects only transactions that call it. It must be the first statement, because with
- * REPEATABLE READ an earlier one would fix what the transaction sees.
+ * Only transactions that call `fence` are protected. With an exclusive lock, it must be the first statement, because
+ * under REPEATABLE READ an earlier statement would take the snapshot before the previous holder has committed.
  *
- * @throws LockLostError with the reason `'fenced'` if a later holder came first. Roll back the transaction.
- * @throws LockConfigError if the table does not exist. The message has the statement that creates it.
+ * @throws LockLostError with the reason `'fenced'` if a later holder has already stored its token. Roll back the
+ * transaction in that case.
+ * @throws LockConfigError if the table does not exist. The message contains the statement that creates it.
  */
 export async function fence(lock: Lock, query: Query, options: FenceOptions = {}): Promise<void> {
   const fence = new Fence(lock, query, options);
@@ -46,29 +56,33 @@ export async function fence(lock: Lock, query: Query, options: FenceOptions = {}
   await fence.checkShared();
 }
 
-/** Returns the error for a database without the table of fencing tokens. */
-export function missingTable(options: FenceOptions, advice: string, cause: unknown): LockConfigError {
+/** Creates the error for a database that does not have the table of fencing tokens. */
+export function createMissingTableError(options: FenceOptions, advice: string, cause: unknown): LockConfigError {
   const { dialect = 'postgres', table = DEFAULT_TABLE } = options;
   return new LockConfigError(
-    `The table ${table} for fencing tokens does not exist. ${advice}, or run the result of fenceTableSql() in a migration: ` +
+    `The table ${table} for fencing tokens does not exist. ${advice}, ` +
+      'or run the result of fenceTableSql() in a migration: ' +
       fenceTableSql(dialect, table),
     undefined,
     { cause },
   );
 }
 
-type Tokens = readonly (readonly [storedKey: string, token: bigint])[];
-type Values = readonly (readonly [storedKey: string, value: bigint | string])[];
+type KeyTokenPairs = readonly (readonly [encodedKey: string, token: bigint])[];
+type KeyValuePairs = readonly (readonly [encodedKey: string, value: bigint | string])[];
 
-/** The steps of a fence. Each does nothing for a lock without keys in its mode. */
+/**
+ * Runs the fencing statements for one lock. The `Exclusive` methods handle the keys that are locked exclusively, and
+ * the `Shared` methods handle all other keys. A method does nothing if the lock has no such keys.
+ */
 export class Fence {
   private readonly sql: FenceSql;
-  private readonly exclusive: Tokens;
-  private readonly shared: Tokens;
-  /** Tells the rows of this transaction from those of an earlier one under the same lock. */
-  private readonly writer = randomUUID();
-  /** The error of `raiseExclusive` or `raiseShared` if they found no table. */
-  missingTable: LockConfigError | undefined;
+  private readonly exclusiveTokens: KeyTokenPairs;
+  private readonly sharedTokens: KeyTokenPairs;
+  /** Distinguishes the rows that this fence wrote from those of an earlier transaction under the same lock. */
+  private readonly writerId = randomUUID();
+  /** The error that `raiseExclusive` or `raiseShared` threw because the table does not exist. */
+  missingTableError: LockConfigError | undefined;
 
   constructor(
     private readonly lock: Lock,
@@ -76,98 +90,123 @@ export class Fence {
     private readonly options: FenceOptions,
   ) {
     const { dialect = 'postgres', table = DEFAULT_TABLE } = options;
-    this.sql = fenceSql(dialect, table);
-    // Sorted so that two transactions never wait for each other.
-    const tokens = (isExclusive: boolean): Tokens =>
+    this.sql = createFenceSql(dialect, table);
+    // Sort the keys, so that all transactions lock their rows in the same order and cannot deadlock.
+    const getTokens = (isExclusive: boolean): KeyTokenPairs =>
       [...lock.fencingTokens]
         .filter(([key]) => (lock[INTERNALS].getMaxHolders(key) === 1) === isExclusive)
-        .map(([key, token]) => [storedKey(key), token] as const)
+        .map(([key, token]) => [encodeKey(key), token] as const)
         .toSorted(([a], [b]) => (a < b ? -1 : 1));
-    this.exclusive = tokens(true);
-    this.shared = tokens(false);
+    this.exclusiveTokens = getTokens(true);
+    this.sharedTokens = getTokens(false);
   }
 
-  /** The first statement of a transaction. Later ones of the same keys wait for its commit. */
+  /**
+   * Stores the exclusive tokens. This must be the first statement of the transaction. Later transactions for the same
+   * keys wait for its commit.
+   */
   async raiseExclusive(): Promise<void> {
-    if (this.exclusive.length === 0) return;
-    const values = this.exclusive.flatMap(([key, token]) => [key, `${token}`, this.writer, key, `${token - 1n}`]);
+    if (this.exclusiveTokens.length === 0) return;
+    const values = this.exclusiveTokens.flatMap(([key, token]) => [
+      key,
+      `${token}`,
+      this.writerId,
+      key,
+      `${token - 1n}`,
+    ]);
     try {
-      await this.query(this.sql.raiseExclusive(this.exclusive.length), values);
+      await this.query(this.sql.raiseExclusive(this.exclusiveTokens.length), values);
     } catch (error) {
-      throw says(error, 'staleToken') ? this.lost(error) : this.explained(error);
+      throw isDatabaseError(error, 'staleToken') ? this.createFencedError(error) : this.translateError(error);
     }
   }
 
   /**
-   * Makes the database refuse older writers. Runs before the transaction, which would keep the rows locked. Does not write if
-   * another caller of the shared claim has stored its token in this database.
+   * Stores the shared tokens, so that the database rejects earlier exclusive holders. It runs before the transaction,
+   * because inside it the rows would stay locked until the commit. It skips the write if another caller of the shared
+   * claim has already stored the token in this database.
    */
   async raiseShared(): Promise<void> {
     try {
-      if ((await this.count(this.sql.findRaised, this.shared)) === 2 * this.shared.length) return;
-      const values = this.shared.flatMap(([key, token]) => [key, '0', this.writer, key, `${token}`]);
-      await this.query(this.sql.raiseShared(this.shared.length), values);
+      if ((await this.countRows(this.sql.findRaisedRows, this.sharedTokens)) === 2 * this.sharedTokens.length) return;
+      const values = this.sharedTokens.flatMap(([key, token]) => [key, '0', this.writerId, key, `${token}`]);
+      await this.query(this.sql.raiseShared(this.sharedTokens.length), values);
     } catch (error) {
-      throw this.explained(error);
+      throw this.translateError(error);
     }
   }
 
-  /** The last statement of a transaction: fails if a later writer came first, and lets others wait for the commit. */
+  /**
+   * Fails if a later exclusive holder has stored its token, and otherwise makes such holders wait for the commit. This
+   * must be the last statement of the transaction.
+   */
   async checkShared(): Promise<void> {
-    if ((await this.count(this.sql.keepExclusive, this.shared)) < this.shared.length) throw this.lost();
+    if ((await this.countRows(this.sql.lockExclusiveRows, this.sharedTokens)) < this.sharedTokens.length)
+      throw this.createFencedError();
   }
 
-  /** Fails if the database has undone the first statement. */
+  /** Fails if the database has rolled back the write of `raiseExclusive`. */
   async checkExclusive(): Promise<void> {
-    const raised = this.exclusive.map(([key]) => [key, this.writer] as const);
-    if ((await this.count(this.sql.findExclusive, raised)) < raised.length) throw this.undone();
+    const raised = this.exclusiveTokens.map(([key]) => [key, this.writerId] as const);
+    if ((await this.countRows(this.sql.findRowsByWriter, raised)) < raised.length) throw this.createRolledBackError();
   }
 
   /**
-   * The last statement of a transaction whose body may have caught an error of the database. After an error, PostgreSQL
-   * refuses it, and answers a commit with a rollback that most clients do not notice. After a deadlock, MySQL has undone the
-   * first statement too, and runs the next ones without a transaction. It does not notice that for shared locks.
+   * Runs the final checks of a transaction. They also detect a body that caught a database error and continued:
+   * - After an error, PostgreSQL rejects all further statements, including these checks. A commit would silently become
+   *   a rollback, which most clients do not report.
+   * - After a deadlock, MySQL has rolled back the write of `raiseExclusive`, and runs further statements outside a
+   *   transaction. This case cannot be detected for shared locks.
    */
   async checkAll(): Promise<void> {
     try {
       await this.checkExclusive();
       await this.checkShared();
     } catch (error) {
-      throw says(error, 'aborted') ? this.undone(error) : error;
+      throw isDatabaseError(error, 'aborted') ? this.createRolledBackError(error) : error;
     }
   }
 
-  /** Returns how many rows the statement finds for the keys. */
-  private async count(statement: (keys: number) => string, values: Values): Promise<number> {
+  /** Runs a SELECT for the keys, and returns the number of rows. */
+  private async countRows(buildSql: (keyCount: number) => string, values: KeyValuePairs): Promise<number> {
     if (values.length === 0) return 0;
-    return numberOfRows(await this.query(statement(values.length), values.flat().map(String)));
+    return getRowCount(await this.query(buildSql(values.length), values.flat().map(String)));
   }
 
-  private explained(error: unknown): unknown {
-    if (!says(error, 'missingTable')) return error;
-    return (this.missingTable = missingTable(this.options, 'Set createTable: true in FencedTransactions', error));
+  /** Converts the database's error for a missing table to a LockConfigError. Returns other errors unchanged. */
+  private translateError(error: unknown): unknown {
+    if (!isDatabaseError(error, 'missingTable')) return error;
+    return (this.missingTableError = createMissingTableError(
+      this.options,
+      'Set createTable: true in FencedTransactions',
+      error,
+    ));
   }
 
-  private undone(cause?: unknown): LockConfigError {
+  private createRolledBackError(cause?: unknown): LockConfigError {
     return new LockConfigError(
-      `The transaction of lock ${quote(this.lock.key)} was undone by the database because a statement failed, but the method ` +
-        'caught that error and returned. Let the error pass, or run the statement in a nested transaction (a savepoint).',
+      `The transaction of lock ${quote(this.lock.key)} was undone by the database because a statement failed, ` +
+        'but the method caught that error and returned. Let the error pass, ' +
+        'or run the statement in a nested transaction (a savepoint).',
       this.lock.key,
       { cause },
     );
   }
 
-  private lost(cause?: unknown): LockLostError {
+  private createFencedError(cause?: unknown): LockLostError {
     return Object.assign(new LockLostError(this.lock.key, 'fenced'), { cause });
   }
 }
 
-/** Reads what clients return for a SELECT: the rows, an object with them, or a list with them and other facts. */
-function numberOfRows(result: unknown): number {
+/**
+ * Returns the number of rows in the result of a SELECT. Depending on the client, the result is an array of rows, an
+ * object with a `rows` property, or a tuple of the rows and metadata.
+ */
+function getRowCount(result: unknown): number {
   const rows: unknown = Array.isArray(result) ? result : (result as { readonly rows?: unknown } | undefined)?.rows;
   if (!Array.isArray(rows)) {
     throw new LockConfigError(
-      `FencedTransactions and fence: query must return the rows of a SELECT, not ${show(result)}`,
+      `FencedTransactions and fence: query must return the rows of a SELECT, not ${formatValue(result)}`,
     );
   }
   return Array.isArray(rows[0]) ? rows[0].length : rows.length;

@@ -8,46 +8,50 @@ import { LockManager } from '../core/lock-manager.js';
 import type { TransactionRunner } from '../core/lock-options.interface.js';
 import { assertKnownOptions } from '../core/utils/validate-options.js';
 import { MemoryBackend } from '../backends/memory/index.js';
-import { causesOf, says } from './database-errors.js';
-import { Fence, type FenceOptions, missingTable, type Query } from './fence.js';
+import { getCauseChain, isDatabaseError } from './database-errors.js';
+import { Fence, type FenceOptions, createMissingTableError, type Query } from './fence.js';
 import { fenceTableSql } from './fence.sql.js';
 
-/** Options of FencedTransactions: how your application works with transactions. */
+/** Options of FencedTransactions. They connect it to the transaction handling of your application. */
 export interface FencedTransactionsOptions extends FenceOptions {
-  /** Runs `body` in a new transaction. Commits if it resolves, and rolls back if it rejects. */
+  /** Runs `body` in a new transaction. It must commit if `body` resolves, and roll back if `body` rejects. */
   readonly run: <T>(body: () => Promise<T>) => Promise<T>;
-  /** Runs a statement in the transaction of the running code, or without one if there is none. */
+  /** Runs a statement in the transaction of the calling code, or outside a transaction if none is open. */
   readonly query: Query;
   /**
-   * Returns whether the running code is inside an open transaction, whatever other code does. After the end of a transaction
-   * it must return false, also in code that the transaction has started and did not await, such as the listener of an event.
+   * Returns whether the calling code is inside an open transaction, regardless of concurrent transactions. After a
+   * transaction has ended, it must return false even in code that the transaction started and did not await, such as an
+   * event listener.
    */
   readonly isActive: () => boolean;
   /**
-   * How many times a transaction is run again, under the same lock, if the database reports a serialization failure or a
-   * deadlock. The locked method is called each time, so it must not have effects outside of the database. Default: 0.
+   * How many times a transaction is retried under the same lock if the database reports a serialization failure or a
+   * deadlock. Each retry calls the locked method again, so the method must not have side effects outside the database.
+   * Default: 0.
    */
   readonly retries?: number | undefined;
   /**
-   * Creates the table in each database where a transaction finds none. That needs the right to create tables. Default: false.
+   * Creates the table of fencing tokens when a transaction finds that its database does not have it. The database user
+   * needs the privilege to create tables. Default: false.
    */
   readonly createTable?: boolean | undefined;
   /**
-   * Reaction if code asks for a lock inside an open transaction. The lock would be released before the commit, so the
-   * next holder would read old data. With `transaction: true`, such a call always fails. Default: `'error'`.
+   * What happens if code requests a lock inside an open transaction. The lock would be released before the commit, so
+   * the next holder would read stale data. A call with `transaction: true` always fails in that case. Default:
+   * `'error'`.
    * - `'error'`: the call fails with LockConfigError.
-   * - `'warn'`: it gets the lock. The first such call of a process causes a warning of Node.
-   * - `'allow'`: it gets the lock.
+   * - `'warn'`: the call gets the lock, and the first such call emits a process warning.
+   * - `'allow'`: the call gets the lock.
    */
   readonly insideTransaction?: 'error' | 'warn' | 'allow' | undefined;
 }
 
 const ADVICE_FOR_LISTENERS = 'If an event has called this code, emit the event after the commit.';
 
-/** How long a transaction in SQLite waits for earlier ones. The same as the default of `waitMs`. */
-const MAX_TURN_MS = 20_000;
+/** How long a SQLite transaction waits for earlier transactions. This equals the default of `waitMs`. */
+const SQLITE_WAIT_MS = 20_000;
 
-const OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
+const KNOWN_OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
   run: true,
   query: true,
   isActive: true,
@@ -59,141 +63,166 @@ const OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
 };
 
 /**
- * Runs locked code in database transactions that are right even if the lock is lost: give it to LockModule as
- * `transactions`, and set `transaction: true` in `@Locked` or `run`.
+ * Runs locked code in database transactions that stay correct even if the lock is lost. Pass it to LockModule as the
+ * `transactions` option, and set `transaction: true` in `@Locked` or `run`.
  *
- * The lock is acquired first, without a connection of the database. The first statement of the transaction stores the
- * fencing token, so the database refuses the transaction if a later holder came first. The last one finds out whether the
- * database has undone the transaction after an error that the code caught. The lock is checked once more before the commit,
- * and released after it. With SQLite, transactions take turns: a call that has waited for 20 seconds, or has lost its lock
- * meanwhile, fails before its body runs.
+ * A call goes through these steps:
+ * 1. The lock is acquired, without occupying a database connection.
+ * 2. The first statement of the transaction stores the fencing token. It fails if a later holder has stored its token.
+ * 3. The locked code runs.
+ * 4. The last statement checks whether the database has rolled back the transaction after an error that the code
+ * caught.
+ * 5. The lock is checked once more, the transaction is committed, and the lock is released.
  *
- * @throws LockConfigError if an option is wrong.
+ * With SQLite, transactions run one at a time. A call that has waited 20 seconds for earlier transactions, or has lost
+ * its lock while waiting, fails before the locked code runs.
+ *
+ * @throws LockConfigError if an option is invalid.
  */
 export class FencedTransactions implements TransactionRunner {
   private hasWarned = false;
   /**
-   * The fencing tokens that the transaction around the running code began with, by key. A nested call for these keys joins
-   * it. Empty once the body has ended, because code that it did not await may still run.
+   * The fencing tokens of the enclosing transaction, by key. A nested call for these keys joins that transaction. The
+   * map is cleared when the body ends, because code that the body did not await may still be running.
    */
-  private readonly stored = new AsyncLocalStorage<Map<string, bigint>>();
-  /** Whether `query` has returned rows. Until then, it is asked for some before the body runs. */
-  private hasReturnedRows = false;
-  /** The lock that transactions in SQLite take turns with. */
-  private readonly turns = new LockManager({ backend: new MemoryBackend(), name: 'sqlite' });
+  private readonly transactionTokens = new AsyncLocalStorage<Map<string, bigint>>();
+  /**
+   * Whether the `query` option is known to return the rows of a SELECT. Until then, each transaction runs an extra
+   * SELECT before its body, so that a wrong `query` fails before any work is done.
+   */
+  private isQueryVerified = false;
+  /** Provides the in-memory lock that serializes SQLite transactions. */
+  private readonly sqliteLocks = new LockManager({ backend: new MemoryBackend(), name: 'sqlite' });
 
   constructor(private readonly options: FencedTransactionsOptions) {
-    assertKnownOptions(options, OPTIONS);
+    assertKnownOptions(options, KNOWN_OPTIONS);
     const { dialect = 'postgres', retries = 0, insideTransaction = 'error' } = options;
     for (const name of ['run', 'query', 'isActive'] as const)
-      check(name, typeof options[name] === 'function', 'a function');
-    check('dialect', ['postgres', 'mysql', 'sqlite'].includes(dialect), "'postgres', 'mysql' or 'sqlite'");
-    check('retries', Number.isInteger(retries) && retries >= 0, 'a whole number');
-    check('insideTransaction', ['error', 'warn', 'allow'].includes(insideTransaction), "'error', 'warn' or 'allow'");
+      assertOption(name, typeof options[name] === 'function', 'a function');
+    assertOption('dialect', ['postgres', 'mysql', 'sqlite'].includes(dialect), "'postgres', 'mysql' or 'sqlite'");
+    assertOption('retries', Number.isInteger(retries) && retries >= 0, 'a whole number');
+    assertOption(
+      'insideTransaction',
+      ['error', 'warn', 'allow'].includes(insideTransaction),
+      "'error', 'warn' or 'allow'",
+    );
   }
 
   assertNotInTransaction(key: string): void {
     const { isActive, insideTransaction = 'error' } = this.options;
     if (insideTransaction === 'allow' || this.hasWarned || !isActive()) return;
-    const problem =
-      `Lock ${quote(key)} was requested inside an open transaction, so it would be released before the commit, and the next ` +
-      'holder would read old data. Request it before the transaction begins: put @Locked above @Transactional(), and ' +
-      'LockInterceptor before an interceptor that opens transactions. Or let the outer @Locked with transaction: true lock ' +
-      `this key too, and set reentrant: true here. ${ADVICE_FOR_LISTENERS}`;
-    if (insideTransaction === 'error') throw new LockConfigError(problem, key);
+    const message =
+      `Lock ${quote(key)} was requested inside an open transaction, so it would be released before the commit, ` +
+      'and the next holder would read old data. Request it before the transaction begins: ' +
+      'put @Locked above @Transactional(), and LockInterceptor before an interceptor that opens transactions. ' +
+      'Or let the outer @Locked with transaction: true lock this key too, and set reentrant: true here. ' +
+      ADVICE_FOR_LISTENERS;
+    if (insideTransaction === 'error') throw new LockConfigError(message, key);
     this.hasWarned = true;
-    process.emitWarning(problem, 'LockTransactionWarning');
+    process.emitWarning(message, 'LockTransactionWarning');
   }
 
   async run<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
-    if (this.isCovered(lock)) return body();
+    if (this.canJoinTransaction(lock)) return body();
     if (this.options.isActive()) {
       throw new LockConfigError(
-        `Lock ${quote(lock.key)} with transaction: true was requested inside an open transaction that does not begin with its ` +
-          'fencing token, so the database could not refuse a late writer. Lock this key in the method that opens the ' +
-          `transaction: set transaction: true in its @Locked, and remove @Transactional(). ${ADVICE_FOR_LISTENERS}`,
+        `Lock ${quote(lock.key)} with transaction: true was requested inside an open transaction ` +
+          'that does not begin with its fencing token, so the database could not refuse a late writer. ' +
+          'Lock this key in the method that opens the transaction: ' +
+          `set transaction: true in its @Locked, and remove @Transactional(). ${ADVICE_FOR_LISTENERS}`,
         lock.key,
       );
     }
-    return this.options.dialect === 'sqlite' ? this.inTurn(lock, body) : this.begin(lock, body);
+    return this.options.dialect === 'sqlite' ? this.runSerialized(lock, body) : this.runTransaction(lock, body);
   }
 
   /**
-   * Clients such as TypeORM have one connection for SQLite. A second transaction would be a part of the first one, and would
-   * be rolled back with it.
+   * Runs the transaction after all earlier ones have ended. Clients such as TypeORM use a single connection for SQLite,
+   * so a concurrent transaction would become part of the first one, and would be rolled back with it.
    */
-  private async inTurn<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
-    const turn = await this.turns.tryAcquire('transaction', { waitMs: MAX_TURN_MS, signal: lock.signal });
-    if (turn === null) {
+  private async runSerialized<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
+    const sqliteLock = await this.sqliteLocks.tryAcquire('transaction', {
+      waitMs: SQLITE_WAIT_MS,
+      signal: lock.signal,
+    });
+    if (sqliteLock === null) {
       const advice =
-        'SQLite runs one transaction at a time, and an earlier one has not ended. Its method may hang, or wait for this call.';
-      throw new LockNotAcquiredError(lock.key, { waitedMs: MAX_TURN_MS, ahead: 1, advice });
+        'SQLite runs one transaction at a time, and an earlier one has not ended. ' +
+        'Its method may hang, or wait for this call.';
+      throw new LockNotAcquiredError(lock.key, { waitedMs: SQLITE_WAIT_MS, ahead: 1, advice });
     }
     try {
-      return await this.begin(lock, body);
+      return await this.runTransaction(lock, body);
     } finally {
-      await turn.release();
+      await sqliteLock.release();
     }
   }
 
-  private async begin<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
+  private async runTransaction<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
     const { run, query, retries = 0 } = this.options;
     const fence = new Fence(lock, query, this.options);
-    await this.withTable(fence, () => fence.raiseShared());
-    const fenced = async (): Promise<T> => {
+    await this.retryIfTableMissing(fence, () => fence.raiseShared());
+    const fencedBody = async (): Promise<T> => {
       await fence.raiseExclusive();
-      if (!this.hasReturnedRows) await fence.checkExclusive();
-      this.hasReturnedRows = true;
+      if (!this.isQueryVerified) await fence.checkExclusive();
+      this.isQueryVerified = true;
       const tokens = new Map(lock.fencingTokens);
-      const value = await this.stored.run(tokens, body).finally(() => tokens.clear());
+      const value = await this.transactionTokens.run(tokens, body).finally(() => tokens.clear());
       await fence.checkAll();
-      // A jump of the clock alone must not undo the work.
+      // A clock jump makes `held` false until the next renewal. Renew first, so that a jump alone causes no rollback.
       if (!lock.held) await lock[INTERNALS].renewAndWait();
       lock.assertHeld();
       return value;
     };
-    for (let left = retries; ; left -= 1) {
+    for (let retriesLeft = retries; ; retriesLeft -= 1) {
       try {
-        return await this.withTable(fence, () => run(fenced));
+        return await this.retryIfTableMissing(fence, () => run(fencedBody));
       } catch (error) {
-        if (left <= 0 || !says(error, 'conflict')) throw error;
+        if (retriesLeft <= 0 || !isDatabaseError(error, 'conflict')) throw error;
       }
     }
   }
 
-  /** Returns whether the lock is one that the transaction around the running code began with. */
-  private isCovered(lock: Lock): boolean {
-    const stored = this.stored.getStore();
-    // Another caller of a shared claim has the same token, but is not awaited.
-    return lock[INTERNALS].isReentered && [...lock.fencingTokens].every(([key, token]) => stored?.get(key) === token);
+  /** Returns whether the enclosing transaction is already fenced with this lock, so that the body can join it. */
+  private canJoinTransaction(lock: Lock): boolean {
+    const storedTokens = this.transactionTokens.getStore();
+    // Equal tokens are not enough. Another caller of a shared claim has the same token, but the transaction does not
+    // wait for that caller.
+    return (
+      lock[INTERNALS].isReentered && [...lock.fencingTokens].every(([key, token]) => storedTokens?.get(key) === token)
+    );
   }
 
-  /** Runs `attempt`, and once more if the fence found no table. The body has not run by then. */
-  private async withTable<T>(fence: Fence, attempt: () => Promise<T>): Promise<T> {
+  /**
+   * Runs `attempt`. If the fence finds no table and the `createTable` option is set, it creates the table and runs
+   * `attempt` again. That is safe, because the fence fails before the body runs.
+   */
+  private async retryIfTableMissing<T>(fence: Fence, attempt: () => Promise<T>): Promise<T> {
     try {
       return await attempt();
     } catch (error) {
-      const isMissing = causesOf(error).some((cause) => cause === fence.missingTable);
+      const isMissing = getCauseChain(error).some((cause) => cause === fence.missingTableError);
       if (!this.options.createTable || !isMissing) throw error;
     }
     await this.createTable();
     return attempt();
   }
 
-  /** Uses a transaction, because `run` may choose the database or the schema. */
+  /** Creates the table. It uses a transaction, because the `run` option may select the database or the schema. */
   private async createTable(): Promise<void> {
     const { run, query, dialect = 'postgres', table } = this.options;
     const create = (): Promise<unknown> => run(() => query(fenceTableSql(dialect, table), []));
     try {
-      // PostgreSQL rejects all but one of the processes that create a table at the same time, once it exists.
+      // If several processes create the table at the same time, PostgreSQL rejects all but one. The table exists by
+      // then, so a second try succeeds.
       await create().catch(create);
     } catch (error) {
-      if (!says(error, 'creationDenied')) throw error;
-      throw missingTable(this.options, 'Grant the user of the database the right to create tables', error);
+      if (!isDatabaseError(error, 'creationDenied')) throw error;
+      throw createMissingTableError(this.options, 'Grant the user of the database the right to create tables', error);
     }
   }
 }
 
-function check(name: string, isRight: boolean, expected: string): void {
-  if (!isRight) throw new LockConfigError(`FencedTransactions: ${name} must be ${expected}`);
+function assertOption(name: string, isValid: boolean, expected: string): void {
+  if (!isValid) throw new LockConfigError(`FencedTransactions: ${name} must be ${expected}`);
 }

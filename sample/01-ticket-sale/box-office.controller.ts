@@ -1,12 +1,12 @@
 import { type ServerResponse } from 'node:http';
 import { Body, Controller, Get, HttpException, Param, ParseIntPipe, Post, Put, Res } from '@nestjs/common';
-import { BoxOffice, type Ticket } from './box-office.service.js';
+import { BoxOfficeService, type Ticket } from './box-office.service.js';
 import { SeatStore } from './seat.store.js';
 
 @Controller('events/:event')
 export class BoxOfficeController {
   constructor(
-    private readonly office: BoxOffice,
+    private readonly boxOffice: BoxOfficeService,
     private readonly seats: SeatStore,
   ) {}
 
@@ -16,12 +16,12 @@ export class BoxOfficeController {
   }
 
   @Get()
-  async look(@Param('event') event: string): Promise<{ free: number }> {
+  async countFreeSeats(@Param('event') event: string): Promise<{ free: number }> {
     return { free: (await this.seats.findFree(event)).length };
   }
 
   @Post('seats/:seat')
-  keepSeat(
+  reserveSeat(
     @Param('event') event: string,
     @Param('seat', ParseIntPipe) seat: number,
     @Body('forMs', ParseIntPipe) forMs: number,
@@ -31,16 +31,16 @@ export class BoxOfficeController {
     const cancelled = new AbortController();
     // The status that nginx uses for a request that the client has cancelled.
     response.once('close', () => cancelled.abort(new HttpException('The buyer has cancelled', 499)));
-    return this.office.keepSeat(event, seat, buyer, forMs, cancelled.signal);
+    return this.boxOffice.reserveSeat(event, seat, buyer, forMs, cancelled.signal);
   }
 
   @Post('tickets/unlocked')
   buyUnlocked(@Param('event') event: string, @Body('buyer') buyer = 'anonymous'): Promise<Ticket> {
-    return this.office.sellUnlocked(event, buyer);
+    return this.boxOffice.sellUnlocked(event, buyer);
   }
 
   @Post('tickets/locked')
   buyLocked(@Param('event') event: string, @Body('buyer') buyer = 'anonymous'): Promise<Ticket> {
-    return this.office.sellLocked(event, buyer);
+    return this.boxOffice.sellLocked(event, buyer);
   }
 }

@@ -11,7 +11,7 @@ export interface Ticket {
 
 /** Sells tickets with and without a lock. Both methods run the same code, and differ only in the decorator. */
 @Injectable()
-export class BoxOffice {
+export class BoxOfficeService {
   constructor(private readonly seats: SeatStore) {}
 
   sellUnlocked(event: string, buyer: string): Promise<Ticket> {
@@ -32,7 +32,13 @@ export class BoxOffice {
     waitMs: 15_000,
     signal: (_event: string, _seat: number, _buyer: string, _forMs: number, cancelled: AbortSignal) => cancelled,
   })
-  async keepSeat(event: string, seat: number, buyer: string, forMs: number, cancelled: AbortSignal): Promise<Ticket> {
+  async reserveSeat(
+    event: string,
+    seat: number,
+    buyer: string,
+    forMs: number,
+    cancelled: AbortSignal,
+  ): Promise<Ticket> {
     const signal = AbortSignal.any([cancelled, LockService.current()!.signal]);
     await sleep(forMs, undefined, { signal }).catch(() => signal.throwIfAborted());
     return { event, seat, buyer };

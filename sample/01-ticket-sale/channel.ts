@@ -12,7 +12,7 @@ export interface Channel {
 }
 
 /** Creates a channel from a process to its child, or from the child to its parent. */
-export function channelTo(other: ChildProcess | NodeJS.Process): Channel {
+export function createProcessChannel(other: ChildProcess | NodeJS.Process): Channel {
   return {
     send: (message) => void (other.connected && other.send!(message)),
     onMessage: (listener) => void other.on('message', listener),
@@ -22,7 +22,7 @@ export function channelTo(other: ChildProcess | NodeJS.Process): Channel {
 }
 
 /** Creates a channel between two threads. */
-export function channelOver(port: MessagePort): Channel {
+export function createThreadChannel(port: MessagePort): Channel {
   return {
     send: (message) => port.postMessage(message),
     onMessage: (listener) => void port.on('message', listener),

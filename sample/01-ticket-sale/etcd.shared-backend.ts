@@ -1,15 +1,15 @@
 import { EtcdBackend } from 'nestjs-locked/etcd';
 import { type SharedBackend } from './shared-backend.js';
-import { freePort, startOwnServer } from './own-server.js';
+import { findFreePort, startLocalServer } from './local-server.js';
 
 const etcd: SharedBackend = {
   async start() {
     const { ETCD_URL: address } = process.env;
     if (address) return { address, stop: async () => undefined };
     const advice = 'install etcd (Debian: apt-get install etcd-server), or set ETCD_URL to one that runs';
-    return startOwnServer(advice, async (port, folder) => {
+    return startLocalServer(advice, async (port, folder) => {
       const url = `http://127.0.0.1:${port}`;
-      const peer = `http://127.0.0.1:${await freePort()}`;
+      const peer = `http://127.0.0.1:${await findFreePort()}`;
       const settings = {
         'data-dir': folder,
         'listen-client-urls': url,
@@ -22,7 +22,7 @@ const etcd: SharedBackend = {
         address: url,
         command: 'etcd',
         args: Object.entries(settings).map(([name, value]) => `--${name}=${value}`),
-        answers: () => new EtcdBackend({ url, commandTimeoutMs: 1_000 }).inspect('a'),
+        ping: () => new EtcdBackend({ url, commandTimeoutMs: 1_000 }).inspect('a'),
       };
     });
   },

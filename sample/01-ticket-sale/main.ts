@@ -1,28 +1,28 @@
 import 'reflect-metadata';
 import { once } from 'node:events';
 import { parseArgs } from 'node:util';
-import { startGentleLoad } from './gentle-load.js';
-import { sharedBackend, sharedBackends } from './shared-backend.js';
-import { openProcesses } from './open-processes.js';
-import { openSale } from './open-sale.js';
-import { faultIn, progressOf, tableOf } from './report.js';
-import { type Outcome, type Rush, runRush } from './rush.js';
+import { startBackgroundLoad } from './background-load.js';
+import { loadSharedBackend, listSharedBackends } from './shared-backend.js';
+import { startProcesses } from './start-processes.js';
+import { startSale } from './start-sale.js';
+import { findProblem, createProgressReporter, formatTable } from './report.js';
+import { type Outcome, type LoadTest, runLoadTest } from './load-test.js';
 
 const USAGE = `npm start               500 buyers rush for 100 seats, first without the lock and then with it
 npm start -- --serve    keeps the application running under a gentle load, with a page that shows its locks
 npm start -- --backend redis --processes 4
                         the same sale by several processes, with locks on a server that is started for the run, or on the
                         one at REDIS_URL, ZOOKEEPER_CONNECT, DATABASE_URL, MYSQL_URL or ETCD_URL. With shared-memory, threads are
-                        used instead of processes. Backends: memory (one process), ${sharedBackends().join(', ')}`;
+                        used instead of processes. Backends: memory (one process), ${listSharedBackends().join(', ')}`;
 
 const { serve, backend, processes } = readArguments();
-const { urls, close } = backend === 'memory' ? await openSale() : await openProcesses(backend, processes);
+const { urls, close } = backend === 'memory' ? await startSale() : await startProcesses(backend, processes);
 try {
   if (processes > 1) {
-    const { threads } = await sharedBackend(backend);
+    const { threads } = await loadSharedBackend(backend);
     console.log(`${processes} ${threads ? 'threads' : 'processes'} sell the same seats, with locks on ${backend}`);
   }
-  if (serve) await serveByHand(urls);
+  if (serve) await serveUntilInterrupted(urls);
   else process.exitCode = await compare(urls);
 } finally {
   await close();
@@ -39,7 +39,7 @@ function readArguments(): { serve: boolean; backend: string; processes: number }
     });
     const { serve, backend } = values;
     const processes = Number(values.processes ?? (backend === 'memory' ? 1 : 4));
-    if (!['memory', ...sharedBackends()].includes(backend)) throw new Error(`there is no backend ${backend}`);
+    if (!['memory', ...listSharedBackends()].includes(backend)) throw new Error(`there is no backend ${backend}`);
     if (!Number.isInteger(processes) || processes < 1 || processes > 32)
       throw new Error('--processes must be between 1 and 32');
     if (backend === 'memory' && processes > 1) throw new Error('locks in memory work within one process only');
@@ -57,12 +57,12 @@ function readArguments(): { serve: boolean; backend: string; processes: number }
 async function compare(urls: readonly string[]): Promise<number> {
   const outcomes: Outcome[] = [];
   for (const variant of ['unlocked', 'locked'] as const) {
-    const rush: Rush = { urls, variant, seats: 100, buyers: 500 };
-    outcomes.push(await runRush(rush, progressOf(rush)));
+    const rush: LoadTest = { urls, variant, seats: 100, buyers: 500 };
+    outcomes.push(await runLoadTest(rush, createProgressReporter(rush)));
   }
-  console.log(`\n${tableOf(outcomes)}\n`);
+  console.log(`\n${formatTable(outcomes)}\n`);
 
-  const [unlocked, locked] = outcomes.map(faultIn);
+  const [unlocked, locked] = outcomes.map(findProblem);
   if (locked !== undefined) console.error(`FAILED: with the lock, ${locked}.`);
   if (unlocked === undefined) console.error('FAILED: without the lock nothing went wrong, so this run shows nothing.');
   if (locked !== undefined || unlocked === undefined) return 1;
@@ -70,7 +70,7 @@ async function compare(urls: readonly string[]): Promise<number> {
   return 0;
 }
 
-async function serveByHand(urls: readonly string[]): Promise<void> {
+async function serveUntilInterrupted(urls: readonly string[]): Promise<void> {
   const [event, ...others] = urls.map((url) => `${url}/events/concert`);
   // With several processes, curl sends requests to all of them.
   const anywhere = others.length > 0 ? `{${[event, ...others].join(',')}}` : event;
@@ -88,7 +88,7 @@ async function serveByHand(urls: readonly string[]): Promise<void> {
   curl -sZ --parallel-immediate -d '' '${anywhere}/tickets/unlocked?[1-25]' ${seatsSoldTwice}
   curl -X PUT -d seats=20 ${event}
   curl -sZ --parallel-immediate -d '' '${anywhere}/tickets/locked?[1-25]' ${seatsSoldTwice}`);
-  const load = startGentleLoad(urls);
+  const load = startBackgroundLoad(urls);
   await Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);
   await load.stop();
 }

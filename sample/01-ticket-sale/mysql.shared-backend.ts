@@ -4,28 +4,28 @@ import { join } from 'node:path';
 import { createConnection } from 'mysql2/promise';
 import { MysqlBackend } from 'nestjs-locked/mysql';
 import { type SharedBackend } from './shared-backend.js';
-import { startOwnServer, userOfServer } from './own-server.js';
+import { startLocalServer, findServerUser } from './local-server.js';
 
 const mysql: SharedBackend = {
   async start() {
     const { MYSQL_URL: address } = process.env;
     if (address) return { address, stop: async () => undefined };
     const advice = 'install MariaDB (Debian: apt-get install mariadb-server), or set MYSQL_URL to a server that runs';
-    return startOwnServer(advice, async (port, folder) => {
-      const user = userOfServer('mysql');
+    return startLocalServer(advice, async (port, folder) => {
+      const user = findServerUser('mysql');
       if (user !== undefined) chownSync(folder, user.uid, user.gid);
       const data = `--datadir=${join(folder, 'data')}`;
       const install = ['--no-defaults', data, '--auth-root-authentication-method=normal'];
       execFileSync('mariadb-install-db', install, { cwd: folder, stdio: 'ignore', ...user });
       const server = `mysql://root@127.0.0.1:${port}/`;
-      const answers = async (): Promise<void> => {
+      const ping = async (): Promise<void> => {
         const connection = await createConnection(server);
         await connection.query('CREATE DATABASE IF NOT EXISTS test');
         await connection.end();
       };
       const socket = `--socket=${join(folder, 's')}`;
       const args = ['--no-defaults', data, `--port=${port}`, '--bind-address=127.0.0.1', socket];
-      return { address: `${server}test`, command: '/usr/sbin/mariadbd', args, user, signal: 'SIGTERM', answers };
+      return { address: `${server}test`, command: '/usr/sbin/mariadbd', args, user, signal: 'SIGTERM', ping };
     });
   },
   connect(url) {

@@ -4,27 +4,27 @@ import { join } from 'node:path';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { Client } from 'pg';
 import { type SharedBackend } from './shared-backend.js';
-import { startOwnServer, userOfServer } from './own-server.js';
+import { startLocalServer, findServerUser } from './local-server.js';
 
 const postgres: SharedBackend = {
   async start() {
     const { DATABASE_URL: address } = process.env;
     if (address) return { address, stop: async () => undefined };
     const advice = 'install PostgreSQL (Debian: apt-get install postgresql), or set DATABASE_URL to one that runs';
-    return startOwnServer(advice, (port, folder) => {
-      const user = userOfServer('postgres');
+    return startLocalServer(advice, (port, folder) => {
+      const user = findServerUser('postgres');
       if (user !== undefined) chownSync(folder, user.uid, user.gid);
       const data = join(folder, 'data');
       const init = ['-D', data, '-U', 'postgres', '-A', 'trust', '--no-sync', '--no-instructions'];
-      execFileSync(programOf('initdb'), init, { cwd: folder, stdio: 'ignore', ...user });
+      execFileSync(findProgram('initdb'), init, { cwd: folder, stdio: 'ignore', ...user });
       const settings = { port, listen_addresses: '127.0.0.1', unix_socket_directories: '', fsync: 'off' };
       const url = `postgres://postgres@127.0.0.1:${port}/postgres`;
       return {
         address: url,
-        command: programOf('postgres'),
+        command: findProgram('postgres'),
         args: ['-D', data, ...Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`])],
         user,
-        answers: () => ask(url),
+        ping: () => ping(url),
       };
     });
   },
@@ -36,14 +36,14 @@ const postgres: SharedBackend = {
 export default postgres;
 
 /** Returns the path of a program of PostgreSQL. Debian installs several versions side by side, outside of PATH. */
-function programOf(name: string): string {
+function findProgram(name: string): string {
   const root = '/usr/lib/postgresql';
   const versions = existsSync(root) ? readdirSync(root).map(Number).filter(Number.isInteger) : [];
   const paths = versions.toSorted((a, b) => b - a).map((version) => join(root, String(version), 'bin', name));
   return paths.find((path) => existsSync(path)) ?? name;
 }
 
-async function ask(connectionString: string): Promise<void> {
+async function ping(connectionString: string): Promise<void> {
   const client = new Client({ connectionString, connectionTimeoutMillis: 1_000 });
   client.on('error', () => undefined);
   try {

@@ -1,21 +1,21 @@
 import { Redis } from 'ioredis';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { type SharedBackend } from './shared-backend.js';
-import { startOwnServer } from './own-server.js';
+import { startLocalServer } from './local-server.js';
 
 const redis: SharedBackend = {
   async start() {
     const { REDIS_URL: address } = process.env;
     if (address) return { address, stop: async () => undefined };
     const advice = 'install redis-server (Debian: apt-get install redis-server), or set REDIS_URL to one that runs';
-    return startOwnServer(advice, (port, folder) => {
+    return startLocalServer(advice, (port, folder) => {
       const settings = { port, bind: '127.0.0.1', dir: folder, save: '', appendonly: 'no' };
       const url = `redis://127.0.0.1:${port}`;
       return {
         address: url,
         command: 'redis-server',
         args: Object.entries(settings).flatMap(([name, value]) => [`--${name}`, String(value)]),
-        answers: () => ping(url),
+        ping: () => ping(url),
       };
     });
   },

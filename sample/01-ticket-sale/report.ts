@@ -1,17 +1,17 @@
-import { type Outcome, type Rush } from './rush.js';
+import { type Outcome, type LoadTest } from './load-test.js';
 
 /**
  * Returns a function that shows the progress. On a terminal it updates one line. Elsewhere it prints a line for each
  * quarter of the buyers.
  */
-export function progressOf({ variant, buyers }: Rush): (answers: number, sold: number) => void {
+export function createProgressReporter({ variant, buyers }: LoadTest): (responses: number, sold: number) => void {
   const { stdout } = process;
   let shownAt = 0;
-  return (answers, sold) => {
-    const line = `${variant.padEnd(8)}  ${answers} of ${buyers} buyers answered, ${sold} tickets sold`;
-    const done = answers === buyers;
+  return (responses, sold) => {
+    const line = `${variant.padEnd(8)}  ${responses} of ${buyers} buyers answered, ${sold} tickets sold`;
+    const done = responses === buyers;
     if (!stdout.isTTY) {
-      if (answers % Math.ceil(buyers / 4) === 0 || done) stdout.write(`${line}\n`);
+      if (responses % Math.ceil(buyers / 4) === 0 || done) stdout.write(`${line}\n`);
     } else if (done || performance.now() - shownAt > 50) {
       shownAt = performance.now();
       stdout.write(`\r\x1b[K${line}${done ? '\n' : ''}`);
@@ -19,7 +19,7 @@ export function progressOf({ variant, buyers }: Rush): (answers: number, sold: n
   };
 }
 
-export function tableOf(outcomes: readonly Outcome[]): string {
+export function formatTable(outcomes: readonly Outcome[]): string {
   const header = ['', 'sold', 'seats sold twice', 'oversold', 'refused', 'requests/s', 'wait p50', 'wait p99'];
   const rows = outcomes.map((run) => [
     run.variant.padEnd(8),
@@ -37,7 +37,7 @@ export function tableOf(outcomes: readonly Outcome[]): string {
 }
 
 /** Returns what went wrong in the sale, or undefined if every seat was sold once. */
-export function faultIn({ sold, oversold, seats }: Outcome): string | undefined {
+export function findProblem({ sold, oversold, seats }: Outcome): string | undefined {
   if (oversold > 0) return `${oversold} of ${sold} tickets are for a seat that another buyer has, too`;
   if (sold < seats) return `${seats - sold} seats were not sold, although buyers were refused`;
   return undefined;

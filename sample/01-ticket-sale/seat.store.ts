@@ -20,15 +20,15 @@ export class SeatStore {
 
   async findFree(event: string): Promise<number[]> {
     await roundTrip();
-    return this.seatsOf(event).flatMap((buyer, seat) => (buyer === null ? [seat] : []));
+    return this.getSeats(event).flatMap((buyer, seat) => (buyer === null ? [seat] : []));
   }
 
   async assign(event: string, seat: number, buyer: string): Promise<void> {
     await roundTrip();
-    this.seatsOf(event)[seat] = buyer;
+    this.getSeats(event)[seat] = buyer;
   }
 
-  private seatsOf(event: string): (string | null)[] {
+  private getSeats(event: string): (string | null)[] {
     const seats = this.events.get(event);
     if (seats === undefined) throw new NotFoundException(`no event ${event} is on sale`);
     return seats;

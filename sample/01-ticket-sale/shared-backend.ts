@@ -20,12 +20,12 @@ export interface StartedServer {
 
 const SUFFIX = '.shared-backend.js';
 
-export function sharedBackends(): string[] {
+export function listSharedBackends(): string[] {
   const files = readdirSync(import.meta.dirname).filter((file) => file.endsWith(SUFFIX));
   return files.map((file) => file.slice(0, -SUFFIX.length)).toSorted();
 }
 
-export async function sharedBackend(name: string): Promise<SharedBackend> {
+export async function loadSharedBackend(name: string): Promise<SharedBackend> {
   const { default: backend } = (await import(`./${name}${SUFFIX}`)) as { default: SharedBackend };
   return backend;
 }

@@ -4,20 +4,20 @@ import { LockLostError, LockModule, LockNotAcquiredError } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { BoxOfficeController } from './box-office.controller.js';
-import { BoxOffice } from './box-office.service.js';
-import { type DistantSeats } from './distant-seats.js';
+import { BoxOfficeService } from './box-office.service.js';
+import { type RemoteSeatStore } from './remote-seat.store.js';
 import { SeatStore } from './seat.store.js';
 
-export interface Sale {
+export interface TicketSaleOptions {
   /** Backend of the locks. Default: memory of this process. */
   readonly backend?: LockBackend;
   /** Store of the seats. Default: memory of this process. */
-  readonly seats?: SeatStore | DistantSeats;
+  readonly seats?: SeatStore | RemoteSeatStore;
 }
 
 @Module({})
 export class TicketSaleModule {
-  static with({ backend = new MemoryBackend(), seats = new SeatStore() }: Sale = {}): DynamicModule {
+  static register({ backend = new MemoryBackend(), seats = new SeatStore() }: TicketSaleOptions = {}): DynamicModule {
     return {
       module: TicketSaleModule,
       imports: [
@@ -26,17 +26,17 @@ export class TicketSaleModule {
           // A buyer that keeps a seat must not delay the shutdown for long after Ctrl+C.
           drainMs: 2_000,
           // The response says why, for example if the lock was released on the lock dashboard.
-          errorResponseFactory: (error, usual) => ({ ...usual, details: { reason: reasonOf(error) } }),
+          errorResponseFactory: (error, usual) => ({ ...usual, details: { reason: getReason(error) } }),
         }),
         // Only this machine can reach the page, because the application listens on 127.0.0.1.
         LockDashboardModule.forRoot({ path: '/locks', insecure: true }),
       ],
       controllers: [BoxOfficeController],
-      providers: [BoxOffice, { provide: SeatStore, useValue: seats }],
+      providers: [BoxOfficeService, { provide: SeatStore, useValue: seats }],
     };
   }
 }
 
-function reasonOf(error: unknown): string | undefined {
+function getReason(error: unknown): string | undefined {
   return error instanceof LockLostError || error instanceof LockNotAcquiredError ? error.reason : undefined;
 }

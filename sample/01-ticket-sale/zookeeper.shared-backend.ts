@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 import { type SharedBackend } from './shared-backend.js';
-import { startOwnServer } from './own-server.js';
+import { startLocalServer } from './local-server.js';
 
 /** The default is the path of Debian's package. */
 const { ZOOKEEPER_CLASSPATH: classPath = '/usr/share/java/zookeeper.jar' } = process.env;
@@ -14,7 +14,7 @@ const zookeeper: SharedBackend = {
     const { ZOOKEEPER_CONNECT: address } = process.env;
     if (address) return { address, stop: async () => undefined };
     const advice = 'install ZooKeeper (Debian: apt-get install zookeeper), or set ZOOKEEPER_CONNECT to one that runs';
-    return startOwnServer(advice, (port, folder) => {
+    return startLocalServer(advice, (port, folder) => {
       const file = join(folder, 'zoo.cfg');
       const settings = {
         dataDir: folder,
@@ -28,7 +28,7 @@ const zookeeper: SharedBackend = {
         address: `127.0.0.1:${port}`,
         command: 'java',
         args: ['-Xmx256m', '-cp', classPath, 'org.apache.zookeeper.server.quorum.QuorumPeerMain', file],
-        answers: () => serves(port),
+        ping: () => ping(port),
       };
     });
   },
@@ -36,10 +36,10 @@ const zookeeper: SharedBackend = {
 };
 export default zookeeper;
 
-async function serves(port: number): Promise<void> {
+async function ping(port: number): Promise<void> {
   const socket = connect(port, '127.0.0.1');
   socket.setTimeout(1_000, () => socket.destroy());
   socket.write('srvr');
-  const answer = await text(socket);
-  if (!answer.includes('Zookeeper version')) throw new Error('the server is not ready yet');
+  const response = await text(socket);
+  if (!response.includes('Zookeeper version')) throw new Error('the server is not ready yet');
 }

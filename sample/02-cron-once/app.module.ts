@@ -2,7 +2,7 @@ import { Module } from '@nestjs/common';
 import { ScheduleModule } from '@nestjs/schedule';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { Reports } from './reports.js';
+import { ReportsService } from './reports.service.js';
 
 @Module({
   imports: [
@@ -11,6 +11,6 @@ import { Reports } from './reports.js';
       useFactory: () => ({ backend: new RedisBackend({ url: process.env['REDIS_URL'] ?? 'redis://127.0.0.1:6379' }) }),
     }),
   ],
-  providers: [Reports],
+  providers: [ReportsService],
 })
 export class AppModule {}

@@ -1,15 +1,15 @@
 import { Args, Int, Mutation, Parent, Query, ResolveField, Resolver } from '@nestjs/graphql';
 import { Locked } from 'nestjs-locked';
-import { Auction, Auctions } from './auction.js';
-import { Expert } from './expert.js';
+import { Auction, AuctionsRepository } from './auctions.repository.js';
+import { ExpertService } from './expert.service.js';
 
 @Resolver(() => Auction)
 export class AuctionsResolver {
   private readonly estimates = new Map<string, number>();
 
   constructor(
-    private readonly auctions: Auctions,
-    private readonly expert: Expert,
+    private readonly auctions: AuctionsRepository,
+    private readonly expert: ExpertService,
   ) {}
 
   @Query(() => Auction)

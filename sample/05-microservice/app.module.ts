@@ -1,7 +1,7 @@
 import { Module } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { Stock } from './stock.js';
+import { StockRepository } from './stock.repository.js';
 import { StockController } from './stock.controller.js';
 
 @Module({
@@ -11,6 +11,6 @@ import { StockController } from './stock.controller.js';
     }),
   ],
   controllers: [StockController],
-  providers: [Stock],
+  providers: [StockRepository],
 })
 export class AppModule {}

@@ -1,23 +1,23 @@
 import { Controller } from '@nestjs/common';
 import { EventPattern, MessagePattern, Payload } from '@nestjs/microservices';
 import { Locked } from 'nestjs-locked';
-import { Stock } from './stock.js';
+import { StockRepository } from './stock.repository.js';
 
 export interface Pieces {
   readonly item: string;
   readonly pieces: number;
 }
 
-const stockOf = ({ item }: Pieces): string => `stock:${item}`;
+const getStockKey = ({ item }: Pieces): string => `stock:${item}`;
 
 /** Changes the stock of each item once at a time. Both handlers use the same lock, in all replicas. */
 @Controller()
 export class StockController {
-  constructor(private readonly stock: Stock) {}
+  constructor(private readonly stock: StockRepository) {}
 
   /** Resolves to whether there were enough pieces. */
   @MessagePattern('reserve')
-  @Locked(stockOf)
+  @Locked(getStockKey)
   async reserve(@Payload() { item, pieces }: Pieces): Promise<boolean> {
     const available = await this.stock.read(item);
     if (available < pieces) return false;
@@ -26,7 +26,7 @@ export class StockController {
   }
 
   @EventPattern('delivered')
-  @Locked(stockOf)
+  @Locked(getStockKey)
   async delivered(@Payload() { item, pieces }: Pieces): Promise<void> {
     await this.stock.write(item, (await this.stock.read(item)) + pieces);
   }

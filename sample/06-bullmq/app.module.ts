@@ -3,7 +3,7 @@ import { Module } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { InvoiceProcessor } from './invoice.processor.js';
-import { Invoices } from './invoices.js';
+import { InvoicesService } from './invoices.service.js';
 
 /** Called at start-up, so that a test can import AppModule before it sets the variable. */
 const redisUrl = (): string => process.env['REDIS_URL'] ?? 'redis://127.0.0.1:6379';
@@ -14,6 +14,6 @@ const redisUrl = (): string => process.env['REDIS_URL'] ?? 'redis://127.0.0.1:63
     BullModule.registerQueue({ name: 'invoices' }),
     LockModule.forRootAsync({ useFactory: () => ({ backend: new RedisBackend({ url: redisUrl() }) }) }),
   ],
-  providers: [InvoiceProcessor, Invoices],
+  providers: [InvoiceProcessor, InvoicesService],
 })
 export class AppModule {}

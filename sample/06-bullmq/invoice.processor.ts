@@ -1,7 +1,7 @@
 import { Processor, WorkerHost } from '@nestjs/bullmq';
 import { DelayedError, type Job } from 'bullmq';
 import { LockNotAcquiredError } from 'nestjs-locked';
-import { Invoices } from './invoices.js';
+import { InvoicesService } from './invoices.service.js';
 
 export interface InvoiceJob {
   readonly customer: string;
@@ -10,7 +10,7 @@ export interface InvoiceJob {
 /** Runs one job of each customer at a time, over all workers. Jobs of different customers run concurrently. */
 @Processor('invoices', { concurrency: 4 })
 export class InvoiceProcessor extends WorkerHost {
-  constructor(private readonly invoices: Invoices) {
+  constructor(private readonly invoices: InvoicesService) {
     super();
   }
 

@@ -42,7 +42,7 @@ groups:
 
       - alert: JobDidNotRun
         expr: >-
-          sum by (lock_job, lock_job_outcome) (lock_job_ticks_total{lock_job_outcome=~"failed|died|missed|unknown"})
+          sum by (lock_job, lock_job_outcome) (lock_job_ticks_total{lock_job_outcome=~"failed|crashed|missed|unknown"})
           > (sum by (lock_job, lock_job_outcome) (last_over_time(lock_job_ticks_total[2m] offset 5m))
           or 0 * sum by (lock_job, lock_job_outcome) (lock_job_ticks_total))
         annotations:

@@ -8,7 +8,7 @@ import { HealthController } from './health.controller.js';
 import { MetricsController } from './metrics.controller.js';
 import { OrdersController } from './orders.controller.js';
 import { Orders } from './orders.js';
-import { Tally } from './tally.js';
+import { LockEventCounter } from './lock-event-counter.js';
 
 @Module({
   imports: [
@@ -19,6 +19,6 @@ import { Tally } from './tally.js';
     TerminusModule,
   ],
   controllers: [OrdersController, MetricsController, HealthController],
-  providers: [Orders, Tally, LockHealthIndicator],
+  providers: [Orders, LockEventCounter, LockHealthIndicator],
 })
 export class AppModule {}

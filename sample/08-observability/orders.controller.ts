@@ -1,12 +1,12 @@
 import { Controller, Get, Param, Post, Query } from '@nestjs/common';
 import { Orders } from './orders.js';
-import { Tally } from './tally.js';
+import { LockEventCounter } from './lock-event-counter.js';
 
 @Controller('orders')
 export class OrdersController {
   constructor(
     private readonly orders: Orders,
-    private readonly tally: Tally,
+    private readonly eventCounter: LockEventCounter,
   ) {}
 
   @Post(':id/shipment')
@@ -16,6 +16,6 @@ export class OrdersController {
 
   @Get('tally')
   counted(): Record<string, number> {
-    return this.tally.counts;
+    return this.eventCounter.counts;
   }
 }

@@ -30,7 +30,7 @@ export async function breakTheLock(
   callers = 200,
 ): Promise<Outcome> {
   await createAccount(database);
-  const transactions = transactionsOf(database, isolationLevel, protection);
+  const transactions = createTransactions(database, isolationLevel, protection);
   const backend = new BrokenBackend();
   const calls = Array.from({ length: callers }, async () => {
     // A lock manager for each caller, as if each were another replica.
@@ -42,7 +42,7 @@ export async function breakTheLock(
     }
   });
   const committed = (await Promise.allSettled(calls)).filter(({ status }) => status === 'fulfilled').length;
-  return { committed, lost: committed - (await balanceIn(database)) };
+  return { committed, lost: committed - (await readBalance(database)) };
 }
 
 /** Returns whether additions were lost with nothing, and none with a fence. Without a commit, nothing could be lost. */
@@ -59,7 +59,11 @@ export async function createAccount(database: Database): Promise<void> {
   await database.query('INSERT INTO account VALUES (0, 0)');
 }
 
-export function transactionsOf(database: Database, isolationLevel: string, protection: Protection): TransactionRunner {
+export function createTransactions(
+  database: Database,
+  isolationLevel: string,
+  protection: Protection,
+): TransactionRunner {
   const run = <T>(body: () => Promise<T>): Promise<T> => database.transaction(isolationLevel, body);
   if (protection !== 'fence') return { assertNotInTransaction: () => undefined, run: (_lock, body) => run(body) };
   return new FencedTransactions({
@@ -78,7 +82,7 @@ export async function addOne(
   protection: Protection,
   ms: number,
 ): Promise<void> {
-  const balance = await balanceIn(database);
+  const balance = await readBalance(database);
   await sleep(ms);
   const update = `UPDATE account SET balance = ${balance + 1}, token = ${fencingToken}`;
   await database.query(protection === 'column' ? `${update} WHERE token < ${fencingToken}` : update);
@@ -87,7 +91,7 @@ export async function addOne(
   if (written.length === 0) throw new Error('a later holder of the lock came first');
 }
 
-export async function balanceIn(database: Database): Promise<number> {
+export async function readBalance(database: Database): Promise<number> {
   const [account] = await database.query('SELECT balance FROM account');
   return Number(account!['balance']);
 }

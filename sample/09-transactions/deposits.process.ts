@@ -2,15 +2,15 @@
 // database, in a transaction. The transaction also inserts a row, so that the rows count what was committed.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LockManager } from 'nestjs-locked';
-import { addOne, type Protection, transactionsOf } from './break-the-lock.js';
-import { locksIn, openDatabase } from './open-database.js';
+import { addOne, type Protection, createTransactions } from './break-the-lock.js';
+import { createBackend, openDatabase } from './open-database.js';
 import { LEASE_MS } from './stop-processes.js';
 
 const [url, protection] = process.argv.slice(2) as [string, Protection];
 const database = openDatabase(url);
 const locks = new LockManager({
-  backend: locksIn(url),
-  transactions: transactionsOf(database, 'READ COMMITTED', protection),
+  backend: createBackend(url),
+  transactions: createTransactions(database, 'READ COMMITTED', protection),
   leaseMs: LEASE_MS,
 });
 

@@ -4,8 +4,9 @@ import { breakTheLock, isProof, type Outcome, type Protection } from './break-th
 import { openDatabase } from './open-database.js';
 import { stopProcesses } from './stop-processes.js';
 
-// npm run break-the-lock [runs]: adds to a balance 200 times at once, under a lock that lets all callers in. Then stops and
-// kills processes that add under a lock that works. Succeeds only if no addition is lost with a fence, and some are without.
+// npm run break-the-lock [runs]: adds to a balance 200 times at once, under a lock that lets all callers in. Then stops
+// and kills processes that add under a lock that works. Succeeds only if no addition is lost with a fence, and some are
+// without.
 const runs = Number(process.argv[2] ?? 1);
 const outcomes: Record<string, Record<Protection, Outcome>> = {};
 for (const { start } of [postgres, mysql]) {

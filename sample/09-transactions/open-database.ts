@@ -12,7 +12,7 @@ export function openDatabase(url: string): Database {
 }
 
 /** Returns a backend that keeps the locks in the same database. */
-export function locksIn(url: string): LockBackend {
+export function createBackend(url: string): LockBackend {
   const options = { url, createTable: true };
   return isMySql(url) ? new MysqlBackend(options) : new PostgresBackend(options);
 }

@@ -2,7 +2,7 @@ import { type ChildProcess, fork, type ForkOptions } from 'node:child_process';
 import { once } from 'node:events';
 import { extname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { balanceIn, createAccount, type Outcome, type Protection } from './break-the-lock.js';
+import { readBalance, createAccount, type Outcome, type Protection } from './break-the-lock.js';
 import { openDatabase } from './open-database.js';
 
 export const LEASE_MS = 300;
@@ -22,8 +22,9 @@ export interface StopOptions {
 }
 
 /**
- * Lets three processes add to a balance under a lock that works. Stops one after the other in the middle of a transaction,
- * for longer than its lease. Each tenth is killed instead. Returns how many additions were committed, lost and refused.
+ * Lets three processes add to a balance under a lock that works. Stops one after the other in the middle of a
+ * transaction, for longer than its lease. Each tenth is killed instead. Returns how many additions were committed, lost
+ * and refused.
  */
 export async function stopProcesses(url: string, { protection, stops, processes = {} }: StopOptions): Promise<Counts> {
   const database = openDatabase(url);
@@ -69,7 +70,7 @@ export async function stopProcesses(url: string, { protection, stops, processes 
     await Promise.all(running.map(kill));
   }
   const committed = (await database.query('SELECT n FROM deposit')).length;
-  const lost = committed - (await balanceIn(database));
+  const lost = committed - (await readBalance(database));
   await database.close();
   return { committed, lost, refused };
 }

@@ -25,8 +25,8 @@ import { AccountTable, Transactional } from '../../docs/snippets/transaction.js'
 import { Accounts } from '../../docs/snippets/transactional.js';
 import { AppModule as StoreModule } from '../../docs/snippets/folder-store/module.js';
 import { LeaderController } from '../../docs/snippets/who-leads.js';
-import { stopTime } from '../support/apps.js';
-import { within } from '../support/documentation.js';
+import { freezeTime } from '../support/apps.js';
+import { withApplication } from '../support/documentation.js';
 import { Telemetry } from '../support/telemetry.js';
 import { until } from '../support/until.js';
 
@@ -36,7 +36,7 @@ import { until } from '../support/until.js';
  */
 describe('the code of the documentation', () => {
   it('quick start: no deposit is lost', async () => {
-    await within(WalletModule, async (app) => {
+    await withApplication(WalletModule, async (app) => {
       const deposits = Array.from({ length: 20 }, () => app.get(Wallets).deposit('ann', 5));
       await Promise.all(deposits);
       expect(await app.get(Balances).read('ann')).toBe(100);
@@ -54,7 +54,7 @@ describe('the code of the documentation', () => {
       }
     }
     Inject(AccountTable)(Reversed, undefined, 0);
-    await within(withLocks({ providers: [AccountTable, Accounts, Reversed] }), async (app) => {
+    await withApplication(withLocks({ providers: [AccountTable, Accounts, Reversed] }), async (app) => {
       const balanceAfter = async (accounts: Accounts | Reversed, account: string): Promise<number> => {
         await Promise.all(Array.from({ length: 20 }, () => accounts.deposit(account, 5)));
         return app.get(AccountTable).balanceOf(account);
@@ -67,14 +67,14 @@ describe('the code of the documentation', () => {
   it('a store of your own: its module acquires locks', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-docs-'));
     process.env['LOCKS_FOLDER'] = folder;
-    await within(StoreModule, async (app) => {
+    await withApplication(StoreModule, async (app) => {
       expect(await app.get(LockService).run('a', () => 'done')).toBe('done');
     });
     rmSync(folder, { recursive: true });
   });
 
   it('decorator: keys come from arguments, and one of two concurrent reports is skipped', async () => {
-    await within(withLocks({ providers: [Shop] }), async (app) => {
+    await withApplication(withLocks({ providers: [Shop] }), async (app) => {
       const shop = app.get(Shop);
       await shop.rebuildCatalogue();
       await Promise.all([shop.ship({ id: '7' }), shop.cancel({ id: '8' }), shop.move('a', 'b'), shop.move('b', 'a')]);
@@ -85,7 +85,7 @@ describe('the code of the documentation', () => {
 
   it('jobs: each runs, and a mailbox is polled until the application closes', async () => {
     let polling: Promise<void> | undefined;
-    await within(
+    await withApplication(
       withLocks({ controllers: [LeaderController], providers: [DailyReports, Imports, Mailbox] }),
       async (app) => {
         await app.get(DailyReports).sendDailyReport();
@@ -103,7 +103,7 @@ describe('the code of the documentation', () => {
   it('observability: locks are measured, and the health check answers', async () => {
     const telemetry = new Telemetry();
     try {
-      await within({ module: ObservedModule, imports: [HealthModule] }, async (app) => {
+      await withApplication({ module: ObservedModule, imports: [HealthModule] }, async (app) => {
         const health = await (await fetch(`${await app.getUrl()}/health`)).json();
         expect(health).toMatchObject({ status: 'ok', details: { locks: { status: 'up' } } });
         expect(await telemetry.total('lock.wait.duration')).toBe(1);
@@ -114,7 +114,7 @@ describe('the code of the documentation', () => {
   });
 
   it('events: an alert is sent when a lock is lost', async () => {
-    await within(withLocks({ providers: [Alerts] }), async (app) => {
+    await withApplication(withLocks({ providers: [Alerts] }), async (app) => {
       const run = app.get(LockService).run('a', { maxHoldMs: 1 }, waitForLoss);
       await expect(run).rejects.toThrow(LockLostError);
       expect(app.get(Alerts).sent).toEqual(['Lock a was lost: max-hold']);
@@ -122,7 +122,7 @@ describe('the code of the documentation', () => {
   });
 
   it('service: opposite transfers lose no money and do not deadlock, and readers share a lock', async () => {
-    await within(withLocks({ providers: [Transfers, Balances] }), async (app) => {
+    await withApplication(withLocks({ providers: [Transfers, Balances] }), async (app) => {
       const [transfers, balances] = [app.get(Transfers), app.get(Balances)];
       await balances.write('ann', 100);
       await withStoppedTime(async () => {
@@ -138,7 +138,7 @@ describe('the code of the documentation', () => {
   });
 
   it('interceptor: requests of one user run one at a time', async () => {
-    await within(withLocks({ controllers: [CartController], providers: [Balances] }), async (app) => {
+    await withApplication(withLocks({ controllers: [CartController], providers: [Balances] }), async (app) => {
       const url = `${await app.getUrl()}/cart/items`;
       const add = async (): Promise<unknown> =>
         (await fetch(url, { method: 'POST', headers: { 'x-user': 'ann' } })).json();
@@ -150,7 +150,7 @@ describe('the code of the documentation', () => {
   });
 
   it('modules: two lock services have separate locks', async () => {
-    await within(AppModule, async (app) => {
+    await withApplication(AppModule, async (app) => {
       const reports = app.get(Reports);
       await app.get(LockService).run('monthly', async () => {
         expect(await reports.monthly()).toBe(true);
@@ -159,7 +159,7 @@ describe('the code of the documentation', () => {
   });
 
   it('fencing: a late write with an older token is rejected', async () => {
-    await within(withLocks(), async (app) => {
+    await withApplication(withLocks(), async (app) => {
       const bodies: unknown[] = [];
       let fence = 0n;
       const db: Database = {
@@ -181,7 +181,7 @@ describe('the code of the documentation', () => {
 
   it('signal: a request with the signal of the lock is aborted when the lock is lost', async () => {
     await using silent = await serverThatNeverAnswers();
-    await within(withLocks({ providers: [Announcements] }), async (app) => {
+    await withApplication(withLocks({ providers: [Announcements] }), async (app) => {
       const announced = app.get(Announcements).announce(silent.url);
       await silent.asked;
       await Promise.all([expect(announced).rejects.toBeInstanceOf(LockLostError), app.close()]);
@@ -189,7 +189,7 @@ describe('the code of the documentation', () => {
   });
 
   it('stuck lock: the next caller gets it after forceRelease', async () => {
-    await within(withLocks(), async (app) => {
+    await withApplication(withLocks(), async (app) => {
       const locks = app.get(LockService);
       const stuck = await locks.acquire('order:7');
       await freeOrder(locks);
@@ -198,7 +198,7 @@ describe('the code of the documentation', () => {
   });
 
   it('errors: each class of lock errors is recognized, and errors of the body are rethrown', async () => {
-    await within(withLocks(), async (app) => {
+    await withApplication(withLocks(), async (app) => {
       const locks = app.get(LockService);
       const failure = async (run: Promise<unknown>): Promise<unknown> => run.catch((error: unknown) => error);
       const held = await locks.acquire('a');
@@ -223,7 +223,7 @@ describe('the code of the documentation', () => {
     }
     @Module({ imports: answeringModule, controllers: [Busy] })
     class BusyModule {}
-    await within(BusyModule, async (app) => {
+    await withApplication(BusyModule, async (app) => {
       await app.get(LockService).acquire('a');
       expect((await fetch(await app.getUrl())).status).toBe(409);
     });
@@ -242,7 +242,7 @@ async function waitForLoss({ signal }: Lock): Promise<void> {
 
 /** Runs the body while the time of the locks stands still, so that the short `waitMs` of a sample cannot expire. */
 async function withStoppedTime(body: () => Promise<void>): Promise<void> {
-  stopTime();
+  freezeTime();
   try {
     await body();
   } finally {

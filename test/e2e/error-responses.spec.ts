@@ -18,16 +18,16 @@ import {
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import {
-  type Client,
-  close,
-  create,
-  errorOf,
-  Log,
-  pass,
-  problemsOf,
-  queueOf,
-  serve,
-  stopTime,
+  type HttpClient,
+  closeApp,
+  createApp,
+  captureError,
+  LogCollector,
+  advanceSeconds,
+  getStartupProblems,
+  getQueueCounts,
+  startHttpApp,
+  freezeTime,
   until,
 } from '../support/apps.js';
 
@@ -46,11 +46,11 @@ class UnreachableBackend extends MemoryBackend {
   /** Waits for the first attempt, and then lets time pass until the caller has given up. */
   async exhaustRetries(): Promise<void> {
     await until(() => this.wasAsked);
-    await pass(5);
+    await advanceSeconds(5);
   }
 }
 
-beforeEach(stopTime);
+beforeEach(freezeTime);
 
 @Controller()
 class Shop {
@@ -65,7 +65,7 @@ class Shop {
   @Get('lost')
   @Locked('other', { maxHoldMs: 20 })
   async lost(): Promise<void> {
-    await pass(1);
+    await advanceSeconds(1);
   }
 
   @Get('nested')
@@ -94,14 +94,14 @@ class Shop {
   }
 }
 
-async function shop(options: LockModuleOptions = {}, log = new Log()): Promise<Client> {
-  const send = await serve({ imports: [LockModule.forRoot(options)], controllers: [Shop] }, log);
+async function shop(options: LockModuleOptions = {}, log = new LogCollector()): Promise<HttpClient> {
+  const send = await startHttpApp({ imports: [LockModule.forRoot(options)], controllers: [Shop] }, log);
   if (options.backend === undefined) await send.app.get(LockService).acquire('secret-key');
   return send;
 }
 
 async function answerOf(
-  send: Client,
+  send: HttpClient,
   path: string,
 ): Promise<[status: number, retryAfter: string | null, body: unknown]> {
   const answer = await send(path);
@@ -110,20 +110,20 @@ async function answerOf(
 
 describe('an HTTP client', () => {
   it('gets 423 with Retry-After if the key is locked', async () => {
-    const log = new Log();
+    const log = new LogCollector();
     const send = await shop({}, log);
     const message = expect.stringContaining('locked by another request') as unknown;
     const busy = { statusCode: 423, code: 'LOCK_NOT_ACQUIRED', message };
     expect(await answerOf(send, '/busy')).toEqual([423, '1', busy]);
     const patient = answerOf(send, '/patient');
-    await until(async () => (await queueOf(send.app.get(LockService), 'secret-key')).waiters === 1);
-    await pass(2);
+    await until(async () => (await getQueueCounts(send.app.get(LockService), 'secret-key')).waiters === 1);
+    await advanceSeconds(2);
     expect(await patient).toEqual([423, '2', busy]);
     expect(log.errors).toEqual([]);
   });
 
   it('gets 503 without details of the server if the backend fails', async () => {
-    const log = new Log();
+    const log = new LogCollector();
     const backend = new UnreachableBackend();
     const send = await shop({ backend, leaseMs: 100 }, log);
     const [[status, retryAfter, body]] = await Promise.all([answerOf(send, '/busy'), backend.exhaustRetries()]);
@@ -150,7 +150,7 @@ describe('an HTTP client', () => {
     }
     const backend = new UnreachableBackend();
     const accounts = LockModule.forRoot({ name: 'accounts', backend, leaseMs: 100 });
-    const send = await serve({ imports: [LockModule.forRoot(), accounts], controllers: [Payments] });
+    const send = await startHttpApp({ imports: [LockModule.forRoot(), accounts], controllers: [Payments] });
     const [answer] = await Promise.all([answerOf(send, '/'), backend.exhaustRetries()]);
     expect(answer).toMatchObject([500, null, { statusCode: 500, code: 'LOCK_BACKEND' }]);
   });
@@ -160,7 +160,7 @@ describe('an HTTP client', () => {
     ['/nested', 'LOCK_REENTRANCY', LockReentrancyError],
     ['/keyless', 'LOCK_CONFIG', LockConfigError],
   ])('gets 500 for %s, and the error is logged', async (path, code, type) => {
-    const log = new Log();
+    const log = new LogCollector();
     expect(await answerOf(await shop({}, log), path)).toMatchObject([500, null, { statusCode: 500, code }]);
     expect(log.errors).toEqual([expect.any(type)]);
   });
@@ -190,7 +190,7 @@ describe('errorResponseFactory', () => {
       name: 'other',
       useFactory: async () => ({ errorResponseFactory: () => ({ status: 418, code: 'MINE', message: 'mine' }) }),
     });
-    const send = await serve({ imports: [LockModule.forRoot(), module], controllers: [Shop] });
+    const send = await startHttpApp({ imports: [LockModule.forRoot(), module], controllers: [Shop] });
     expect(await answerOf(send, '/keyless')).toEqual([418, null, { statusCode: 418, code: 'MINE', message: 'mine' }]);
   });
 
@@ -204,7 +204,7 @@ describe('errorResponseFactory', () => {
     ['null', () => null],
     ['nothing, because it throws', () => assert.fail('mine')],
   ])('falls back to the default response if it returns %s, and the mistake is logged', async (_result, mistaken) => {
-    const log = new Log();
+    const log = new LogCollector();
     const errorResponseFactory = (_error: unknown, usual: LockErrorResponse): never => mistaken(usual) as never;
     expect(await answerOf(await shop({ errorResponseFactory }, log), '/busy')).toMatchObject([
       423,
@@ -218,7 +218,7 @@ describe('errorResponseFactory', () => {
     const imports = ['default', 'other'].map((name) =>
       LockModule.forRoot({ name, errorResponseFactory: () => undefined }),
     );
-    expect(await problemsOf({ imports })).toEqual([
+    expect(await getStartupProblems({ imports })).toEqual([
       expect.stringContaining('Several LockModules set errorResponseFactory'),
     ]);
   });
@@ -233,12 +233,12 @@ describe('a filter of the application', () => {
   }
 
   it('takes precedence if it is passed to useGlobalFilters', async () => {
-    const app = await create({ imports: [LockModule.forRoot()], controllers: [Shop] });
+    const app = await createApp({ imports: [LockModule.forRoot()], controllers: [Shop] });
     app.useGlobalFilters(new Teapot());
     await app.listen(0, '127.0.0.1');
     await app.get(LockService).acquire('secret-key');
     expect((await fetch(`${await app.getUrl()}/busy`)).status).toBe(418);
-    await close(app);
+    await closeApp(app);
   });
 });
 
@@ -249,7 +249,7 @@ describe('LockErrorFilter', () => {
     const { app } = await shop();
     const [handlers, context, none] = [app.get(Shop), app.get(ExternalContextCreator), undefined];
     const call = context.create(handlers, handlers.busy, 'busy', none, none, none, none, none, 'bot');
-    expect(await errorOf(call() as Promise<unknown>)).toBeInstanceOf(LockNotAcquiredError);
+    expect(await captureError(call() as Promise<unknown>)).toBeInstanceOf(LockNotAcquiredError);
   });
 
   it('catches the lock errors of every copy of this package, and no other errors', () => {

@@ -22,7 +22,7 @@ import { type OnGatewayConnection, WebSocketGateway } from '@nestjs/websockets';
 import { map, type Observable } from 'rxjs';
 import { WebSocket } from 'ws';
 import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
-import { aMoment, close, Log, start, until } from '../support/apps.js';
+import { flushEventLoop, closeApp, LogCollector, startApp, until } from '../support/apps.js';
 
 const done: string[] = [];
 
@@ -33,7 +33,7 @@ class Orders {
   @Locked((id: string) => `order:${id}`)
   async pay(id: string): Promise<void> {
     this.events.emit('order.paid', id);
-    await aMoment();
+    await flushEventLoop();
     done.push('paid');
   }
 
@@ -71,7 +71,7 @@ class Payments {
   @Locked((id: string) => `order:${id}`)
   async pay(id: string): Promise<void> {
     this.events.publish(new Paid(id));
-    await aMoment();
+    await flushEventLoop();
     done.push('paid');
   }
 
@@ -148,7 +148,7 @@ describe('an event listener that locks the key of the emitting method', () => {
   const imports = [EventEmitterModule.forRoot(), LockModule.forRoot()];
 
   it('acquires the lock after that method has ended', async () => {
-    const app = await start({ imports, providers: [Orders, Listeners] });
+    const app = await startApp({ imports, providers: [Orders, Listeners] });
     await app.get(Orders).pay('1');
     await until(() => done.length === 2);
     expect(done).toEqual(['paid', 'invoice']);
@@ -160,21 +160,21 @@ describe('an event listener that locks the key of the emitting method', () => {
     ['a method that the handler of a CQRS event calls', [CancellingHandler], 'refund'],
   ])('so does %s', async (_name, listeners, last) => {
     const imports = [CqrsModule.forRoot(), LockModule.forRoot()];
-    const app = await start({ imports, providers: [Payments, ...listeners] });
+    const app = await startApp({ imports, providers: [Payments, ...listeners] });
     await app.get(Payments).pay('1');
     await until(() => done.length === 2);
     expect(done).toEqual(['paid', last]);
   });
 
   it('runs under the lock of that method if it is reentrant and awaited', async () => {
-    const app = await start({ imports, providers: [Orders, Listeners] });
+    const app = await startApp({ imports, providers: [Orders, Listeners] });
     await app.get(Orders).cancel('1');
     expect(done).toEqual(['refund', 'cancelled']);
   });
 });
 
 it('a busy lock of a method that Nest does not await is logged, and does not end the process', async () => {
-  const log = new Log();
+  const log = new LogCollector();
   // An interceptor of all routes must not change that.
   const providers = [Rooms, { provide: APP_INTERCEPTOR, useClass: LockInterceptor('all') }];
   const module = await Test.createTestingModule({ imports: [LockModule.forRoot()], providers })
@@ -195,12 +195,12 @@ it('a busy lock of a method that Nest does not await is logged, and does not end
   await lock.release();
   await connect();
   await until(() => done.length === 1);
-  await close(app);
+  await closeApp(app);
 });
 
 it('a busy lock of a listener of BullMQ is logged, and an error of its own reaches the process', async () => {
-  const log = new Log();
-  const app = await start({ imports: [LockModule.forRoot()], providers: [Workers] }, log);
+  const log = new LogCollector();
+  const app = await startApp({ imports: [LockModule.forRoot()], providers: [Workers] }, log);
   const workers = app.get(Workers);
   await app.get(LockService).run('rooms', async () => {
     // BullMQ may call them while the code that caused the event holds the lock.

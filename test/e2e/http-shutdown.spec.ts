@@ -5,11 +5,11 @@ import { type AddressInfo, connect, type Server as NetServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, it } from '@jest/globals';
-import { HttpLeave } from '../../lib/shutdown/http-drainer.js';
-import { pass, stopTime, until } from '../support/apps.js';
+import { HttpDrainer } from '../../lib/shutdown/http-drainer.js';
+import { advanceSeconds, freezeTime, until } from '../support/apps.js';
 
 // The shutdown polls with real timers, but reads its deadlines from the clock, which only the tests move.
-beforeEach(stopTime);
+beforeEach(freezeTime);
 
 async function listen(server: NetServer): Promise<number> {
   server.listen(0, '127.0.0.1');
@@ -23,7 +23,7 @@ function closed(server: Server): Promise<unknown> {
 
 it('answers the next request on an idle connection, tells its client to close, and waits for no other one', async () => {
   const server = createServer({ keepAliveTimeout: 600_000 }, (_request, response) => response.end('answer'));
-  const leave = new HttpLeave(server);
+  const drainer = new HttpDrainer(server);
   const port = await listen(server);
   const sockets = [connect(port, '127.0.0.1'), connect(port, '127.0.0.1')];
   const answers = sockets.map((socket) => text(socket));
@@ -31,14 +31,14 @@ it('answers the next request on an idle connection, tells its client to close, a
     socket.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
     await once(socket, 'data');
   }
-  const left = leave.leave(new AbortController().signal, 600_000);
+  const left = drainer.drain(new AbortController().signal, 600_000);
   await until(() => !server.listening);
   // This is longer than the shutdown would otherwise keep the connection. Then it gets real time to poll.
-  await pass(60);
+  await advanceSeconds(60);
   await sleep(30);
   sockets[0]!.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
   await answers[0];
-  await pass(1);
+  await advanceSeconds(1);
   await left;
   const connections = (await Promise.all(answers)).map((all) => all.match(/(?<=^Connection: )\S+/gm));
   expect(connections).toEqual([['keep-alive', 'close'], ['keep-alive']]);
@@ -47,14 +47,14 @@ it('answers the next request on an idle connection, tells its client to close, a
 
 it('answers the requests on connections that the system has accepted, but the server has not', async () => {
   const server = createServer((_request, response) => response.end('answer'));
-  const leave = new HttpLeave(server);
+  const drainer = new HttpDrainer(server);
   const port = await listen(server);
   const sockets = Array.from({ length: 20 }, () => connect(port, '127.0.0.1'));
   for (const socket of sockets) socket.write('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
   const answers = Promise.all(sockets.map((socket) => text(socket)));
   // The sockets connect in the next tick, and the server accepts them in later turns of the event loop.
   await new Promise((resolve) => process.nextTick(resolve));
-  await leave.leave(new AbortController().signal);
+  await drainer.drain(new AbortController().signal);
   expect(await answers).toEqual(Array(20).fill(expect.stringMatching(/answer$/)));
   await closed(server);
 });
@@ -65,7 +65,7 @@ it('waits for a response that has not begun, but not for a stream or for a conne
     if (request.url === '/stream') response.write('begins');
     else waiting.push(response);
   });
-  const leave = new HttpLeave(server);
+  const drainer = new HttpDrainer(server);
   const port = await listen(server);
   const url = `http://127.0.0.1:${port}`;
   const stream = await fetch(`${url}/stream`);
@@ -75,9 +75,9 @@ it('waits for a response that has not begun, but not for a stream or for a conne
   const answer = fetch(url);
   await until(() => waiting.length > 0);
   let hasLeft = false;
-  const left = leave.leave(new AbortController().signal).then(() => (hasLeft = true));
+  const left = drainer.drain(new AbortController().signal).then(() => (hasLeft = true));
   await until(() => !server.listening);
-  await pass(60);
+  await advanceSeconds(60);
   await sleep(30);
   expect(hasLeft).toBe(false);
   waiting[0]!.end('answer');
@@ -90,15 +90,15 @@ it('waits for a response that has not begun, but not for a stream or for a conne
 it('lets the streams of an HTTP/2 client end, and tells the client to open no more', async () => {
   const waiting: Http2ServerResponse[] = [];
   const server = createHttp2Server((_request, response) => void waiting.push(response));
-  const leave = new HttpLeave(server);
+  const drainer = new HttpDrainer(server);
   const client = connectHttp2(`http://127.0.0.1:${await listen(server)}`);
   const clientClosed = once(client, 'close');
   const request = client.request({ ':path': '/' });
   await until(() => waiting.length > 0);
-  const leaving = leave.leave(new AbortController().signal);
+  const leaving = drainer.drain(new AbortController().signal);
   await once(client, 'goaway');
   waiting[0]!.end('answer');
   expect(await text(request)).toBe('answer');
-  await pass(1);
+  await advanceSeconds(1);
   await Promise.all([leaving, clientClosed]);
 });

@@ -21,15 +21,15 @@ import {
 import { Observable, Subject, timeout } from 'rxjs';
 import { LockConfigError, LockInterceptor, LockModule, LockService, type TransactionRunner } from 'nestjs-locked';
 import {
-  aMoment,
-  type Client,
+  flushEventLoop,
+  type HttpClient,
   emptyQueue,
-  errorOf,
-  Log,
-  problemsOf,
-  queueOf,
-  Room,
-  serve,
+  captureError,
+  LogCollector,
+  getStartupProblems,
+  getQueueCounts,
+  CriticalSection,
+  startHttpApp,
   until,
 } from '../support/apps.js';
 
@@ -54,7 +54,7 @@ function cartOf(context: ExecutionContext): string {
   return `cart:${user}`;
 }
 
-let room = new Room();
+let room = new CriticalSection();
 let events = new Subject<MessageEvent>();
 
 @Injectable()
@@ -67,7 +67,7 @@ class GiveUp implements NestInterceptor {
 abstract class SlowHandlers {
   @Get('promise')
   async promise(): Promise<void> {
-    await room.stay();
+    await room.run();
   }
 
   @Get('observable')
@@ -91,7 +91,7 @@ class CartController {
   @Post()
   @UseInterceptors(LockInterceptor(cartOf))
   async add(): Promise<string> {
-    await room.stay();
+    await room.run();
     return String(LockService.current()?.key);
   }
 
@@ -131,17 +131,17 @@ class CartController {
 class ScopedController {
   @Get()
   async get(): Promise<string> {
-    await room.stay();
+    await room.run();
     return String(LockService.current()?.key);
   }
 }
 
 const shop = { imports: [LockModule.forRoot()], controllers: [CartController, ScopedController] };
 
-async function open(log?: Log): Promise<{ send: Client; locks: LockService }> {
-  room = new Room();
+async function open(log?: LogCollector): Promise<{ send: HttpClient; locks: LockService }> {
+  room = new CriticalSection();
   events = new Subject();
-  const send = await serve(shop, log);
+  const send = await startHttpApp(shop, log);
   return { send, locks: send.app.get(LockService) };
 }
 
@@ -153,22 +153,22 @@ describe('LockInterceptor', () => {
   it('runs one handler at a time for a key that guards have added to the request', async () => {
     const { send, locks } = await open();
     const answers = [send('/cart', post('ann')), send('/cart', post('ann')), send('/cart', post('ben'))];
-    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 1 && room.inside === 2);
+    await until(async () => (await getQueueCounts(locks, 'cart:ann')).waiters === 1 && room.activeCount === 2);
     room.open();
     const texts = await Promise.all(answers.map(async (answer) => (await answer).text()));
     expect(texts).toEqual(['cart:ann', 'cart:ann', 'cart:ben']);
-    expect(room.most).toBe(2);
-    expect(await queueOf(locks, 'cart:ann')).toEqual(emptyQueue);
+    expect(room.maxConcurrent).toBe(2);
+    expect(await getQueueCounts(locks, 'cart:ann')).toEqual(emptyQueue);
   });
 
   it('accepts fixed keys, and locks whole controllers of any scope', async () => {
     const { send, locks } = await open();
     expect(await (await send('/cart/several', post('ann'))).json()).toEqual(['a', 'b']);
     const answers = [send('/scoped'), send('/scoped')];
-    await until(async () => (await queueOf(locks, 'scoped')).waiters === 1 && room.inside === 1);
+    await until(async () => (await getQueueCounts(locks, 'scoped')).waiters === 1 && room.activeCount === 1);
     room.open();
     expect(await Promise.all(answers.map(async (answer) => (await answer).text()))).toEqual(['scoped', 'scoped']);
-    expect(room.most).toBe(1);
+    expect(room.maxConcurrent).toBe(1);
   });
 
   it('passes on the errors of the handler and of the key function', async () => {
@@ -176,7 +176,7 @@ describe('LockInterceptor', () => {
     const answer = await send('/cart/conflict', post('ann'));
     expect([answer.status, await answer.json()]).toMatchObject([409, { message: 'mine' }]);
     expect((await send('/cart', { method: 'POST' })).status).toBe(401);
-    expect(await queueOf(locks, 'cart:ann')).toEqual(emptyQueue);
+    expect(await getQueueCounts(locks, 'cart:ann')).toEqual(emptyQueue);
   });
 
   it("sends an empty response if the key is locked and onBusy is 'skip'", async () => {
@@ -188,7 +188,7 @@ describe('LockInterceptor', () => {
   });
 
   it('does not run the handler if the key was made of a value that is undefined', async () => {
-    const log = new Log();
+    const log = new LogCollector();
     const { send } = await open(log);
     const anonymous = { method: 'POST', headers: { authorization: 'Bearer undefined' } };
     expect((await send('/cart/nameless', anonymous)).status).toBe(500);
@@ -202,8 +202,10 @@ describe('LockInterceptor', () => {
     @UseInterceptors(LockInterceptor('key', { service: 'zk' }))
     class Named {}
 
-    expect(String(await problemsOf({ controllers: [CartController] }))).toContain('LockModule.forRoot()');
-    expect(String(await problemsOf({ imports: [LockModule.forRoot()], controllers: [Named] }))).toContain("'zk'");
+    expect(String(await getStartupProblems({ controllers: [CartController] }))).toContain('LockModule.forRoot()');
+    expect(String(await getStartupProblems({ imports: [LockModule.forRoot()], controllers: [Named] }))).toContain(
+      "'zk'",
+    );
   });
 
   it('checks its key and its options when it is created', () => {
@@ -214,22 +216,22 @@ describe('LockInterceptor', () => {
 
 describe('the disconnection of an HTTP client', () => {
   it('removes its waiting request from the queue without an error, and the next one is served', async () => {
-    const log = new Log();
+    const log = new LogCollector();
     const { send, locks } = await open(log);
     const other = await locks.acquire('cart:ann');
     const client = new AbortController();
-    const gone = errorOf(send('/cart', post('ann', client.signal)));
-    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 1);
+    const gone = captureError(send('/cart', post('ann', client.signal)));
+    await until(async () => (await getQueueCounts(locks, 'cart:ann')).waiters === 1);
     const next = send('/cart', post('ann'));
-    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 2);
+    await until(async () => (await getQueueCounts(locks, 'cart:ann')).waiters === 2);
     client.abort();
     await gone;
-    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 1);
-    expect(room.visits).toBe(0);
+    await until(async () => (await getQueueCounts(locks, 'cart:ann')).waiters === 1);
+    expect(room.entryCount).toBe(0);
     room.open();
     await other.release();
     expect((await next).status).toBe(201);
-    expect(room.visits).toBe(1);
+    expect(room.entryCount).toBe(1);
     expect(log.errors).toEqual([]);
   });
 
@@ -256,34 +258,34 @@ describe('the disconnection of an HTTP client', () => {
         room.enter();
       }
     }
-    const send = await serve({ imports: [LockModule.forRoot()], controllers: [Slow] });
+    const send = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Slow] });
     const joined: string[] = [];
     send.app.get(LockService).subscribe(({ type }) => joined.push(type));
     const client = new AbortController();
-    const visits = room.visits;
-    const gone = errorOf(send('/', { signal: client.signal }));
+    const visits = room.entryCount;
+    const gone = captureError(send('/', { signal: client.signal }));
     await until(() => SlowGuard.entered);
     client.abort();
     await gone;
     await until(() => SlowGuard.passed);
-    await aMoment();
-    expect([joined, room.visits]).toEqual([[], visits]);
+    await flushEventLoop();
+    expect([joined, room.entryCount]).toEqual([[], visits]);
   });
 
   it('does not release the lock while the handler runs', async () => {
     const { send, locks } = await open();
     const client = new AbortController();
-    const gone = errorOf(send('/cart', post('ann', client.signal)));
-    await until(() => room.inside === 1);
+    const gone = captureError(send('/cart', post('ann', client.signal)));
+    await until(() => room.activeCount === 1);
     client.abort();
     await gone;
     const next = send('/cart', post('ann'));
-    await until(async () => (await queueOf(locks, 'cart:ann')).waiters === 1);
-    expect(await queueOf(locks, 'cart:ann')).toEqual({ holders: 1, waiters: 1 });
-    expect(room.inside).toBe(1);
+    await until(async () => (await getQueueCounts(locks, 'cart:ann')).waiters === 1);
+    expect(await getQueueCounts(locks, 'cart:ann')).toEqual({ holders: 1, waiters: 1 });
+    expect(room.activeCount).toBe(1);
     room.open();
     expect(await (await next).text()).toBe('cart:ann');
-    expect([room.most, room.visits]).toEqual([1, 2]);
+    expect([room.maxConcurrent, room.entryCount]).toEqual([1, 2]);
   });
 });
 
@@ -291,24 +293,24 @@ describe.each(['impatient', 'hasty'])('a handler that another interceptor times 
   const impatient = { imports: [LockModule.forRoot()], controllers: [ImpatientController, HastyController] };
 
   it('holds the lock until it has ended', async () => {
-    room = new Room();
-    const get = await serve(impatient);
+    room = new CriticalSection();
+    const get = await startHttpApp(impatient);
     const locks = get.app.get(LockService);
     expect((await get(`/${path}/promise`)).status).toBe(500);
-    expect(await queueOf(locks, 'impatient')).toEqual({ holders: 1, waiters: 0 });
+    expect(await getQueueCounts(locks, 'impatient')).toEqual({ holders: 1, waiters: 0 });
     const second = get(`/impatient/promise`);
     expect((await second).status).toBe(500);
-    expect(room.visits).toBe(1);
+    expect(room.entryCount).toBe(1);
     room.open();
-    await until(async () => (await queueOf(locks, 'impatient')).holders === 0);
+    await until(async () => (await getQueueCounts(locks, 'impatient')).holders === 0);
   });
 
   it('is unsubscribed and releases the lock at once if it returns an Observable', async () => {
     events = new Subject();
-    const get = await serve(impatient);
+    const get = await startHttpApp(impatient);
     expect((await get(`/${path}/observable`)).status).toBe(500);
     expect(events.observed).toBe(false);
-    await until(async () => (await queueOf(get.app.get(LockService), 'impatient')).holders === 0);
+    await until(async () => (await getQueueCounts(get.app.get(LockService), 'impatient')).holders === 0);
   });
 });
 
@@ -328,11 +330,11 @@ it.each([{}, { transaction: true }])(
       }
     }
     const transactions: TransactionRunner = { assertNotInTransaction: () => undefined, run: (_lock, body) => body() };
-    const get = await serve({ imports: [LockModule.forRoot({ transactions })], controllers: [Slow] });
+    const get = await startHttpApp({ imports: [LockModule.forRoot({ transactions })], controllers: [Slow] });
     expect((await get('/')).status).toBe(500);
-    await until(async () => (await queueOf(get.app.get(LockService), 'slow')).holders === 0);
+    await until(async () => (await getQueueCounts(get.app.get(LockService), 'slow')).holders === 0);
     piped();
-    await aMoment();
+    await flushEventLoop();
     expect(calls).toBe(0);
   },
 );

@@ -6,7 +6,7 @@ import { type BackendClaim, type ClaimRequest } from 'nestjs-locked/backend';
 import { LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService, NoopLockService } from 'nestjs-locked/testing';
-import { Log, Room, start } from '../support/apps.js';
+import { LogCollector, CriticalSection, startApp } from '../support/apps.js';
 import { cacheCronDates } from '../support/cron-cache.js';
 
 const DAY_MS = 86_400_000;
@@ -26,12 +26,12 @@ const key = (): string => LockService.current()!.key;
 async function startReplicas(
   count: number,
   jobs: readonly Provider[],
-  log = new Log(),
+  log = new LogCollector(),
   { backend = new MemoryBackend(), more = (): NonNullable<ModuleMetadata['imports']> => [] } = {},
 ): Promise<void> {
   for (let n = 0; n < count; n += 1) {
     const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend }), ...more()];
-    await start({ imports, providers: [...jobs] }, log);
+    await startApp({ imports, providers: [...jobs] }, log);
   }
 }
 
@@ -135,7 +135,7 @@ describe('@OnOneInstance', () => {
     const backend = new MemoryBackend();
     // The timers of the replicas ring at different times within the interval.
     for (let replicas = 0; replicas < 3; replicas += 1) {
-      await startReplicas(1, [Jobs], new Log(), { backend });
+      await startReplicas(1, [Jobs], new LogCollector(), { backend });
       await pass(40);
     }
     await pass(1_880);
@@ -145,13 +145,13 @@ describe('@OnOneInstance', () => {
   });
 
   it('lets a job that outlasts its period overlap with itself, and goes on after an error', async () => {
-    const room = new Room();
+    const room = new CriticalSection();
     @Injectable()
     class Jobs {
       @Interval(100)
       @OnOneInstance()
       async long(): Promise<void> {
-        await room.stay();
+        await room.run();
       }
 
       @Interval(100)
@@ -161,10 +161,10 @@ describe('@OnOneInstance', () => {
         throw new Error('out of paper');
       }
     }
-    const log = new Log();
+    const log = new LogCollector();
     await startReplicas(2, [Jobs], log);
     await pass(350);
-    const { inside } = room;
+    const { activeCount: inside } = room;
     room.open();
     expect([inside, runs.length]).toEqual([3, 3]);
     expect(log.errors.map((error) => (error as Error).message)).toEqual(Array(3).fill('out of paper'));
@@ -204,7 +204,7 @@ describe('@OnOneInstance', () => {
         await this.yearly();
       }
     }
-    const app = await start({ imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] });
+    const app = await startApp({ imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] });
     await startReplicas(2, [Jobs]);
     await pass(1_000);
     expect([runs.includes('report'), calls]).toEqual([true, 3]);
@@ -262,7 +262,7 @@ describe('@OnOneInstance', () => {
       }
     }
     decorate(Jobs, 'report', [OnOneInstance(), schedule()]);
-    const log = new Log();
+    const log = new LogCollector();
     // Another replica may have run the tick, and its key is free again.
     const backend = new WatchedBackend(() => jest.setSystemTime(Date.now() + 900_000));
     await startReplicas(1, [Jobs], log, { backend });
@@ -280,8 +280,11 @@ describe('@OnOneInstance', () => {
       }
     }
     decorate(Jobs, 'report', [OnOneInstance(), Timeout(2_000)]);
-    const log = new Log();
-    const replica = await start({ imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] }, log);
+    const log = new LogCollector();
+    const replica = await startApp(
+      { imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] },
+      log,
+    );
     // Another replica has run the job meanwhile, and its key is free again.
     jest.setSystemTime(Date.now() + 68_000);
     await pass(2_000);
@@ -329,7 +332,7 @@ describe('@OnOneInstance', () => {
       { how: 'because its class has an alias', aliases: [Orders, Users] },
     ])('runs each tick once for each class: $how', async ({ more, aliases = [] }) => {
       jest.setSystemTime(new Date('2026-12-24T05:59:10Z'));
-      const log = new Log();
+      const log = new LogCollector();
       const providers = aliases.map((useExisting) => ({ provide: `the ${useExisting.name}`, useExisting }));
       await startReplicas(2, [Orders, Users, ...providers], log, more && { more });
       await pass(190_000);
@@ -357,9 +360,9 @@ describe('@OnOneInstance', () => {
         runs.push(`${key()} on the replica that ${replica}`);
       }
     }
-    const log = new Log();
+    const log = new LogCollector();
     const replica = (backend: MemoryBackend) =>
-      start({ imports: [LockModule.forRoot({ backend })], providers: [Jobs] }, log);
+      startApp({ imports: [LockModule.forRoot({ backend })], providers: [Jobs] }, log);
     const backend = new MemoryBackend();
     const [leaving, staying, closed] = [await replica(backend), await replica(backend), await replica(backend)];
     void leaving.get(LockService).drain();
@@ -402,8 +405,8 @@ describe('@OnOneInstance', () => {
       }
     }
     const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: new SlowBackend() })];
-    const log = new Log();
-    const app = await start({ imports, providers: [Jobs] }, log);
+    const log = new LogCollector();
+    const app = await startApp({ imports, providers: [Jobs] }, log);
     await pass(1_500);
     await closing;
     expect([runs, log.errors]).toEqual([['ran'], []]);
@@ -420,11 +423,11 @@ describe('@OnOneInstance', () => {
       return Tasks;
     };
     const schedule = ScheduleModule.forRoot();
-    await expect(start({ imports: [schedule], providers: [jobs()] })).rejects.toThrow(
+    await expect(startApp({ imports: [schedule], providers: [jobs()] })).rejects.toThrow(
       /^Tasks\.handleCron needs the lock service 'default', .* Import LockModule/,
     );
     const imports = [schedule, LockModule.forRoot()];
-    await expect(start({ imports, providers: [jobs(), jobs()] })).rejects.toThrow(
+    await expect(startApp({ imports, providers: [jobs(), jobs()] })).rejects.toThrow(
       'Two classes have a job with the name Tasks.handleCron. Set another key in one of them.',
     );
   });
@@ -435,19 +438,19 @@ describe('@WithoutOverlapping', () => {
     ['alone', () => []],
     ['with @OnOneInstance', () => [OnOneInstance()]],
   ])('skips ticks while an earlier run goes on in any replica: %s', async (_name, others) => {
-    const room = new Room();
+    const room = new CriticalSection();
     class Jobs {
       async long(): Promise<void> {
-        await room.stay();
+        await room.run();
       }
     }
     decorate(Jobs, 'long', [WithoutOverlapping(), ...others(), Interval(50)]);
     await startReplicas(2, [Jobs]);
     await pass(225);
-    const { visits } = room;
+    const { entryCount: visits } = room;
     room.open();
     expect(visits).toBe(1);
     await pass(50);
-    expect([room.visits > 1, room.most]).toEqual([true, 1]);
+    expect([room.entryCount > 1, room.maxConcurrent]).toEqual([true, 1]);
   });
 });

@@ -22,7 +22,15 @@ import {
   LockReentrancyError,
   LockService,
 } from 'nestjs-locked';
-import { aMoment, emptyQueue, errorOf, queueOf, Room, start, startWith } from '../support/apps.js';
+import {
+  flushEventLoop,
+  emptyQueue,
+  captureError,
+  getQueueCounts,
+  CriticalSection,
+  startApp,
+  startAppWith,
+} from '../support/apps.js';
 
 class Dto {}
 
@@ -121,7 +129,7 @@ describe('a key function', () => {
   async function orders(): Promise<Orders> {
     seen.length = 0;
     ran = 0;
-    return (await start({ imports: [LockModule.forRoot()], providers: [Orders] })).get(Orders);
+    return (await startApp({ imports: [LockModule.forRoot()], providers: [Orders] })).get(Orders);
   }
 
   it('is called once for each call, with the instance and the arguments', async () => {
@@ -159,7 +167,7 @@ describe('a key function', () => {
   it.each([[undefined], [''], [['a', null]], [Promise.resolve('a')]])(
     'rejects the call with the name of the method, and does not run it, if it returns %p',
     async (key) => {
-      const error = await errorOf((await orders()).ship(key));
+      const error = await captureError((await orders()).ship(key));
       expect(error).toBeInstanceOf(LockConfigError);
       expect((error as Error).message).toContain('Orders.ship');
       expect(ran).toBe(0);
@@ -167,7 +175,7 @@ describe('a key function', () => {
   );
 
   it('rejects the call with its own error, and does not run the method, if it throws', async () => {
-    expect(await errorOf((await orders()).missing(undefined as never))).toBeInstanceOf(TypeError);
+    expect(await captureError((await orders()).missing(undefined as never))).toBeInstanceOf(TypeError);
     expect(ran).toBe(0);
   });
 });
@@ -211,25 +219,25 @@ describe('a locked method', () => {
   }
 
   it('may have a symbol as its name', async () => {
-    const [orders] = await startWith(Orders);
+    const [orders] = await startAppWith(Orders);
     expect(await orders[symbol]()).toBe('key');
   });
 
   it('rejects with an error that it throws synchronously, and releases the lock', async () => {
-    const [orders, locks] = await startWith(Orders);
-    expect(await errorOf(orders.fail())).toBe(thrown);
-    expect(await queueOf(locks, 'key')).toEqual(emptyQueue);
+    const [orders, locks] = await startAppWith(Orders);
+    expect(await captureError(orders.fail())).toBe(thrown);
+    expect(await getQueueCounts(locks, 'key')).toEqual(emptyQueue);
   });
 });
 
 const ROOM = 'ROOM';
 
 abstract class Visitor {
-  @Inject(ROOM) protected readonly room!: Room;
+  @Inject(ROOM) protected readonly room!: CriticalSection;
 
   @Locked('room')
   async visit(): Promise<string | undefined> {
-    await this.room.stay();
+    await this.room.run();
     return LockService.current()?.key;
   }
 }
@@ -259,49 +267,49 @@ class OverridingUndecorated extends Visitor {
 
 @Injectable()
 class WithOwnProperty extends Visitor {
-  @Inject(ROOM) readonly other!: Room;
+  @Inject(ROOM) readonly other!: CriticalSection;
 
   @Locked((id: string) => `other:${id}`)
   async visitOther(_id: string): Promise<string | undefined> {
-    await this.other.stay();
+    await this.other.run();
     return LockService.current()?.key;
   }
 }
 
 const providers = [Overriding, OverridingWithItsKey, OverridingUndecorated, WithOwnProperty];
 
-function appWith(room: Room): Promise<INestApplication> {
-  return start({ imports: [LockModule.forRoot()], providers: [...providers, { provide: ROOM, useValue: room }] });
+function appWith(room: CriticalSection): Promise<INestApplication> {
+  return startApp({ imports: [LockModule.forRoot()], providers: [...providers, { provide: ROOM, useValue: room }] });
 }
 
 describe('@Locked in a class hierarchy', () => {
   it('locks an inherited method and a method of the class itself', async () => {
-    const room = new Room();
+    const room = new CriticalSection();
     const app = await appWith(room);
     const visitor = app.get(WithOwnProperty);
     const others = [visitor.visitOther('a'), visitor.visitOther('b')];
-    await aMoment();
-    expect(room.inside).toBe(2);
+    await flushEventLoop();
+    expect(room.activeCount).toBe(2);
     room.open();
     expect(await Promise.all([visitor.visit(), ...others])).toEqual(['room', 'other:a', 'other:b']);
   });
 
   it('acquires both locks if an override calls super, or only that of super without @Locked', async () => {
-    const room = new Room();
+    const room = new CriticalSection();
     const app = await appWith(room);
     const [overriding, undecorated] = [app.get(Overriding), app.get(OverridingUndecorated)];
     const visiting = [overriding.visit(), overriding.visit(), undecorated.visit()];
-    await aMoment();
-    expect(await queueOf(app.get(LockService), 'outer')).toEqual({ holders: 1, waiters: 1 });
-    expect(await queueOf(app.get(LockService), 'room')).toEqual({ holders: 1, waiters: 1 });
+    await flushEventLoop();
+    expect(await getQueueCounts(app.get(LockService), 'outer')).toEqual({ holders: 1, waiters: 1 });
+    expect(await getQueueCounts(app.get(LockService), 'room')).toEqual({ holders: 1, waiters: 1 });
     room.open();
     expect(await Promise.all(visiting)).toEqual(['room', 'room', 'room']);
-    expect(room.most).toBe(1);
+    expect(room.maxConcurrent).toBe(1);
   });
 
   it('rejects an override that calls super with the same key, because it would wait for itself', async () => {
-    const app = await appWith(new Room());
-    expect(await errorOf(app.get(OverridingWithItsKey).visit())).toBeInstanceOf(LockReentrancyError);
+    const app = await appWith(new CriticalSection());
+    expect(await captureError(app.get(OverridingWithItsKey).visit())).toBeInstanceOf(LockReentrancyError);
   });
 
   it('acquires two locks of one method from top to bottom', async () => {
@@ -317,7 +325,7 @@ describe('@Locked in a class hierarchy', () => {
         return reports.map(({ holders }) => holders.length);
       }
     }
-    const app = await start({ imports: [LockModule.forRoot()], providers: [Twice] });
+    const app = await startApp({ imports: [LockModule.forRoot()], providers: [Twice] });
     expect(await app.get(Twice).both()).toEqual([1, 1]);
     expect(seen).toEqual(['upper', 'lower']);
   });
@@ -325,13 +333,13 @@ describe('@Locked in a class hierarchy', () => {
 
 describe('two applications in one process', () => {
   it('have separate locks, and one still works when the other one has closed', async () => {
-    const room = new Room();
+    const room = new CriticalSection();
     const [one, other] = [await appWith(room), await appWith(room)];
     const visiting = [one.get(WithOwnProperty).visit(), other.get(WithOwnProperty).visit()];
-    await aMoment();
-    expect(room.inside).toBe(2);
-    expect(await queueOf(one.get(LockService), 'room')).toEqual({ holders: 1, waiters: 0 });
-    expect(await queueOf(other.get(LockService), 'room')).toEqual({ holders: 1, waiters: 0 });
+    await flushEventLoop();
+    expect(room.activeCount).toBe(2);
+    expect(await getQueueCounts(one.get(LockService), 'room')).toEqual({ holders: 1, waiters: 0 });
+    expect(await getQueueCounts(other.get(LockService), 'room')).toEqual({ holders: 1, waiters: 0 });
     room.open();
     await Promise.all(visiting);
     await one.close();
@@ -365,15 +373,15 @@ describe('a call without a lock service', () => {
     ['the instance was created by new', async () => new Orders()],
     [
       'the instance comes from a request-scoped useFactory, which the start cannot check',
-      async () => (await start({ imports: [LockModule.forRoot()], providers: [late] })).resolve(Orders),
+      async () => (await startApp({ imports: [LockModule.forRoot()], providers: [late] })).resolve(Orders),
     ],
-    ['the application has no LockModule', async () => (await start({ imports: [OrdersModule] })).get(Orders)],
+    ['the application has no LockModule', async () => (await startApp({ imports: [OrdersModule] })).get(Orders)],
     [
       'the method is called without its instance',
-      async () => ({ ship: (await start({ imports: withLocks })).get(Orders).ship }) as Orders,
+      async () => ({ ship: (await startApp({ imports: withLocks })).get(Orders).ship }) as Orders,
     ],
   ])('rejects if %s', async (_how, find) => {
-    const error = await errorOf((await find()).ship('1'));
+    const error = await captureError((await find()).ship('1'));
     expect(error).toBeInstanceOf(LockConfigError);
     const { message } = error as Error;
     for (const part of ['Orders.ship', 'LockModule.forRoot()', 'useFactory', 'new']) expect(message).toContain(part);
@@ -392,7 +400,7 @@ describe('the other decorators of a locked method', () => {
         return LockService.current()?.key;
       }
     }
-    const app = await start({ imports: [LockModule.forRoot()], providers: [Reports] });
+    const app = await startApp({ imports: [LockModule.forRoot()], providers: [Reports] });
     expect(await app.get(Reports).write()).toBe('report');
     expect(Reflect.getMetadata('role', Reports.prototype.write)).toBe('admin');
   });
@@ -411,7 +419,7 @@ describe('the other decorators of a locked method', () => {
         return item;
       }
     }
-    const app = await start({ imports: [LockModule.forRoot()], controllers: [OrdersController] });
+    const app = await startApp({ imports: [LockModule.forRoot()], controllers: [OrdersController] });
     const document = SwaggerModule.createDocument(app, new DocumentBuilder().build());
     expect(document.paths['/orders/{id}']?.post).toMatchObject({
       operationId: 'OrdersController_write',

@@ -16,8 +16,8 @@ import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService } from 'nestjs-locked/testing';
 import { NightlyImport } from '../../docs/snippets/nightly-import.js';
 import { OrderArchive } from '../../docs/snippets/orders.js';
-import { Network } from '../support/world.js';
-import { create, Log } from '../support/apps.js';
+import { FaultyNetwork } from '../support/test-cluster.js';
+import { createApp, LogCollector } from '../support/apps.js';
 import { cacheCronDates } from '../support/cron-cache.js';
 
 const SECOND = 1_000;
@@ -29,8 +29,8 @@ class Shop {
   /** The planned time of each run, such as `'24 06:00:00'`. */
   readonly runs: string[] = [];
   readonly events: (LockEvent & { readonly type: 'tick' })[] = [];
-  readonly log = new Log();
-  readonly replicas: { readonly app: INestApplication; readonly network: Network }[] = [];
+  readonly log = new LogCollector();
+  readonly replicas: { readonly app: INestApplication; readonly network: FaultyNetwork }[] = [];
   work = async (): Promise<unknown> => undefined;
   leaseMs: number | undefined;
 
@@ -77,9 +77,9 @@ class Shop {
 
   /** Starts a replica while the time stands still. */
   async add(...providers: readonly Provider[]): Promise<INestApplication> {
-    const network = new Network(this.memory);
+    const network = new FaultyNetwork(this.memory);
     const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: network, leaseMs: this.leaseMs })];
-    const app = await create({ imports, providers: [...providers] }, this.log);
+    const app = await createApp({ imports, providers: [...providers] }, this.log);
     this.replicas.push({ app, network });
     app.get(LockService).subscribe((event) => event.type === 'tick' && this.events.push(event));
     await app.init();
@@ -89,7 +89,7 @@ class Shop {
   /** With `crash`, the backend hears nothing more of the replica. */
   async stop(how: 'close' | 'crash' = 'close'): Promise<void> {
     const { app, network } = this.replicas.shift()!;
-    if (how === 'crash') network.fate = () => 'not sent';
+    if (how === 'crash') network.fault = () => 'not sent';
     await Promise.all([app.close(), pass(15 * SECOND)]);
   }
 
@@ -124,7 +124,7 @@ describe('a job with @OnOneInstance', () => {
     await shop.start(shop.job());
     block(5 * MINUTE);
     await pass(2 * MINUTE);
-    expect([shop.runs, shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00'], ['24 06:00:00 done'], []]);
+    expect([shop.runs, shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00'], ['24 06:00:00 completed'], []]);
   });
 
   it('runs the ticks that the schedule has left out meanwhile, and reports those that are older than 30 s', async () => {
@@ -145,7 +145,7 @@ describe('a job with @OnOneInstance', () => {
     await passUntil('24 05:59:35');
     job.start();
     await pass(10 * SECOND);
-    expect(shop.outcomes).toEqual(['24 05:59:40 done']);
+    expect(shop.outcomes).toEqual(['24 05:59:40 completed']);
   });
 
   it.each([
@@ -156,9 +156,9 @@ describe('a job with @OnOneInstance', () => {
   ])('is $outcome with $options if the backend is back at $backAt', async ({ backAt, options, outcome }) => {
     await shop.start(shop.job(options));
     await shop.start(shop.job(options));
-    for (const { network } of shop.replicas) network.fate = () => 'not sent';
+    for (const { network } of shop.replicas) network.fault = () => 'not sent';
     await passUntil(`24 ${backAt}`);
-    for (const { network } of shop.replicas) network.fate = () => 'answered';
+    for (const { network } of shop.replicas) network.fault = () => 'none';
     await pass(MINUTE);
     expect([shop.runs.length, shop.outcomes]).toEqual([Number(outcome === 'completed'), [`24 06:00:00 ${outcome}`]]);
     const run = '`Reports.send` of 2026-12-24T06:00:00Z';
@@ -171,7 +171,7 @@ describe('a job with @OnOneInstance', () => {
   it('reports a tick for which the backend refuses the login', async () => {
     await shop.start(shop.job());
     const error = new LockConfigError('wrong password');
-    shop.replicas[0]!.network.fate = () => {
+    shop.replicas[0]!.network.fault = () => {
       throw error;
     };
     await passUntil('24 06:00:01');
@@ -217,7 +217,7 @@ describe('a job with @OnOneInstance', () => {
     await shop.stop();
     await shop.start(...providers);
     await pass(MINUTE);
-    expect([days, shop.outcomes.toSorted()]).toEqual([['2026-12-25'], ['25 03:00:00 missed', '26 03:00:00 done']]);
+    expect([days, shop.outcomes.toSorted()]).toEqual([['2026-12-25'], ['25 03:00:00 missed', '26 03:00:00 completed']]);
   });
 
   it.each([
@@ -228,7 +228,7 @@ describe('a job with @OnOneInstance', () => {
     await passUntil('24 06:45:00');
     await shop.start(shop.job({ catchUpMs: HOUR, key }, expression));
     await pass(MINUTE);
-    expect(shop.outcomes).toEqual(['24 06:00:00 done']);
+    expect(shop.outcomes).toEqual(['24 06:00:00 completed']);
   });
 
   it('does not catch up on a backend that forgets the keys of a process, and says so', async () => {
@@ -267,7 +267,7 @@ describe('a job with @OnOneInstance', () => {
     shop.work = async () => undefined;
     await shop.stop('crash');
     await pass(3 * MINUTE);
-    expect(shop.outcomes).toEqual(['24 06:00:00 died', '24 06:00:00 done']);
+    expect(shop.outcomes).toEqual(['24 06:00:00 crashed', '24 06:00:00 completed']);
   });
 
   it('reports a run that died, although no replica lives for half a minute', async () => {
@@ -279,7 +279,7 @@ describe('a job with @OnOneInstance', () => {
       await shop.start(shop.job());
       await pass(11 * SECOND);
     }
-    expect(shop.outcomes).toEqual(['24 06:00:00 died']);
+    expect(shop.outcomes).toEqual(['24 06:00:00 crashed']);
   });
 
   it('does not take a run for dead that is long, has failed, or has ended before a deploy', async () => {
@@ -297,11 +297,11 @@ describe('a job with @OnOneInstance', () => {
     await shop.start(shop.job());
     await shop.start(shop.job());
     const { network } = shop.replicas[0]!;
-    network.fate = (call) => (call === 'attempt' ? 'reply lost' : 'answered');
+    network.fault = (call) => (call === 'attempt' ? 'reply lost' : 'none');
     await passUntil('24 06:00:01');
     await shop.stop();
     await pass(MINUTE);
-    expect(shop.outcomes).toEqual(['24 06:00:00 done']);
+    expect(shop.outcomes).toEqual(['24 06:00:00 completed']);
   });
 
   it('does not repeat a run that died long ago, or while the application has stopped the job', async () => {
@@ -314,7 +314,7 @@ describe('a job with @OnOneInstance', () => {
     await pass(2 * MINUTE);
     await shop.start(shop.job({ crashRetries: 1 }));
     await pass(MINUTE);
-    expect([shop.runs.length, shop.outcomes]).toEqual([1, ['24 06:00:00 died']]);
+    expect([shop.runs.length, shop.outcomes]).toEqual([1, ['24 06:00:00 crashed']]);
   });
 
   it('does not catch up on the times that the application has replaced', async () => {
@@ -322,7 +322,10 @@ describe('a job with @OnOneInstance', () => {
     app.get(SchedulerRegistry).getCronJob('send').setTime(new CronTime('5 6 * * *', 'UTC'));
     await passUntil('24 06:10:00');
     await shop.start(shop.job({ catchUpMs: HOUR }));
-    expect([shop.outcomes, shop.log.warnings]).toEqual([['24 06:05:00 done'], [expect.stringContaining('setTime')]]);
+    expect([shop.outcomes, shop.log.warnings]).toEqual([
+      ['24 06:05:00 completed'],
+      [expect.stringContaining('setTime')],
+    ]);
   });
 
   it('catches up on one tick after a restart, also if several are younger than 30 s', async () => {
@@ -347,18 +350,18 @@ describe('a job with @OnOneInstance', () => {
     it('reports the ticks of an outage, and runs the latest one', async () => {
       await shop.start(shop.waitingJob('* * * * *'));
       const { network } = shop.replicas[0]!;
-      network.fate = () => 'not sent';
+      network.fault = () => 'not sent';
       await passUntil('24 06:02:10');
-      network.fate = () => 'answered';
+      network.fault = () => 'none';
       await passUntil('24 06:02:50');
-      expect(shop.outcomes.toSorted()).toEqual(['24 06:00:00 missed', '24 06:01:00 missed', '24 06:02:00 done']);
+      expect(shop.outcomes.toSorted()).toEqual(['24 06:00:00 missed', '24 06:01:00 missed', '24 06:02:00 completed']);
     });
 
     it('reports the ticks during a long run as skipped', async () => {
       shop.work = () => new Promise((resolve) => setTimeout(resolve, 150 * SECOND));
       await shop.start(shop.waitingJob('* * * * *'));
       await passUntil('24 06:02:50');
-      expect(shop.outcomes).toEqual(['24 06:01:00 skipped', '24 06:02:00 skipped', '24 06:00:00 done']);
+      expect(shop.outcomes).toEqual(['24 06:01:00 skipped', '24 06:02:00 skipped', '24 06:00:00 completed']);
     });
 
     it.each(['stop', 'setTime'] as const)('runs no tick of its expression after %s', async (method) => {

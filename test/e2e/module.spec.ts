@@ -23,7 +23,16 @@ import {
   LockService,
 } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { create, emptyQueue, errorOf, problemsOf, queueOf, Room, start, until } from '../support/apps.js';
+import {
+  createApp,
+  emptyQueue,
+  captureError,
+  getStartupProblems,
+  getQueueCounts,
+  CriticalSection,
+  startApp,
+  until,
+} from '../support/apps.js';
 
 /** A backend in memory with a name of its own. Counts how often it was closed. */
 class NamedBackend extends MemoryBackend {
@@ -79,16 +88,16 @@ describe('LockModule.forRootAsync', () => {
     ['useClass', LockModule.forRootAsync({ imports: [ConfigModule], useClass: LockSettings })],
     ['useExisting', LockModule.forRootAsync({ imports: [SettingsModule], useExisting: LockSettings })],
   ])('gets its options from %s', async (_source, module) => {
-    const app = await start({ imports: [module], providers: [Waits] });
+    const app = await startApp({ imports: [module], providers: [Waits] });
     const locks = app.get(LockService);
     expect(locks.backend.name).toBe('configured');
     await locks.acquire('key');
-    expect(await errorOf(app.get(Waits).once())).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
+    expect(await captureError(app.get(Waits).once())).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
   });
 
   it('fails if the factory returns undefined, because a forgotten return must not select the defaults', async () => {
     const module = LockModule.forRootAsync({ useFactory: () => undefined as unknown as LockModuleOptions });
-    expect(await errorOf(create({ imports: [module] }))).toBeInstanceOf(LockConfigError);
+    expect(await captureError(createApp({ imports: [module] }))).toBeInstanceOf(LockConfigError);
   });
 });
 
@@ -98,7 +107,7 @@ describe('a class with locked methods on which the options of LockModule depend'
     class WaitsModule {}
 
     const module = LockModule.forRootAsync({ imports: [WaitsModule], inject: [Waits], useFactory: () => ({}) });
-    expect(await errorOf(start({ imports: [module] }))).toMatchObject({
+    expect(await captureError(startApp({ imports: [module] }))).toMatchObject({
       code: 'LOCK_CONFIG',
       message: expect.stringContaining('Its options must not depend on the class'),
     });
@@ -108,7 +117,7 @@ describe('a class with locked methods on which the options of LockModule depend'
 describe('LockModule.forRoot', () => {
   // test/unit/core/options.spec.ts has all rules of the core.
   it.each([{ waitMs: -1 }, { backend: {} as MemoryBackend }])('rejects the options %p at start-up', async (options) => {
-    expect(await errorOf(create({ imports: [LockModule.forRoot(options)] }))).toBeInstanceOf(LockConfigError);
+    expect(await captureError(createApp({ imports: [LockModule.forRoot(options)] }))).toBeInstanceOf(LockConfigError);
   });
 
   it('rejects an empty name', () => {
@@ -139,12 +148,12 @@ describe('several lock services', () => {
 
     /** Returns 1 if only the first service has a holder, and 10 if only the second one has. */
     private async holders(): Promise<number> {
-      return (await queueOf(this.locks, 'key')).holders + 10 * (await queueOf(this.zk, 'key')).holders;
+      return (await getQueueCounts(this.locks, 'key')).holders + 10 * (await getQueueCounts(this.zk, 'key')).holders;
     }
   }
 
   it('have separate locks, and are selected by class, by name and in decorators', async () => {
-    const app = await start({
+    const app = await startApp({
       imports: [
         LockModule.forRoot({ backend: backendNamed('first') }),
         LockModule.forRootAsync({ name: 'zk', useFactory: () => ({ backend: backendNamed('second') }) }),
@@ -180,7 +189,7 @@ describe('the check of lock services at start-up', () => {
   }
 
   it('reports all methods with an unknown service in one error, in any scope', async () => {
-    const found = await problemsOf({ imports: [LockModule.forRoot()], providers: [Reports, OfRequest] });
+    const found = await getStartupProblems({ imports: [LockModule.forRoot()], providers: [Reports, OfRequest] });
     expect(found).toHaveLength(3);
     for (const [index, method] of ['Reports.monthly', 'Reports.yearly', 'OfRequest.run'].entries()) {
       expect(found[index]).toContain(method);
@@ -201,7 +210,7 @@ describe('the check of lock services at start-up', () => {
     class Direct {}
 
     for (const module of [Direct, Indirect]) {
-      const app = await start({ imports: [module] });
+      const app = await startApp({ imports: [module] });
       await app.get(Waits).once();
     }
   });
@@ -213,7 +222,7 @@ describe('the check of lock services at start-up', () => {
     @Module({ imports: [ClosedModule], providers: [Waits] })
     class Outside {}
 
-    expect(await problemsOf({ imports: [Outside] })).toEqual([
+    expect(await getStartupProblems({ imports: [Outside] })).toEqual([
       expect.stringMatching(/^Waits\.once in Outside needs .*'default'.* isGlobal: false in the module of the class/),
     ]);
   });
@@ -224,7 +233,7 @@ describe('the check of lock services at start-up', () => {
       @Module({ imports: [LockModule.forRoot({ isGlobal })] })
       class Other {}
 
-      const found = await problemsOf({ imports: [LockModule.forRoot({ isGlobal }), Other] });
+      const found = await getStartupProblems({ imports: [LockModule.forRoot({ isGlobal }), Other] });
       expect(found).toHaveLength(1);
       expect(found[0]).toContain("'default' is imported twice");
     },
@@ -236,7 +245,7 @@ describe('the check of lock services at start-up', () => {
     @Module({ imports: [one()], providers: [Waits] })
     class Other {}
 
-    await start({ imports: [one(), Other], providers: [Waits] });
+    await startApp({ imports: [one(), Other], providers: [Waits] });
   });
 });
 
@@ -249,7 +258,7 @@ describe('a LockModule without a backend', () => {
     ['forRootAsync', LockModule.forRootAsync({ name: 'reports', useFactory: () => ({}) })],
   ])('does not start in production, and says what to set (%s)', async (_method, module) => {
     process.env['NODE_ENV'] = 'production';
-    const error = await errorOf(create({ imports: [module] }));
+    const error = await captureError(createApp({ imports: [module] }));
     expect(error).toBeInstanceOf(LockConfigError);
     for (const part of ["'reports'", 'new RedisBackend({ url })', 'new MemoryBackend()', 'nestjs-locked/memory']) {
       expect((error as Error).message).toContain(part);
@@ -263,20 +272,20 @@ describe('a LockModule without a backend', () => {
       ['test', {}],
     ] as const) {
       process.env['NODE_ENV'] = environment;
-      const app = await start({ imports: [LockModule.forRoot(options)] });
+      const app = await startApp({ imports: [LockModule.forRoot(options)] });
       expect(app.get(LockService).backend).toBeInstanceOf(MemoryBackend);
     }
   });
 });
 
 describe('shutdown', () => {
-  const room = { current: new Room() };
+  const room = { current: new CriticalSection() };
 
   @Injectable()
   class Work {
     @Locked('work')
     async run(): Promise<string> {
-      await room.current.stay();
+      await room.current.run();
       return this.nested();
     }
 
@@ -287,9 +296,9 @@ describe('shutdown', () => {
   }
 
   async function working(options: LockModuleOptions = {}): Promise<{ app: INestApplication; backend: NamedBackend }> {
-    room.current = new Room();
+    room.current = new CriticalSection();
     const backend = backendNamed('memory');
-    const app = await start({ imports: [LockModule.forRoot({ ...options, backend })], providers: [Work] });
+    const app = await startApp({ imports: [LockModule.forRoot({ ...options, backend })], providers: [Work] });
     return { app, backend };
   }
 
@@ -297,17 +306,17 @@ describe('shutdown', () => {
     const { app, backend } = await working();
     const [work, locks] = [app.get(Work), app.get(LockService)];
     const running = [work.run(), work.run()];
-    await until(() => room.current.inside === 1);
+    await until(() => room.current.activeCount === 1);
     const closing = app.close();
     await until(() => locks.isClosing);
     running.push(work.run());
     expect(await work.nested()).toBe('done');
-    expect([await queueOf(locks, 'work'), backend.closed]).toEqual([{ holders: 1, waiters: 2 }, 0]);
+    expect([await getQueueCounts(locks, 'work'), backend.closed]).toEqual([{ holders: 1, waiters: 2 }, 0]);
     room.current.open();
     expect(await Promise.all(running)).toEqual(['done', 'done', 'done']);
     await closing;
-    expect([await queueOf(locks, 'work'), backend.closed]).toEqual([emptyQueue, 1]);
-    expect(await errorOf(work.run())).toMatchObject({ code: 'LOCK_BACKEND' });
+    expect([await getQueueCounts(locks, 'work'), backend.closed]).toEqual([emptyQueue, 1]);
+    expect(await captureError(work.run())).toMatchObject({ code: 'LOCK_BACKEND' });
   });
 
   it('drains all lock services at once, and closes their backends', async () => {
@@ -315,10 +324,10 @@ describe('shutdown', () => {
     const imports = Object.entries(backends).map(([name, backend]) =>
       LockModule.forRoot({ name, backend, drainMs: 60_000 }),
     );
-    const app = await start({ imports });
+    const app = await startApp({ imports });
     const all = Object.keys(backends).map((name) => app.get<LockService>(getLockServiceToken(name)));
-    const work = new Room();
-    const running = all[0]!.run('work', () => work.stay());
+    const work = new CriticalSection();
+    const running = all[0]!.run('work', () => work.run());
     const closing = app.close();
     await until(() => all.every(({ isClosing }) => isClosing));
     work.open();
@@ -328,8 +337,8 @@ describe('shutdown', () => {
 
   it('ends a lock after drainMs, and its call rejects', async () => {
     const { app, backend } = await working({ drainMs: 20 });
-    const running = errorOf(app.get(Work).run());
-    await until(() => room.current.inside === 1);
+    const running = captureError(app.get(Work).run());
+    await until(() => room.current.activeCount === 1);
     await app.close();
     expect(backend.closed).toBe(1);
     room.current.open();
@@ -351,7 +360,7 @@ describe('shutdown', () => {
     class DatabaseModule {}
 
     const backend = Object.assign(new MemoryBackend(), { close: async () => void ended.push('backend') });
-    const app = await start({ imports: [LockModule.forRoot({ backend }), DatabaseModule] });
+    const app = await startApp({ imports: [LockModule.forRoot({ backend }), DatabaseModule] });
     await app.close();
     expect(ended).toEqual(['backend', 'connections']);
   });
@@ -381,7 +390,7 @@ describe('shutdown', () => {
     @Module({ imports: [Middle] })
     class Outer {}
 
-    const app = await start({ imports: [LockModule.forRoot(), Outer] });
+    const app = await startApp({ imports: [LockModule.forRoot(), Outer] });
     await app.close();
     expect(ended).toEqual(['done', 'done']);
   });

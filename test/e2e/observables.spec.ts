@@ -16,23 +16,23 @@ import { Subject, throwError, toArray } from 'rxjs';
 import { LockConfigError, Locked, LockLostError, LockReentrancyError, LockService } from 'nestjs-locked';
 import { LockNotAcquiredError } from 'nestjs-locked';
 import {
-  aMoment,
+  flushEventLoop,
   emptyQueue,
-  errorOf,
+  captureError,
   held,
-  lose,
-  pass,
-  queueOf,
-  Room,
-  startWith,
-  stopTime,
+  revokeLock,
+  advanceSeconds,
+  getQueueCounts,
+  CriticalSection,
+  startAppWith,
+  freezeTime,
   until,
 } from '../support/apps.js';
-import { outcome } from '../support/world.js';
+import { trackPromise } from '../support/test-cluster.js';
 
 let source: () => Observable<unknown> = () => EMPTY;
 let calls = 0;
-let room = new Room();
+let room = new CriticalSection();
 
 @Injectable()
 class Feed {
@@ -57,7 +57,7 @@ class Feed {
 
   @Locked('feed')
   work(): Observable<unknown> {
-    return room.stay() as never;
+    return room.run() as never;
   }
 
   @Locked((key: string) => key)
@@ -91,7 +91,7 @@ class Feed {
 async function feedOf(made: () => Observable<unknown>): Promise<{ feed: Feed; locks: LockService }> {
   source = made;
   calls = 0;
-  const [feed, locks] = await startWith(Feed);
+  const [feed, locks] = await startAppWith(Feed);
   return { feed, locks };
 }
 
@@ -101,7 +101,7 @@ function record(observable: Observable<unknown>, locks: LockService) {
   const queues: Promise<unknown>[] = [];
   const note = (event: unknown): void => {
     seen.push(event);
-    queues.push(queueOf(locks, 'feed'));
+    queues.push(getQueueCounts(locks, 'feed'));
   };
   const subscription = observable.subscribe({
     next: note,
@@ -134,7 +134,7 @@ describe.each(Object.entries(returned))('%s', (_way, observe) => {
     const { seen, queues } = record(observe(feed), locks);
     await until(() => subject.observed);
     subject.next(1);
-    await aMoment();
+    await flushEventLoop();
     subject.next(2);
     subject.complete();
     await until(() => seen.length === 3);
@@ -160,7 +160,7 @@ describe.each(Object.entries(returned))('%s', (_way, observe) => {
     subject.next(1);
     subscription.unsubscribe();
     expect(subject.observed).toBe(false);
-    await until(async () => (await queueOf(locks, 'feed')).holders === 0);
+    await until(async () => (await getQueueCounts(locks, 'feed')).holders === 0);
     expect(seen).toEqual([1]);
   });
 
@@ -169,14 +169,14 @@ describe.each(Object.entries(returned))('%s', (_way, observe) => {
     const { feed, locks } = await feedOf(() => subject);
     const { seen } = record(observe(feed), locks);
     await until(() => subject.observed);
-    await lose(locks, 'feed');
+    await revokeLock(locks, 'feed');
     await until(() => seen.length === 1);
     expect([seen, subject.observed]).toEqual([[expect.any(LockLostError)], false]);
-    expect(await queueOf(locks, 'feed')).toEqual(emptyQueue);
+    expect(await getQueueCounts(locks, 'feed')).toEqual(emptyQueue);
   });
 
   it('runs in the call chain of its lock, and cannot acquire the same key again', async () => {
-    const look = async (): Promise<unknown> => [LockService.current()?.key, await errorOf(locks.acquire('feed'))];
+    const look = async (): Promise<unknown> => [LockService.current()?.key, await captureError(locks.acquire('feed'))];
     const { feed, locks } = await feedOf(() => defer(look));
     expect(await lastValueFrom(observe(feed))).toEqual(['feed', expect.any(LockReentrancyError)]);
   });
@@ -187,8 +187,8 @@ describe('a method that returns an Observable', () => {
     const { feed, locks } = await feedOf(() => of(1, 2));
     const observable = feed.watch();
     expect(isObservable(observable)).toBe(true);
-    await aMoment();
-    expect([calls, await queueOf(locks, 'feed')]).toEqual([0, emptyQueue]);
+    await flushEventLoop();
+    expect([calls, await getQueueCounts(locks, 'feed')]).toEqual([0, emptyQueue]);
     expect(await lastValueFrom(observable.pipe(toArray()))).toEqual([1, 2]);
     expect(await lastValueFrom(observable.pipe(toArray()))).toEqual([1, 2]);
     expect(calls).toBe(2);
@@ -198,12 +198,12 @@ describe('a method that returns an Observable', () => {
     const { feed, locks } = await feedOf(() => of(1));
     const other = await locks.acquire('feed');
     const { seen, subscription } = record(feed.watch(), locks);
-    await until(async () => (await queueOf(locks, 'feed')).waiters === 1);
+    await until(async () => (await getQueueCounts(locks, 'feed')).waiters === 1);
     subscription.unsubscribe();
-    await until(async () => (await queueOf(locks, 'feed')).waiters === 0);
+    await until(async () => (await getQueueCounts(locks, 'feed')).waiters === 0);
     await other.release();
-    await aMoment();
-    expect([calls, seen, await queueOf(locks, 'feed')]).toEqual([0, [], emptyQueue]);
+    await flushEventLoop();
+    expect([calls, seen, await getQueueCounts(locks, 'feed')]).toEqual([0, [], emptyQueue]);
   });
 
   it('releases the lock and is not called if it is unsubscribed in the turn of the grant', async () => {
@@ -221,14 +221,14 @@ describe('a method that returns an Observable', () => {
     const { feed, locks } = await feedOf(() => {
       throw thrown;
     });
-    expect(await errorOf(lastValueFrom(feed.watch()))).toBe(thrown);
-    expect(await queueOf(locks, 'feed')).toEqual(emptyQueue);
+    expect(await captureError(lastValueFrom(feed.watch()))).toBe(thrown);
+    expect(await getQueueCounts(locks, 'feed')).toEqual(emptyQueue);
     calls = 0;
     const other = await locks.acquire('feed');
-    expect(await errorOf(lastValueFrom(feed.impatient()))).toBeInstanceOf(LockNotAcquiredError);
+    expect(await captureError(lastValueFrom(feed.impatient()))).toBeInstanceOf(LockNotAcquiredError);
     await other.release();
-    expect(await errorOf(lastValueFrom(feed.keyed('')))).toBeInstanceOf(LockConfigError);
-    expect(await errorOf(lastValueFrom(new Feed().watch()))).toBeInstanceOf(LockConfigError);
+    expect(await captureError(lastValueFrom(feed.keyed('')))).toBeInstanceOf(LockConfigError);
+    expect(await captureError(lastValueFrom(new Feed().watch()))).toBeInstanceOf(LockConfigError);
     expect(calls).toBe(0);
   });
 });
@@ -239,7 +239,7 @@ describe('an Observable whose lock is lost', () => {
     const { feed, locks } = await feedOf(() => subject);
     const { seen } = record(feed.careless(), locks);
     await until(() => subject.observed);
-    await lose(locks, 'feed');
+    await revokeLock(locks, 'feed');
     subject.next(1);
     subject.complete();
     await until(() => seen.length === 2);
@@ -247,14 +247,14 @@ describe('an Observable whose lock is lost', () => {
   });
 
   it('fails if it is subscribed to after the loss, and does not delay a shutdown', async () => {
-    stopTime();
+    freezeTime();
     const { feed, locks } = await feedOf(() => of(1));
     const observable = await feed.open();
-    await lose(locks, 'feed');
-    const draining = outcome(locks.drain());
-    await pass(1);
+    await revokeLock(locks, 'feed');
+    const draining = trackPromise(locks.drain());
+    await advanceSeconds(1);
     expect(draining.state).toBe('fulfilled');
-    expect(await errorOf(lastValueFrom(observable))).toBeInstanceOf(LockLostError);
+    expect(await captureError(lastValueFrom(observable))).toBeInstanceOf(LockLostError);
   });
 });
 
@@ -263,17 +263,17 @@ describe('a promise of an Observable', () => {
     const subject = new Subject<number>();
     const { feed, locks } = await feedOf(() => subject);
     const observable = await feed.open();
-    expect(await queueOf(locks, 'feed')).toEqual(held);
+    expect(await getQueueCounts(locks, 'feed')).toEqual(held);
     const both = [record(observable, locks), record(observable, locks)];
     subject.next(1);
     both[0]!.subscription.unsubscribe();
-    await aMoment();
-    expect(await queueOf(locks, 'feed')).toEqual(held);
+    await flushEventLoop();
+    expect(await getQueueCounts(locks, 'feed')).toEqual(held);
     subject.next(2);
     both[1]!.subscription.unsubscribe();
-    await until(async () => (await queueOf(locks, 'feed')).holders === 0);
+    await until(async () => (await getQueueCounts(locks, 'feed')).holders === 0);
     expect(both.map(({ seen }) => seen)).toEqual([[1], [1, 2]]);
-    expect(await errorOf(firstValueFrom(observable))).toBeInstanceOf(LockLostError);
+    expect(await captureError(firstValueFrom(observable))).toBeInstanceOf(LockLostError);
     expect(subject.observed).toBe(false);
   });
 
@@ -281,22 +281,22 @@ describe('a promise of an Observable', () => {
     const { feed } = await feedOf(() => of(1));
     const observable = await feed.openCareless();
     expect(await lastValueFrom(observable)).toBe(1);
-    expect(await errorOf(lastValueFrom(observable))).toBeInstanceOf(LockLostError);
+    expect(await captureError(lastValueFrom(observable))).toBeInstanceOf(LockLostError);
   });
 });
 
 describe('an Observable of a promise', () => {
   it('holds the lock until the promise has settled, even if it is unsubscribed', async () => {
-    room = new Room();
+    room = new CriticalSection();
     const { feed, locks } = await feedOf(() => EMPTY);
     const first = record(feed.work(), locks);
-    await until(() => room.visits === 1);
+    await until(() => room.entryCount === 1);
     first.subscription.unsubscribe();
     const second = record(feed.work(), locks);
-    await until(async () => (await queueOf(locks, 'feed')).waiters === 1);
+    await until(async () => (await getQueueCounts(locks, 'feed')).waiters === 1);
     room.open();
     await until(() => second.seen.length > 0);
-    expect([room.visits, room.most, first.seen]).toEqual([2, 1, []]);
-    await until(async () => (await queueOf(locks, 'feed')).holders === 0);
+    expect([room.entryCount, room.maxConcurrent, first.seen]).toEqual([2, 1, []]);
+    await until(async () => (await getQueueCounts(locks, 'feed')).holders === 0);
   });
 });

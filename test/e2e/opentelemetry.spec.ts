@@ -3,7 +3,7 @@ import { Controller, Get, Injectable, UseInterceptors } from '@nestjs/common';
 import { Locked, LockInterceptor, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
-import { aMoment, serve, start } from '../support/apps.js';
+import { flushEventLoop, startHttpApp, startApp } from '../support/apps.js';
 import { Telemetry } from '../support/telemetry.js';
 
 @Injectable()
@@ -51,13 +51,16 @@ afterEach(() => telemetry.stop());
 class Reports {
   @WithoutOverlapping()
   async send(): Promise<void> {
-    await aMoment();
+    await flushEventLoop();
   }
 }
 
 describe('LockTelemetryModule', () => {
   it('tells a run that was skipped from contention', async () => {
-    const app = await start({ imports: [LockModule.forRoot(), LockTelemetryModule.forRoot()], providers: [Reports] });
+    const app = await startApp({
+      imports: [LockModule.forRoot(), LockTelemetryModule.forRoot()],
+      providers: [Reports],
+    });
     const reports = app.get(Reports);
     await Promise.all([reports.send(), reports.send()]);
     const failures = await telemetry.points('lock.unavailable');
@@ -65,7 +68,7 @@ describe('LockTelemetryModule', () => {
   });
 
   it('observes decorated methods, intercepted handlers and run, of every lock service, by operation', async () => {
-    const get = await serve(application());
+    const get = await startHttpApp(application());
     await get('/decorated');
     await get('/intercepted');
     await get.app.get(Orders).count();
@@ -86,7 +89,7 @@ describe('LockTelemetryModule', () => {
   });
 
   it('counts the locks that a shutdown takes, and no later ones', async () => {
-    const app = await start({
+    const app = await startApp({
       imports: [LockModule.forRoot({ backend: new MemoryBackend(), drainMs: 20 }), LockTelemetryModule.forRoot()],
     });
     const lock = await app.get(LockService).acquire('a');
@@ -95,7 +98,7 @@ describe('LockTelemetryModule', () => {
     expect(await telemetry.total('lock.losses', { 'error.type': 'closed' })).toBe(1);
     expect(await telemetry.total('lock.held')).toBe(0);
 
-    const other = await start({ imports: [LockModule.forRoot()] });
+    const other = await startApp({ imports: [LockModule.forRoot()] });
     await other.get(LockService).run('a', () => undefined);
     expect(await telemetry.total('lock.wait.duration')).toBe(1);
   });

@@ -11,7 +11,7 @@ import {
 } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { errorOf, queueOf, start, startWith, until } from '../support/apps.js';
+import { captureError, getQueueCounts, startApp, startAppWith, until } from '../support/apps.js';
 
 let received: LockBusyContext[] = [];
 let ran = 0;
@@ -133,7 +133,7 @@ function list(observable: Observable<unknown>): Promise<unknown[]> {
 
 describe('onBusy', () => {
   it.each(cases)('answers a busy call with %s', async (_answer, call, busy, free) => {
-    const [service, locks] = await startWith(Jobs);
+    const [service, locks] = await startAppWith(Jobs);
     const other = await locks.acquire('job');
     const events: string[] = [];
     locks.subscribe(({ type }) => void events.push(type));
@@ -147,7 +147,7 @@ describe('onBusy', () => {
   });
 
   it('passes the keys and the error to a function', async () => {
-    const [service, locks] = await startWith(Jobs);
+    const [service, locks] = await startAppWith(Jobs);
     const other = await locks.acquire('job');
     await service.answer();
     expect(received).toEqual([{ key: 'b + job', keys: ['b', 'job'], error: expect.any(LockNotAcquiredError) }]);
@@ -155,30 +155,30 @@ describe('onBusy', () => {
   });
 
   it('rejects with the error that a function throws', async () => {
-    const [service, locks] = await startWith(Jobs);
+    const [service, locks] = await startAppWith(Jobs);
     await locks.acquire('job');
-    expect(await errorOf(service.fail())).toMatchObject({ message: 'mine: LOCK_NOT_ACQUIRED' });
+    expect(await captureError(service.fail())).toMatchObject({ message: 'mine: LOCK_NOT_ACQUIRED' });
   });
 
   it('waits if waitMs is given', async () => {
-    const [service, locks] = await startWith(Jobs);
+    const [service, locks] = await startAppWith(Jobs);
     const other = await locks.acquire('job');
     const skipping = service.patientSkip();
-    await until(async () => (await queueOf(locks, 'job')).waiters === 1);
+    await until(async () => (await getQueueCounts(locks, 'job')).waiters === 1);
     await other.release();
     expect(await skipping).toBe('ran');
   });
 
   it('does not apply to a lock that the body fails to acquire', async () => {
-    const [service, locks] = await startWith(Jobs);
+    const [service, locks] = await startAppWith(Jobs);
     await locks.acquire('job');
     const errors = [
-      await errorOf(service.nested()),
-      await errorOf(list(service.nestedObservable())),
-      await errorOf(all(service.nestedGenerator())),
+      await captureError(service.nested()),
+      await captureError(list(service.nestedObservable())),
+      await captureError(all(service.nestedGenerator())),
     ];
     for (const error of errors) expect(error).toMatchObject({ code: 'LOCK_NOT_ACQUIRED', key: 'job' });
-    expect(await queueOf(locks, 'outer')).toEqual({ holders: 0, waiters: 0 });
+    expect(await getQueueCounts(locks, 'outer')).toEqual({ holders: 0, waiters: 0 });
   });
 
   it('does not apply to an abort or a closed manager', async () => {
@@ -193,13 +193,13 @@ describe('onBusy', () => {
         return of(undefined);
       }
     }
-    const app = await start({ imports: [LockModule.forRoot()], providers: [Aborted] });
-    expect(await errorOf(app.get(Aborted).run())).toMatchObject({ message: 'aborted' });
-    expect(await errorOf(lastValueFrom(app.get(Aborted).observe()))).toMatchObject({ message: 'aborted' });
+    const app = await startApp({ imports: [LockModule.forRoot()], providers: [Aborted] });
+    expect(await captureError(app.get(Aborted).run())).toMatchObject({ message: 'aborted' });
+    expect(await captureError(lastValueFrom(app.get(Aborted).observe()))).toMatchObject({ message: 'aborted' });
 
-    const [service, locks] = await startWith(Jobs);
+    const [service, locks] = await startAppWith(Jobs);
     await locks.close();
-    expect(await errorOf(service.skip())).toMatchObject({ code: 'LOCK_BACKEND' });
+    expect(await captureError(service.skip())).toMatchObject({ code: 'LOCK_BACKEND' });
   });
 });
 
@@ -230,12 +230,15 @@ describe('the option signal', () => {
   }
 
   it('rejects only the waiting calls whose signal aborts, from an argument or from the instance', async () => {
-    const [patient, locks] = await startWith(Patient);
+    const [patient, locks] = await startAppWith(Patient);
     const holder = await locks.acquire('job');
     const abort = new AbortController();
-    const aborted = [errorOf(patient.abortable('aborted', abort.signal)), errorOf(lastValueFrom(patient.observe()))];
+    const aborted = [
+      captureError(patient.abortable('aborted', abort.signal)),
+      captureError(lastValueFrom(patient.observe())),
+    ];
     const others = [patient.abortable('other', new AbortController().signal), patient.abortable('without')];
-    await until(async () => (await queueOf(locks, 'job')).waiters === 4);
+    await until(async () => (await getQueueCounts(locks, 'job')).waiters === 4);
     const reason = new Error('enough');
     for (const each of [abort, closing]) each.abort(reason);
     expect(await Promise.all(aborted)).toEqual([reason, reason]);
@@ -262,7 +265,7 @@ describe('an option that is undefined counts as not set', () => {
   const imports = [LockModule.forRoot({ waitMs: Infinity, name: unset, backend: unset })];
 
   it('so a call with onBusy does not wait', async () => {
-    const app = await start({ imports, providers: [Orders] });
+    const app = await startApp({ imports, providers: [Orders] });
     const [orders, locks] = [app.get(Orders), app.get(LockService)];
     const lock = await locks.acquire('order');
     expect(await orders.ship()).toBeUndefined();
@@ -277,6 +280,6 @@ describe('an option that is undefined counts as not set', () => {
 
   it('so the factory of LockDashboardModule may return it, whatever its name is', async () => {
     const useFactory = () => ({ path: unset, guard: unset, hosts: unset, insecure: unset });
-    await start({ imports: [...imports, LockDashboardModule.forRootAsync({ useFactory })] });
+    await startApp({ imports: [...imports, LockDashboardModule.forRootAsync({ useFactory })] });
   });
 });

@@ -1,9 +1,9 @@
 import 'reflect-metadata';
 import { describe, expect, it } from '@jest/globals';
 import { Interval, Timeout } from '@nestjs/schedule';
-import { ScheduleTicks } from '../../lib/scheduling/schedule.adapter.js';
+import { ScheduleAdapter } from '../../lib/scheduling/schedule.adapter.js';
 
-const withoutCron = (): ScheduleTicks => new ScheduleTicks(undefined as never);
+const withoutCron = (): ScheduleAdapter => new ScheduleAdapter(undefined as never);
 
 describe('the ticks of an interval', () => {
   const scheduled = (timeout: number): object => {
@@ -17,7 +17,7 @@ describe('the ticks of an interval', () => {
     const method = scheduled(100);
     const names = new Set<string>();
     for (let n = 0, now = 1_700_000_000_000; n < 20_000; n += 1, now += 99 + (n % 5)) {
-      names.add(ticks.present(method, undefined, now)!.name);
+      names.add(ticks.resolveTick(method, undefined, now)!.name);
     }
     expect(names.size).toBe(20_000);
   });
@@ -26,13 +26,13 @@ describe('the ticks of an interval', () => {
     const method = scheduled(60_000);
     const start = 1_700_000_040_000;
     const [one, other] = [withoutCron(), withoutCron()];
-    const first = one.present(method, undefined, start);
-    expect(other.present(method, undefined, start + 45_000)!.name).toBe(first!.name);
+    const first = one.resolveTick(method, undefined, start);
+    expect(other.resolveTick(method, undefined, start + 45_000)!.name).toBe(first!.name);
     // A replica that was paused asks late, and takes the nearest number.
-    const next = one.present(method, undefined, start + 60_000);
+    const next = one.resolveTick(method, undefined, start + 60_000);
     const lateMs = 29_000;
-    expect(other.present(method, undefined, start + 105_000 + lateMs)!.name).toBe(next!.name);
-    expect(next!.keptMs).toBeGreaterThan(45_000 + lateMs + 30_000);
+    expect(other.resolveTick(method, undefined, start + 105_000 + lateMs)!.name).toBe(next!.name);
+    expect(next!.retentionMs).toBeGreaterThan(45_000 + lateMs + 30_000);
   });
 
   it.each([
@@ -45,14 +45,14 @@ describe('the ticks of an interval', () => {
     const method = scheduled(60_000);
     const names = new Set<string>();
     for (let n = 0, now = 1_700_000_000_000; n < 100; n += 1, now += 60_000) {
-      for (const time of [now, now + apartMs]) names.add(ticks.present(method, undefined, time)!.name);
+      for (const time of [now, now + apartMs]) names.add(ticks.resolveTick(method, undefined, time)!.name);
     }
     expect(names.size).toBe(count);
   });
 
   it('are those of the topmost schedule decorator, which is the only one that Nest registers', () => {
     const method = scheduled(60_000);
-    const tick = (): string => withoutCron().present(method, undefined, 1_700_000_000_000)!.name;
+    const tick = (): string => withoutCron().resolveTick(method, undefined, 1_700_000_000_000)!.name;
     Timeout(1)({}, 'method', { value: method });
     expect(tick()).toBe('start');
     Interval(60_000)({}, 'method', { value: method });

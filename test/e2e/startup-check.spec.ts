@@ -15,14 +15,21 @@ import { Cron, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { Locked, type LockedOptions, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { ScheduledJob } from '../../lib/scheduling/scheduled-job.js';
-import { errorOf, Log, pass, problemsOf, start, stopTime } from '../support/apps.js';
+import {
+  captureError,
+  LogCollector,
+  advanceSeconds,
+  getStartupProblems,
+  startApp,
+  freezeTime,
+} from '../support/apps.js';
 
-const problems = (metadata: ModuleMetadata): Promise<string[]> => problemsOf(withLocks(metadata));
+const problems = (metadata: ModuleMetadata): Promise<string[]> => getStartupProblems(withLocks(metadata));
 
 /** Starts the application, and returns the lines of its warning. */
 async function warnings(metadata: ModuleMetadata): Promise<string[]> {
-  const log = new Log();
-  await start(withLocks(metadata), log);
+  const log = new LogCollector();
+  await startApp(withLocks(metadata), log);
   const logged = log.warnings.filter((warning) => warning.startsWith('[LockModule] '));
   expect(logged.length).toBeLessThanOrEqual(1);
   return logged.flatMap((warning) => warning.slice('[LockModule] '.length).split('\n'));
@@ -119,7 +126,7 @@ describe('an instance of a class with @Locked', () => {
 
   it('is accepted if Nest created it for a factory, or if a test replaced its locked methods', async () => {
     const stub = Object.assign(new Wallets(), { deposit: async () => 'stubbed' });
-    const app = await start(
+    const app = await startApp(
       withLocks({
         providers: [
           Wallets,
@@ -170,14 +177,14 @@ describe('a request-scoped LockModule', () => {
 
 describe('a backend that does not answer', () => {
   it('causes one warning with the reason, and does not delay the start', async () => {
-    stopTime();
-    const log = new Log();
+    freezeTime();
+    const log = new LogCollector();
     const backend = Object.assign(new MemoryBackend(), {
       inspect: () => new Promise<never>((_, reject) => setTimeout(reject, 100, new Error('login refused'))),
     });
-    await start({ imports: [LockModule.forRoot({ backend })] }, log);
+    await startApp({ imports: [LockModule.forRoot({ backend })] }, log);
     expect(log.warnings).toEqual([]);
-    await pass(1);
+    await advanceSeconds(1);
     expect(log.warnings).toEqual([expect.stringMatching(/LockModule 'default'.* login refused/)]);
   });
 });
@@ -296,14 +303,14 @@ describe('a library with another copy of the package', () => {
     const user = users[use]!();
     @Module({ controllers: [user], providers: [user] })
     class BillingModule {}
-    const log = new Log();
-    expect(await errorOf(start(withLocks({ imports: [BillingModule] }), log))).toBeInstanceOf(Error);
+    const log = new LogCollector();
+    expect(await captureError(startApp(withLocks({ imports: [BillingModule] }), log))).toBeInstanceOf(Error);
     expect(log.errors).toContainEqual(expect.stringMatching(/Two copies of nestjs-locked .*: Billing/));
   });
 
   it('starts if a module provides its LockService', async () => {
     const locks = { provide: other.LockService, useValue: {} };
-    await start(withLocks({ providers: [users['injects LockService']!(), locks] }));
+    await startApp(withLocks({ providers: [users['injects LockService']!(), locks] }));
   });
 
   it('starts if a constructor has parameters of its type, but injects something else or nothing', async () => {
@@ -315,7 +322,7 @@ describe('a library with another copy of the package', () => {
         @Optional() readonly others: unknown,
       ) {}
     }
-    const app = await start(withLocks({ imports: [LockModule.forRoot({ name: 'bills' })], providers: [Billing] }));
+    const app = await startApp(withLocks({ imports: [LockModule.forRoot({ name: 'bills' })], providers: [Billing] }));
     expect(app.get(Billing)).toEqual({ locks: expect.any(LockService), others: undefined });
   });
 

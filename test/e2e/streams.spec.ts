@@ -17,22 +17,22 @@ import {
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { systemClock } from '../../lib/core/clock.js';
 import {
-  aMoment,
+  flushEventLoop,
   emptyQueue,
-  errorOf,
+  captureError,
   held,
-  lose,
-  queueOf,
-  Room,
-  serve,
-  start,
-  startWith,
+  revokeLock,
+  getQueueCounts,
+  CriticalSection,
+  startHttpApp,
+  startApp,
+  startAppWith,
   until,
 } from '../support/apps.js';
 
 const keyNow = (): string | undefined => LockService.current()?.key;
 
-let room = new Room();
+let room = new CriticalSection();
 
 /** A source of two items that records its steps. */
 class Source {
@@ -42,7 +42,7 @@ class Source {
     this.steps.push('start');
     try {
       const sent = yield keyNow();
-      await aMoment();
+      await flushEventLoop();
       this.steps.push(`sent ${String(sent)}`);
       yield keyNow();
       return 'returned';
@@ -50,7 +50,7 @@ class Source {
       this.steps.push('catch');
       throw error;
     } finally {
-      await aMoment();
+      await flushEventLoop();
       this.steps.push(`finally under ${keyNow()}`);
     }
   }
@@ -109,7 +109,7 @@ class Catalogue {
   @Locked('items')
   async rooms(): Promise<AsyncIterable<string>> {
     const next = async (): Promise<IteratorResult<string>> => {
-      await room.stay();
+      await room.run();
       return { done: false, value: 'left' };
     };
     return { [Symbol.asyncIterator]: () => ({ next, return: async () => ({ done: true, value: undefined }) }) };
@@ -136,33 +136,33 @@ const iterables: Record<string, (catalogue: Catalogue) => Promise<AsyncIterable<
 
 describe.each(Object.entries(iterables))('%s', (_way, open) => {
   it('holds the lock until it has ended', async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     const seen: unknown[] = [];
     for await (const item of await open(from)) {
-      seen.push(item, await queueOf(locks, 'items'));
+      seen.push(item, await getQueueCounts(locks, 'items'));
       expect(keyNow()).toBeUndefined();
     }
     expect(seen).toEqual(['items', held, 'items', held]);
-    expect(await queueOf(locks, 'items')).toEqual(emptyQueue);
+    expect(await getQueueCounts(locks, 'items')).toEqual(emptyQueue);
     expect(from.source.steps).toEqual(['start', 'sent undefined', 'finally under items']);
   });
 
   it('holds the lock until the loop breaks, and runs its finally blocks before the release', async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     for await (const _ of await open(from)) break;
-    expect(await queueOf(locks, 'items')).toEqual(emptyQueue);
+    expect(await getQueueCounts(locks, 'items')).toEqual(emptyQueue);
     expect(from.source.steps).toEqual(['start', 'finally under items']);
   });
 });
 
 describe('an async generator method', () => {
   it('acquires the lock at the first item, and passes on values, results and errors', async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     const items = from.items();
-    await aMoment();
-    expect([from.source.steps, await queueOf(locks, 'items')]).toEqual([[], emptyQueue]);
+    await flushEventLoop();
+    expect([from.source.steps, await getQueueCounts(locks, 'items')]).toEqual([[], emptyQueue]);
     expect(await items.next()).toEqual({ done: false, value: 'items' });
-    expect(await queueOf(locks, 'items')).toEqual(held);
+    expect(await getQueueCounts(locks, 'items')).toEqual(held);
     await items.next('hello');
     expect(from.source.steps.at(-1)).toBe('sent hello');
     expect(await items.next()).toEqual({ done: true, value: 'returned' });
@@ -171,13 +171,13 @@ describe('an async generator method', () => {
     const thrown = new Error('mine');
     const failing = from.items();
     await failing.next();
-    expect(await errorOf(failing.throw(thrown))).toBe(thrown);
+    expect(await captureError(failing.throw(thrown))).toBe(thrown);
     expect(from.source.steps).toContain('catch');
-    expect(await queueOf(locks, 'items')).toEqual(emptyQueue);
+    expect(await getQueueCounts(locks, 'items')).toEqual(emptyQueue);
   });
 
   it('never acquires the lock if it is ended before its first item', async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     const other = await locks.acquire('items');
     expect(await from.items().return('early')).toEqual({ done: true, value: 'early' });
     await other.release();
@@ -185,50 +185,50 @@ describe('an async generator method', () => {
   });
 
   it('leaves the queue and is not called if it is ended while it waits', async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     const other = await locks.acquire('items');
     const items = from.items();
     const first = items.next();
-    await until(async () => (await queueOf(locks, 'items')).waiters === 1);
+    await until(async () => (await getQueueCounts(locks, 'items')).waiters === 1);
     const left = items.return('early');
     expect(await first).toEqual({ done: true, value: undefined });
     expect(await left).toEqual({ done: true, value: 'early' });
-    expect(await queueOf(locks, 'items')).toEqual(held);
+    expect(await getQueueCounts(locks, 'items')).toEqual(held);
     await other.release();
-    expect([from.source.steps, await queueOf(locks, 'items')]).toEqual([[], emptyQueue]);
+    expect([from.source.steps, await getQueueCounts(locks, 'items')]).toEqual([[], emptyQueue]);
   });
 
   it('releases the lock and is not called if it is ended in the turn of the grant', async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     const items = from.items();
     locks.subscribe(({ type }) => {
       if (type === 'acquired') queueMicrotask(() => void items.return('early'));
     });
     expect(await items.next()).toEqual({ done: true, value: undefined });
-    expect([from.source.steps, await queueOf(locks, 'items')]).toEqual([[], emptyQueue]);
+    expect([from.source.steps, await getQueueCounts(locks, 'items')]).toEqual([[], emptyQueue]);
   });
 
   it('rejects at the first item if the key is locked or invalid, or without a lock service', async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     const other = await locks.acquire('busy');
-    expect(await errorOf(from.keyed('busy').next())).toBeInstanceOf(LockNotAcquiredError);
-    expect(await errorOf(from.keyed('').next())).toBeInstanceOf(LockConfigError);
-    expect(await errorOf(new Catalogue().items().next())).toBeInstanceOf(LockConfigError);
+    expect(await captureError(from.keyed('busy').next())).toBeInstanceOf(LockNotAcquiredError);
+    expect(await captureError(from.keyed('').next())).toBeInstanceOf(LockConfigError);
+    expect(await captureError(new Catalogue().items().next())).toBeInstanceOf(LockConfigError);
     await other.release();
   });
 
   it("rejects with LockLostError after a loss and runs its finally blocks, unless onLost is 'ignore'", async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     const items = from.items();
     await items.next();
-    await lose(locks, 'items');
-    expect(await errorOf(items.next())).toBeInstanceOf(LockLostError);
+    await revokeLock(locks, 'items');
+    expect(await captureError(items.next())).toBeInstanceOf(LockLostError);
     expect(from.source.steps.map((step) => step.split(' ')[0])).toEqual(['start', 'finally']);
     expect(await items.next()).toEqual({ done: true, value: undefined });
 
     const careless = from.careless();
     await careless.next();
-    await lose(locks, 'items');
+    await revokeLock(locks, 'items');
     expect((await careless.next()).done).toBe(false);
     expect((await careless.next()).done).toBe(true);
   });
@@ -239,7 +239,7 @@ describe('a wall clock that jumps', () => {
     let wall = Date.now();
     const clock = { ...systemClock, wall: () => wall };
     const useFactory = (): LockService => new LockService({ backend: new MemoryBackend() }, { clock });
-    const app = await start({ providers: [Catalogue, { provide: LockService, useFactory }] });
+    const app = await startApp({ providers: [Catalogue, { provide: LockService, useFactory }] });
     const items = app.get(Catalogue).items();
     await items.next();
     wall += 3_600_000;
@@ -250,22 +250,22 @@ describe('a wall clock that jumps', () => {
 
 describe('an iterable that a promise resolves to', () => {
   it('keeps its other members, holds the lock from the call on, and cannot be iterated again', async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     const cursor = await from.cursor();
     expect(cursor).toBeInstanceOf(Cursor);
     expect([cursor.closed, cursor.close(), cursor.closed]).toEqual([false, true, true]);
-    expect(await queueOf(locks, 'items')).toEqual(held);
+    expect(await getQueueCounts(locks, 'items')).toEqual(held);
     for await (const _ of cursor);
     const again = async (): Promise<void> => {
       for await (const _ of cursor);
     };
-    expect(await errorOf(again())).toBeInstanceOf(LockLostError);
+    expect(await captureError(again())).toBeInstanceOf(LockLostError);
   });
 
   it('cannot acquire its own key again', async () => {
-    const [from, locks] = await startWith(Catalogue);
+    const [from, locks] = await startAppWith(Catalogue);
     from.source.items = async function* () {
-      yield await errorOf(locks.acquire('items'));
+      yield await captureError(locks.acquire('items'));
       return '';
     };
     for await (const error of await from.promised()) expect(error).toBeInstanceOf(LockReentrancyError);
@@ -282,14 +282,14 @@ describe('an iterator that a promise resolves to', () => {
         return on(bus, 'paid');
       }
     }
-    const [orders, locks] = await startWith(Orders);
+    const [orders, locks] = await startAppWith(Orders);
     const events = await orders.paid();
     const event = events.next();
     bus.emit('paid', 7);
     expect(await event).toEqual({ done: false, value: [7] });
-    expect(await queueOf(locks, 'orders')).toEqual(held);
+    expect(await getQueueCounts(locks, 'orders')).toEqual(held);
     await events.return!();
-    expect(await queueOf(locks, 'orders')).toEqual(emptyQueue);
+    expect(await getQueueCounts(locks, 'orders')).toEqual(emptyQueue);
   });
 });
 
@@ -298,7 +298,7 @@ let made: Readable;
 async function* chunks(): AsyncGenerator<string> {
   for (let chunk = 0; chunk < 3; chunk += 1) {
     yield `chunk ${chunk}\n`;
-    await aMoment();
+    await flushEventLoop();
   }
 }
 
@@ -357,7 +357,7 @@ const files = { imports: [LockModule.forRoot()], controllers: [Files] };
 
 describe('a streamed response', () => {
   it.each(['file', 'observable', 'intercepted'])('holds the lock until its end: %s', async (path) => {
-    const get = await serve(files);
+    const get = await startHttpApp(files);
     const locks = get.app.get(LockService);
     const ends: { holders: number }[] = [];
     locks.subscribe(({ type }) => {
@@ -367,34 +367,34 @@ describe('a streamed response', () => {
     expect([answer.status, await answer.text()]).toEqual([200, 'chunk 0\nchunk 1\nchunk 2\n']);
     await until(() => ends.length > 0);
     expect(ends).toEqual([{ holders: 0 }]);
-    expect(await queueOf(locks, 'file')).toEqual(emptyQueue);
+    expect(await getQueueCounts(locks, 'file')).toEqual(emptyQueue);
   });
 
   it.each(['endless', 'intercepted-endless'])('holds the lock until the client disconnects: %s', async (path) => {
-    const get = await serve(files);
+    const get = await startHttpApp(files);
     const locks = get.app.get(LockService);
     const client = new AbortController();
     const answer = await get(`/${path}`, { signal: client.signal });
     await answer.body!.getReader().read();
-    expect(await queueOf(locks, 'file')).toEqual(held);
+    expect(await getQueueCounts(locks, 'file')).toEqual(held);
     client.abort();
-    await until(async () => (await queueOf(locks, 'file')).holders === 0);
+    await until(async () => (await getQueueCounts(locks, 'file')).holders === 0);
     expect(made.destroyed).toBe(true);
   });
 
   it('is destroyed when the lock is lost, without an unhandled error if it has no reader', async () => {
-    const [controller, locks] = await startWith(Files);
+    const [controller, locks] = await startAppWith(Files);
     await controller.endless();
-    await lose(locks, 'file');
+    await revokeLock(locks, 'file');
     await until(() => made.destroyed);
     const failed = once((await controller.endless()).getStream().resume(), 'error');
-    await lose(locks, 'file');
+    await revokeLock(locks, 'file');
     expect(await failed).toEqual([expect.any(LockLostError)]);
 
     const reader = (await controller.web()).getReader();
     await reader.read();
-    const reading = errorOf(reader.read());
-    await lose(locks, 'file');
+    const reading = captureError(reader.read());
+    await revokeLock(locks, 'file');
     expect(await reading).toBeInstanceOf(LockLostError);
     await until(() => made.destroyed);
   });
@@ -402,26 +402,26 @@ describe('a streamed response', () => {
 
 describe('an iterator that is ended before a call of next has settled', () => {
   it('holds the lock until that call has settled', async () => {
-    room = new Room();
-    const [source, locks] = await startWith(Catalogue);
+    room = new CriticalSection();
+    const [source, locks] = await startAppWith(Catalogue);
     const first = (await source.rooms())[Symbol.asyncIterator]();
     const asked = first.next();
-    await until(() => room.visits === 1);
+    await until(() => room.entryCount === 1);
     expect(await first.return!()).toEqual({ done: true, value: undefined });
-    expect(await queueOf(locks, 'items')).toEqual(held);
+    expect(await getQueueCounts(locks, 'items')).toEqual(held);
     room.open();
     expect(await asked).toEqual({ done: false, value: 'left' });
-    await until(async () => (await queueOf(locks, 'items')).holders === 0);
+    await until(async () => (await getQueueCounts(locks, 'items')).holders === 0);
     expect(await first.next()).toEqual({ done: true, value: undefined });
   });
 });
 
 describe('a web stream', () => {
   it('releases the lock and destroys its source if it is cancelled', async () => {
-    const { app } = await serve(files);
+    const { app } = await startHttpApp(files);
     const stream = await app.get(Files).web();
     await stream.cancel();
-    await until(async () => (await queueOf(app.get(LockService), 'file')).holders === 0);
+    await until(async () => (await getQueueCounts(app.get(LockService), 'file')).holders === 0);
     await until(() => made.destroyed);
   });
 });

@@ -10,7 +10,7 @@ import {
   LockService,
   type TransactionRunner,
 } from 'nestjs-locked';
-import { Log, problemsOf, serve, start } from '../support/apps.js';
+import { LogCollector, getStartupProblems, startHttpApp, startApp } from '../support/apps.js';
 
 let steps: string[] = [];
 /** Writes down when transactions begin and end. */
@@ -48,7 +48,7 @@ describe('a method with transaction: true', () => {
         yield 'line';
       }
     }
-    expect(await problemsOf({ imports, providers: [Reports] })).toEqual([
+    expect(await getStartupProblems({ imports, providers: [Reports] })).toEqual([
       'Reports.rows: with transaction: true, the method must return a promise',
       'Reports.lines: with transaction: true, the method must return a promise',
     ]);
@@ -65,7 +65,7 @@ describe('a method with transaction: true', () => {
         return result();
       }
     }
-    const app = await start({ imports, providers: [Reports] });
+    const app = await startApp({ imports, providers: [Reports] });
     await expect(app.get(Reports).read()).rejects.toBeInstanceOf(LockConfigError);
     expect(steps).toEqual(['begin', 'rollback']);
   });
@@ -91,8 +91,8 @@ describe('a decorator above @Locked', () => {
     class TransactionHost {
       withoutTransaction(): void {}
     }
-    const log = new Log();
-    await start({ imports: [LockModule.forRoot()], providers: [type, TransactionHost] }, log);
+    const log = new LogCollector();
+    await startApp({ imports: [LockModule.forRoot()], providers: [type, TransactionHost] }, log);
     return log.warnings.flatMap((warning) => warning.match(/(?<=\w\.)\w+(?=: a decorator above)/g) ?? []);
   }
 
@@ -175,14 +175,14 @@ describe('LockInterceptor with transaction: true', () => {
   }
 
   it('commits after the handler, and rolls back if it fails', async () => {
-    const client = await serve({ imports, controllers: [OrderController] });
+    const client = await startHttpApp({ imports, controllers: [OrderController] });
     expect(await (await client('/done')).text()).toBe('done');
     expect((await client('/fails')).status).toBe(500);
     expect(steps).toEqual(['begin', 'done', 'commit', 'begin', 'rollback']);
   });
 
   it('fails the start without the option transactions', async () => {
-    expect(await problemsOf({ imports: [LockModule.forRoot()], controllers: [OrderController] })).toEqual([
+    expect(await getStartupProblems({ imports: [LockModule.forRoot()], controllers: [OrderController] })).toEqual([
       expect.stringMatching(/^LockInterceptor in \w+ has transaction: true, but its LockModule has no option/),
     ]);
   });
@@ -196,7 +196,7 @@ describe('LockInterceptor with transaction: true', () => {
         return 'computed';
       }
     }
-    const client = await serve({ imports, controllers: [RateController] });
+    const client = await startHttpApp({ imports, controllers: [RateController] });
     await client.app.get(LockService).acquire('rates');
     expect(await (await client('/')).text()).toBe('cached');
   });

@@ -7,24 +7,24 @@ import { Controller, Injectable, type MessageEvent, Sse, StreamableFile, UseInte
 import { from, lastValueFrom, Observable, Subject } from 'rxjs';
 import { Locked, LockInterceptor, LockLostError, LockModule, LockService } from 'nestjs-locked';
 import {
-  aMoment,
+  flushEventLoop,
   emptyQueue,
-  errorOf,
+  captureError,
   held,
-  pass,
-  queueOf,
-  Room,
-  serve,
-  startWith,
-  stopTime,
+  advanceSeconds,
+  getQueueCounts,
+  CriticalSection,
+  startHttpApp,
+  startAppWith,
+  freezeTime,
   until,
 } from '../support/apps.js';
 
-let room = new Room();
+let room = new CriticalSection();
 
 async function* items(): AsyncGenerator<string> {
   yield 'first';
-  await room.stay();
+  await room.run();
   yield 'last';
 }
 
@@ -55,9 +55,9 @@ class Reports {
 
 /** Calls a locked method that returns what `make` returns. From then on, only `pass` moves the time. */
 async function open(make: () => unknown): Promise<{ result: never; locks: LockService }> {
-  room = new Room();
-  stopTime();
-  const [reports, locks] = await startWith(Reports);
+  room = new CriticalSection();
+  freezeTime();
+  const [reports, locks] = await startAppWith(Reports);
   return { result: await reports.open(make), locks };
 }
 
@@ -65,22 +65,22 @@ describe.each(Object.keys(results) as Kind[])('%s that a locked method has retur
   it('holds the lock for ten seconds if nobody reads it, and cannot be read after that', async () => {
     const { result, locks } = await open(results[kind].make);
     room.open();
-    await pass(9);
-    expect(await queueOf(locks, 'report')).toEqual(held);
-    await pass(2);
-    expect(await queueOf(locks, 'report')).toEqual(emptyQueue);
-    expect(await errorOf(results[kind].read(result))).toBeInstanceOf(LockLostError);
+    await advanceSeconds(9);
+    expect(await getQueueCounts(locks, 'report')).toEqual(held);
+    await advanceSeconds(2);
+    expect(await getQueueCounts(locks, 'report')).toEqual(emptyQueue);
+    expect(await captureError(results[kind].read(result))).toBeInstanceOf(LockLostError);
   });
 
   it('holds the lock until a slow reader has read it', async () => {
     const { result, locks } = await open(results[kind].make);
     const reading = results[kind].read(result);
-    await pass(20);
-    expect(await queueOf(locks, 'report')).toEqual(held);
+    await advanceSeconds(20);
+    expect(await getQueueCounts(locks, 'report')).toEqual(held);
     room.open();
     await reading;
-    await aMoment();
-    expect(await queueOf(locks, 'report')).toEqual(emptyQueue);
+    await flushEventLoop();
+    expect(await getQueueCounts(locks, 'report')).toEqual(emptyQueue);
   });
 });
 
@@ -91,7 +91,7 @@ describe('a result that is read in another way', () => {
       make: () => ({
         [Symbol.asyncIterator]: items,
         toArray: async () => {
-          await room.stay();
+          await room.run();
           return ['first', 'last'];
         },
       }),
@@ -128,9 +128,9 @@ describe('a result that is read in another way', () => {
       read: async (stream: Readable) => {
         await once(stream, 'readable');
         const read = [stream.read()];
-        await room.stay();
+        await room.run();
         for (let item: unknown; (item = stream.read() as unknown) !== null || !stream.readableEnded;) {
-          if (item === null) await aMoment();
+          if (item === null) await flushEventLoop();
           else read.push(item);
         }
         return read;
@@ -147,19 +147,19 @@ describe('a result that is read in another way', () => {
           reader.releaseLock();
           if (done) return read;
           read.push(value);
-          await room.stay();
+          await room.run();
         }
       },
     },
   ])('holds the lock until the end: $what', async ({ make, read }) => {
     const { result, locks } = await open(make);
     const reading = read(result);
-    await pass(20);
-    expect(await queueOf(locks, 'report')).toEqual(held);
+    await advanceSeconds(20);
+    expect(await getQueueCounts(locks, 'report')).toEqual(held);
     room.open();
     expect(await reading).toEqual(['first', 'last']);
-    await pass(20);
-    expect(await queueOf(locks, 'report')).toEqual(emptyQueue);
+    await advanceSeconds(20);
+    expect(await getQueueCounts(locks, 'report')).toEqual(emptyQueue);
   });
 });
 
@@ -178,8 +178,8 @@ it.each<[how: string, make: () => Promise<Readable>]>([
 ])('a stream %s holds the lock for ten seconds if nobody reads the rest', async (_how, make) => {
   const { result, locks } = await open(make);
   const file = (result as Readable).on('error', () => undefined);
-  await pass(11);
-  expect(await queueOf(locks, 'report')).toEqual(emptyQueue);
+  await advanceSeconds(11);
+  expect(await getQueueCounts(locks, 'report')).toEqual(emptyQueue);
   expect(file.destroyed).toBe(true);
 });
 
@@ -202,15 +202,15 @@ describe('an event stream whose client leaves before the first event', () => {
 
   it.each(['/declared', '/promised'])('releases the lock of its interceptor at once: %s', async (path) => {
     // The limit for an unread result must not be what releases the lock.
-    stopTime();
-    const get = await serve({ imports: [LockModule.forRoot()], controllers: [Feeds] });
+    freezeTime();
+    const get = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Feeds] });
     const locks = get.app.get(LockService);
     const client = new AbortController();
-    const response = errorOf(get(path, { signal: client.signal }).then((answer) => answer.text()));
+    const response = captureError(get(path, { signal: client.signal }).then((answer) => answer.text()));
     await until(() => events.observed);
     client.abort();
     await response;
-    await until(async () => (await queueOf(locks, 'events')).holders === 0);
+    await until(async () => (await getQueueCounts(locks, 'events')).holders === 0);
     expect(events.observed).toBe(false);
   });
 });
@@ -234,15 +234,15 @@ it.each(Object.keys(LEAVING))('an async @Sse method leaves the queue if its clie
       return new Subject<MessageEvent>();
     }
   }
-  const { app } = await serve({ imports: [LockModule.forRoot({ waitMs: Infinity })], controllers: [Feeds] });
+  const { app } = await startHttpApp({ imports: [LockModule.forRoot({ waitMs: Infinity })], controllers: [Feeds] });
   const locks = app.get(LockService);
   const other = await locks.acquire('events');
   const socket = connect(Number(new URL(await app.getUrl()).port), '127.0.0.1');
   socket.on('error', () => undefined).write('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n');
-  await until(async () => (await queueOf(locks, 'events')).waiters === 1);
+  await until(async () => (await getQueueCounts(locks, 'events')).waiters === 1);
   LEAVING[how]!(socket);
-  await until(async () => (await queueOf(locks, 'events')).waiters === 0);
+  await until(async () => (await getQueueCounts(locks, 'events')).waiters === 0);
   await other.release();
-  expect(await queueOf(locks, 'events')).toEqual(emptyQueue);
+  expect(await getQueueCounts(locks, 'events')).toEqual(emptyQueue);
   expect(calls).toBe(0);
 });

@@ -10,7 +10,7 @@ import { startPostgres } from '../support/postgres-server.js';
 import { startRedisServer } from '../support/redis-server.js';
 import { startZooKeeperServer } from '../support/zookeeper-server.js';
 import { Installation, pack } from './installation.js';
-import { packageJson, ROOT } from '../support/source.js';
+import { readPackageJson, ROOT } from '../support/source.js';
 
 const BUNDLERS = {
   esbuild: '0.28.2',
@@ -32,7 +32,7 @@ describe('an application that is bundled into one file', () => {
   let servers: Awaited<ReturnType<typeof startServers>>;
 
   beforeAll(async () => {
-    const { devDependencies } = packageJson();
+    const { devDependencies } = readPackageJson();
     const versions = Object.fromEntries(PACKAGES.map((name) => [name, devDependencies[name]!]));
     installed.install({ ...versions, ...BUNDLERS, 'nestjs-locked': `file:${pack(installed.folder)}` });
     for (const file of ['all-entries.mjs', 'bundle.mjs']) {

@@ -8,14 +8,14 @@ import { toLockError } from '../../lib/errors/lock-backend.error.js';
 import { LOSS_DESCRIPTIONS, type LossReason, describeLeaseExpiry } from '../../lib/errors/lock-lost.error.js';
 import { resolveManagerOptions } from '../../lib/core/options.js';
 import { MemoryBackend } from '../../lib/backends/memory/index.js';
-import { anchorsIn, filesUnder, packageJson, ROOT } from '../support/source.js';
+import { findAnchors, readSourceFiles, readPackageJson, ROOT } from '../support/source.js';
 
 const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' });
 const pages = names
   .filter((name) => name.endsWith('.md') && !name.includes('node_modules'))
   .map((name) => `docs/${name.replaceAll('\\', '/')}`);
 
-const headingsOf = (file: string): string[] => anchorsIn(readFileSync(file, 'utf8'));
+const headingsOf = (file: string): string[] => findAnchors(readFileSync(file, 'utf8'));
 
 describe('the links of', () => {
   const links = (page: string): string[] =>
@@ -61,7 +61,7 @@ describe('README', () => {
     const blocks = Array.from(readme.matchAll(/^```sh\n([\s\S]*?)^```$/gm), ([, block]) => block!.trim().split('\n'));
     const names = blocks.flat().map((command) => /^npm (?:run )?([\w:]+)/.exec(command)?.[1] ?? command);
     expect(names).toEqual(expect.arrayContaining(['install', 'start', 'test']));
-    for (const name of names) expect(['install', ...Object.keys(packageJson().scripts)]).toContain(name);
+    for (const name of names) expect(['install', ...Object.keys(readPackageJson().scripts)]).toContain(name);
   });
 });
 
@@ -128,7 +128,7 @@ describe('the tables of docs/options.md', () => {
   });
 
   it('list exactly the entry points of the package', () => {
-    const entryPoints = Object.keys(packageJson().exports).filter((path) => path !== './package.json');
+    const entryPoints = Object.keys(readPackageJson().exports).filter((path) => path !== './package.json');
     const rows = options.split('## Exports\n')[1]!.matchAll(/^\| `(nestjs-locked[^`]*)`/gm);
     const listed = Array.from(rows, ([, name]) => name!.replace('nestjs-locked', '.'));
     expect(listed.toSorted()).toEqual(entryPoints.toSorted());
@@ -151,7 +151,7 @@ describe('the tables of docs/options.md', () => {
 
   /** Returns the members of an interface of lib, without inherited ones. */
   function membersOf(name: string): string[] {
-    const all = [...filesUnder('lib').values()].join('\n');
+    const all = [...readSourceFiles('lib').values()].join('\n');
     const [, body] = new RegExp(`^export interface ${name}\\b[^{]*\\{\n(.*?)^\\}`, 'ms').exec(all)!;
     return Array.from(body!.matchAll(/^ {2}(?:readonly )?(\w+)\??[:(]/gm), ([, member]) => member!);
   }

@@ -10,7 +10,7 @@ export type Dependencies = Readonly<Record<string, string>>;
 
 /** A temporary folder with installed packages, like that of an application. */
 export class Installation {
-  readonly folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-artefact-'));
+  readonly folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-tarball-'));
 
   /**
    * @param type Module type of its files.

@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { isBuiltin } from 'node:module';
 import { join, posix } from 'node:path';
 import { expect, it } from '@jest/globals';
-import { filesUnder, packageJson, ROOT } from '../support/source.js';
+import { readSourceFiles, readPackageJson, ROOT } from '../support/source.js';
 
-const { peerDependencies, peerDependenciesMeta = {} } = packageJson();
+const { peerDependencies, peerDependenciesMeta = {} } = readPackageJson();
 const NEST_PACKAGES = Object.keys(peerDependencies).filter((name) => peerDependenciesMeta[name]?.optional !== true);
 
 /** These folders and the files at the top of lib form the layer `nest`. */
@@ -46,7 +46,7 @@ const IMPORT = /^(?:import|export) (?:[^;']* from )?'([^']+)'|\bimport\((?:\/\*.
 
 /** What each file of lib imports, types included: the paths of files in lib, and the names of packages. */
 const imports = new Map(
-  Array.from(filesUnder('lib'), ([file, text]) => [
+  Array.from(readSourceFiles('lib'), ([file, text]) => [
     file,
     Array.from(text.matchAll(IMPORT), ([, staticName = '', name = staticName]) =>
       name.startsWith('.') ? posix.join(posix.dirname(file), name).replace(/\.js$/, '.ts') : name,

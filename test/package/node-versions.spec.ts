@@ -2,8 +2,6 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-// @ts-expect-error a JavaScript file without types
-import { defineProject, globalOptions } from '../../jest.config.js';
 import { Installation, pack } from './installation.js';
 import { ROOT } from '../support/source.js';
 import { versionsOf } from './versions-page.js';
@@ -15,17 +13,9 @@ const TESTED = [SUPPORTED[0]!, SUPPORTED.at(-1)!].filter(
 );
 const TOO_OLD = '18';
 
-const UNIT_TESTS_AND_REDIS = {
-  ...globalOptions,
-  ...defineProject('node', '.'),
-  rootDir: ROOT,
-  testMatch: ['<rootDir>/test/package/unit-tests.ts', '<rootDir>/test/integration/redis/conformance.spec.ts'],
-  // One computes, the other one waits for leases to end.
-  maxWorkers: 2,
-};
 const JEST = [
   ...['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'],
-  ...['--config', JSON.stringify(UNIT_TESTS_AND_REDIS)],
+  ...['--maxWorkers=2', 'test/unit/', 'test/e2e/', 'test/integration/redis/conformance'],
 ];
 
 /** Prints why each entry point cannot be loaded, as a CommonJS module and as an ES module. */
@@ -70,7 +60,7 @@ describe('Node', () => {
   });
 
   it.each(TESTED)(
-    '%s passes the unit tests and the conformance suite on Redis',
+    '%s passes the unit and end-to-end tests, and the conformance suite on Redis',
     async (version) => {
       const { status, output } = await run(binaryOf(version), JEST, ROOT);
       expect(output).toMatch(/^Tests: +([1-9]\d{2,}) passed, \1 total$/m);

@@ -5,7 +5,7 @@ import { requireNodeWithSqlite } from '../../tools/requirements.mjs';
 import { type MariaDbServer, startMariaDb } from '../support/mariadb-server.js';
 import { type PostgresServer, startPostgres } from '../support/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
-import { packageJson } from '../support/source.js';
+import { readPackageJson } from '../support/source.js';
 import { Installation, pack } from './installation.js';
 import { PEER_APPLICATIONS } from './peer-applications.js';
 
@@ -28,7 +28,7 @@ afterAll(async () => {
 });
 
 it('accepts every version of each optional peer, and each application has all of them', () => {
-  const { peerDependencies, peerDependenciesMeta = {} } = packageJson();
+  const { peerDependencies, peerDependenciesMeta = {} } = readPackageJson();
   const optional = Object.keys(peerDependenciesMeta);
   expect(optional.filter((name) => peerDependencies[name] !== '*')).toEqual([]);
   for (const { dependencies } of PEER_APPLICATIONS) expect(optional.filter((name) => !dependencies[name])).toEqual([]);

@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { filesUnder, packageJson } from '../support/source.js';
+import { readSourceFiles, readPackageJson } from '../support/source.js';
 
 const SNAPSHOT = join(import.meta.dirname, 'public-surface.txt');
-const files = filesUnder('lib');
+const files = readSourceFiles('lib');
 
 /** Returns `type   Name` or `value  name` for each name that a file exports. All index files list their names. */
 function exportsOf(path: string): string[] {
@@ -22,7 +22,7 @@ function exportsOf(path: string): string[] {
 }
 
 /** 'nestjs-locked/memory' → 'memory/index.ts', for each entry point of package.json. */
-const entries = Object.entries(packageJson().exports).flatMap(([subpath, target]): [string, string][] => {
+const entries = Object.entries(readPackageJson().exports).flatMap(([subpath, target]): [string, string][] => {
   if (typeof target === 'string') return [];
   const file = target.default.replace(/^\.\/dist\//, '').replace(/\.js$/, '.ts');
   return [[`nestjs-locked${subpath.slice(1)}`, file]];

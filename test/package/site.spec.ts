@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { extname, join, relative } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { BrowserContextOptions } from 'playwright-core';
-import { expectAccessible, type OpenPage, withBrowser } from '../integration/dashboard/browser.js';
+import { expectAccessible, type OpenPage, useBrowser } from '../integration/dashboard/browser.js';
 import { ROOT } from '../support/source.js';
 
 jest.setTimeout(240_000);
@@ -45,7 +45,7 @@ describe('the site of the documentation', () => {
       ]),
   );
   const warningsOf = (text: string): number => text.match(/^ *> \[!WARNING\]/gm)?.length ?? 0;
-  const browser = withBrowser();
+  const browser = useBrowser();
   let server: Server;
   let url: string;
 
@@ -83,7 +83,7 @@ describe('the site of the documentation', () => {
     );
 
   it.concurrent('shows code and the running simulation on the first screen, and leads to README', async () => {
-    const { page, complaints, close } = await open(1440, { reducedMotion: 'no-preference' });
+    const { page, consoleProblems, close } = await open(1440, { reducedMotion: 'no-preference' });
     await page.goto(url);
     const timeline = page.frameLocator('iframe').locator('#timeline');
     // The story pauses a process without a click.
@@ -96,7 +96,7 @@ describe('the site of the documentation', () => {
     await page.locator('pre', { hasText: 'npm install nestjs-locked' }).first().waitFor();
     await page.waitForFunction('[...document.images].every((image) => image.naturalWidth > 0)');
     const groups = await page.locator('.VPSidebar h2').allTextContents();
-    expect([groups[0], groups.at(-1), complaints]).toEqual(['Recipes', 'Reference', []]);
+    expect([groups[0], groups.at(-1), consoleProblems]).toEqual(['Recipes', 'Reference', []]);
     await close();
   });
 
@@ -124,7 +124,7 @@ describe('the site of the documentation', () => {
     [1440, 'light'],
   ] as const)('is accessible at %i pixels, with the %s colour scheme', async (width, colorScheme) => {
     const opened = await open(width, { colorScheme });
-    const { page, complaints, close } = opened;
+    const { page, consoleProblems, close } = opened;
     // axe is slow, so it gets the shortest page that has a warning, code and a table.
     const [shortest] = [...pages]
       .filter(([, text]) => warningsOf(text) > 0 && text.includes('\n```') && text.includes('\n| '))
@@ -133,7 +133,7 @@ describe('the site of the documentation', () => {
       await page.goto(`${url}/${path}`);
       await expectAccessible(page);
       const found = await page.evaluate(`[document.documentElement.scrollWidth, ${CUT_LINKS}]`);
-      expect([path, found, complaints, await foreign(opened)]).toEqual([path, [width, []], [], []]);
+      expect([path, found, consoleProblems, await foreign(opened)]).toEqual([path, [width, []], [], []]);
     }
     await close();
   });
@@ -147,7 +147,7 @@ describe('the site of the documentation', () => {
 
   it.concurrent('finds the page that answers first, without another server', async () => {
     const opened = await open(360);
-    const { page, complaints, close } = opened;
+    const { page, consoleProblems, close } = opened;
     await page.goto(`${url}/glossary.html`);
     const results = page.locator('.VPLocalSearchBox .result');
     // The button works once the scripts of the page have run.
@@ -168,12 +168,12 @@ describe('the site of the documentation', () => {
     }
     await results.first().click();
     await page.getByRole('heading', { name: 'LockLostError' }).waitFor();
-    expect([complaints, await foreign(opened)]).toEqual([[], []]);
+    expect([consoleProblems, await foreign(opened)]).toEqual([[], []]);
     await close();
   });
 
   it.concurrent('plays a story, in which money is lost unless the account checks fencing tokens', async () => {
-    const { page, complaints, close } = await open(1280);
+    const { page, consoleProblems, close } = await open(1280);
     await page.goto(`${url}/try.html`);
     const story = page.frameLocator('iframe');
     const play = (name: string) => story.getByRole('button', { name, exact: true });
@@ -189,7 +189,7 @@ describe('the site of the documentation', () => {
     await play('Play without fencing').click();
     await play('Play with fencing').waitFor();
     expect(await account()).toEqual({ lost: 10, refused: 0 });
-    expect(complaints).toEqual([]);
+    expect(consoleProblems).toEqual([]);
     await close();
   });
 });

@@ -11,12 +11,12 @@ import { type LockBackend } from '../../lib/core/lock-backend.interface.js';
 import { RedisBackend } from '../../lib/backends/redis/index.js';
 import { isCi, requireProgram, zooKeeperClassPath } from '../../tools/requirements.mjs';
 import { installFromCondaForge } from '../support/conda-forge.js';
-import { lanes } from '../support/lanes.js';
-import { leastPermissions } from '../support/suites/redis-conformance.js';
+import { limitConcurrency } from '../support/limit-concurrency.js';
+import { readMinimalPermissions } from '../support/suites/redis-conformance.js';
 import { startMySql } from '../support/mysql-server.js';
 import { startPostgres } from '../support/postgres-server.js';
 import { startRedisServer } from '../support/redis-server.js';
-import { packageJson } from '../support/source.js';
+import { readPackageJson } from '../support/source.js';
 import { PEER_APPLICATIONS } from './peer-applications.js';
 import { versionsOf } from './versions-page.js';
 
@@ -46,7 +46,7 @@ const SERVERS = [
 const BUILDS = SERVERS.flatMap((server) => versionsOf(server.name, COLUMN).map((version) => ({ ...server, version })));
 
 describe.each(BUILDS)('$name $version', ({ name, from, start, version }) => {
-  const inLane = lanes(4);
+  const inLane = limitConcurrency(4);
   let server: Running;
   beforeAll(async () => {
     server = await start(installFromCondaForge(from, version));
@@ -67,7 +67,7 @@ describe.each(BUILDS)('$name $version', ({ name, from, start, version }) => {
 });
 
 describe('docs/versions.md', () => {
-  const { devDependencies } = packageJson();
+  const { devDependencies } = readPackageJson();
 
   const peers = ['ioredis', 'redis', 'pg', 'mysql2', '@nestjs/schedule', '@nestjs/terminus', '@opentelemetry/api'];
 
@@ -113,7 +113,7 @@ function expectVersion(text: string, listed: readonly string[]): void {
 
 async function redis(folder: string, name: 'redis' | 'valkey'): Promise<Running> {
   const server = await startRedisServer({ program: join(folder, `bin/${name}-server`) });
-  await server.admin.call('ACL', ...leastPermissions());
+  await server.admin.call('ACL', ...readMinimalPermissions());
   const url = `redis://locks:password@127.0.0.1:${server.port}`;
   const warnings: unknown[] = [];
   return {

@@ -1,4 +1,4 @@
 import { describeSimulation } from './describe-simulation.js';
-import { casFamily } from './families/cas.family.js';
+import { createCasFamily } from './families/cas.family.js';
 
-describeSimulation(casFamily());
+describeSimulation(createCasFamily());

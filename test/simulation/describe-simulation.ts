@@ -1,17 +1,17 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Family } from './families/family.js';
-import { traceHash } from './history.js';
-import { judge } from './oracles/index.js';
-import { withoutStacks } from './quietly.js';
+import { hashHistory } from './history.js';
+import { findViolations } from './oracles/index.js';
+import { disableStackTraces } from './disable-stack-traces.js';
 import { simulate } from './simulate.js';
-import { Tally } from './tally.js';
+import { RunStatistics } from './run-statistics.js';
 
 /** The seeds are always 1 to this number, so a failure comes from a change. `npm run simulate` tries other seeds. */
 const LAST_SEED = 1_000;
 /** Seeds per test. Jest reports an unhandled rejection with the name of its test, and not with the seed. */
-const PART = 250;
+const SEEDS_PER_TEST = 250;
 /** Other seeds that once broke a promise, because of a mistake in the product or in the simulation. */
-const FOUND: Readonly<Record<string, readonly number[]>> = {
+const REGRESSION_SEEDS: Readonly<Record<string, readonly number[]>> = {
   cas: [52_004_559, 84_026_939, 84_033_527, 84_043_654, 84_065_138, 300_002_420],
   memory: [300_003_012],
   redis: [10_013_635, 30_069_364, 50_005_595, 71_016_846, 400_009_437],
@@ -21,24 +21,25 @@ const FOUND: Readonly<Record<string, readonly number[]>> = {
 /** Defines tests that simulate enough seeds of a family for every fault to occur. */
 export function describeSimulation(family: Family): void {
   describe(`simulation of ${family.name}`, () => {
-    const total = new Tally();
+    const total = new RunStatistics();
     let restoreStacks: () => void;
-    beforeAll(() => void (restoreStacks = withoutStacks()));
+    beforeAll(() => void (restoreStacks = disableStackTraces()));
     afterAll(() => restoreStacks());
 
-    it.each(partsOf(1, LAST_SEED))('keeps every promise for seeds $first to $last', async (part) => {
-      for (let seed = part.first; seed <= part.last; seed += 1) await expectPromisesKept(seed, family, total);
+    it.each(splitSeedRange(1, LAST_SEED))('keeps every promise for seeds $first to $last', async (part) => {
+      for (let seed = part.first; seed <= part.last; seed += 1) await expectNoViolations(seed, family, total);
     });
 
     it('keeps every promise for seeds that once broke one', async () => {
-      for (const seed of FOUND[family.name] ?? []) await expectPromisesKept(seed, family, new Tally());
+      for (const seed of REGRESSION_SEEDS[family.name] ?? [])
+        await expectNoViolations(seed, family, new RunStatistics());
     });
 
     it('repeats every step of a run with the same seed', async () => {
       const hashes = new Set<string>();
       for (let seed = 1; seed <= 20; seed += 1) {
-        const hash = traceHash(await simulate(seed, family));
-        expect(traceHash(await simulate(seed, family))).toBe(hash);
+        const hash = hashHistory(await simulate(seed, family));
+        expect(hashHistory(await simulate(seed, family))).toBe(hash);
         hashes.add(hash);
       }
       expect(hashes.size).toBe(20);
@@ -57,19 +58,19 @@ export function describeSimulation(family: Family): void {
   });
 }
 
-async function expectPromisesKept(seed: number, family: Family, total: Tally): Promise<void> {
+async function expectNoViolations(seed: number, family: Family, total: RunStatistics): Promise<void> {
   const history = await simulate(seed, family);
   total.add(history);
-  const [violation, ...more] = judge(history);
+  const [violation, ...more] = findViolations(history);
   if (violation === undefined) return;
   const { oracle, text } = violation;
   const reproduce = `Reproduce with: npm run simulate -- --backend ${family.name} --seed ${seed}`;
   throw new Error(`seed ${seed}, ${oracle}: ${text} (and ${more.length} more)\n${reproduce}`);
 }
 
-function partsOf(from: number, to: number): { first: number; last: number }[] {
-  return Array.from({ length: Math.ceil((to - from + 1) / PART) }, (_, part) => {
-    const first = from + part * PART;
-    return { first, last: Math.min(first + PART - 1, to) };
+function splitSeedRange(from: number, to: number): { first: number; last: number }[] {
+  return Array.from({ length: Math.ceil((to - from + 1) / SEEDS_PER_TEST) }, (_, part) => {
+    const first = from + part * SEEDS_PER_TEST;
+    return { first, last: Math.min(first + SEEDS_PER_TEST - 1, to) };
   });
 }

@@ -21,7 +21,7 @@ export type Fault =
   | ('session expired' | 'session moved' | 'empty queue removed');
 
 /** The facts of each kind of entry. `now` is the monotonic clock of the process. */
-interface Facts {
+interface EventDetails {
   /** A process has started. `latencyMs` is the longest time of a message to the store or back. */
   readonly started: { readonly process: string; readonly latencyMs: number };
   /** A process runs again after it was blocked or suspended. */
@@ -31,10 +31,10 @@ interface Facts {
   /** From here on, calls arrive and are answered. */
   readonly healed: object;
   /** From here on, no claim of a dead process is left in a queue either. */
-  readonly calmed: object;
+  readonly stabilized: object;
 
   /** A caller requests keys. `calm`: no fault can happen to it. */
-  readonly asked: {
+  readonly requested: {
     readonly caller: string;
     readonly process: string;
     readonly keys: readonly string[];
@@ -47,13 +47,13 @@ interface Facts {
     readonly caller: string;
     readonly code: string;
     readonly suspect: boolean;
-    readonly clocksInOrder: boolean;
+    readonly hasConsistentClocks: boolean;
     readonly text: string;
   };
   /** A caller was notified of its own abort, `lateMs` after it. */
   readonly aborted: { readonly caller: string; readonly lateMs: number };
   /** A caller acquired a lock. One entry for each key. `held` is what the lock reported at that moment. */
-  readonly given: {
+  readonly acquired: {
     readonly caller: string;
     readonly process: string;
     readonly key: string;
@@ -62,21 +62,21 @@ interface Facts {
     readonly waitedMs: number;
     readonly held: boolean;
     readonly lostBy: LossReason | undefined;
-    readonly clocksInOrder: boolean;
+    readonly hasConsistentClocks: boolean;
   };
-  /** A caller read `lock.held`. `told`: whether the signal had aborted before that. */
-  readonly looked: {
+  /** A caller read `lock.held`. `wasSignaled`: whether the signal had aborted before that. */
+  readonly observed: {
     readonly caller: string;
     readonly process: string;
     readonly key: string;
     readonly maxHolders: number;
     readonly now: number;
     readonly held: boolean;
-    readonly told: boolean;
-    readonly clocksInOrder: boolean;
+    readonly wasSignaled: boolean;
+    readonly hasConsistentClocks: boolean;
   };
   /** The signal of a lock has aborted, because the lock was lost. */
-  readonly told: {
+  readonly lossSignaled: {
     readonly caller: string;
     readonly process: string;
     readonly key: string;
@@ -84,22 +84,22 @@ interface Facts {
     readonly reason: LossReason;
   };
   /** A caller no longer uses its locks. */
-  readonly givenBack: { readonly caller: string; readonly lost: boolean };
+  readonly released: { readonly caller: string; readonly lost: boolean };
   /** A `run` with `onLost: 'throw'` has resolved. */
-  readonly ran: { readonly caller: string };
+  readonly runResolved: { readonly caller: string };
   /** The fenced resource has accepted or refused a write. */
   readonly written: { readonly caller: string; readonly key: string; readonly accepted: boolean };
   /** A reentrant call has entered the lock of its call chain, and left it. */
   readonly entered: { readonly caller: string };
-  readonly leftAgain: { readonly caller: string };
+  readonly exited: { readonly caller: string };
 
   /** The core has called a backend, and got an answer. */
   readonly sent: ClaimCall & { readonly leaseMs: number; readonly maxHolders: number; readonly enqueue: boolean };
-  readonly answered: ClaimCall & {
+  readonly responded: ClaimCall & {
     readonly sentAt: number;
     readonly sentNow: number;
     readonly status?: ClaimStatus;
-    readonly kept?: boolean;
+    readonly wasPresent?: boolean;
   };
   readonly failed: ClaimCall;
   readonly notified: {
@@ -113,11 +113,11 @@ interface Facts {
   readonly closed: { readonly process: string };
 
   /** How much is left at the end: of one kind, in one process or in the store. */
-  readonly left: { readonly where: string; readonly what: string; readonly count: number };
+  readonly leftover: { readonly where: string; readonly what: string; readonly count: number };
   /** A caller got no answer, although its process is alive. */
   readonly unsettled: { readonly caller: string };
   /** An error was thrown that must never occur. */
-  readonly broke: { readonly text: string };
+  readonly unexpectedError: { readonly text: string };
 }
 
 interface ClaimCall {
@@ -128,9 +128,9 @@ interface ClaimCall {
   readonly now: number;
 }
 
-export type Event = keyof Facts;
+export type Event = keyof EventDetails;
 type Entries = {
-  readonly [E in Event]: { readonly event: E; readonly at: number; readonly step: number } & Facts[E];
+  readonly [E in Event]: { readonly event: E; readonly at: number; readonly step: number } & EventDetails[E];
 };
 export type Entry<E extends Event = Event> = Entries[E];
 
@@ -145,25 +145,25 @@ export class History {
     return this.simulation.time;
   }
 
-  record<E extends Event>(event: E, facts: Facts[E]): void {
+  record<E extends Event>(event: E, details: EventDetails[E]): void {
     const { time: at, step } = this.simulation;
-    this.entries.push({ event, at, step, ...facts } as unknown as Entry);
+    this.entries.push({ event, at, step, ...details } as unknown as Entry);
   }
 }
 
-export function all<E extends Event>(history: readonly Entry[], ...events: readonly E[]): Entry<E>[] {
+export function filterEvents<E extends Event>(history: readonly Entry[], ...events: readonly E[]): Entry<E>[] {
   return history.filter(({ event }) => (events as readonly Event[]).includes(event)) as Entry<E>[];
 }
 
 /** Returns a hash of the history. Two runs have the same hash only if all their steps are equal. */
-export function traceHash(history: readonly Entry[]): string {
+export function hashHistory(history: readonly Entry[]): string {
   const hash = createHash('sha256');
-  for (const entry of history) hash.update(line(entry));
+  for (const entry of history) hash.update(formatEntry(entry));
   return hash.digest('hex').slice(0, 16);
 }
 
 /** Returns an entry as one line of text. */
-export function line(entry: Entry): string {
+export function formatEntry(entry: Entry): string {
   return JSON.stringify(entry, (_key, value: unknown) => {
     return typeof value === 'bigint' || value === Infinity ? String(value) : value;
   });

@@ -1,4 +1,4 @@
 import { describeSimulation } from './describe-simulation.js';
-import { memoryFamily } from './families/memory.family.js';
+import { createMemoryFamily } from './families/memory.family.js';
 
-describeSimulation(memoryFamily());
+describeSimulation(createMemoryFamily());

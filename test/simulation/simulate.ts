@@ -1,42 +1,42 @@
-import { remains } from '../support/world.js';
+import { getRetainedState } from '../support/test-cluster.js';
 import { type Family, type Store } from './families/family.js';
 import { type Entry, History } from './history.js';
-import { Dice } from './kernel/dice.js';
+import { SeededRandom } from './kernel/seeded-random.js';
 import { Simulation } from './kernel/simulation.js';
 import { Caller } from './world/caller.js';
-import { type Nature } from './world/nature.js';
+import { type SimulationContext } from './world/simulation-context.js';
 import { type Process, startProcess, injectFault } from './world/process.js';
-import { Witness } from './world/witness.js';
+import { LockObserver } from './world/lock-observer.js';
 
 /** Simulates a few processes, with callers and faults that the seed decides. Returns the history for the oracles. */
 export async function simulate(seed: number, family: Family): Promise<readonly Entry[]> {
-  const run = new Run(seed, family);
-  await run.chaos();
-  await run.healing();
-  await run.calm();
+  const run = new SimulationRun(seed, family);
+  await run.runChaosPhase();
+  await run.runRecoveryPhase();
+  await run.runCalmPhase();
   return run.history.entries;
 }
 
 /** Longer than any lease, and than any timeout of a call. */
 const LEASES_END_MS = 10_000;
 /** Once calls are answered, no caller should wait longer than this. */
-const SETTLES_MS = 60_000;
+const SETTLE_TIMEOUT_MS = 60_000;
 /** By then, everything has expired that a late call may leave in a store. */
 const LAST_CALLS_MS = 2_000;
 const KEYS = ['a', 'b', 'c'];
 /** How many callers share one key at once, in which part of the seeds: many, and enough to exhaust the stack. */
-const CROWDS = [
+const BURSTS = [
   { everySeeds: 50, callers: 150 },
   { everySeeds: 1_000, callers: 2_500 },
 ];
 
-class Run {
+class SimulationRun {
   readonly history: History;
   private readonly simulation = new Simulation();
-  private readonly dice: Dice;
-  private readonly nature: Nature;
+  private readonly rng: SeededRandom;
+  private readonly context: SimulationContext;
   private readonly store: Store;
-  private readonly witness: Witness;
+  private readonly observer: LockObserver;
   private readonly processes: Process[] = [];
   private readonly chaosMs: number;
   /** Activities that are scheduled or under way, and their processes. */
@@ -50,73 +50,79 @@ class Run {
   ) {
     const { simulation } = this;
     this.history = new History(simulation);
-    const dice = (this.dice = new Dice(seed));
+    const rng = (this.rng = new SeededRandom(seed));
     const { pace } = family;
-    this.chaosMs = pace * dice.oneOf(100, 500, 2_000);
-    this.nature = { simulation, dice, history: this.history, faultyUntil: this.chaosMs + pace * 1_000, pace };
-    this.store = family.open(this.nature);
-    this.witness = new Witness(this.nature);
-    for (const name of ['one', 'two', 'three'].slice(0, dice.oneOf(1, 2, 3, 3))) this.start(name);
+    this.chaosMs = pace * rng.oneOf(100, 500, 2_000);
+    this.context = { simulation, rng, history: this.history, faultyUntil: this.chaosMs + pace * 1_000, pace };
+    this.store = family.open(this.context);
+    this.observer = new LockObserver(this.context);
+    for (const name of ['one', 'two', 'three'].slice(0, rng.oneOf(1, 2, 3, 3))) this.start(name);
   }
 
   /** Runs callers and injects faults. The callers settle once calls are answered. */
-  async chaos(): Promise<void> {
-    const { dice, chaosMs, simulation, nature, store } = this;
-    this.call(4 + dice.below(16), chaosMs);
-    const crowd = CROWDS.findLast(({ everySeeds }) => this.seed % everySeeds === everySeeds / 2);
-    if (crowd !== undefined) this.call(crowd.callers, chaosMs / 10, { isOfCrowd: true });
-    for (let faults = dice.below(6); faults > 0; faults -= 1) {
-      this.schedule(`fault ${faults}`, chaosMs, async (process) => injectFault(process, nature));
+  async runChaosPhase(): Promise<void> {
+    const { rng, chaosMs, simulation, context, store } = this;
+    this.call(4 + rng.below(16), chaosMs);
+    const burst = BURSTS.findLast(({ everySeeds }) => this.seed % everySeeds === everySeeds / 2);
+    if (burst !== undefined) this.call(burst.callers, chaosMs / 10, { isInBurst: true });
+    for (let faults = rng.below(6); faults > 0; faults -= 1) {
+      this.schedule(`fault ${faults}`, chaosMs, async (process) => injectFault(process, context));
     }
-    for (let faults = dice.oneOf(0, 0, 1, 2); faults > 0; faults -= 1) {
-      simulation.at(dice.fraction() * chaosMs, () => store.injectFault?.());
+    for (let faults = rng.oneOf(0, 0, 1, 2); faults > 0; faults -= 1) {
+      simulation.at(rng.fraction() * chaosMs, () => store.injectFault?.());
     }
-    if (dice.chance(0.3)) this.schedule('close', chaosMs, (process) => this.close(process));
-    if (dice.chance(0.3)) simulation.at(dice.fraction() * chaosMs, () => this.crash(dice.oneOf(...this.processes)));
+    if (rng.chance(0.3)) this.schedule('close', chaosMs, (process) => this.close(process));
+    if (rng.chance(0.3)) simulation.at(rng.fraction() * chaosMs, () => this.crash(rng.oneOf(...this.processes)));
     // A quiet moment before the last crash does not end the run.
     await this.advance(chaosMs);
-    await this.untilQuiet(SETTLES_MS);
+    await this.waitUntilQuiet(SETTLE_TIMEOUT_MS);
     // The remaining processes may be idle while faults are still to come.
-    await this.advance(Math.max(0, nature.faultyUntil - simulation.time) + LEASES_END_MS);
-    this.recordResidue();
+    await this.advance(Math.max(0, context.faultyUntil - simulation.time) + LEASES_END_MS);
+    this.recordLeftovers();
   }
 
   /** Acquires each key from a live process. A claim of a dead process that is ahead has to expire first. */
-  async healing(): Promise<void> {
+  async runRecoveryPhase(): Promise<void> {
     this.history.record('healed', {});
     // A new process, because the others may be closed.
     const healer = this.start('healer');
     for (const key of KEYS) {
       const caller = `healer of ${key}`;
       this.open.set(caller, healer);
-      const terms = { waitMs: Infinity, maxHoldMs: Infinity, calm: true };
-      this.history.record('asked', { caller, process: healer.name, keys: [key], now: healer.machine.now(), ...terms });
+      const limits = { waitMs: Infinity, maxHoldMs: Infinity, calm: true };
+      this.history.record('requested', {
+        caller,
+        process: healer.name,
+        keys: [key],
+        now: healer.machine.now(),
+        ...limits,
+      });
       void healer.locks.acquire(key, { waitMs: Infinity }).then(async (lock) => {
-        this.witness.released(this.witness.acquired(caller, healer, lock, 1));
+        this.observer.onReleased(this.observer.onAcquired(caller, healer, lock, 1));
         await lock.release();
         this.open.delete(caller);
       });
     }
-    await this.untilQuiet(SETTLES_MS);
+    await this.waitUntilQuiet(SETTLE_TIMEOUT_MS);
   }
 
   /**
    * Runs a few more callers without faults. Nothing of them may be left right afterwards: no timer, and no claim that
    * waits for the end of its lease.
    */
-  async calm(): Promise<void> {
+  async runCalmPhase(): Promise<void> {
     this.isCalm = true;
-    this.history.record('calmed', {});
+    this.history.record('stabilized', {});
     this.call(6, 300);
-    await this.untilQuiet(SETTLES_MS);
-    this.recordResidue();
+    await this.waitUntilQuiet(SETTLE_TIMEOUT_MS);
+    this.recordLeftovers();
     // A call that the core gave up may still be under way. An entry without an owner stays.
     await this.advance(LAST_CALLS_MS);
-    this.history.record('left', { where: 'store', what: 'entries', count: this.store.residue() });
+    this.history.record('leftover', { where: 'store', what: 'entries', count: this.store.countLeftovers() });
   }
 
   private start(name: string): Process {
-    const process = startProcess(this.nature, this.family, this.store, name);
+    const process = startProcess(this.context, this.family, this.store, name);
     this.processes.push(process);
     return process;
   }
@@ -128,43 +134,43 @@ class Run {
 
   /** Ends a process with all its callers. Another process takes its place. */
   private crash(process: Process): void {
-    const { dice, simulation } = this;
-    if (process.machine.dead) return;
+    const { rng, simulation } = this;
+    if (process.machine.isDead) return;
     process.machine.crash();
     this.history.record('fault', { fault: 'crash', process: process.name });
     for (const [name, of] of this.open) if (of === process) this.open.delete(name);
     this.processes.splice(this.processes.indexOf(process), 1);
     const name = `${process.name} again`;
     this.open.set(name, process);
-    simulation.at(simulation.time + dice.oneOf(10, 300), () => {
+    simulation.at(simulation.time + rng.oneOf(10, 300), () => {
       this.open.delete(name);
       this.start(name);
       this.call(3, 300);
     });
   }
 
-  private call(callers: number, withinMs: number, { isOfCrowd = false } = {}): void {
-    const { nature, witness } = this;
+  private call(callers: number, withinMs: number, { isInBurst = false } = {}): void {
+    const { context, observer } = this;
     for (; callers > 0; callers -= 1) {
       const name = `caller ${(this.callers += 1)}`;
       this.schedule(name, withinMs, (process) =>
-        new Caller(nature, witness, process, name, this.isCalm, isOfCrowd).call(),
+        new Caller(context, observer, process, name, this.isCalm, isInBurst).call(),
       );
     }
   }
 
   /** Runs an activity at a random time in a random process. */
   private schedule(name: string, withinMs: number, run: (process: Process) => Promise<void>): void {
-    const { dice, open, simulation } = this;
+    const { rng, open, simulation } = this;
     // All processes have crashed.
     if (this.processes.length === 0) return;
-    const process = dice.oneOf(...this.processes);
+    const process = rng.oneOf(...this.processes);
     open.set(name, process);
     const begin = (): void => void run(process).finally(() => open.delete(name));
-    simulation.at(simulation.time + dice.fraction() * withinMs, () => process.machine.whenAwake(begin));
+    simulation.at(simulation.time + rng.fraction() * withinMs, () => process.machine.whenAwake(begin));
   }
 
-  private async untilQuiet(withinMs: number): Promise<void> {
+  private async waitUntilQuiet(withinMs: number): Promise<void> {
     const quiet = (): boolean => this.open.size === 0 && this.processes.every(({ locks }) => isQuiet(locks));
     await this.advance(withinMs, quiet);
     for (const caller of this.open.keys()) this.history.record('unsettled', { caller });
@@ -173,25 +179,25 @@ class Run {
     }
   }
 
-  private recordResidue(): void {
+  private recordLeftovers(): void {
     for (const { name, locks } of this.processes) {
-      for (const [what, count] of Object.entries(remains(locks))) {
-        this.history.record('left', { where: name, what, count });
+      for (const [what, count] of Object.entries(getRetainedState(locks))) {
+        this.history.record('leftover', { where: name, what, count });
       }
     }
   }
 
-  private async advance(ms: number, enough?: () => boolean): Promise<void> {
-    const { simulation, witness } = this;
+  private async advance(ms: number, shouldStop?: () => boolean): Promise<void> {
+    const { simulation, observer } = this;
     try {
-      await simulation.run(simulation.time + ms, () => witness.compare(), enough);
+      await simulation.run(simulation.time + ms, () => observer.observeConflicts(), shouldStop);
     } catch (error) {
-      this.history.record('broke', { text: String(error) });
+      this.history.record('unexpectedError', { text: String(error) });
     }
   }
 }
 
 function isQuiet(locks: Process['locks']): boolean {
-  const { queues, runs, unfinished } = remains(locks);
+  const { queues, runs, unfinished } = getRetainedState(locks);
   return queues + runs + unfinished === 0;
 }

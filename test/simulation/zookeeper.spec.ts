@@ -1,4 +1,4 @@
 import { describeSimulation } from './describe-simulation.js';
-import { zooKeeperFamily } from './families/zookeeper.family.js';
+import { createZooKeeperFamily } from './families/zookeeper.family.js';
 
-describeSimulation(zooKeeperFamily());
+describeSimulation(createZooKeeperFamily());

@@ -10,7 +10,7 @@ import { TestingBackend } from 'nestjs-locked/testing';
 type Level = 'log' | 'warn' | 'error';
 
 /** Collects the warnings and errors that an application logs. */
-export class Log implements Pick<Logger, Level> {
+export class LogCollector implements Pick<Logger, Level> {
   readonly warnings: string[] = [];
   readonly errors: unknown[] = [];
 
@@ -25,20 +25,20 @@ export class Log implements Pick<Logger, Level> {
   }
 }
 
-const open = new Set<INestApplication>();
+const openApps = new Set<INestApplication>();
 
 afterEach(async () => {
   jest.useRealTimers();
-  const all = [...open];
-  open.clear();
-  await Promise.all(all.map(close));
+  const all = [...openApps];
+  openApps.clear();
+  await Promise.all(all.map(closeApp));
 });
 
 /**
  * Closes the server of an application with its connections, and then the application. Otherwise the shutdown would wait
  * for more requests, up to a second for the spare connection that `fetch` opens after an abort.
  */
-export function close(app: INestApplication): Promise<void> {
+export function closeApp(app: INestApplication): Promise<void> {
   const server = app.getHttpServer() as Server;
   if (server.listening) server.close();
   server.closeAllConnections();
@@ -46,40 +46,49 @@ export function close(app: INestApplication): Promise<void> {
 }
 
 /** Starts an application without mocks. It is closed after the test, also if it does not start. */
-export async function start(metadata: ModuleMetadata, log: Log = new Log()): Promise<INestApplication> {
-  const app = await create(metadata, log);
-  open.add(app);
+export async function startApp(
+  metadata: ModuleMetadata,
+  log: LogCollector = new LogCollector(),
+): Promise<INestApplication> {
+  const app = await createApp(metadata, log);
+  openApps.add(app);
   await app.init();
   return app;
 }
 
 /** Creates an application without starting it. The test has to close it. */
-export async function create(metadata: ModuleMetadata, log: Log = new Log()): Promise<INestApplication> {
+export async function createApp(
+  metadata: ModuleMetadata,
+  log: LogCollector = new LogCollector(),
+): Promise<INestApplication> {
   const module = await Test.createTestingModule(metadata).setLogger(log).compile();
   return module.createNestApplication({ forceCloseConnections: true });
 }
 
 /** Starts an application with the class and a TestingBackend. Returns the instance and its locks. */
-export async function startWith<Instance>(type: Type<Instance>): Promise<[Instance, LockService]> {
-  const app = await start({ imports: [LockModule.forRoot({ backend: new TestingBackend() })], providers: [type] });
+export async function startAppWith<Instance>(type: Type<Instance>): Promise<[Instance, LockService]> {
+  const app = await startApp({ imports: [LockModule.forRoot({ backend: new TestingBackend() })], providers: [type] });
   return [app.get(type), app.get(LockService)];
 }
 
-/** Takes the key from an application of `startWith`. */
-export function lose(locks: LockService, key: string): Promise<void> {
+/** Revokes the lock on a key in an application of `startAppWith`. */
+export function revokeLock(locks: LockService, key: string): Promise<void> {
   return (locks.backend as TestingBackend).revoke(key);
 }
 
 /** Returns the lines of the LockConfigError with which the application fails to start. */
-export async function problemsOf(metadata: ModuleMetadata): Promise<string[]> {
-  const error = await errorOf(start(metadata));
+export async function getStartupProblems(metadata: ModuleMetadata): Promise<string[]> {
+  const error = await captureError(startApp(metadata));
   expect(error).toBeInstanceOf(LockConfigError);
   return (error as Error).message.split('\n');
 }
 
 /** Starts an application that listens for HTTP. Returns a function that sends requests to it. */
-export async function serve(metadata: ModuleMetadata, log: Log = new Log()): Promise<Client> {
-  const app = await start(metadata, log);
+export async function startHttpApp(
+  metadata: ModuleMetadata,
+  log: LogCollector = new LogCollector(),
+): Promise<HttpClient> {
+  const app = await startApp(metadata, log);
   // Only the client closes an idle connection. The server could do it just when the next request is on its way.
   (app.getHttpServer() as Server).keepAliveTimeout = 0;
   await app.listen(0, '127.0.0.1');
@@ -87,16 +96,16 @@ export async function serve(metadata: ModuleMetadata, log: Log = new Log()): Pro
   return Object.assign((path: string, init?: RequestInit) => fetch(`${url}${path}`, init), { app });
 }
 
-export interface Client {
+export interface HttpClient {
   (path: string, init?: RequestInit): Promise<Response>;
   readonly app: INestApplication;
 }
 
 /** A body that runs until `open` is called. Counts how many callers run it at once. */
-export class Room {
-  inside = 0;
-  most = 0;
-  visits = 0;
+export class CriticalSection {
+  activeCount = 0;
+  maxConcurrent = 0;
+  entryCount = 0;
   private opened: Promise<void>;
   private resolve!: () => void;
 
@@ -104,44 +113,44 @@ export class Room {
     this.opened = new Promise((resolve) => (this.resolve = resolve));
   }
 
-  /** Lets the present and all later calls of `stay` return. */
+  /** Lets the present and all later calls of `run` return. */
   open(): void {
     this.resolve();
   }
 
   enter(): void {
-    this.visits += 1;
-    this.inside += 1;
-    this.most = Math.max(this.most, this.inside);
+    this.entryCount += 1;
+    this.activeCount += 1;
+    this.maxConcurrent = Math.max(this.maxConcurrent, this.activeCount);
   }
 
-  leave(): void {
-    this.inside -= 1;
+  exit(): void {
+    this.activeCount -= 1;
   }
 
-  async stay(): Promise<void> {
+  async run(): Promise<void> {
     this.enter();
     try {
       await this.opened;
     } finally {
-      this.leave();
+      this.exit();
     }
   }
 }
 
 /** Waits for five turns of the event loop, so that calls which may run at once do. Use `until` to wait for I/O. */
-export async function aMoment(): Promise<void> {
+export async function flushEventLoop(): Promise<void> {
   for (let turn = 0; turn < 5; turn += 1) await new Promise((resolve) => setImmediate(resolve));
 }
 
-/** Stops the time until the end of the test. Only `pass` moves it. */
-export function stopTime(): void {
+/** Stops the time until the end of the test. Only `advanceSeconds` moves it. */
+export function freezeTime(): void {
   jest.useFakeTimers({ doNotFake: ['setImmediate', 'nextTick', 'queueMicrotask'] });
 }
 
-export async function pass(seconds: number): Promise<void> {
+export async function advanceSeconds(seconds: number): Promise<void> {
   await jest.advanceTimersByTimeAsync(seconds * 1_000);
-  await aMoment();
+  await flushEventLoop();
 }
 
 /** Polls until the condition is true, also while the time is stopped. Rejects after two minutes of real time. */
@@ -154,18 +163,18 @@ export async function until(condition: () => boolean | Promise<boolean>): Promis
 }
 
 /** Returns how many claims hold the key, and how many callers wait for it, in the queue or in memory. */
-export async function queueOf(locks: LockManager, key: string): Promise<{ holders: number; waiters: number }> {
+export async function getQueueCounts(locks: LockManager, key: string): Promise<{ holders: number; waiters: number }> {
   const report: LockInfo = await locks.inspect(key);
   const claims = [...report.holders, ...report.waiters];
-  const behind = claims.reduce((sum, { callersBehind }) => sum + callersBehind, 0);
-  return { holders: report.holders.length, waiters: report.waiters.length + behind };
+  const delegate = claims.reduce((sum, { callersBehind }) => sum + callersBehind, 0);
+  return { holders: report.holders.length, waiters: report.waiters.length + delegate };
 }
 
 export const emptyQueue = { holders: 0, waiters: 0 };
 export const held = { holders: 1, waiters: 0 };
 
 /** Returns the error with which the promise rejects. */
-export async function errorOf(promise: Promise<unknown>): Promise<unknown> {
+export async function captureError(promise: Promise<unknown>): Promise<unknown> {
   try {
     await promise;
   } catch (error) {

@@ -1,7 +1,7 @@
 import { type LockBackend } from '../../lib/backends/index.js';
 
 /** How a process connects to its servers, as JSON values. */
-export type Address =
+export type BackendAddress =
   | { readonly kind: 'redis'; readonly port: number }
   | { readonly kind: 'zookeeper'; readonly ports: readonly number[]; readonly sessionTimeoutMs: number }
   | { readonly kind: 'postgres'; readonly port: number }
@@ -10,7 +10,7 @@ export type Address =
   | { readonly kind: 'etcd'; readonly ports: readonly number[] };
 
 /** Creates the backend for an address. Loads only the client that it needs. */
-export async function openBackend(address: Address, commandTimeoutMs = 500): Promise<LockBackend> {
+export async function openBackend(address: BackendAddress, commandTimeoutMs = 500): Promise<LockBackend> {
   if (address.kind === 'redis') {
     const { RedisBackend } = await import('../../lib/backends/redis/index.js');
     const url = `redis://127.0.0.1:${address.port}`;

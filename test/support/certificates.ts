@@ -12,7 +12,7 @@ export interface Certificates {
 }
 
 /** Creates certificates of an unknown authority, and returns their paths. */
-export function makeCertificates(): Certificates {
+export function createCertificates(): Certificates {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-certificates-'));
   const path = (name: string): string => join(folder, name);
   const openssl = (...args: string[]): unknown => execFileSync('openssl', args, { cwd: folder, stdio: 'pipe' });

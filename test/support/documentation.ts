@@ -6,7 +6,7 @@ import { LockService } from 'nestjs-locked';
 import { Wallets } from '../../docs/snippets/quick-start.js';
 
 /** Starts an application from a module of the documentation, runs the body, and closes the application. */
-export async function within(
+export async function withApplication(
   module: Type | DynamicModule,
   body: (app: INestApplication) => Promise<void>,
 ): Promise<void> {
@@ -25,8 +25,8 @@ export async function within(
 export async function expectExclusion(module: Type): Promise<void> {
   // A busy machine may need long for the first connection.
   const patient = { waitMs: 120_000 };
-  await within(module, (app) =>
-    within(module, async (other) => {
+  await withApplication(module, (app) =>
+    withApplication(module, async (other) => {
       const lock = await app.get(LockService).acquire('wallet:ann', patient);
       expect(await other.get(LockService).tryAcquire('wallet:ann', { backendTimeoutMs: 120_000 })).toBeNull();
       await lock.release();

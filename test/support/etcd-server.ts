@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { requireProgram } from '../../tools/requirements.mjs';
-import { freePort } from './free-port.js';
-import { type OwnCommand, OwnServer, started } from './own-server.js';
+import { findFreePort } from './free-port.js';
+import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 
 export interface EtcdFiles {
   readonly ca: string;
@@ -19,8 +19,8 @@ interface Member {
 
 /** Starts an etcd server on free loopback ports. With `tls`, it uses TLS and requires a client certificate. */
 export function startEtcd(tls?: EtcdFiles): Promise<EtcdServer> {
-  return started(async () => {
-    const member = await newMember('one');
+  return startWithRetry(async () => {
+    const member = await createMember('one');
     return new EtcdServer(member, [member], tls);
   });
 }
@@ -28,7 +28,7 @@ export function startEtcd(tls?: EtcdFiles): Promise<EtcdServer> {
 /** Starts three servers that form one cluster. */
 export async function startEtcdCluster(): Promise<readonly EtcdServer[]> {
   for (let attempt = 1; ; attempt += 1) {
-    const members = await Promise.all(['one', 'two', 'three'].map(newMember));
+    const members = await Promise.all(['one', 'two', 'three'].map(createMember));
     const servers = members.map((member) => new EtcdServer(member, members));
     try {
       // A member answers only after it has found the others.
@@ -41,7 +41,7 @@ export async function startEtcdCluster(): Promise<readonly EtcdServer[]> {
   }
 }
 
-export class EtcdServer extends OwnServer {
+export class EtcdServer extends TestServer {
   readonly url: string;
   private readonly program = requireProgram('etcd');
 
@@ -59,14 +59,14 @@ export class EtcdServer extends OwnServer {
   }
 
   /** Sends a request of a test to the HTTP gateway. Not for TLS. */
-  async ask<Answer>(path: string, body: object, token?: string): Promise<Answer> {
+  async request<Result>(path: string, body: object, token?: string): Promise<Result> {
     const headers = token === undefined ? {} : { authorization: token };
     const response = await fetch(this.url + path, { method: 'POST', body: JSON.stringify(body), headers });
     if (!response.ok) throw new Error(`${response.status}: ${await response.text()}`);
-    return (await response.json()) as Answer;
+    return (await response.json()) as Result;
   }
 
-  protected command(): OwnCommand {
+  protected command(): ServerCommand {
     const { name, peerPort } = this.member;
     const peer = `http://127.0.0.1:${peerPort}`;
     const args = {
@@ -87,7 +87,7 @@ export class EtcdServer extends OwnServer {
     return {
       command: this.program,
       args: Object.entries(args).map(([option, value]) => `--${option}=${value}`),
-      answers: () => this.answers(),
+      isReady: () => this.isReady(),
     };
   }
 
@@ -95,22 +95,22 @@ export class EtcdServer extends OwnServer {
    * Returns whether this server answers on its port, and has a leader. With TLS it only checks that the port is open,
    * because the tests check the rest.
    */
-  private async answers(): Promise<boolean> {
-    if (this.tls !== undefined) return listens(this.port);
+  private async isReady(): Promise<boolean> {
+    if (this.tls !== undefined) return isListening(this.port);
     type Status = { header: { member_id: string }; leader?: string };
     type Members = { members: { ID: string; name?: string; clientURLs?: string[] }[] };
-    const { header, leader } = await this.ask<Status>('/v3/maintenance/status', {});
-    const { members } = await this.ask<Members>('/v3/cluster/member/list', {});
+    const { header, leader } = await this.request<Status>('/v3/maintenance/status', {});
+    const { members } = await this.request<Members>('/v3/cluster/member/list', {});
     const own = members.find(({ ID }) => ID === header.member_id);
     return leader !== undefined && own?.name === this.member.name && (own.clientURLs ?? []).includes(this.url);
   }
 }
 
-async function newMember(name: string): Promise<Member> {
-  return { name, port: await freePort(), peerPort: await freePort() };
+async function createMember(name: string): Promise<Member> {
+  return { name, port: await findFreePort(), peerPort: await findFreePort() };
 }
 
-async function listens(port: number): Promise<boolean> {
+async function isListening(port: number): Promise<boolean> {
   const socket = connect(port, '127.0.0.1');
   try {
     await once(socket, 'connect');

@@ -4,8 +4,8 @@ import { jest } from '@jest/globals';
 export const COMMAND_TIMEOUT_MS = 30_000;
 
 /**
- * Replaces the global `setTimeout` and `setInterval`, so that a test decides when a timeout expires. Clocks, sockets and
- * `until` stay real. The timers stand still unless `advanceTimers` is set. No other test may run at the same time.
+ * Replaces the global `setTimeout` and `setInterval`, so that a test decides when a timeout expires. Clocks, sockets
+ * and `until` stay real. The timers stand still unless `advanceTimers` is set. No other test may run at the same time.
  */
 export function useFakeTimeouts({ advanceTimers = false } = {}): void {
   jest.useFakeTimers({

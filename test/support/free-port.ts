@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from 'node:net';
  * meanwhile. Linux gives odd ports to listeners and even ones to outgoing connections. So a client that keeps
  * reconnecting to a stopped server does not take its port.
  */
-export function freePort(): Promise<number> {
+export function findFreePort(): Promise<number> {
   return new Promise((resolve, reject) => {
     const server = createServer().once('error', reject);
     server.listen(0, '127.0.0.1', () => {

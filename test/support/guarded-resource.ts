@@ -15,38 +15,38 @@ export class GuardedResource {
   refused = 0;
   /** Less than `accepted` if two visits have read the same value. */
   counter = 0;
-  private inside = 0;
-  private largest = 0n;
+  private activeCount = 0;
+  private highestToken = 0n;
 
   get visits(): number {
     return this.tokens.length;
   }
 
   /** Whether the token of every visit was larger than the one before. */
-  get tokensRise(): boolean {
+  get hasIncreasingTokens(): boolean {
     return this.tokens.every((token, index) => index === 0 || token > this.tokens[index - 1]!);
   }
 
   async visit({ fencingToken }: Lock, forMs = 1): Promise<void> {
     this.tokens.push(fencingToken);
-    if (this.inside > 0) this.overlaps += 1;
-    this.inside += 1;
-    const counter = this.admits(fencingToken) ? this.counter : undefined;
+    if (this.activeCount > 0) this.overlaps += 1;
+    this.activeCount += 1;
+    const counter = this.acceptsToken(fencingToken) ? this.counter : undefined;
     await sleep(forMs);
-    if (counter !== undefined && this.admits(fencingToken)) {
+    if (counter !== undefined && this.acceptsToken(fencingToken)) {
       this.counter = counter + 1;
       this.accepted += 1;
     }
-    this.inside -= 1;
+    this.activeCount -= 1;
   }
 
   /** Returns whether the store accepts a read or a write with this token. */
-  admits(token: bigint): boolean {
-    if (token < this.largest) {
+  acceptsToken(token: bigint): boolean {
+    if (token < this.highestToken) {
       this.refused += 1;
       return false;
     }
-    this.largest = token;
+    this.highestToken = token;
     return true;
   }
 }

@@ -1,18 +1,18 @@
 import type { Clock } from '../../lib/core/clock.js';
 
 /** A callback and the time at which it is due. */
-interface Alarm {
+interface Timer {
   readonly due: number;
-  readonly ring: () => void;
+  readonly callback: () => void;
 }
 
 /**
  * A clock for code that waits for timers of this clock only. When all promises that can settle have settled, it jumps
- * to the next alarm. So a minute of leases takes milliseconds, and a run is the same on every machine.
+ * to the next timer. So a minute of leases takes milliseconds, and a run is the same on every machine.
  */
 export class IdleClock implements Clock {
   private time = 1_000;
-  private alarms: Alarm[] = [];
+  private timers: Timer[] = [];
   private isRunning = false;
 
   now(): number {
@@ -28,14 +28,14 @@ export class IdleClock implements Clock {
     return this.time;
   }
 
-  setTimeout(ring: () => void, delayMs: number): ReturnType<Clock['setTimeout']> {
+  setTimeout(callback: () => void, delayMs: number): ReturnType<Clock['setTimeout']> {
     // A timer of Node takes at least 1 ms, too. With a shorter delay, time could stand still.
-    const alarm = { due: this.time + Math.max(1, delayMs), ring };
-    const later = this.alarms.findIndex(({ due }) => due > alarm.due);
-    this.alarms.splice(later < 0 ? this.alarms.length : later, 0, alarm);
+    const timer = { due: this.time + Math.max(1, delayMs), callback };
+    const later = this.timers.findIndex(({ due }) => due > timer.due);
+    this.timers.splice(later < 0 ? this.timers.length : later, 0, timer);
     this.run();
     return {
-      cancel: () => void (this.alarms = this.alarms.filter((each) => each !== alarm)),
+      cancel: () => void (this.timers = this.timers.filter((each) => each !== timer)),
       ref: () => undefined,
       unref: () => undefined,
     };
@@ -46,20 +46,20 @@ export class IdleClock implements Clock {
     return new Promise((resolve) => void this.setTimeout(resolve, ms));
   }
 
-  /** Lets time pass without an alarm, as it does for a process that is paused. */
+  /** Lets time pass without firing a timer, as it does for a process that is paused. */
   protected skip(ms: number): void {
     this.time += ms;
   }
 
   private run(): void {
-    if (this.isRunning || this.alarms.length === 0) return;
+    if (this.isRunning || this.timers.length === 0) return;
     this.isRunning = true;
     setImmediate(() => {
       this.isRunning = false;
-      const next = this.alarms.shift();
+      const next = this.timers.shift();
       if (next === undefined) return;
       this.time = Math.max(this.time, next.due);
-      next.ring();
+      next.callback();
       this.run();
     });
   }

@@ -2,34 +2,34 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
 import { requireProgram } from '../../tools/requirements.mjs';
-import { freePort } from './free-port.js';
-import { createData } from './initial-data.js';
-import { type OwnCommand, OwnServer, started } from './own-server.js';
-import { accountOf } from './postgres-server.js';
+import { findFreePort } from './free-port.js';
+import { createInitialData } from './initial-data.js';
+import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
+import { getAccountIds } from './postgres-server.js';
 
 /** Each server gets a copy of this file, which has 96 MB by default. */
 const SMALL_LOG = '--innodb-log-file-size=16M';
 
 /** Starts a MariaDB server on a free loopback port, with a user `root` without a password and a database `test`. */
 export function startMariaDb(): Promise<MariaDbServer> {
-  return started(async () => new MariaDbServer(await freePort()));
+  return startWithRetry(async () => new MariaDbServer(await findFreePort()));
 }
 
-export class MariaDbServer extends OwnServer {
+export class MariaDbServer extends TestServer {
   readonly url: string;
   private readonly data = join(this.folder, 'data');
 
   constructor(readonly port: number) {
     // MariaDB refuses to run as root.
-    super('mariadb', process.getuid?.() === 0 ? accountOf('mysql') : undefined);
+    super('mariadb', process.getuid?.() === 0 ? getAccountIds('mysql') : undefined);
     this.url = `mysql://root@127.0.0.1:${port}/test`;
     const options = ['--no-defaults', `--datadir=${this.data}`, '--auth-root-authentication-method=normal', SMALL_LOG];
-    createData(this.data, requireProgram('mariadbd'), () => {
+    createInitialData(this.data, requireProgram('mariadbd'), () => {
       execFileSync('mariadb-install-db', options, { cwd: this.folder, stdio: 'pipe', ...this.user });
     });
   }
 
-  protected command(): OwnCommand {
+  protected command(): ServerCommand {
     const { data, port } = this;
     const args = [
       ...['--no-defaults', `--datadir=${data}`, `--port=${port}`, '--bind-address=127.0.0.1', '--skip-name-resolve'],
@@ -37,7 +37,7 @@ export class MariaDbServer extends OwnServer {
       // The data need not survive a crash of the machine.
       ...['--innodb-flush-log-at-trx-commit=2', '--innodb-buffer-pool-size=32M', SMALL_LOG],
     ];
-    const answers = async (): Promise<boolean> => {
+    const isReady = async (): Promise<boolean> => {
       const connection = await createConnection(this.url.replace(/test$/, ''));
       try {
         await connection.query('CREATE DATABASE IF NOT EXISTS test');
@@ -47,6 +47,6 @@ export class MariaDbServer extends OwnServer {
         await connection.end();
       }
     };
-    return { command: requireProgram('mariadbd'), args, answers };
+    return { command: requireProgram('mariadbd'), args, isReady };
   }
 }

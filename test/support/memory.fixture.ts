@@ -4,14 +4,14 @@ import { MemoryBackend } from '../../lib/backends/memory/index.js';
 import { type BackendFixture } from '../../lib/testing/conformance/index.js';
 
 /** Returns the fixture of the memory backend. All its clients share one object, as the callers of one process do. */
-export function memoryFixture(name = 'memory', { clock }: { readonly clock?: Clock } = {}): BackendFixture {
+export function createMemoryFixture(name = 'memory', { clock }: { readonly clock?: Clock } = {}): BackendFixture {
   const store = new MemoryBackend(clock === undefined ? { expires: true } : { clock, expires: true });
-  const fixture = { name, connect: () => store, residue: () => keysOf(store) };
+  const fixture = { name, connect: () => store, residue: () => countKeys(store) };
   return clock === undefined ? fixture : { ...fixture, clock };
 }
 
 /** Returns how many keys have a queue. */
-export async function keysOf(store: Required<Pick<LockBackend, 'list'>>): Promise<number> {
+export async function countKeys(store: Required<Pick<LockBackend, 'list'>>): Promise<number> {
   let keys = 0;
   for await (const _ of store.list()) keys += 1;
   return keys;

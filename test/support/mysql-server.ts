@@ -1,16 +1,16 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
-import { freePort } from './free-port.js';
-import { createData } from './initial-data.js';
-import { type OwnCommand, OwnServer, started } from './own-server.js';
+import { findFreePort } from './free-port.js';
+import { createInitialData } from './initial-data.js';
+import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 
 /** Starts this `mysqld` on a free loopback port, with a user `root` without a password and a database `test`. */
 export function startMySql(program: string): Promise<MySqlServer> {
-  return started(async () => new MySqlServer(await freePort(), program));
+  return startWithRetry(async () => new MySqlServer(await findFreePort(), program));
 }
 
-export class MySqlServer extends OwnServer {
+export class MySqlServer extends TestServer {
   readonly url: string;
   private readonly data = join(this.folder, 'data');
   private readonly options = [
@@ -27,17 +27,17 @@ export class MySqlServer extends OwnServer {
   ) {
     super('mysql');
     this.url = `mysql://root@127.0.0.1:${port}/test`;
-    createData(this.data, program, () => {
+    createInitialData(this.data, program, () => {
       execFileSync(program, [...this.options, '--initialize-insecure'], { cwd: this.folder, stdio: 'pipe' });
     });
   }
 
-  protected command(): OwnCommand {
+  protected command(): ServerCommand {
     const args = [
       ...this.options,
       ...[`--port=${this.port}`, '--bind-address=127.0.0.1', '--mysqlx=OFF', `--socket=${join(this.folder, 'socket')}`],
     ];
-    const answers = async (): Promise<boolean> => {
+    const isReady = async (): Promise<boolean> => {
       const connection = await createConnection(this.url.replace(/test$/, ''));
       try {
         await connection.query('CREATE DATABASE IF NOT EXISTS test');
@@ -47,6 +47,6 @@ export class MySqlServer extends OwnServer {
         await connection.end();
       }
     };
-    return { command: this.program, args, answers };
+    return { command: this.program, args, isReady };
   }
 }

@@ -1,15 +1,15 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { requireProgram } from '../../tools/requirements.mjs';
-import { freePort } from './free-port.js';
-import { type OwnCommand, OwnServer, started } from './own-server.js';
+import { findFreePort } from './free-port.js';
+import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 
 /** Starts nginx with these settings of `http`, on a free loopback port that takes the place of port 80 in them. */
 export function startNginx(settings: string): Promise<NginxServer> {
-  return started(async () => new NginxServer(await freePort(), settings));
+  return startWithRetry(async () => new NginxServer(await findFreePort(), settings));
 }
 
-export class NginxServer extends OwnServer {
+export class NginxServer extends TestServer {
   readonly url: string;
 
   constructor(port: number, settings: string) {
@@ -21,11 +21,11 @@ export class NginxServer extends OwnServer {
     writeFileSync(join(this.folder, 'nginx.conf'), lines.join('\n'));
   }
 
-  protected command(): OwnCommand {
+  protected command(): ServerCommand {
     return {
       command: requireProgram('nginx'),
       args: ['-p', this.folder, '-c', 'nginx.conf', '-e', 'stderr'],
-      answers: async () => (await fetch(this.url).catch(() => undefined)) !== undefined,
+      isReady: async () => (await fetch(this.url).catch(() => undefined)) !== undefined,
     };
   }
 }

@@ -2,18 +2,18 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import pg from 'pg';
 import { requireProgram } from '../../tools/requirements.mjs';
-import { freePort } from './free-port.js';
-import { type OwnCommand, OwnServer, started } from './own-server.js';
-import { accountOf, type PostgresServer } from './postgres-server.js';
+import { findFreePort } from './free-port.js';
+import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
+import { getAccountIds, type PostgresServer } from './postgres-server.js';
 
 /**
  * Starts PgBouncer in front of the server. It runs each transaction on one of `connections` connections to the server.
  */
 export function startPgbouncer(server: PostgresServer, connections: number): Promise<Pgbouncer> {
-  return started(async () => new Pgbouncer(await freePort(), server, connections));
+  return startWithRetry(async () => new Pgbouncer(await findFreePort(), server, connections));
 }
 
-export class Pgbouncer extends OwnServer {
+export class Pgbouncer extends TestServer {
   readonly url: string;
 
   constructor(
@@ -22,7 +22,7 @@ export class Pgbouncer extends OwnServer {
     connections: number,
   ) {
     // PgBouncer refuses to run as root.
-    super('pgbouncer', process.getuid?.() === 0 ? accountOf('postgres') : undefined);
+    super('pgbouncer', process.getuid?.() === 0 ? getAccountIds('postgres') : undefined);
     this.url = `postgres://postgres@127.0.0.1:${port}/postgres`;
     const lines = [
       '[databases]',
@@ -41,15 +41,15 @@ export class Pgbouncer extends OwnServer {
     writeFileSync(join(this.folder, 'pgbouncer.ini'), `${lines.join('\n')}\n`);
   }
 
-  protected command(): OwnCommand {
+  protected command(): ServerCommand {
     return {
       command: requireProgram('pgbouncer'),
       args: [join(this.folder, 'pgbouncer.ini')],
-      answers: () => this.answers(),
+      isReady: () => this.isReady(),
     };
   }
 
-  private async answers(): Promise<boolean> {
+  private async isReady(): Promise<boolean> {
     const client = new pg.Client({ connectionString: this.url, connectionTimeoutMillis: 5_000 });
     client.on('error', () => undefined);
     await client.connect();

@@ -3,19 +3,19 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import pg from 'pg';
 import { requireProgram } from '../../tools/requirements.mjs';
-import { freePort } from './free-port.js';
-import { createData } from './initial-data.js';
-import { type OwnCommand, OwnServer, started } from './own-server.js';
+import { findFreePort } from './free-port.js';
+import { createInitialData } from './initial-data.js';
+import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 
 /** Starts a PostgreSQL server on a free loopback port, with a superuser and a database named `postgres`. */
 export function startPostgres(
   settings: Readonly<Record<string, string | number>> = {},
   program = requireProgram('postgres'),
 ): Promise<PostgresServer> {
-  return started(async () => new PostgresServer(await freePort(), settings, program));
+  return startWithRetry(async () => new PostgresServer(await findFreePort(), settings, program));
 }
 
-export class PostgresServer extends OwnServer {
+export class PostgresServer extends TestServer {
   readonly url: string;
   /** Connections for the queries of tests. */
   readonly admin: pg.Pool;
@@ -26,12 +26,12 @@ export class PostgresServer extends OwnServer {
     private readonly program: string,
   ) {
     // PostgreSQL refuses to run as root.
-    super('postgres', process.getuid?.() === 0 ? accountOf('postgres') : undefined);
+    super('postgres', process.getuid?.() === 0 ? getAccountIds('postgres') : undefined);
     this.url = `postgres://postgres@127.0.0.1:${port}/postgres`;
     this.admin = this.pool({ application_name: 'admin', max: 3, idleTimeoutMillis: 0 });
     const data = join(this.folder, 'data');
     const options = ['-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C', '--no-sync'];
-    createData(data, this.program, () => {
+    createInitialData(data, this.program, () => {
       const initdb = join(dirname(this.program), 'initdb');
       execFileSync(initdb, ['-D', data, ...options], { cwd: this.folder, stdio: 'pipe', ...this.user });
     });
@@ -83,10 +83,10 @@ export class PostgresServer extends OwnServer {
     await super.stop();
   }
 
-  protected command(): OwnCommand {
+  protected command(): ServerCommand {
     const data = join(this.folder, 'data');
     // Uses a new connection, because those of the pool may still belong to a server that was killed.
-    const answers = async (): Promise<boolean> => {
+    const isReady = async (): Promise<boolean> => {
       // Another program on the port may never answer.
       const fresh = this.pool({ max: 1, connectionTimeoutMillis: 5_000 });
       try {
@@ -97,12 +97,12 @@ export class PostgresServer extends OwnServer {
       }
     };
     // On macOS, the server does not start without a valid locale.
-    return { command: this.program, args: ['-D', data], env: { LC_ALL: 'C' }, answers };
+    return { command: this.program, args: ['-D', data], env: { LC_ALL: 'C' }, isReady };
   }
 }
 
 /** Returns the ids of a user account and its group. */
-export function accountOf(name: string): { uid: number; gid: number } {
+export function getAccountIds(name: string): { uid: number; gid: number } {
   const [, uid, gid] = new RegExp(`^${name}:[^:]*:(\\d+):(\\d+):`, 'm').exec(readFileSync('/etc/passwd', 'utf8')) ?? [];
   if (uid === undefined)
     throw new Error(`There is no user ${name}. "npm run setup" installs the server that creates it.`);

@@ -1,15 +1,15 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { requireProgram } from '../../tools/requirements.mjs';
-import { freePort } from './free-port.js';
-import { type OwnCommand, OwnServer, started } from './own-server.js';
+import { findFreePort } from './free-port.js';
+import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 
 /** Starts a Prometheus server that reads the metrics of an application and checks the rules every second. */
 export function startPrometheus(target: string, rules: string): Promise<PrometheusServer> {
-  return started(async () => new PrometheusServer(await freePort(), target, rules));
+  return startWithRetry(async () => new PrometheusServer(await findFreePort(), target, rules));
 }
 
-export class PrometheusServer extends OwnServer {
+export class PrometheusServer extends TestServer {
   private readonly program = requireProgram('prometheus');
   private readonly url: string;
 
@@ -32,12 +32,12 @@ export class PrometheusServer extends OwnServer {
 
   /** Returns the names of the alerts that fire. */
   async alerts(): Promise<readonly string[]> {
-    type Answer = { data: { alerts: { state: string; labels: { alertname: string } }[] } };
-    const { data } = (await (await fetch(`${this.url}/api/v1/alerts`)).json()) as Answer;
+    type Result = { data: { alerts: { state: string; labels: { alertname: string } }[] } };
+    const { data } = (await (await fetch(`${this.url}/api/v1/alerts`)).json()) as Result;
     return data.alerts.filter(({ state }) => state === 'firing').map(({ labels }) => labels.alertname);
   }
 
-  protected command(): OwnCommand {
+  protected command(): ServerCommand {
     return {
       command: this.program,
       args: [
@@ -45,7 +45,7 @@ export class PrometheusServer extends OwnServer {
         `--storage.tsdb.path=${join(this.folder, 'data')}`,
         `--web.listen-address=127.0.0.1:${this.port}`,
       ],
-      answers: async () => (await fetch(`${this.url}/-/ready`)).ok,
+      isReady: async () => (await fetch(`${this.url}/-/ready`)).ok,
     };
   }
 }

@@ -1,10 +1,10 @@
-import { freePort } from './free-port.js';
+import { findFreePort } from './free-port.js';
 import { type RedisServer, startRedisServer } from './redis-server.js';
 import { until } from './until.js';
 
 const HASH_SLOTS = 16_384;
 
-export interface ClusterSetUp {
+export interface RedisCluster {
   readonly nodes: readonly RedisServer[];
   /** Nodes for `new Cluster(startupNodes)`. */
   readonly startupNodes: { host: string; port: number }[];
@@ -12,7 +12,7 @@ export interface ClusterSetUp {
 }
 
 /** Starts three primaries with a third of the hash slots each, and without replicas. Needs Redis 7 or later. */
-export async function startRedisCluster(): Promise<ClusterSetUp> {
+export async function startRedisCluster(): Promise<RedisCluster> {
   const started: { server: RedisServer; busPort: number }[] = [];
   const stop = async (): Promise<void> => {
     await Promise.all(started.map(({ server }) => server.stop()));
@@ -20,7 +20,7 @@ export async function startRedisCluster(): Promise<ClusterSetUp> {
   try {
     await Promise.all([1, 2, 3].map(async () => started.push(await startNode())));
     await Promise.all(
-      started.map(({ server: { admin } }, index) => admin.call('CLUSTER', 'ADDSLOTSRANGE', ...third(index))),
+      started.map(({ server: { admin } }, index) => admin.call('CLUSTER', 'ADDSLOTSRANGE', ...getSlotRange(index))),
     );
     // Every node meets every other node, because the gossip of the nodes would take seconds to introduce them.
     for (const { server } of started) {
@@ -29,7 +29,9 @@ export async function startRedisCluster(): Promise<ClusterSetUp> {
       }
     }
     // Takes 2 s, because a node does not accept requests for that long after its start.
-    await Promise.all(started.map(({ server }) => until('a node sees the whole cluster', () => whole(server))));
+    await Promise.all(
+      started.map(({ server }) => until('a node sees the whole cluster', () => isClusterComplete(server))),
+    );
   } catch (error) {
     await stop();
     throw error;
@@ -42,7 +44,7 @@ async function startNode(): Promise<{ server: RedisServer; busPort: number }> {
   let busPort = 0;
   const server = await startRedisServer({
     config: async () => {
-      busPort = await freePort();
+      busPort = await findFreePort();
       return {
         'cluster-enabled': 'yes',
         // By default, it is the client port plus 10000, which may be no valid port.
@@ -56,11 +58,11 @@ async function startNode(): Promise<{ server: RedisServer; busPort: number }> {
   return { server, busPort };
 }
 
-function third(index: number): [first: number, last: number] {
+function getSlotRange(index: number): [first: number, last: number] {
   return [Math.ceil((index * HASH_SLOTS) / 3), Math.ceil(((index + 1) * HASH_SLOTS) / 3) - 1];
 }
 
-async function whole({ admin }: RedisServer): Promise<boolean> {
+async function isClusterComplete({ admin }: RedisServer): Promise<boolean> {
   const info = String(await admin.cluster('INFO'));
   return ['cluster_state:ok', `cluster_slots_ok:${HASH_SLOTS}`, 'cluster_size:3'].every((fact) => info.includes(fact));
 }

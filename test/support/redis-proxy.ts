@@ -6,8 +6,8 @@ export function startRedisProxy(server: { readonly port: number }): Promise<TcpP
   return TcpProxy.start(server.port, resp);
 }
 
-/** Matches requests with a call that has one of the letters, as `lua/calls.ts` explains them. */
-export function asks(letters: string): (request: Buffer) => boolean {
+/** Matches requests with a call that has one of the letters, as `calls.lua.ts` explains them. */
+export function matchCalls(letters: string): (request: Buffer) => boolean {
   const verbs = new RegExp(`\\r\\n[jtJTrwp]*[${letters}][jtJTrwp]*\\r\\n`);
   return (request) => verbs.test(request.toString('latin1'));
 }
@@ -15,7 +15,7 @@ export function asks(letters: string): (request: Buffer) => boolean {
 /**
  * Matches requests that run a script, by its text or its digest. A client sends the text once per connection or server.
  */
-export function runs(lua: string): (request: Buffer) => boolean {
+export function matchScript(lua: string): (request: Buffer) => boolean {
   const digest = createHash('sha1').update(lua).digest('hex');
   return (request) => request.includes(digest) || request.includes(lua);
 }
@@ -25,10 +25,13 @@ function isPush(message: Buffer): boolean {
   return /^[>*]\d+\r\n\$\d+\r\n[ps]?message\r\n/.test(message.toString('latin1', 0, 40));
 }
 
-const resp: Protocol = { endOfMessage: (bytes) => endOfValue(bytes, 0), answers: (message) => !isPush(message) };
+const resp: Protocol = {
+  findEndOfMessage: (bytes) => findEndOfValue(bytes, 0),
+  isReply: (message) => !isPush(message),
+};
 
 /** Returns the end of the RESP 2 or 3 value that begins at `start`, or undefined if it is not complete. */
-function endOfValue(bytes: Buffer, start: number): number | undefined {
+function findEndOfValue(bytes: Buffer, start: number): number | undefined {
   const line = bytes.indexOf('\r\n', start);
   if (line === -1) return undefined;
   let end: number | undefined = line + 2;
@@ -37,6 +40,6 @@ function endOfValue(bytes: Buffer, start: number): number | undefined {
   if ('$=!'.includes(type) && size >= 0) end += size + 2;
   // A map has two values for each entry. Attributes are followed by the value that they describe.
   const values = '*~>'.includes(type) ? size : '%|'.includes(type) ? size * 2 + (type === '|' ? 1 : 0) : 0;
-  for (let index = 0; index < values && end !== undefined; index += 1) end = endOfValue(bytes, end);
+  for (let index = 0; index < values && end !== undefined; index += 1) end = findEndOfValue(bytes, end);
   return end !== undefined && end <= bytes.length ? end : undefined;
 }

@@ -8,11 +8,11 @@ const NAME = 'locks';
  * no candidate if its last answer is older than 5 ping periods, and while the primary is down it is asked once a
  * second.
  */
-const HASTE = ['publish-period', 100, 'info-period', 200, 'ping-period', 400, 'ask-period', 100];
+const SHORT_PERIODS = ['publish-period', 100, 'info-period', 200, 'ping-period', 400, 'ask-period', 100];
 /** By default, a sentinel that was not scheduled for 2 s does nothing for 30 s. */
-const PATIENCE = ['tilt-trigger', 15_000, 'tilt-period', 1_000];
+const TILT_SETTINGS = ['tilt-trigger', 15_000, 'tilt-period', 1_000];
 
-export interface SentinelSetUpOptions {
+export interface RedisSentinelOptions {
   /**
    * How long the primary may be silent before a sentinel takes it for dead, in milliseconds. Long, so that a busy
    * machine causes no failover.
@@ -21,7 +21,7 @@ export interface SentinelSetUpOptions {
 }
 
 /** Starts a primary, a replica of it, and three sentinels, and waits until the sentinels know both. */
-export async function startRedisSentinel({ downAfterMs = 10_000 }: SentinelSetUpOptions = {}): Promise<SentinelSetUp> {
+export async function startRedisSentinel({ downAfterMs = 10_000 }: RedisSentinelOptions = {}): Promise<RedisSentinel> {
   const started: RedisServer[] = [];
   const start = async (...options: Parameters<typeof startRedisServer>): Promise<RedisServer> => {
     const server = await startRedisServer(...options);
@@ -44,7 +44,7 @@ export async function startRedisSentinel({ downAfterMs = 10_000 }: SentinelSetUp
       ],
     };
     const sentinels = await Promise.all([1, 2, 3].map(() => start({ config: monitoring, sentinel: true })));
-    const setUp = new SentinelSetUp(primary, replica, sentinels);
+    const setUp = new RedisSentinel(primary, replica, sentinels);
     await setUp.ready();
     return setUp;
   } catch (error) {
@@ -53,7 +53,7 @@ export async function startRedisSentinel({ downAfterMs = 10_000 }: SentinelSetUp
   }
 }
 
-export class SentinelSetUp {
+export class RedisSentinel {
   /** Options for `new Redis(options)`. */
   readonly options: { readonly name: string; readonly sentinels: { host: string; port: number }[] };
 
@@ -70,10 +70,10 @@ export class SentinelSetUp {
     await Promise.all(
       this.sentinels.map(async ({ admin }) => {
         // Redis 6 does not know this command. Without it, a failover takes some seconds longer.
-        await admin.call('SENTINEL', 'DEBUG', ...HASTE, ...PATIENCE).catch(() => undefined);
+        await admin.call('SENTINEL', 'DEBUG', ...SHORT_PERIODS, ...TILT_SETTINGS).catch(() => undefined);
         await until('a sentinel knows the replica and the other sentinels', async () => {
-          const facts = (await admin.call('SENTINEL', 'MASTER', NAME)) as string[];
-          const fact = (name: string): string => facts[facts.indexOf(name) + 1]!;
+          const fields = (await admin.call('SENTINEL', 'MASTER', NAME)) as string[];
+          const fact = (name: string): string => fields[fields.indexOf(name) + 1]!;
           return fact('num-slaves') === '1' && fact('num-other-sentinels') === '2' && fact('flags') === 'master';
         });
       }),

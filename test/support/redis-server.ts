@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
-import { freePort } from './free-port.js';
-import { type OwnCommand, OwnServer, started } from './own-server.js';
+import { findFreePort } from './free-port.js';
+import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 import { until } from './until.js';
 
 /** Settings of redis.conf. An array gives one line for each value. */
@@ -20,13 +20,13 @@ export interface RedisServerOptions {
 
 /** Starts a Redis server on a free loopback port. It stores nothing on disk unless `config` says so. */
 export function startRedisServer(options: RedisServerOptions = {}): Promise<RedisServer> {
-  return started(async () => {
+  return startWithRetry(async () => {
     const config = typeof options.config === 'function' ? await options.config() : options.config;
-    return new RedisServer(await freePort(), config, options);
+    return new RedisServer(await findFreePort(), config, options);
   });
 }
 
-export class RedisServer extends OwnServer {
+export class RedisServer extends TestServer {
   readonly url: string;
   /** A client that is connected while the server runs. */
   readonly admin: Redis;
@@ -47,7 +47,7 @@ export class RedisServer extends OwnServer {
     const withoutStorage = sentinel ? {} : { save: '', appendonly: 'no' };
     writeFileSync(
       this.configuration,
-      lines({ port, bind: '127.0.0.1', dir: this.folder, ...withoutStorage, ...config }),
+      formatConfig({ port, bind: '127.0.0.1', dir: this.folder, ...withoutStorage, ...config }),
     );
     this.args = sentinel ? [this.configuration, '--sentinel'] : [this.configuration];
     this.admin = new Redis({
@@ -59,7 +59,7 @@ export class RedisServer extends OwnServer {
       disconnectTimeout: 10,
       // A replica that is promoted disconnects all clients. But while the server is down, another process may use its
       // port.
-      retryStrategy: () => (this.alive ? 25 : null),
+      retryStrategy: () => (this.isAlive ? 25 : null),
     });
     this.admin.on('error', () => undefined);
   }
@@ -79,12 +79,12 @@ export class RedisServer extends OwnServer {
     await super.stop();
   }
 
-  protected command(): OwnCommand {
+  protected command(): ServerCommand {
     const { args, env } = this;
-    return { command: this.program, args, debianPackage: 'redis-server', env, answers: () => this.answers() };
+    return { command: this.program, args, debianPackage: 'redis-server', env, isReady: () => this.isReady() };
   }
 
-  private async answers(): Promise<boolean> {
+  private async isReady(): Promise<boolean> {
     // Another program on the port may never answer.
     const probe = this.admin.duplicate({ retryStrategy: () => null, maxRetriesPerRequest: 0, socketTimeout: 1_000 });
     probe.on('error', () => undefined);
@@ -96,7 +96,7 @@ export class RedisServer extends OwnServer {
   }
 }
 
-function lines(config: RedisConfig): string {
+function formatConfig(config: RedisConfig): string {
   const all = Object.entries(config).flatMap(([name, value]) =>
     [value].flat().map((each) => `${name} ${each === '' ? '""' : each}`),
   );

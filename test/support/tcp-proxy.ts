@@ -5,7 +5,7 @@ import { until } from './until.js';
 
 export type { Protocol } from './tcp-stream.js';
 
-const CHUNKS: Protocol = { endOfMessage: ({ length }) => length || undefined, answers: () => true };
+const CHUNKS: Protocol = { findEndOfMessage: ({ length }) => length || undefined, isReply: () => true };
 
 /** A proxy between clients and a server on the loopback interface. A test decides which messages it delivers. */
 export class TcpProxy {
@@ -59,7 +59,7 @@ export class TcpProxy {
   }
 
   /** Resets all connections, as when a machine between both sides restarts. Bytes that have not arrived are lost. */
-  cut(): void {
+  resetConnections(): void {
     for (const cut of this.open) cut();
   }
 
@@ -70,7 +70,7 @@ export class TcpProxy {
 
   close(): void {
     this.refuse();
-    this.cut();
+    this.resetConnections();
   }
 
   private join(client: Socket): void {
@@ -78,20 +78,20 @@ export class TcpProxy {
     const { protocol } = this;
     const server = connect({ host: '127.0.0.1', port: this.target, allowHalfOpen: true });
     const sockets = [client, server];
-    let unanswered = 0;
+    let pendingRequests = 0;
     /** Number of replies up to the one that gets lost. 0: none does. */
     let repliesUntilLoss = 0;
     const there = new TcpStream(this.toServer, client, server, protocol, (request) => {
-      unanswered += 1;
+      pendingRequests += 1;
       if (repliesUntilLoss === 0 && this.losing.times > 0 && this.losing.matches(request)) {
         this.losing.times -= 1;
-        repliesUntilLoss = unanswered;
+        repliesUntilLoss = pendingRequests;
       }
       return true;
     });
     const back = new TcpStream(this.toClient, server, client, protocol, (message) => {
-      if (!protocol.answers(message)) return true;
-      unanswered -= 1;
+      if (!protocol.isReply(message)) return true;
+      pendingRequests -= 1;
       if (repliesUntilLoss === 0 || --repliesUntilLoss > 0) return true;
       this.repliesLost += 1;
       cut();

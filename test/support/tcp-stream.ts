@@ -3,12 +3,12 @@ import { type Socket } from 'node:net';
 /** How a protocol divides bytes into messages. */
 export interface Protocol {
   /** Returns where the first message ends, or undefined if it is not complete. */
-  endOfMessage(bytes: Buffer): number | undefined;
+  findEndOfMessage(bytes: Buffer): number | undefined;
   /** Returns whether a message of the server is the reply to the oldest open request. */
-  answers(message: Buffer): boolean;
+  isReply(message: Buffer): boolean;
 }
 
-type Matches = (message: Buffer) => boolean;
+type MessagePredicate = (message: Buffer) => boolean;
 
 /** What one side of a connection does: it sends bytes, ends its half, or resets the connection. */
 type StreamEvent = Buffer | 'end' | 'reset';
@@ -16,10 +16,10 @@ type StreamEvent = Buffer | 'end' | 'reset';
 /** One direction of all connections of a proxy. A test can change at any time how it treats messages. */
 export class TcpDirection {
   /** How many messages were dropped. */
-  swallowed = 0;
+  droppedCount = 0;
   delayMs = 0;
   silent = false;
-  drops: Matches = () => false;
+  drops: MessagePredicate = () => false;
   readonly streams = new Set<TcpStream>();
 
   /** Whether a message or the end of a connection is delayed at the moment. */
@@ -28,18 +28,18 @@ export class TcpDirection {
   }
 
   /** Delivers everything, held messages included. */
-  pass(): void {
-    this.turn({});
+  forward(): void {
+    this.setMode({});
   }
 
   /** Delays all messages by `delayMs`, in order. Infinity: until the mode changes. */
   delay(delayMs: number): void {
-    this.turn({ delayMs });
+    this.setMode({ delayMs });
   }
 
   /** Holds all messages on the connections that are open now until the mode changes. New connections overtake them. */
   holdUpOpenStreams(): void {
-    for (const stream of this.streams) stream.heldUp = true;
+    for (const stream of this.streams) stream.isHeldUp = true;
   }
 
   /**
@@ -47,45 +47,45 @@ export class TcpDirection {
    * TCP delivers nothing behind a gap. New connections are accepted.
    */
   blackHole(): void {
-    this.turn({ silent: true });
+    this.setMode({ silent: true });
   }
 
   /** Drops the messages that match. Do not drop a reply, because the client would take the next one for it. */
-  drop(drops: Matches): void {
-    this.turn({ drops });
+  drop(drops: MessagePredicate): void {
+    this.setMode({ drops });
   }
 
-  private turn({ delayMs = 0, drops = () => false, silent = false }: Partial<TcpDirection>): void {
+  private setMode({ delayMs = 0, drops = () => false, silent = false }: Partial<TcpDirection>): void {
     Object.assign(this, { delayMs, drops, silent });
     for (const stream of this.streams) {
-      stream.heldUp = false;
-      stream.flow();
+      stream.isHeldUp = false;
+      stream.flush();
     }
   }
 }
 
 /** The messages on their way from one side of a connection to the other. */
 export class TcpStream {
-  heldUp = false;
+  isHeldUp = false;
   private bytes: Buffer = Buffer.alloc(0);
   private inTransit: { readonly event: StreamEvent; readonly since: number }[] = [];
   /** Whether bytes were lost. */
-  private broken = false;
+  private isBroken = false;
   private timer: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly direction: TcpDirection,
     from: Socket,
     private readonly to: Socket,
-    { endOfMessage }: Protocol,
+    { findEndOfMessage }: Protocol,
     /** Called before a message is delivered. Returns whether it may be. */
-    private readonly admits: Matches,
+    private readonly canDeliver: MessagePredicate,
   ) {
     direction.streams.add(this);
     from.setNoDelay(true);
     from.on('data', (chunk: Buffer) => {
       this.bytes = Buffer.concat([this.bytes, chunk]);
-      for (let end = endOfMessage(this.bytes); end !== undefined; end = endOfMessage(this.bytes)) {
+      for (let end = findEndOfMessage(this.bytes); end !== undefined; end = findEndOfMessage(this.bytes)) {
         this.push(this.bytes.subarray(0, end));
         this.bytes = this.bytes.subarray(end);
       }
@@ -98,17 +98,17 @@ export class TcpStream {
     return this.inTransit.length > 0;
   }
 
-  flow(): void {
+  flush(): void {
     clearTimeout(this.timer);
-    if (this.heldUp) return;
+    if (this.isHeldUp) return;
     for (let first = this.inTransit[0]; first !== undefined; first = this.inTransit[0]) {
       const waitMs = first.since + this.direction.delayMs - performance.now();
       if (waitMs > 0) {
-        if (waitMs < Infinity) this.timer = setTimeout(() => this.flow(), waitMs);
+        if (waitMs < Infinity) this.timer = setTimeout(() => this.flush(), waitMs);
         return;
       }
       this.inTransit.shift();
-      this.arrive(first.event);
+      this.deliver(first.event);
     }
   }
 
@@ -120,17 +120,17 @@ export class TcpStream {
 
   private push(event: StreamEvent): void {
     this.inTransit.push({ event, since: performance.now() });
-    this.flow();
+    this.flush();
   }
 
-  private arrive(event: StreamEvent): void {
+  private deliver(event: StreamEvent): void {
     const { direction, to } = this;
-    this.broken ||= direction.silent;
-    if (this.broken || (event instanceof Buffer && direction.drops(event))) {
-      if (event instanceof Buffer) direction.swallowed += 1;
+    this.isBroken ||= direction.silent;
+    if (this.isBroken || (event instanceof Buffer && direction.drops(event))) {
+      if (event instanceof Buffer) direction.droppedCount += 1;
     } else if (event === 'end') to.end();
     else if (event === 'reset') reset(to);
-    else if (this.admits(event)) to.write(event);
+    else if (this.canDeliver(event)) to.write(event);
   }
 }
 

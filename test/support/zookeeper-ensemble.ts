@@ -1,4 +1,4 @@
-import { freePort } from './free-port.js';
+import { findFreePort } from './free-port.js';
 import { until } from './until.js';
 import { ZooKeeperServer, type ZooKeeperServerOptions } from './zookeeper-server.js';
 
@@ -12,7 +12,7 @@ export class ZooKeeperEnsemble {
 
   async leader(): Promise<ZooKeeperServer> {
     return until('there is a leader', async () => {
-      for (const server of this.servers) if ((await stateOf(server)) === 'leader') return server;
+      for (const server of this.servers) if ((await readState(server)) === 'leader') return server;
       return undefined;
     });
   }
@@ -23,12 +23,12 @@ export class ZooKeeperEnsemble {
   }
 
   /** Resolves when all servers are a leader or a follower. */
-  async serves(): Promise<void> {
+  async waitUntilServing(): Promise<void> {
     await Promise.all(
       this.servers.map((server) =>
         until(
           'a server of the ensemble serves',
-          async () => ['leader', 'follower'].includes(await stateOf(server)),
+          async () => ['leader', 'follower'].includes(await readState(server)),
           60_000,
         ),
       ),
@@ -42,7 +42,7 @@ export class ZooKeeperEnsemble {
 
 export async function startZooKeeperEnsemble(options: ZooKeeperServerOptions = {}): Promise<ZooKeeperEnsemble> {
   for (let attempt = 1; ; attempt += 1) {
-    const ports = await Promise.all(Array.from({ length: 9 }, freePort));
+    const ports = await Promise.all(Array.from({ length: 9 }, findFreePort));
     const peers = Object.fromEntries(
       [0, 1, 2].map((n) => [`server.${n + 1}`, `127.0.0.1:${ports[3 * n + 1]}:${ports[3 * n + 2]}`]),
     );
@@ -51,7 +51,7 @@ export async function startZooKeeperEnsemble(options: ZooKeeperServerOptions = {
     const ensemble = new ZooKeeperEnsemble(servers);
     try {
       await Promise.all(servers.map((server) => server.restart({ waits: false })));
-      await ensemble.serves();
+      await ensemble.waitUntilServing();
       return ensemble;
     } catch (error) {
       await ensemble.stop();
@@ -60,6 +60,6 @@ export async function startZooKeeperEnsemble(options: ZooKeeperServerOptions = {
   }
 }
 
-async function stateOf(server: ZooKeeperServer): Promise<string> {
-  return (await server.facts().catch(() => new Map<string, string>())).get('zk_server_state') ?? 'none';
+async function readState(server: ZooKeeperServer): Promise<string> {
+  return (await server.readMetrics().catch(() => new Map<string, string>())).get('zk_server_state') ?? 'none';
 }

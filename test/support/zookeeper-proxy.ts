@@ -17,17 +17,17 @@ export const OPERATION = {
 };
 
 /** Returns the operation of a request, or undefined for the handshake. */
-export function operationOf(request: Buffer): number | undefined {
+export function readOperation(request: Buffer): number | undefined {
   // A handshake has the protocol version 0 where other requests have their number, which is never 0.
   return request.readInt32BE(4) === 0 ? undefined : request.readInt32BE(8);
 }
 
 /** Events of watches have the number -1. */
 const jute: Protocol = {
-  endOfMessage: (bytes) => {
+  findEndOfMessage: (bytes) => {
     if (bytes.length < 4) return undefined;
     const end = 4 + bytes.readInt32BE(0);
     return end <= bytes.length ? end : undefined;
   },
-  answers: (message) => message.readInt32BE(4) !== -1,
+  isReply: (message) => message.readInt32BE(4) !== -1,
 };

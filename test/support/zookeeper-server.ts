@@ -3,8 +3,8 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { requireProgram, zooKeeperClassPath } from '../../tools/requirements.mjs';
 import { CLOSE_INHERITED } from './close-inherited.js';
-import { freePort } from './free-port.js';
-import { type OwnCommand, OwnServer, started } from './own-server.js';
+import { findFreePort } from './free-port.js';
+import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 
 /** Options for a small server that starts quickly, because the tests start many. */
 const JAVA = [
@@ -26,10 +26,10 @@ export interface ZooKeeperServerOptions {
 
 /** Starts a ZooKeeper server on a free loopback port. */
 export function startZooKeeperServer(options: ZooKeeperServerOptions = {}): Promise<ZooKeeperServer> {
-  return started(async () => new ZooKeeperServer(await freePort(), options));
+  return startWithRetry(async () => new ZooKeeperServer(await findFreePort(), options));
 }
 
-export class ZooKeeperServer extends OwnServer {
+export class ZooKeeperServer extends TestServer {
   readonly connect: string;
   private readonly configuration = join(this.folder, 'zoo.cfg');
   private readonly properties: Readonly<Record<string, string | number>>;
@@ -64,43 +64,43 @@ export class ZooKeeperServer extends OwnServer {
   }
 
   /** Returns the values that the server reports with `mntr`, by name. */
-  async facts(): Promise<ReadonlyMap<string, string>> {
-    const lines = (await this.ask('mntr')).split('\n');
+  async readMetrics(): Promise<ReadonlyMap<string, string>> {
+    const lines = (await this.sendCommand('mntr')).split('\n');
     return new Map(lines.map((line) => line.split('\t', 2) as [string, string]));
   }
 
-  async fact(name: string): Promise<number> {
-    return Number((await this.facts()).get(name));
+  async readMetric(name: string): Promise<number> {
+    return Number((await this.readMetrics()).get(name));
   }
 
   /** Sends a command of four letters, such as `srvr`, `conf` or `dump`. Resolves to the answer. */
-  async ask(word: string): Promise<string> {
+  async sendCommand(word: string): Promise<string> {
     const socket = connect({ host: '127.0.0.1', port: this.port });
     socket.setTimeout(2_000, () => socket.destroy(new Error(`no answer to ${word}`)));
     socket.end(word);
-    let answer = '';
-    for await (const chunk of socket) answer += String(chunk);
-    return answer;
+    let response = '';
+    for await (const chunk of socket) response += String(chunk);
+    return response;
   }
 
-  /** As `OwnServer.restart`, but does not wait until the server answers if `waits` is false. */
+  /** As `TestServer.restart`, but does not wait until the server answers if `waits` is false. */
   override async restart({ waits = true } = {}): Promise<void> {
     this.waits = waits;
     await super.restart();
   }
 
-  protected command(): OwnCommand {
+  protected command(): ServerCommand {
     const properties = Object.entries(this.properties).map(([name, value]) => `-D${name}=${value}`);
     const main = 'org.apache.zookeeper.server.quorum.QuorumPeerMain';
     const java = [...JAVA, ...properties, '-cp', zooKeeperClassPath, main, this.configuration];
     return {
       command: requireProgram('bash'),
       args: ['-c', `${CLOSE_INHERITED} exec java "$@"`, 'zookeeper', ...java],
-      ...(this.waits && { answers: () => this.answers() }),
+      ...(this.waits && { isReady: () => this.isReady() }),
     };
   }
 
-  private async answers(): Promise<boolean> {
-    return (await this.ask('conf')).includes(`dataDir=${this.folder}`);
+  private async isReady(): Promise<boolean> {
+    return (await this.sendCommand('conf')).includes(`dataDir=${this.folder}`);
   }
 }

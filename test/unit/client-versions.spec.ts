@@ -1,7 +1,7 @@
 import { describe, expect, it } from '@jest/globals';
-import { checkNodeApi } from '../../lib/backends/sqlite/sqlite.driver.js';
+import { assertNodeApiSupported } from '../../lib/backends/sqlite/sqlite.driver.js';
 import { LockConfigError } from '../../lib/core/index.js';
-import { getMetricsApi } from '../../lib/integrations/opentelemetry/metrics-api.js';
+import { getMetricsApi } from '../../lib/integrations/opentelemetry/get-metrics-api.js';
 import { RedisBackend, type RedisBackendOptions } from '../../lib/backends/redis/index.js';
 
 // These tests use objects with the shape of an old version. test/package/peer-versions.spec.ts installs real ones.
@@ -29,9 +29,9 @@ describe('a version that is known not to work', () => {
 
   it('is refused if it is better-sqlite3 13 on a Node without Node-API 10', () => {
     const [version12, version13] = [{ prototype: {} }, { prototype: { explain: ignore } }];
-    expectRefusal(() => checkNodeApi(version13, 9), 'npm install better-sqlite3@12');
-    expect(() => checkNodeApi(version13, 10)).not.toThrow();
-    expect(() => checkNodeApi(version12, 9)).not.toThrow();
+    expectRefusal(() => assertNodeApiSupported(version13, 9), 'npm install better-sqlite3@12');
+    expect(() => assertNodeApiSupported(version13, 10)).not.toThrow();
+    expect(() => assertNodeApiSupported(version12, 9)).not.toThrow();
   });
 
   it('is refused if it is @opentelemetry/api without metrics', () => {

@@ -1,4 +1,4 @@
-import { Resource } from '../../../test/simulation/world/resource.js';
+import { FencedResource } from '../../../test/simulation/world/fenced-resource.js';
 import type { Chronicle, ProcessName } from './chronicle.js';
 
 /** What each process pays in at a time. */
@@ -16,7 +16,7 @@ export class Account {
   /** Whether it checks fencing tokens. */
   isFenced = true;
   /** Remembers the largest token, also while it is not checked. */
-  private readonly fence = new Resource();
+  private readonly fence = new FencedResource();
 
   constructor(private readonly chronicle: Chronicle) {}
 

@@ -1,8 +1,8 @@
 import { isLockError, type Lock, type LockEvent, LockManager } from '../../../lib/core/index.js';
-import type { Dice } from '../../../test/simulation/kernel/dice.js';
+import type { SeededRandom } from '../../../test/simulation/kernel/seeded-random.js';
 import { Machine } from '../../../test/simulation/kernel/machine.js';
 import type { Simulation } from '../../../test/simulation/kernel/simulation.js';
-import type { RedisConnections, Way } from '../../../test/simulation/redis/redis-connection.js';
+import type { RedisConnections, NetworkLink } from '../../../test/simulation/redis/redis-connections.js';
 import { type Account, DEPOSIT, StaleTokenError } from './account.js';
 import type { Chronicle, ProcessName, Span } from './chronicle.js';
 import type { Redis } from './redis.js';
@@ -15,7 +15,7 @@ const LATENCY_MS = 5;
 /** What the processes share. */
 export interface Surroundings {
   readonly simulation: Simulation;
-  readonly dice: Dice;
+  readonly rng: SeededRandom;
   readonly chronicle: Chronicle;
   readonly redis: Redis;
   readonly account: Account;
@@ -37,10 +37,10 @@ export class Process {
     readonly name: ProcessName,
     private readonly around: Surroundings,
   ) {
-    const { simulation, dice, redis } = around;
-    const machine = (this.machine = new Machine(simulation, dice, 1));
-    const random = { id: () => `${name}${dice.below(2 ** 32)}`, fraction: () => dice.fraction() };
-    const backend = redis.connect(machine, random, this.way(), (connections) => (this.connections = connections));
+    const { simulation, rng, redis } = around;
+    const machine = (this.machine = new Machine(simulation, rng, 1));
+    const random = { id: () => `${name}${rng.below(2 ** 32)}`, fraction: () => rng.fraction() };
+    const backend = redis.connect(machine, random, this.link(), (connections) => (this.connections = connections));
     const locks = new LockManager(
       { backend, leaseMs: LEASE_MS, owner: { application: name } },
       { clock: machine, random },
@@ -50,7 +50,7 @@ export class Process {
   }
 
   get isDead(): boolean {
-    return this.machine.dead;
+    return this.machine.isDead;
   }
 
   /** Stops its event loop for a while, as a long garbage collection or a busy host does. */
@@ -69,7 +69,7 @@ export class Process {
 
   kill(): void {
     // The operating system closes the connections of a process that ends.
-    this.connections?.breaks();
+    this.connections?.breakConnections();
     this.machine.crash();
     this.around.chronicle.turn(this.name);
     this.death = this.around.chronicle.fault(this.name, 'dead', Infinity);
@@ -83,27 +83,27 @@ export class Process {
 
   /** Breaks its connections, because the server was replaced. */
   disconnect(): void {
-    this.machine.whenAwake(() => this.connections?.breaks());
+    this.machine.whenAwake(() => this.connections?.breakConnections());
   }
 
   /** The network between it and Redis. Neither side learns that it is cut, as when a cable is pulled. */
-  private way(): Way {
+  private link(): NetworkLink {
     const { simulation, redis } = this.around;
     const isOpen = (): boolean => redis.isUp && simulation.time >= this.cutUntil;
     const send = (arrive: () => void): void =>
       void simulation.at(simulation.time + LATENCY_MS, () => void (isOpen() && arrive()));
-    const tell = (hear: () => void): void => send(() => this.machine.whenAwake(hear));
+    const deliver = (hear: () => void): void => send(() => this.machine.whenAwake(hear));
     return {
       get open() {
         return isOpen();
       },
-      tell,
-      ask: (execute) =>
+      deliver,
+      request: (execute) =>
         new Promise((resolve, reject) => {
           const answer = (): void =>
             void execute().then(
-              (value) => tell(() => resolve(value)),
-              (error: Error) => tell(() => reject(error)),
+              (value) => deliver(() => resolve(value)),
+              (error: Error) => deliver(() => reject(error)),
             );
           send(answer);
         }),
@@ -111,9 +111,9 @@ export class Process {
   }
 
   private async work(locks: LockManager): Promise<never> {
-    const { chronicle, dice } = this.around;
+    const { chronicle, rng } = this.around;
     for (;;) {
-      await this.machine.after(200 + dice.below(800));
+      await this.machine.after(200 + rng.below(800));
       try {
         await locks.run(KEY, (lock) => this.deposit(lock));
       } catch (error) {

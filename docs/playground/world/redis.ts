@@ -1,10 +1,10 @@
 import { type Clock, type Random } from '../../../lib/backends/index.js';
 import { LockManager, type LockInfo } from '../../../lib/core/index.js';
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
-import type { RedisPort } from '../../../lib/backends/redis/redis-transport.interface.js';
+import type { RedisTransport } from '../../../lib/backends/redis/redis-transport.interface.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import type { Simulation } from '../../../test/simulation/kernel/simulation.js';
-import { RedisConnections, type Way } from '../../../test/simulation/redis/redis-connection.js';
+import { type NetworkLink, RedisConnections } from '../../../test/simulation/redis/redis-connections.js';
 import { RedisServer } from '../../../test/simulation/redis/redis-server.js';
 import type { Chronicle } from './chronicle.js';
 
@@ -39,11 +39,11 @@ export class Redis {
   connect(
     clock: Clock,
     random: Random,
-    way: Way,
+    link: NetworkLink,
     onConnections: (connections: RedisConnections) => void,
   ): RedisBackend {
     const connection = (listeners: ConstructorParameters<typeof RedisConnections>[3]): RedisConnections => {
-      const connections = new RedisConnections(this.server, clock, way, listeners);
+      const connections = new RedisConnections(this.server, clock, link, listeners);
       onConnections(connections);
       return connections;
     };
@@ -79,14 +79,14 @@ export class Redis {
   }
 
   /** A connection that takes no time, so that looking at the server changes nothing. */
-  private direct(): RedisPort {
+  private direct(): RedisTransport {
     const { server } = this;
     return {
-      cluster: false,
-      writesAtOnce: true,
-      run: async (keys, args) => server.run(keys, args),
+      isCluster: false,
+      writesSynchronously: true,
+      runScript: async (keys, args) => server.run(keys, args),
       subscribe: async () => undefined,
-      reconnectMessages: () => undefined,
+      reconnectSubscriber: () => undefined,
       info: async () => '',
       async *scan() {},
       close: () => undefined,

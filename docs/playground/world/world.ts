@@ -1,4 +1,4 @@
-import { Dice } from '../../../test/simulation/kernel/dice.js';
+import { SeededRandom } from '../../../test/simulation/kernel/seeded-random.js';
 import { Simulation } from '../../../test/simulation/kernel/simulation.js';
 import { Account } from './account.js';
 import { Chronicle, PROCESSES, type ProcessName } from './chronicle.js';
@@ -27,7 +27,7 @@ export class World {
     this.account = new Account(this.chronicle);
     const { chronicle, redis, account } = this;
     const tokenNumber = (token: bigint): number => this.tokenNumbers.get(token)!;
-    this.surroundings = { simulation, dice: new Dice(seed), chronicle, redis, account, tokenNumber };
+    this.surroundings = { simulation, rng: new SeededRandom(seed), chronicle, redis, account, tokenNumber };
     for (const name of PROCESSES) this.start(name);
   }
 

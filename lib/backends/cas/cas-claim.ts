@@ -1,221 +1,260 @@
 import type { BackendClaim, ClaimRequest, ClaimStatus, RenewResult } from '../../core/lock-backend.interface.js';
 import type { Clock, Random } from '../../core/clock.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
-import { type Entry, THIS_WRITE } from './queue-codec.js';
+import { type ClaimEntry, PENDING_VERSION } from './queue-codec.js';
 import type { CasStore, Version } from './cas-store.interface.js';
-import type { Exchange } from './queue-cache.js';
-import type { Leases } from './lease-expiry.js';
+import type { RoundTrip } from './queue-cache.js';
+import type { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
-import type { Decision, QueueWriter, WritingClaim } from './queue-writer.js';
-import { departuresBefore, TurnWatch } from './wakeup-filter.js';
+import type { ResultFactory, QueueWriter, WritingClaim } from './queue-writer.js';
+import { countRequiredDepartures, WakeupFilter } from './wakeup-filter.js';
 
 /**
- * A waiting claim restarts its lease after these parts of it, at random in between. With a fixed time, claims that
- * joined together would always write together.
+ * The time between two heartbeats of a waiting claim is a random fraction of its lease in this range. With a fixed
+ * interval, claims that joined together would always write at the same time.
  */
-const HEARTBEAT_AFTER = { earliest: 0.35, latest: 0.6 };
-/** A claim is postponed after so many conflicts, by this part of its lease at most. */
-const POSTPONED = { heartbeat: { after: 2, by: 1 / 10 }, joining: { after: 16, by: 1 / 5 } };
-/** The core may ask again after this part of `retryAfterMs`. */
-const ASKS_AFTER = 0.9;
-/** How much later a write may take effect after the store failed to answer it, in milliseconds. */
-const LATEST_WRITE_MS = 250;
+const HEARTBEAT_INTERVAL = { min: 0.35, max: 0.6 };
 /**
- * After which part of the time since the last departure the next waiter asks a store without notifications again, on
- * average, and after how many milliseconds. So a lock that was held for a short time is free for a short time. A claim that
- * has to wait for the departure of _n_ others asks _n_ times less often.
+ * A claim backs off after `threshold` consecutive write conflicts, for at most `maxLeaseFraction` of its lease. The
+ * limits differ between the heartbeat of a queued claim and the write that adds a claim to the queue.
  */
-const POLL = { part: 1 / 2, leastMs: 5, mostMs: 100 };
+const CONFLICT_BACKOFF = {
+  heartbeat: { threshold: 2, maxLeaseFraction: 1 / 10 },
+  joining: { threshold: 16, maxLeaseFraction: 1 / 5 },
+};
+/** The core shortens `retryAfterMs` with jitter, so the next attempt may start after this fraction of it. */
+const MIN_RETRY_FRACTION = 0.9;
+/** How long after its request has failed a write may still take effect, in milliseconds. See `CasStore`. */
+const MAX_WRITE_DELAY_MS = 250;
+/**
+ * How often a waiting claim polls a store that has no notifications. The average delay of the first waiter is
+ * `waitFraction` of the time since a claim ahead of it last left, but between `minMs` and `maxMs`. So a lock that was
+ * held briefly is also handed off quickly. If _n_ claims must leave before a claim is granted, its delay is _n_ times
+ * as long.
+ */
+const POLL = { waitFraction: 1 / 2, minMs: 5, maxMs: 100 };
 
-/** What the claims of a backend share. */
-export interface CasParts {
+/** The objects that all claims of one `CasBackend` share. */
+export interface CasContext {
   readonly store: CasStore;
   readonly writer: QueueWriter;
-  readonly leases: Leases;
+  readonly leaseExpiry: LeaseExpiry;
   readonly clock: Clock;
   readonly random: Random;
 }
 
-/** One claim of this process, and what the process knows of it beyond its entry in the queue. */
+/**
+ * One claim of this process on a compare-and-swap store. Each method submits an operation to the `QueueWriter`, which
+ * calls one of the `decide…` methods to apply the operation to a draft of the queue. After a write conflict, the writer
+ * calls that method again with the newer queue.
+ */
 export class CasClaim implements BackendClaim, WritingClaim {
-  /** How many of its writes were not answered. Each may have taken effect, or may still. */
-  private unanswered = 0;
-  /** When the store last failed to answer one. */
-  private failedAt = Infinity;
-  /** The write that last restarted its lease, as far as known. */
-  private heartbeat: (Exchange & { readonly leaseMs: number }) | undefined;
-  /** When the claim restarts its lease again, if it waits. */
+  /** The number of writes for this claim that got no response. Each may have taken effect, or may still do so. */
+  private unconfirmedWrites = 0;
+  /** When a write for this claim last failed with an unknown outcome. */
+  private lastWriteFailedAt = Infinity;
+  /** The last confirmed write that restarted the lease, with the duration of that lease. */
+  private heartbeat: (RoundTrip & { readonly leaseMs: number }) | undefined;
+  /** When the next heartbeat is due while the claim is waiting. */
   private heartbeatDueAt = -Infinity;
-  /** How many attempts were made, and the latest one that was answered. */
-  private attempts = 0;
-  private answered = 0;
-  /** How many writes of its attempts in a row met one of another process. */
-  private conflicts = 0;
-  /** Its sequence by the latest answer. */
+  /** The number of attempts that have started. Attempts are numbered from 1. */
+  private attemptCount = 0;
+  /** The highest number of an attempt that has returned a status. */
+  private lastCompletedAttempt = 0;
+  /** How many consecutive writes of this claim's attempts conflicted with a write of another process. */
+  private consecutiveConflicts = 0;
+  /** The sequence number that the last completed attempt returned. */
   private sequence: Version | undefined;
   private isWithdrawn = false;
   private withdrawal: Promise<boolean> | undefined;
   private notify: (() => void) | undefined;
-  private readonly turn: TurnWatch;
-  /** How many claims have to leave before this one holds the key, and since when it has been that many. */
-  private place = { departures: 0, since: 0 };
-  /** Ends the notifications of the store. */
+  private readonly wakeupFilter: WakeupFilter;
+  /** How many claims must leave before this claim is granted, and when that number last changed. */
+  private position = { departures: 0, since: 0 };
+  /** Unsubscribes from the store's notifications. */
   private unwatchStore: (() => void) | undefined;
 
   constructor(
-    private readonly parts: CasParts,
+    private readonly context: CasContext,
     readonly request: ClaimRequest,
   ) {
-    this.turn = new TurnWatch(parts.clock, () => this.notify?.());
+    this.wakeupFilter = new WakeupFilter(context.clock, () => this.notify?.());
   }
 
   async attempt({ enqueue }: { readonly enqueue: boolean }): Promise<ClaimStatus> {
-    const askedAt = this.parts.clock.now();
-    const attempt = (this.attempts += 1);
-    this.turn.reading();
-    const decide = (draft: QueueDraft): Decision<ClaimStatus> | 'postponed' => {
-      // A later attempt may have put the claim into the queue again, and its answer is on its way (seed 84065138).
-      if (attempt < this.attempts && this.hasExpired()) throw new Error('a later attempt has replaced this one');
-      return this.join(draft, enqueue, askedAt);
+    const startedAt = this.context.clock.now();
+    const attempt = (this.attemptCount += 1);
+    this.wakeupFilter.onAttemptStarted();
+    const decide = (draft: QueueDraft): ResultFactory<ClaimStatus> | 'postponed' => {
+      // A later attempt may have queued the expired claim again, with its response still in flight. This older attempt
+      // must not remove that new entry (found by simulation seed 84065138).
+      if (attempt < this.attemptCount && this.hasExpired()) throw new Error('a later attempt has replaced this one');
+      return this.decideAttempt(draft, enqueue, startedAt);
     };
-    const giveWay = enqueue ? this.giveWay.bind(this) : undefined;
-    const status = await this.parts.writer.settle(this.request.key, { kind: 'attempt', claim: this, decide, giveWay });
-    // An answer may come after that to a later attempt.
-    if (attempt < this.answered) return status;
-    this.answered = attempt;
+    const onConflict = enqueue ? this.onConflict.bind(this) : undefined;
+    const status = await this.context.writer.submit(this.request.key, {
+      kind: 'attempt',
+      claim: this,
+      decide,
+      onConflict,
+    });
+    // Responses can arrive out of order. An older attempt must not overwrite the state of a newer one.
+    if (attempt < this.lastCompletedAttempt) return status;
+    this.lastCompletedAttempt = attempt;
     this.sequence = status.sequence;
-    if (status.held) this.ignoreStore();
+    if (status.held) this.stopWatchingStore();
     return status;
   }
 
   renew(leaseMs: number): Promise<RenewResult> {
-    const decide = (draft: QueueDraft): Decision<RenewResult> => this.keep(draft, leaseMs);
-    return this.parts.writer.settle(this.request.key, { kind: 'renew', claim: this, decide });
+    const decide = (draft: QueueDraft): ResultFactory<RenewResult> => this.decideRenewal(draft, leaseMs);
+    return this.context.writer.submit(this.request.key, { kind: 'renew', claim: this, decide });
   }
 
-  /** Two withdrawals at once are one. Otherwise the second would find the claim gone, which means a loss. */
+  /**
+   * Concurrent calls share one withdrawal. A second withdrawal would not find the claim, and would report it as lost.
+   */
   withdraw(): Promise<boolean> {
-    const decide = (draft: QueueDraft): Decision<boolean> => this.leave(draft, (wasQueued) => wasQueued);
+    const decide = (draft: QueueDraft): ResultFactory<boolean> => this.decideRemoval(draft, (wasQueued) => wasQueued);
     this.isWithdrawn = true;
-    this.withdrawal ??= this.parts.writer
-      .settle(this.request.key, { kind: 'withdraw', claim: this, decide })
+    this.withdrawal ??= this.context.writer
+      .submit(this.request.key, { kind: 'withdraw', claim: this, decide })
       .finally(() => (this.withdrawal = undefined));
     return this.withdrawal;
   }
 
   watch(notify: () => void): () => void {
     const { key, id } = this.request;
-    const ignoreWrites = this.parts.writer.listen(key, (queue) => {
-      if (this.turn.isWaiting && queue.isHeld(id)) this.notify?.();
+    const removeWriteListener = this.context.writer.addWriteListener(key, (queue) => {
+      if (this.wakeupFilter.isWaiting && queue.isHeld(id)) this.notify?.();
     });
     this.notify = notify;
     return () => {
-      ignoreWrites();
+      removeWriteListener();
       this.notify = undefined;
-      this.ignoreStore();
+      this.stopWatchingStore();
     };
   }
 
   onWriteSent(): void {
-    this.unanswered += 1;
+    this.unconfirmedWrites += 1;
   }
 
   onWriteSettled(): void {
-    this.unanswered -= 1;
+    this.unconfirmedWrites -= 1;
   }
 
   onWriteFailed(): void {
-    this.failedAt = this.parts.clock.now();
+    this.lastWriteFailedAt = this.context.clock.now();
   }
 
-  /** Records a heartbeat. Answers may overtake each other. */
-  renewedBy(heartbeat: Exchange, leaseMs: number): void {
+  /**
+   * Records a confirmed heartbeat, and sets the time of the next one. Ignores a heartbeat that is older than the
+   * recorded one, because responses can arrive out of order.
+   */
+  onHeartbeatWritten(heartbeat: RoundTrip, leaseMs: number): void {
     if (this.heartbeat !== undefined && heartbeat.sentAt <= this.heartbeat.sentAt) return;
-    const { earliest, latest } = HEARTBEAT_AFTER;
+    const { min, max } = HEARTBEAT_INTERVAL;
     this.heartbeat = { leaseMs, ...heartbeat };
-    const after = earliest + (latest - earliest) * this.parts.random.fraction();
-    this.heartbeatDueAt = heartbeat.sentAt + this.request.leaseMs * after;
+    const leaseFraction = min + (max - min) * this.context.random.fraction();
+    this.heartbeatDueAt = heartbeat.sentAt + this.request.leaseMs * leaseFraction;
   }
 
-  private ignoreStore(): void {
-    this.turn.end();
+  private stopWatchingStore(): void {
+    this.wakeupFilter.pause();
     this.unwatchStore?.();
     this.unwatchStore = undefined;
   }
 
-  private join(draft: QueueDraft, enqueue: boolean, askedAt: number): Decision<ClaimStatus> | 'postponed' {
-    const { leases } = this.parts;
+  /**
+   * Adds the claim to the draft if it is not queued yet, and adds a heartbeat if the claim is granted or one is due.
+   */
+  private decideAttempt(
+    draft: QueueDraft,
+    enqueue: boolean,
+    startedAt: number,
+  ): ResultFactory<ClaimStatus> | 'postponed' {
+    const { leaseExpiry } = this.context;
     const { key, id, leaseMs, maxHolders } = this.request;
     if (this.isWithdrawn) throw new Error('the claim was withdrawn meanwhile');
     if (draft.isEvicted(id)) throw new LockLostError(key, 'forced');
-    // After the end of its lease the claim joins anew, because others may have been granted the key.
+    // An expired claim joins again at the back of the queue, because other claims may have been granted the key.
     if (this.hasExpired()) draft.remove(id);
     if (draft.get(id) === undefined) {
-      const ordinal = draft.nextOrdinal(maxHolders);
+      const ordinal = draft.getNextOrdinal(maxHolders);
       if (ordinal === undefined) return 'postponed';
-      if (!enqueue && !draft.admits(maxHolders)) return this.refuse(draft, draft.claims.length);
-      draft.join(this.newEntry(ordinal));
+      if (!enqueue && !draft.canAdmit(maxHolders)) return this.decideRefusal(draft, draft.claims.length);
+      draft.join(this.createEntry(ordinal));
     }
     const isHeld = draft.isHeld(id);
-    if (!isHeld && !enqueue) return this.refuse(draft, draft.aheadOf(id).length);
+    if (!isHeld && !enqueue) return this.decideRefusal(draft, draft.getClaimsAhead(id).length);
 
-    // A grant needs a heartbeat of this very call, because the machine may have been suspended since the last one.
-    if (isHeld || askedAt >= this.heartbeatDueAt) draft.renew(id, leaseMs);
+    // A grant always writes a new heartbeat, because the machine may have been suspended since the last one.
+    if (isHeld || startedAt >= this.heartbeatDueAt) draft.renew(id, leaseMs);
     draft.removeExpired();
     const entry = draft.get(id)!;
     const { ordinal } = entry;
-    const sequenceAt = (version: Version): Version => (entry.sequence === THIS_WRITE ? version : entry.sequence);
+    const resolveSequence = (version: Version): Version =>
+      entry.sequence === PENDING_VERSION ? version : entry.sequence;
     if (isHeld) {
       return (version) => {
-        const ownMs = leases.ownMs(this.heartbeat!, leaseMs);
-        return { held: true, sequence: sequenceAt(version), ordinal, leaseMs: ownMs };
+        const ownerLeaseMs = leaseExpiry.getOwnerLeaseMs(this.heartbeat!, leaseMs);
+        return { held: true, sequence: resolveSequence(version), ordinal, leaseMs: ownerLeaseMs };
       };
     }
-    // Before the queue is written or read, so that no change after that is missed. A free lock does without, because a
-    // store that watches one key may receive the changes of all.
-    if (this.notify !== undefined) this.unwatchStore ??= this.parts.store.watch?.(key, () => this.turn.changed());
-    const ahead = draft.aheadOf(id);
-    const departures = departuresBefore(maxHolders, ahead);
-    const expiresInMs = draft.firstExpiryMs(ahead);
+    // Subscribe before the queue is written or read, so that no later change is missed. A claim that is granted at once
+    // does not subscribe, because watching one key may make the store receive the changes of all keys.
+    if (this.notify !== undefined)
+      this.unwatchStore ??= this.context.store.watch?.(key, () => this.wakeupFilter.onChange());
+    const ahead = draft.getClaimsAhead(id);
+    const departures = countRequiredDepartures(maxHolders, ahead);
+    const expiresInMs = draft.getFirstExpiryMs(ahead);
     return (version) => {
-      this.conflicts = 0;
-      this.turn.answered(departures);
-      const retryAfterMs = this.retryAfterMs(expiresInMs, departures);
-      return { held: false, sequence: sequenceAt(version), ahead: ahead.length, retryAfterMs };
+      this.consecutiveConflicts = 0;
+      this.wakeupFilter.onAttemptRefused(departures);
+      const retryAfterMs = this.getRetryAfterMs(expiresInMs, departures);
+      return { held: false, sequence: resolveSequence(version), ahead: ahead.length, retryAfterMs };
     };
   }
 
   /**
-   * Another process was faster. A claim that has to wait for others anyway gives way, for a random time that grows with
-   * each conflict. It depends on the speed of the store, which falls if many processes write. A claim that could not join
-   * tries again with its next attempt.
+   * Handles a write conflict with another process. A claim that has to wait anyway backs off for a random time, which
+   * grows with each conflict. The time is proportional to the duration of the failed write, because the store slows
+   * down when many processes write.
+   *
+   * @returns A waiting status if the claim could not join and should try again with its next attempt, or undefined if
+   * the writer should decide the attempt again now.
    */
-  private giveWay(present: QueueDraft, tookMs: number): ClaimStatus | undefined {
+  private onConflict(current: QueueDraft, roundTripMs: number): ClaimStatus | undefined {
     const { id, leaseMs } = this.request;
-    const { clock, random } = this.parts;
-    this.conflicts += 1;
-    const isJoining = present.get(id) === undefined;
-    const { after, by } = isJoining ? POSTPONED.joining : POSTPONED.heartbeat;
-    // The first write after a pause shows the present queue. Only one that follows at once is likely to succeed.
-    if (this.conflicts < after || this.conflicts % 2 === 1 || present.isHeld(id)) return undefined;
-    const pauseMs = Math.min(tookMs * 2 ** (this.conflicts / 2), leaseMs * by) * random.fraction();
-    if (isJoining) return { held: false, ahead: present.claims.length, retryAfterMs: 1 + pauseMs };
-    this.heartbeatDueAt = clock.now() + pauseMs;
+    const { clock, random } = this.context;
+    this.consecutiveConflicts += 1;
+    const isJoining = current.get(id) === undefined;
+    const { threshold, maxLeaseFraction } = isJoining ? CONFLICT_BACKOFF.joining : CONFLICT_BACKOFF.heartbeat;
+    // Back off only after every second conflict. The first write after a backoff is based on an old queue and mostly
+    // serves to fetch the current one. Only a write that follows it immediately is likely to succeed.
+    if (this.consecutiveConflicts < threshold || this.consecutiveConflicts % 2 === 1 || current.isHeld(id))
+      return undefined;
+    const backoffMs =
+      Math.min(roundTripMs * 2 ** (this.consecutiveConflicts / 2), leaseMs * maxLeaseFraction) * random.fraction();
+    if (isJoining) return { held: false, ahead: current.claims.length, retryAfterMs: 1 + backoffMs };
+    this.heartbeatDueAt = clock.now() + backoffMs;
     return undefined;
   }
 
-  /** The claim does not wait, and leaves nothing behind. */
-  private refuse(draft: QueueDraft, ahead: number): Decision<ClaimStatus> {
-    return this.leave(draft, () => ({ held: false, ahead, retryAfterMs: this.request.leaseMs }));
+  /** Refuses an attempt that must not wait, and removes the claim from the queue. */
+  private decideRefusal(draft: QueueDraft, ahead: number): ResultFactory<ClaimStatus> {
+    return this.decideRemoval(draft, () => ({ held: false, ahead, retryAfterMs: this.request.leaseMs }));
   }
 
-  private keep(draft: QueueDraft, leaseMs: number): Decision<RenewResult> {
+  /** Restarts the lease of a held claim in the draft, unless the claim was evicted or lost. */
+  private decideRenewal(draft: QueueDraft, leaseMs: number): ResultFactory<RenewResult> {
     const { id } = this.request;
     if (draft.isEvicted(id)) return () => 'evicted';
     const entry = draft.get(id);
     if (entry === undefined || this.hasExpired() || entry.sequence !== this.sequence) {
-      // With another sequence, a late write has put the claim back after it had been dropped and others were granted
-      // the key.
+      // A different sequence number means that a delayed write queued the claim again after it had been removed. Other
+      // claims may have held the key in between.
       draft.remove(id);
       return () => 'lost';
     }
@@ -223,54 +262,57 @@ export class CasClaim implements BackendClaim, WritingClaim {
     return () => 'renewed';
   }
 
-  /** Takes the claim out of the queue, so that no earlier write can put it back. */
-  private leave<T>(draft: QueueDraft, answer: (wasQueued: boolean) => T): Decision<T> {
+  /** Removes the claim from the queue, and makes sure that no delayed write can add it again. */
+  private decideRemoval<T>(draft: QueueDraft, createResult: (wasQueued: boolean) => T): ResultFactory<T> {
     const { id } = this.request;
     const wasQueued = draft.get(id) !== undefined && !this.hasExpired();
-    if (draft.remove(id)) return () => answer(wasQueued);
-    if (this.unanswered === 0) return () => answer(false);
-    // The same queue with a new version makes the earlier write fail.
+    if (draft.remove(id)) return () => createResult(wasQueued);
+    if (this.unconfirmedWrites === 0) return () => createResult(false);
+    // Write the unchanged queue. Its new version makes the unconfirmed write fail if that write arrives later.
     if (draft.version !== null) {
-      draft.isChanged = true;
-      return () => answer(false);
+      draft.needsWrite = true;
+      return () => createResult(false);
     }
-    // An empty queue has no version to change. So the core repeats the withdrawal until the earlier write would have
-    // arrived.
-    const leftMs = this.failedAt + LATEST_WRITE_MS - this.parts.clock.now();
+    // An empty queue has no version to change. Fail instead, so that the core retries the withdrawal until the
+    // unconfirmed write can no longer arrive.
+    const remainingMs = this.lastWriteFailedAt + MAX_WRITE_DELAY_MS - this.context.clock.now();
     return () => {
-      if (leftMs > 0) throw new Error('an earlier write of the claim may still arrive');
-      return answer(false);
+      if (remainingMs > 0) throw new Error('an earlier write of the claim may still arrive');
+      return createResult(false);
     };
   }
 
-  /** By the clock of its own process, a claim lasts no longer than by any other. */
+  /**
+   * Returns whether the lease has expired by this process's clock. Other processes never consider it expired earlier.
+   */
   private hasExpired(): boolean {
-    return this.heartbeat !== undefined && this.parts.clock.now() - this.heartbeat.sentAt >= this.heartbeat.leaseMs;
+    return this.heartbeat !== undefined && this.context.clock.now() - this.heartbeat.sentAt >= this.heartbeat.leaseMs;
   }
 
-  private newEntry(ordinal: number): Entry {
+  private createEntry(ordinal: number): ClaimEntry {
     const { id, maxHolders, leaseMs, hasExactLease = false, owner } = this.request;
-    const since = this.parts.clock.wall();
-    const written = { sequence: THIS_WRITE, heartbeat: THIS_WRITE, silentMs: 0 };
-    return { id, maxHolders, leaseMs, hasExactLease, since, owner, evicted: false, ordinal, ...written };
+    const since = this.context.clock.wall();
+    const unwrittenFields = { sequence: PENDING_VERSION, heartbeat: PENDING_VERSION, heartbeatAgeMs: 0 };
+    return { id, maxHolders, leaseMs, hasExactLease, since, owner, evicted: false, ordinal, ...unwrittenFields };
   }
 
   /**
-   * When the next heartbeat is due; sooner if a claim ahead may expire before, or if the store has no notifications.
+   * Returns the delay before the next attempt, in milliseconds. That is the time until the next heartbeat, or less if a
+   * claim ahead may expire earlier or if the store has to be polled.
    */
-  private retryAfterMs(expiresInMs: number, departures: number): number {
-    const { clock, store } = this.parts;
-    const heartbeatMs = (this.heartbeatDueAt - clock.now()) / ASKS_AFTER;
-    const pollMs = store.watch === undefined ? this.pollMs(departures) : Infinity;
+  private getRetryAfterMs(expiresInMs: number, departures: number): number {
+    const { clock, store } = this.context;
+    const heartbeatMs = (this.heartbeatDueAt - clock.now()) / MIN_RETRY_FRACTION;
+    const pollMs = store.watch === undefined ? this.getPollDelayMs(departures) : Infinity;
     return Math.max(1, Math.min(heartbeatMs, expiresInMs + 1, pollMs));
   }
 
-  private pollMs(departures: number): number {
-    const { clock, random } = this.parts;
+  private getPollDelayMs(departures: number): number {
+    const { clock, random } = this.context;
     const now = clock.now();
-    if (this.place.departures !== departures) this.place = { departures, since: now };
-    const { part, leastMs, mostMs } = POLL;
-    const eachMs = Math.min(mostMs, Math.max(leastMs, (now - this.place.since) * part));
-    return departures * eachMs * (0.5 + random.fraction());
+    if (this.position.departures !== departures) this.position = { departures, since: now };
+    const { waitFraction, minMs, maxMs } = POLL;
+    const perDepartureMs = Math.min(maxMs, Math.max(minMs, (now - this.position.since) * waitFraction));
+    return departures * perDepartureMs * (0.5 + random.fraction());
   }
 }

@@ -3,9 +3,12 @@ import type { Clock } from '../../core/clock.js';
 import { ReportAges } from '../../diagnostics/report-ages.js';
 import { type CasStore, REPORT_PREFIX, type Version, type VersionedValue } from './cas-store.interface.js';
 
-/** The reports of processes. Each is a value of its own, so that processes never wait for each other to write one. */
+/**
+ * Writes and reads process reports. Each report has its own key in the store, so the writes of different processes
+ * never conflict.
+ */
 export class CasReports {
-  /** By id: the version of the latest report that this process has written. */
+  /** The version that this process last wrote, by report id. */
   private readonly versions = new Map<string, Version>();
   private readonly ages = new ReportAges();
   private hasRead = false;
@@ -15,37 +18,40 @@ export class CasReports {
     private readonly clock: Clock,
   ) {}
 
-  async publish(id: string, report: string | undefined): Promise<void> {
-    // Processes that crashed may have left reports, and perhaps no process ever reads them.
+  /** Stores a report, or deletes it if `report` is undefined. */
+  async write(id: string, report: string | undefined): Promise<void> {
+    // Read the reports once, which deletes those of crashed processes. Otherwise they would stay until someone opens
+    // the dashboard.
     if (!this.hasRead) void this.read().catch(() => undefined);
     const value = report === undefined ? null : Buffer.from(report);
     let expected = this.versions.get(id) ?? null;
     for (;;) {
-      const written = await this.store.write(REPORT_PREFIX + id, value, expected, false, REPORT_LIFETIME_MS);
-      if (written.ok) {
+      const result = await this.store.write(REPORT_PREFIX + id, value, expected, false, REPORT_LIFETIME_MS);
+      if (result.ok) {
         if (value === null) this.versions.delete(id);
-        else this.versions.set(id, written.version);
+        else this.versions.set(id, result.version);
         return;
       }
-      // An earlier write was not answered, or another process has deleted the report.
-      expected = written.current?.version ?? null;
+      // The version differs if an earlier write took effect without a response, or if another process deleted the
+      // report. Retry with the current version.
+      expected = result.current?.version ?? null;
     }
   }
 
-  /** Returns the reports of living processes, and deletes the others. */
+  /** Returns the reports that have not expired, and deletes the expired ones. */
   async read(): Promise<readonly StoredReport[]> {
     this.hasRead = true;
-    const found: (VersionedValue & { readonly key: string })[] = [];
-    // One by one, so that no lock has to wait for a connection.
+    const stored: (VersionedValue & { readonly key: string })[] = [];
+    // Read sequentially, so that lock requests do not have to wait for a connection.
     for await (const key of this.store.list?.(REPORT_PREFIX) ?? []) {
       const current = await this.store.read(key);
-      if (current !== null) found.push({ key, ...current });
+      if (current !== null) stored.push({ key, ...current });
     }
-    const names = found.map(({ key, version }) => `${key} ${version}`);
-    const seenForMs = this.ages.of(names, this.clock.now());
+    const names = stored.map(({ key, version }) => `${key} ${version}`);
+    const seenForMs = this.ages.measure(names, this.clock.now());
     const reports: StoredReport[] = [];
-    for (const [index, { key, value, version, ageMs: toldMs = 0 }] of found.entries()) {
-      const ageMs = Math.max(toldMs, seenForMs[index]!);
+    for (const [index, { key, value, version, ageMs: storeAgeMs = 0 }] of stored.entries()) {
+      const ageMs = Math.max(storeAgeMs, seenForMs[index]!);
       if (ageMs < REPORT_LIFETIME_MS) reports.push({ report: Buffer.from(value).toString(), ageMs });
       else await this.store.write(key, null, version, false);
     }

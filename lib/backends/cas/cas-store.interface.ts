@@ -1,31 +1,31 @@
 /**
- * What `CasBackend` needs of a store: compare-and-swap for each key. The backend does the rest, the same for every
- * store: queues, leases, who holds a key, and which claims have expired.
+ * The storage that `CasBackend` needs: compare-and-swap on single keys. The backend implements everything else in the
+ * same way for every store, such as queues, leases and the expiry of claims.
  *
- * What a store must guarantee:
- * - `read` and `write` are linearizable for each key. No read comes from a replica that may lag behind.
- * - A call settles in bounded time. A rejection with a LockError is final, and one with a NotSentError had no effect.
- *   Any other rejection means "not known": the write may have taken effect, or may still within 250 ms.
- * - Keys are 1 to 1024 bytes of well-formed UTF-8 with any characters, and two different keys are different in the
- *   store.
+ * A store must guarantee the following:
+ * - `read` and `write` are linearizable for each key. A read never comes from a database replica that may lag behind.
+ * - Every call settles in bounded time. A LockError is permanent and is not retried. A NotSentError means that the call
+ *   had no effect. After any other error the outcome is unknown: the write may have taken effect, or may still do so
+ *   within 250 ms.
+ * - It accepts any key of 1 to 1024 bytes of well-formed UTF-8, and never treats two different keys as equal.
  */
 export interface CasStore {
-  /** Name in messages, events and metrics, such as `'postgres'`. */
+  /** The name of the backend in messages, events and metrics, such as `'postgres'`. */
   readonly name: string;
 
   /** Returns the value of a key, or null if it has none. */
   read(key: string): Promise<VersionedValue | null>;
 
   /**
-   * Sets the value of a key to `next`, or deletes it if `next` is null; but only if the present value has the version
-   * `expected`, or if there is no value and `expected` is null. In a conflict it changes nothing and returns the
-   * present value.
+   * Writes the value of a key if its current version is `expected`. Otherwise changes nothing, and returns the current
+   * value.
    *
-   * `notify` is false for the many writes that concern no other process, such as heartbeats and free locks. A store
-   * with `watch` need not report them. Default: true.
-   *
-   * Once the key was not written for `deadAfterMs`, the processes of all its claims have crashed. So a store that cannot
-   * tell the age of a value may delete the value then. Default: the value stays.
+   * @param next The new value, or null to delete the key.
+   * @param expected The version that the key must have, or null if the key must not exist.
+   * @param notify Whether watchers need to be notified. It is false for the many writes that do not affect other
+   * processes, such as heartbeats and uncontended locks. Default: true.
+   * @param deadAfterMs If the key is not written again for this many milliseconds, all its claims have expired. A store
+   * that cannot report `ageMs` may then delete the value. By default, the value never expires.
    */
   write(
     key: string,
@@ -36,42 +36,49 @@ export interface CasStore {
   ): Promise<WriteResult>;
 
   /**
-   * Calls `changed` when the value of the key may have changed, until the returned function is called. Such a call
-   * saves time, and safety never depends on it: it may come late, twice, without a reason or not at all. Waiting claims
-   * count the calls, so a store that makes one for several changes serves them later. A store without `watch` is polled.
+   * Calls `onChange` when the value of the key may have changed, until the returned function is called. Notifications
+   * only speed up hand-offs, and safety never depends on them: they may be late, duplicated, spurious or lost. Waiting
+   * claims count the notifications, so merging several changes into one notification delays their grants. A store
+   * without `watch` is polled.
    */
-  watch?(key: string, changed: () => void): () => void;
+  watch?(key: string, onChange: () => void): () => void;
 
   /**
-   * Returns the keys that have a value and begin with `prefix`. Without it, the lock dashboard shows no keys, and the
-   * processes write no reports for it.
+   * Returns the existing keys that start with `prefix`. If a store does not implement this method, the lock dashboard
+   * shows no keys, and processes write no reports.
    */
   list?(prefix: string): AsyncIterable<string>;
 
-  /** Closes what the store opened. */
+  /** Closes the connections and other resources that the store opened. */
   close?(): Promise<void>;
 }
 
-/** Begins the keys of the reports that processes write for the lock dashboard. All other keys have queues. */
+/** The prefix of the keys that store process reports for the lock dashboard. All other keys store queues. */
 export const REPORT_PREFIX = '\0report:';
 
 /**
- * Rises with every write of a key, also after its deletion and after a restart, and stays below 2^53. Fencing tokens
- * are made of it.
+ * The version of a value. It increases with every write of a key, even across a deletion or a restart, and stays below
+ * 2^53. Fencing tokens are derived from it.
  */
 export type Version = bigint;
 
+/** The value of a key in a `CasStore`, with its version. */
 export interface VersionedValue {
   readonly version: Version;
   readonly value: Uint8Array;
   /**
-   * How long ago this version was written, in milliseconds, by one clock for all processes, such as that of the server.
-   * It may be less, and must not be more than the time since `write` was called. It frees the lock of a crashed process
-   * after two leases, also for processes that ask once. Without it, a process has to wait for a whole lease itself.
+   * How long ago this version was written, in milliseconds, measured by a clock that all processes share, such as the
+   * server's. It may be too low, but must never exceed the time since `write` was called.
+   *
+   * With the age, the lock of a crashed process is free after two leases, even for a process that makes only one
+   * attempt. Without it, each process must observe the claim for a whole lease first.
    */
   readonly ageMs?: number | undefined;
 }
 
-/** `version` is that of the written value. After a deletion it is not used. */
+/**
+ * The result of `CasStore.write`: the new version, or the current value after a conflict. The version of a deletion is
+ * ignored.
+ */
 export type WriteResult =
   { readonly ok: true; readonly version: Version } | { readonly ok: false; readonly current: VersionedValue | null };

@@ -1,64 +1,71 @@
 import type { Clock } from '../../core/clock.js';
-import { type Entry, THIS_WRITE } from './queue-codec.js';
-import type { Exchange, KnownQueue } from './queue-cache.js';
+import { type ClaimEntry, PENDING_VERSION } from './queue-codec.js';
+import type { RoundTrip, CachedQueue } from './queue-cache.js';
 
 /**
- * When a lease ends, for the process of the claim and for all others. With compare-and-swap, all safety rests on this
- * rule. See docs/adr/0010-one-value-for-the-queue-of-a-key.md for the proof.
+ * Defines when a lease expires, for the process that owns the claim and for the processes that observe it. Mutual
+ * exclusion on a compare-and-swap store depends entirely on this rule. See
+ * docs/adr/0010-one-value-for-the-queue-of-a-key.md for the proof.
  *
- * A heartbeat is written after it was sent and before any process receives it. So its process counts from the sending
- * and others count from the receipt. The fastest clock within the drift measures the longer lease and the slowest the
- * shorter one, in the same time.
+ * A heartbeat is stored after the owner sends it, and before any observer receives it. So the owner counts the lease
+ * from the time of sending, and observers count it from the time of receipt. To allow for clock drift, the owner
+ * shortens the lease by `driftRatio`, and observers lengthen it by the same ratio.
  */
 export const leaseRule = {
-  /** Returns until when its process may believe in a claim whose last heartbeat was written by this exchange. */
-  endForOwner: ({ sentAt }: Exchange, leaseMs: number, driftRatio: number): number =>
+  /** Returns the time until which the owner may rely on its claim, given the request that wrote the last heartbeat. */
+  getOwnerDeadline: ({ sentAt }: RoundTrip, leaseMs: number, driftRatio: number): number =>
     sentAt + leaseMs * (1 - driftRatio),
 
   /**
-   * Returns from when on others may drop a claim whose heartbeat they first saw in this exchange, if it does not change
-   * until then. `silentMs`: how old the heartbeat was by then, by the clock of the store. That clock may be set while a
-   * claim lives, so what it says counts only from two leases on.
+   * Returns the time from which an observer may remove a claim whose heartbeat has not changed, given the request in
+   * which it first saw that heartbeat.
+   *
+   * `heartbeatAgeMs` is the age of the heartbeat at that request, by the store's clock. That clock may be set forward
+   * at any time, so the age alone expires a claim only when it reaches two leases.
    */
-  endForOthers({ receivedAt }: Exchange, silentMs: number, leaseMs: number, driftRatio: number): number {
+  getObserverDeadline({ receivedAt }: RoundTrip, heartbeatAgeMs: number, leaseMs: number, driftRatio: number): number {
     const waitMs = leaseMs * (1 + driftRatio);
-    return receivedAt + Math.min(waitMs, 2 * waitMs - silentMs);
+    return receivedAt + Math.min(waitMs, 2 * waitMs - heartbeatAgeMs);
   },
 
-  /** The same for an exact lease, for which the clock of the store counts at once. */
-  exactEndForOthers: ({ receivedAt }: Exchange, silentMs: number, leaseMs: number, driftRatio: number): number =>
-    receivedAt + leaseMs * (1 + driftRatio) - silentMs,
+  /** Like `getObserverDeadline`, but for an exact lease, which expires when the age reaches one lease. */
+  getExactObserverDeadline: (
+    { receivedAt }: RoundTrip,
+    heartbeatAgeMs: number,
+    leaseMs: number,
+    driftRatio: number,
+  ): number => receivedAt + leaseMs * (1 + driftRatio) - heartbeatAgeMs,
 };
 
-/** Applies the rule to the queues that this process has seen. */
-export class Leases {
+/** Applies `leaseRule` to cached queues, with the clock and the drift ratio of this process. */
+export class LeaseExpiry {
   constructor(
     private readonly clock: Clock,
     private readonly driftRatio: number,
   ) {}
 
-  /** Returns for how many milliseconds a claim may still be alive, if its heartbeat does not change. */
-  leftMs({ sightings }: KnownQueue, { id, leaseMs, hasExactLease, heartbeat }: Entry): number {
-    if (heartbeat === THIS_WRITE) return leaseMs;
-    const { seen, silentMs } = sightings.get(id)!;
-    const end = hasExactLease ? leaseRule.exactEndForOthers : leaseRule.endForOthers;
-    return end(seen, silentMs, leaseMs, this.driftRatio) - this.clock.now();
+  /** Returns the milliseconds until an observer may remove the claim, if its heartbeat does not change. */
+  getRemainingMs({ observations }: CachedQueue, { id, leaseMs, hasExactLease, heartbeat }: ClaimEntry): number {
+    if (heartbeat === PENDING_VERSION) return leaseMs;
+    const { roundTrip, heartbeatAgeMs } = observations.get(id)!;
+    const getDeadline = hasExactLease ? leaseRule.getExactObserverDeadline : leaseRule.getObserverDeadline;
+    return getDeadline(roundTrip, heartbeatAgeMs, leaseMs, this.driftRatio) - this.clock.now();
   }
 
-  /** Returns for how many milliseconds the process of a claim has been silent, at least. */
-  silentMs({ sightings }: KnownQueue, { id, heartbeat }: Entry): number {
-    if (heartbeat === THIS_WRITE) return 0;
-    const { seen, silentMs } = sightings.get(id)!;
-    return Math.max(0, silentMs + this.clock.now() - seen.receivedAt);
+  /** Returns the minimum age of the claim's last heartbeat, in milliseconds. */
+  getHeartbeatAgeMs({ observations }: CachedQueue, { id, heartbeat }: ClaimEntry): number {
+    if (heartbeat === PENDING_VERSION) return 0;
+    const { roundTrip, heartbeatAgeMs } = observations.get(id)!;
+    return Math.max(0, heartbeatAgeMs + this.clock.now() - roundTrip.receivedAt);
   }
 
-  /** Returns after how many milliseconds without a write all these claims have expired. */
-  longestMs(entries: readonly Entry[]): number {
+  /** Returns the milliseconds after which all these claims have expired if the queue is not written again. */
+  getMaxLifetimeMs(entries: readonly ClaimEntry[]): number {
     return Math.max(0, ...entries.map(({ leaseMs }) => leaseMs)) * (1 + this.driftRatio);
   }
 
-  /** Returns for how many milliseconds the process of a claim may believe in it after a heartbeat. */
-  ownMs(heartbeat: Exchange, leaseMs: number): number {
-    return leaseRule.endForOwner(heartbeat, leaseMs, this.driftRatio) - heartbeat.sentAt;
+  /** Returns how long the owner may rely on its claim after sending a heartbeat, in milliseconds. */
+  getOwnerLeaseMs(heartbeat: RoundTrip, leaseMs: number): number {
+    return leaseRule.getOwnerDeadline(heartbeat, leaseMs, this.driftRatio) - heartbeat.sentAt;
   }
 }

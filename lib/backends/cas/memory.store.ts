@@ -1,8 +1,8 @@
 import type { CasStore, Version, VersionedValue, WriteResult } from './cas-store.interface.js';
 
 /**
- * A store in the memory of one process, for tests of `CasBackend`, and as the shortest example of a store. An
- * application that needs locks within one process uses `MemoryBackend`.
+ * A `CasStore` in the memory of one process. It is meant for tests of `CasBackend`, and as a minimal example of a
+ * store. For locks within one process, use `MemoryBackend` instead.
  */
 export class MemoryStore implements CasStore {
   readonly name = 'memory-store';
@@ -10,13 +10,13 @@ export class MemoryStore implements CasStore {
   private readonly watchers = new Map<string, Set<() => void>>();
   private lastVersion: Version = BigInt(Date.now()) * 1_000n;
 
-  /** `now` returns the time in milliseconds, for tests with a clock of their own. Default: the time of the machine. */
+  /** @param now Returns the current time in milliseconds, for tests with a fake clock. Default: `performance.now`. */
   constructor(private readonly now: () => number = () => performance.now()) {}
 
   async read(key: string): Promise<VersionedValue | null> {
-    const present = this.values.get(key);
-    if (present === undefined) return null;
-    const { version, value, writtenAt } = present;
+    const current = this.values.get(key);
+    if (current === undefined) return null;
+    const { version, value, writtenAt } = current;
     return { version, value, ageMs: this.now() - writtenAt };
   }
 
@@ -25,15 +25,15 @@ export class MemoryStore implements CasStore {
     const version = (this.lastVersion += 1n);
     if (next === null) this.values.delete(key);
     else this.values.set(key, { version, value: next, writtenAt: this.now() });
-    if (notify) for (const changed of this.watchers.get(key) ?? []) queueMicrotask(changed);
+    if (notify) for (const onChange of this.watchers.get(key) ?? []) queueMicrotask(onChange);
     return { ok: true, version };
   }
 
-  watch(key: string, changed: () => void): () => void {
+  watch(key: string, onChange: () => void): () => void {
     const watchers = this.watchers.get(key) ?? new Set();
-    this.watchers.set(key, watchers.add(changed));
+    this.watchers.set(key, watchers.add(onChange));
     return () => {
-      watchers.delete(changed);
+      watchers.delete(onChange);
       if (watchers.size === 0 && this.watchers.get(key) === watchers) this.watchers.delete(key);
     };
   }

@@ -1,80 +1,89 @@
 import type { Clock } from '../../core/clock.js';
-import { decodeQueue, type Entry } from './queue-codec.js';
+import { decodeQueue, type ClaimEntry } from './queue-codec.js';
 import type { Version, VersionedValue } from './cas-store.interface.js';
 
-/** A call to the store: when it was sent and when its answer arrived, by the clock of this process. */
-export interface Exchange {
+/** When a request to the store was sent and when its response arrived, by this process's monotonic clock. */
+export interface RoundTrip {
   readonly sentAt: number;
   readonly receivedAt: number;
 }
 
-/** How many queues are remembered, apart from those that a claim waits for. A forgotten one costs a read. */
+/** The size limit of the cache. Queues with waiting local claims may exceed it. A cache miss costs one more request. */
 const MAX_QUEUES = 10_000;
 
 /** A queue as this process last saw it. */
-export interface KnownQueue {
-  /** null: the store has no value for the key. */
+export interface CachedQueue {
+  /** The version of the stored value, or null if the store has no value for the key. */
   readonly version: Version | null;
-  readonly entries: readonly Entry[];
-  /** By claim id: the exchange that first showed the present heartbeat of the claim. */
-  readonly sightings: ReadonlyMap<string, Sighting>;
+  readonly entries: readonly ClaimEntry[];
+  /** When this process first saw the current heartbeat of each claim, by claim id. */
+  readonly observations: ReadonlyMap<string, Observation>;
 }
 
-interface Sighting {
+/** The first time that this process saw a heartbeat. The lease of the claim is counted from this observation. */
+interface Observation {
   readonly heartbeat: Version;
-  readonly seen: Exchange;
-  /** For how long its process had been silent by then, at least, in milliseconds. */
-  readonly silentMs: number;
+  /** The request that returned or wrote the heartbeat. */
+  readonly roundTrip: RoundTrip;
+  /** The minimum age of the heartbeat at that time, in milliseconds. */
+  readonly heartbeatAgeMs: number;
 }
 
-const EMPTY: KnownQueue = { version: null, entries: [], sightings: new Map() };
+const EMPTY_QUEUE: CachedQueue = { version: null, entries: [], observations: new Map() };
 
 /**
- * Remembers the queues that this process has seen. A write is based on the remembered queue, and a conflict shows the
- * present one. And a heartbeat that has not changed for a whole lease shows that a claim has expired.
+ * Caches the queues that this process has read or written, for two purposes:
+ * - A write is based on the cached queue, which saves a read. If the cache is stale, the write fails with a conflict
+ *   and returns the current queue.
+ * - The cache records when each heartbeat was first seen. A claim has expired if its heartbeat has not changed for a
+ *   whole lease.
  */
-export class KnownQueues {
-  private readonly queues = new Map<string, KnownQueue>();
+export class QueueCache {
+  private readonly queues = new Map<string, CachedQueue>();
 
   constructor(
     private readonly clock: Clock,
-    private readonly isAwaited: (key: string) => boolean,
+    private readonly hasLocalClaims: (key: string) => boolean,
   ) {}
 
-  /** Returns the queue as it was last seen. One that was never seen is taken for empty. */
-  recall(key: string): KnownQueue {
-    return this.queues.get(key) ?? EMPTY;
+  /** Returns the cached queue, or an empty queue if the key is not cached. */
+  get(key: string): CachedQueue {
+    return this.queues.get(key) ?? EMPTY_QUEUE;
   }
 
-  /** Remembers the queue that the store has just returned. */
-  learn(key: string, current: VersionedValue | null, seen: Exchange): KnownQueue {
-    return this.keep(key, current?.version ?? null, current === null ? [] : decodeQueue(key, current), seen);
+  /** Decodes and caches a value that the store has just returned. */
+  setFromStore(key: string, current: VersionedValue | null, roundTrip: RoundTrip): CachedQueue {
+    return this.set(key, current?.version ?? null, current === null ? [] : decodeQueue(key, current), roundTrip);
   }
 
-  /** Remembers the queue that was just written. The store has no value for an empty one. */
-  keep(key: string, version: Version | null, entries: readonly Entry[], seen: Exchange): KnownQueue {
-    const { sightings: before } = this.recall(key);
+  /** Caches a queue that was just read or written. An empty queue is removed from the cache. */
+  set(key: string, version: Version | null, entries: readonly ClaimEntry[], roundTrip: RoundTrip): CachedQueue {
+    const { observations: previous } = this.get(key);
     const wall = this.clock.wall();
-    const sightings = new Map(
-      entries.map(({ id, hasExactLease, heartbeat, silentMs, since }) => {
-        const sighting = before.get(id);
-        if (sighting?.heartbeat === heartbeat) return [id, sighting];
-        // No claim is silent for longer than it exists. So if the clock of the store was set forward, the claims that
-        // joined shortly before do not expire.
-        return [id, { heartbeat, seen, silentMs: hasExactLease ? silentMs : Math.min(silentMs, wall - since) }];
+    const observations = new Map(
+      entries.map(({ id, hasExactLease, heartbeat, heartbeatAgeMs, since }) => {
+        const observation = previous.get(id);
+        if (observation?.heartbeat === heartbeat) return [id, observation];
+        // A heartbeat cannot be older than its claim. This limit keeps recently queued claims from expiring when the
+        // store's clock is set forward.
+        const cappedAgeMs = hasExactLease ? heartbeatAgeMs : Math.min(heartbeatAgeMs, wall - since);
+        return [id, { heartbeat, roundTrip, heartbeatAgeMs: cappedAgeMs }];
       }),
     );
-    const queue = entries.length === 0 ? EMPTY : { version, entries, sightings };
+    const queue = entries.length === 0 ? EMPTY_QUEUE : { version, entries, observations };
     this.queues.delete(key);
-    if (queue !== EMPTY) this.queues.set(key, queue);
-    if (this.queues.size > MAX_QUEUES) this.forgetOldest();
+    if (queue !== EMPTY_QUEUE) this.queues.set(key, queue);
+    if (this.queues.size > MAX_QUEUES) this.dropOldest();
     return queue;
   }
 
-  /** Otherwise a waiting claim would begin to count the lease of a crashed holder again and again. */
-  private forgetOldest(): void {
+  /**
+   * Drops the least recently updated queue, unless a local claim waits in it. Without its observations, that claim
+   * would start to count the lease of a crashed holder from zero again.
+   */
+  private dropOldest(): void {
     const [key, queue] = this.queues.entries().next().value!;
     this.queues.delete(key);
-    if (this.isAwaited(key)) this.queues.set(key, queue);
+    if (this.hasLocalClaims(key)) this.queues.set(key, queue);
   }
 }

@@ -1,45 +1,49 @@
 import { LockBackendError } from '../../errors/lock-backend.error.js';
 import type { Version, VersionedValue } from './cas-store.interface.js';
 
-/** One claim in the queue of a key, as the store has it. */
-export interface Entry {
+/** One claim in the stored queue of a key. */
+export interface ClaimEntry {
   readonly id: string;
   readonly maxHolders: number;
   readonly leaseMs: number;
   readonly hasExactLease: boolean;
-  /** When it joined, in milliseconds since 1970 by the clock of its process. For people. */
+  /** When the claim joined the queue, in milliseconds since 1970 by the wall clock of its process. */
   readonly since: number;
-  /** The version of the queue with which it joined. */
+  /** The version of the write that added the claim to the queue. */
   readonly sequence: Version;
-  /** Tells apart the claims that joined with one write, in order. */
+  /** The index of the claim among the claims that were added by the same write. */
   readonly ordinal: number;
-  /** The version of the queue with which its process last restarted its lease. */
+  /** The version of the write that last restarted the claim's lease. */
   readonly heartbeat: Version;
   /**
-   * For how long its process had been silent when this queue was read, at least, in milliseconds. Each process that
-   * writes the queue passes it on, because the store tells only the age of the last write.
+   * The minimum age of the heartbeat when this queue was read, in milliseconds. Every write stores the updated age,
+   * because the store itself only reports the age of the last write.
    */
-  readonly silentMs: number;
-  /** Description of its process, for people. */
+  readonly heartbeatAgeMs: number;
+  /** A human-readable description of the claim's process. */
   readonly owner: string | undefined;
   /**
-   * Whether it was evicted. Then it is no longer in the queue. The entry stays until its process has seen it or its
-   * lease has ended, otherwise the process would join again.
+   * Whether the claim was evicted. An evicted claim no longer counts as queued. Its entry stays until its process has
+   * seen it or its lease has expired, because that process would otherwise queue the claim again.
    */
   readonly evicted: boolean;
 }
 
 /**
- * In an entry that is not written yet: the version of that write. It has as many digits as any version, so a queue that
- * fits into a store does not outgrow it when another process writes it.
+ * A placeholder for the version of the write that is being prepared, which is only known from its response. The
+ * placeholder is stored as it is, and readers replace it with the version of the value. No real version has more
+ * digits, so the queue does not grow beyond a store's size limit when another process writes it.
  */
-export const THIS_WRITE: Version = BigInt(Number.MAX_SAFE_INTEGER);
+export const PENDING_VERSION: Version = BigInt(Number.MAX_SAFE_INTEGER);
 
 /**
- * An exact lease is negative. `silentMs` has a fixed length, so that a heartbeat does not make the queue longer. `extra` is the owner, or 0 if there is
- * none, or 1 for an evicted claim, whose owner is of no use.
+ * The stored form of a `ClaimEntry`:
+ * - `maxHolders` is 0 for Infinity.
+ * - `leaseMs` is negative for an exact lease.
+ * - `heartbeatAgeMs` is padded to a fixed length, so that a heartbeat never makes the queue longer.
+ * - `ownerOrFlag` is the owner, 0 if there is no owner, or 1 for an evicted claim, whose owner is not needed.
  */
-type Row = [
+type EncodedEntry = [
   id: string,
   maxHolders: number,
   leaseMs: number,
@@ -47,60 +51,84 @@ type Row = [
   sequence: number,
   ordinal: number,
   heartbeat: number,
-  silentMs: string,
-  extra: string | 0 | 1,
+  heartbeatAgeMs: string,
+  ownerOrFlag: string | 0 | 1,
 ];
 
-/** Returns the queue as the store keeps it; null for an empty one. `silentMs` returns the present value for an entry. */
-export function encodeQueue(entries: readonly Entry[], silentMs: (entry: Entry) => number): Uint8Array | null {
+/**
+ * Encodes a queue for the store. Returns null for an empty queue.
+ *
+ * @param getHeartbeatAgeMs Returns the current age of an entry's heartbeat.
+ */
+export function encodeQueue(
+  entries: readonly ClaimEntry[],
+  getHeartbeatAgeMs: (entry: ClaimEntry) => number,
+): Uint8Array | null {
   if (entries.length === 0) return null;
-  const rows = entries.map((entry): Row => {
+  const encodedEntries = entries.map((entry): EncodedEntry => {
     const { id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat } = entry;
     const { owner = 0, evicted } = entry;
     const limit = maxHolders === Infinity ? 0 : maxHolders;
-    const silence = String(Math.min(Math.floor(silentMs(entry)), LONGEST_SILENCE_MS)).padStart(SILENCE_DIGITS);
-    const lease = entry.hasExactLease ? -leaseMs : leaseMs;
-    return [id, limit, lease, since, Number(sequence), ordinal, Number(heartbeat), silence, evicted ? 1 : owner];
+    const ageMs = Math.min(Math.floor(getHeartbeatAgeMs(entry)), MAX_HEARTBEAT_AGE_MS);
+    const paddedAge = String(ageMs).padStart(HEARTBEAT_AGE_DIGITS);
+    const signedLeaseMs = entry.hasExactLease ? -leaseMs : leaseMs;
+    return [
+      id,
+      limit,
+      signedLeaseMs,
+      since,
+      Number(sequence),
+      ordinal,
+      Number(heartbeat),
+      paddedAge,
+      evicted ? 1 : owner,
+    ];
   });
-  return Buffer.from(JSON.stringify(rows));
+  return Buffer.from(JSON.stringify(encodedEntries));
 }
 
-/** Enough for twice the longest lease. */
-const SILENCE_DIGITS = 10;
-const LONGEST_SILENCE_MS = 10 ** SILENCE_DIGITS - 1;
+/** The length to which the age of a heartbeat is padded. It is enough for twice the longest lease. */
+const HEARTBEAT_AGE_DIGITS = 10;
+const MAX_HEARTBEAT_AGE_MS = 10 ** HEARTBEAT_AGE_DIGITS - 1;
 
-/** Returns the entry with the version of the write that it was in. */
-export function asWritten(entry: Entry, version: Version): Entry {
+/** Returns the entry with each `PENDING_VERSION` replaced by the version of the write that stored it. */
+export function resolvePendingVersions(entry: ClaimEntry, version: Version): ClaimEntry {
   const { sequence, heartbeat } = entry;
-  if (sequence !== THIS_WRITE && heartbeat !== THIS_WRITE) return entry;
+  if (sequence !== PENDING_VERSION && heartbeat !== PENDING_VERSION) return entry;
   return {
     ...entry,
-    sequence: sequence === THIS_WRITE ? version : sequence,
-    heartbeat: heartbeat === THIS_WRITE ? version : heartbeat,
+    sequence: sequence === PENDING_VERSION ? version : sequence,
+    heartbeat: heartbeat === PENDING_VERSION ? version : heartbeat,
   };
 }
 
-/** @throws LockBackendError if the value is no queue. */
-export function decodeQueue(key: string, { version, value, ageMs = 0 }: VersionedValue): readonly Entry[] {
+/**
+ * Decodes a stored queue.
+ *
+ * @throws LockBackendError if the value is not a queue.
+ */
+export function decodeQueue(key: string, { version, value, ageMs = 0 }: VersionedValue): readonly ClaimEntry[] {
   try {
-    const rows = JSON.parse(Buffer.from(value).toString()) as Row[];
-    return rows.map(([id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat, silentMs, extra]) => {
-      const entry = {
-        id,
-        maxHolders: maxHolders || Infinity,
-        leaseMs: Math.abs(leaseMs),
-        hasExactLease: leaseMs < 0,
-        since,
-        sequence: BigInt(sequence),
-        ordinal,
-        heartbeat: BigInt(heartbeat),
-        // The age is negative if the clock of the store was set back since.
-        silentMs: Number(silentMs) + (ageMs > 0 ? ageMs : 0),
-        owner: typeof extra === 'string' ? extra : undefined,
-        evicted: extra === 1,
-      };
-      return asWritten(entry, version);
-    });
+    const encodedEntries = JSON.parse(Buffer.from(value).toString()) as EncodedEntry[];
+    return encodedEntries.map(
+      ([id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat, heartbeatAgeMs, ownerOrFlag]) => {
+        const entry = {
+          id,
+          maxHolders: maxHolders || Infinity,
+          leaseMs: Math.abs(leaseMs),
+          hasExactLease: leaseMs < 0,
+          since,
+          sequence: BigInt(sequence),
+          ordinal,
+          heartbeat: BigInt(heartbeat),
+          // `ageMs` is negative if the store's clock was set back after the write.
+          heartbeatAgeMs: Number(heartbeatAgeMs) + (ageMs > 0 ? ageMs : 0),
+          owner: typeof ownerOrFlag === 'string' ? ownerOrFlag : undefined,
+          evicted: ownerOrFlag === 1,
+        };
+        return resolvePendingVersions(entry, version);
+      },
+    );
   } catch (error) {
     throw new LockBackendError(
       key,

@@ -1,61 +1,62 @@
 import { SharingSet } from '../../core/sharing-set.js';
-import { type Entry, THIS_WRITE } from './queue-codec.js';
+import { type ClaimEntry, PENDING_VERSION } from './queue-codec.js';
 import type { Version } from './cas-store.interface.js';
-import type { KnownQueue } from './queue-cache.js';
-import type { Leases } from './lease-expiry.js';
+import type { CachedQueue } from './queue-cache.js';
+import type { LeaseExpiry } from './lease-expiry.js';
 
-/** See `Held.ordinal`. */
+/** The highest ordinal that fits into a fencing token. See `HeldStatus.ordinal`. */
 const MAX_ORDINAL = 1023;
 
 /**
- * The queue of a key while the calls of this process change it, one after the other, before it is written. The cost of
- * a call does not grow with the number of holders.
+ * A mutable copy of a key's queue. The operations of one batch are applied to it in order, and then it is written to
+ * the store. Expired claims are left out. The cost of an operation does not grow with the number of holders.
  */
 export class QueueDraft {
-  /** Whether the queue has to be written. Even one that does not change gets a new version then. */
-  isChanged = false;
-  private hasNews = false;
-  /** The version that the store has. null: no value. */
+  /** Whether the draft must be written. Setting it for an unchanged queue forces a new version. */
+  needsWrite = false;
+  private affectsOtherClaims = false;
+  /** The stored version on which the draft is based, or null if the store has no value for the key. */
   readonly version: Version | null;
-  private readonly living = new Map<string, Entry>();
-  /** Evicted claims whose processes may not know it yet. */
-  private readonly evicted = new Map<string, Entry>();
+  private readonly queued = new Map<string, ClaimEntry>();
+  /** Evicted claims whose processes may not have seen the eviction yet. */
+  private readonly evicted = new Map<string, ClaimEntry>();
   private readonly expired = new Set<string>();
-  /** The claims that join with the next write. */
+  /** The claims that this draft adds to the queue. */
   private readonly joining = { count: 0, hasExclusive: false };
-  /** The claims that hold the key. undefined: not known since a claim was removed. */
-  private holding: SharingSet<Entry> | undefined;
+  /** The claims that hold the key. Computed on demand, and reset when a claim is removed. */
+  private holders: SharingSet<ClaimEntry> | undefined;
 
   constructor(
-    private readonly queue: KnownQueue,
-    private readonly leases: Leases,
+    private readonly queue: CachedQueue,
+    private readonly leaseExpiry: LeaseExpiry,
   ) {
     this.version = queue.version;
     for (const entry of queue.entries) {
-      if (leases.leftMs(queue, entry) <= 0) this.expired.add(entry.id);
-      else (entry.evicted ? this.evicted : this.living).set(entry.id, entry);
+      if (leaseExpiry.getRemainingMs(queue, entry) <= 0) this.expired.add(entry.id);
+      else (entry.evicted ? this.evicted : this.queued).set(entry.id, entry);
     }
   }
 
   /**
-   * Whether the write may matter to another process: a claim has left the queue, or its lease now has another duration.
+   * Whether other processes must be notified of the write. That is the case if a claim has left the queue or the
+   * duration of a lease has changed, unless the queue is now empty.
    */
-  get isNews(): boolean {
-    return this.hasNews && this.living.size + this.evicted.size > 0;
+  get shouldNotify(): boolean {
+    return this.affectsOtherClaims && this.queued.size + this.evicted.size > 0;
   }
 
-  /** Returns what to write. */
-  get entries(): readonly Entry[] {
-    return [...this.living.values(), ...this.evicted.values()];
+  /** The entries to store: the queued claims, followed by the evicted ones. */
+  get entries(): readonly ClaimEntry[] {
+    return [...this.queued.values(), ...this.evicted.values()];
   }
 
   /** The claims in the queue, front first. */
-  get claims(): readonly Entry[] {
-    return [...this.living.values()];
+  get claims(): readonly ClaimEntry[] {
+    return [...this.queued.values()];
   }
 
-  get(id: string): Entry | undefined {
-    return this.living.get(id);
+  get(id: string): ClaimEntry | undefined {
+    return this.queued.get(id);
   }
 
   isEvicted(id: string): boolean {
@@ -63,14 +64,14 @@ export class QueueDraft {
   }
 
   isHeld(id: string): boolean {
-    const entry = this.living.get(id);
-    return entry !== undefined && this.holdingClaims().has(entry);
+    const entry = this.queued.get(id);
+    return entry !== undefined && this.getHolders().has(entry);
   }
 
-  /** Returns the claims ahead of this one. */
-  aheadOf(id: string): readonly Entry[] {
-    const ahead: Entry[] = [];
-    for (const entry of this.living.values()) {
+  /** Returns the claims that are ahead of the given claim in the queue. */
+  getClaimsAhead(id: string): readonly ClaimEntry[] {
+    const ahead: ClaimEntry[] = [];
+    for (const entry of this.queued.values()) {
       if (entry.id === id) break;
       ahead.push(entry);
     }
@@ -78,80 +79,80 @@ export class QueueDraft {
   }
 
   /**
-   * Returns the ordinal for a claim that joins; undefined if it needs a write of its own. Only claims with a limit can
-   * join together, because the ordinal takes the bits of the fencing token that count the hand-offs of an exclusive
-   * claim.
+   * Returns the ordinal for a new claim, or undefined if the claim must wait for the next write. An exclusive claim
+   * never joins in the same write as another claim, because its fencing token uses the bits of the ordinal to count
+   * hand-offs.
    */
-  nextOrdinal(maxHolders: number): number | undefined {
+  getNextOrdinal(maxHolders: number): number | undefined {
     const { count, hasExclusive } = this.joining;
     if (count === 0) return 0;
     return hasExclusive || maxHolders === 1 || count > MAX_ORDINAL ? undefined : count;
   }
 
-  /** Returns whether a claim that joins now holds the key. */
-  admits(maxHolders: number): boolean {
-    const holding = this.holdingClaims();
-    return holding.size === this.living.size && holding.canAdmit(maxHolders);
+  /** Returns whether a claim with this `maxHolders` would be granted immediately if it joined now. */
+  canAdmit(maxHolders: number): boolean {
+    const holders = this.getHolders();
+    return holders.size === this.queued.size && holders.canAdmit(maxHolders);
   }
 
-  /** Returns after how many milliseconds the first of these claims may expire. */
-  firstExpiryMs(entries: readonly Entry[]): number {
-    return Math.min(...entries.map((entry) => this.leases.leftMs(this.queue, entry)));
+  /** Returns the milliseconds until the first of these claims may expire. */
+  getFirstExpiryMs(entries: readonly ClaimEntry[]): number {
+    return Math.min(...entries.map((entry) => this.leaseExpiry.getRemainingMs(this.queue, entry)));
   }
 
-  join(entry: Entry): void {
-    if (this.admits(entry.maxHolders)) this.holding!.add(entry);
-    this.living.set(entry.id, entry);
+  join(entry: ClaimEntry): void {
+    if (this.canAdmit(entry.maxHolders)) this.holders!.add(entry);
+    this.queued.set(entry.id, entry);
     this.joining.count += 1;
     this.joining.hasExclusive ||= entry.maxHolders === 1;
-    this.isChanged = true;
+    this.needsWrite = true;
   }
 
-  /** Restarts the lease of a claim with this duration. */
+  /** Adds a heartbeat, which restarts the claim's lease with the duration `leaseMs`. */
   renew(id: string, leaseMs: number): void {
-    const entry = this.living.get(id)!;
-    const renewed = { ...entry, heartbeat: THIS_WRITE, silentMs: 0, leaseMs };
-    this.living.set(id, renewed);
-    if (this.holding?.has(entry)) {
-      this.holding.delete(entry);
-      this.holding.add(renewed);
+    const entry = this.queued.get(id)!;
+    const renewed = { ...entry, heartbeat: PENDING_VERSION, heartbeatAgeMs: 0, leaseMs };
+    this.queued.set(id, renewed);
+    if (this.holders?.has(entry)) {
+      this.holders.delete(entry);
+      this.holders.add(renewed);
     }
-    this.isChanged = true;
-    this.hasNews ||= leaseMs !== entry.leaseMs;
+    this.needsWrite = true;
+    this.affectsOtherClaims ||= leaseMs !== entry.leaseMs;
   }
 
-  /** Removes a claim from the store, also an expired or evicted one. Returns whether it was there. */
+  /** Removes a claim, even an expired or evicted one. Returns whether the queue contained it. */
   remove(id: string): boolean {
-    const wasLiving = this.living.delete(id);
-    if (wasLiving) this.holding = undefined;
-    const wasThere = wasLiving || this.evicted.delete(id) || this.expired.has(id);
-    this.isChanged ||= wasThere;
-    this.hasNews ||= wasThere;
-    return wasThere;
+    const wasQueued = this.queued.delete(id);
+    if (wasQueued) this.holders = undefined;
+    const wasStored = wasQueued || this.evicted.delete(id) || this.expired.has(id);
+    this.needsWrite ||= wasStored;
+    this.affectsOtherClaims ||= wasStored;
+    return wasStored;
   }
 
   evict(id: string): void {
-    const entry = this.living.get(id)!;
+    const entry = this.queued.get(id)!;
     this.remove(id);
     this.evicted.set(id, { ...entry, evicted: true });
   }
 
   /**
-   * Removes the expired claims from the store, because an answer relies on it. Should one of them be alive, its write
-   * or this one fails.
+   * Forces a write if the draft has left out expired claims. A result that relies on their expiry is only safe after
+   * that write: if one of them has sent a heartbeat in the meantime, either that heartbeat or this write fails.
    */
   removeExpired(): void {
-    this.isChanged ||= this.expired.size > 0;
-    this.hasNews ||= this.expired.size > 0;
+    this.needsWrite ||= this.expired.size > 0;
+    this.affectsOtherClaims ||= this.expired.size > 0;
   }
 
-  private holdingClaims(): SharingSet<Entry> {
-    if (this.holding !== undefined) return this.holding;
-    this.holding = new SharingSet();
-    for (const entry of this.living.values()) {
-      if (!this.holding.canAdmit(entry.maxHolders)) break;
-      this.holding.add(entry);
+  private getHolders(): SharingSet<ClaimEntry> {
+    if (this.holders !== undefined) return this.holders;
+    this.holders = new SharingSet();
+    for (const entry of this.queued.values()) {
+      if (!this.holders.canAdmit(entry.maxHolders)) break;
+      this.holders.add(entry);
     }
-    return this.holding;
+    return this.holders;
   }
 }

@@ -2,19 +2,24 @@ import type { TimerHandle, Clock } from '../../core/clock.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import type { ClaimRequest } from '../../core/lock-backend.interface.js';
-import { asWritten, encodeQueue, THIS_WRITE } from './queue-codec.js';
+import { resolvePendingVersions, encodeQueue, PENDING_VERSION } from './queue-codec.js';
 import type { CasStore, Version } from './cas-store.interface.js';
-import { type Exchange, type KnownQueue, KnownQueues } from './queue-cache.js';
-import type { Leases } from './lease-expiry.js';
+import { type RoundTrip, type CachedQueue, QueueCache } from './queue-cache.js';
+import type { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
 
-/** Part of its lease for which a call waits until it can be written together with others. */
-const OVERTAKES_AFTER = 1 / 20;
+/** An operation waits for the request in flight on its key for at most this fraction of its claim's lease. */
+const MAX_BATCH_WAIT_FRACTION = 1 / 20;
+/** Stands in for the lease in that limit if an operation has no local claim, such as an eviction. */
+const FALLBACK_LEASE_MS = 10_000;
 
-/** Returns the answer of a call. `version` is that of the write, and 0 if there was none. */
-export type Decision<T> = (version: Version) => T;
+/**
+ * Creates the result of an operation once the store has confirmed the queue on which the operation was decided.
+ * `version` is the version of the write, or 0 if nothing was written.
+ */
+export type ResultFactory<T> = (version: Version) => T;
 
-/** The members of a claim through which the writer reports the writes that it makes for that claim. */
+/** The callbacks through which `QueueWriter` informs a claim about the writes that it makes for that claim. */
 export interface WritingClaim {
   readonly request: ClaimRequest;
   onWriteSent(): void;
@@ -22,42 +27,44 @@ export interface WritingClaim {
   onWriteSettled(): void;
   /** A write has failed with an unknown outcome, so it may have taken effect or may still do so. */
   onWriteFailed(): void;
-  renewedBy(heartbeat: Exchange, leaseMs: number): void;
+  /** The store has confirmed a write that restarted the claim's lease with the duration `leaseMs`. */
+  onHeartbeatWritten(heartbeat: RoundTrip, leaseMs: number): void;
 }
 
-/** A call of a claim, as a decision about the queue. */
-export interface Call<T> {
-  /** Calls that free the key are decided first, then those that keep it, then those that want it. */
+/** An operation on the queue of a key, such as an attempt or a renewal. */
+export interface QueueOperation<T> {
+  /** Determines the order within a batch: withdrawals are decided first, then renewals, then attempts. */
   readonly kind: 'withdraw' | 'renew' | 'attempt';
-  /** undefined: the call is not about a claim of this process. */
+  /** The local claim that the operation is for. An eviction or a sweep has no such claim. */
   readonly claim?: WritingClaim;
   /**
-   * Changes the draft. Returns `'postponed'` if the call needs a write of its own. An error rejects this call alone.
+   * Applies the operation to the draft. It is called again whenever the draft turns out to be stale. Returns
+   * `'postponed'` if the operation has to wait for the next write. If it throws, only this operation is rejected.
    */
-  readonly decide: (draft: QueueDraft) => Decision<T> | 'postponed';
+  readonly decide: (draft: QueueDraft) => ResultFactory<T> | 'postponed';
   /**
-   * Called after a conflict, in which the write took `tookMs` and another process wrote the present queue. Returns the
-   * answer if the call can wait, so that many processes do not write at once. Default: it is decided again.
+   * Called after a write conflict, with the current queue and the duration of the failed write. It may return a result
+   * to end the operation, which reduces contention between processes. Otherwise the operation is decided again.
    */
-  readonly giveWay?: ((present: QueueDraft, tookMs: number) => T | undefined) | undefined;
+  readonly onConflict?: ((current: QueueDraft, roundTripMs: number) => T | undefined) | undefined;
 }
 
-/** A call that waits for its answer. */
-class PendingCall {
+/** An operation that was submitted and has no result yet. */
+class PendingOperation {
   isSettled = false;
-  /** Whether the store has shown the queue since the call was made. */
-  isFresh = false;
+  /** Whether the store has returned the queue since the operation was submitted. */
+  hasFreshQueue = false;
 
   constructor(
-    readonly call: Call<unknown>,
-    private readonly resolve: (answer: Promise<unknown>) => void,
+    readonly operation: QueueOperation<unknown>,
+    private readonly resolve: (result: Promise<unknown>) => void,
   ) {}
 
-  /** Answers the call with what the function returns, or rejects it with what the function throws. The first one counts. */
-  settle(answer: () => unknown): void {
+  /** Resolves with the return value of `getResult`, or rejects with its error. Does nothing if already settled. */
+  settle(getResult: () => unknown): void {
     if (this.isSettled) return;
     this.isSettled = true;
-    this.resolve(new Promise((resolve) => void resolve(answer())));
+    this.resolve(new Promise((resolve) => void resolve(getResult())));
   }
 
   reject(error: unknown): void {
@@ -67,172 +74,201 @@ class PendingCall {
   }
 }
 
-/** The calls on one key that wait for the write before them. */
-interface PendingCalls {
-  readonly calls: PendingCall[];
-  /** Writes them without waiting any longer, because the write before them may hang. */
-  overtaking?: TimerHandle | undefined;
+/** The operations on one key that wait for the request in flight. */
+interface Backlog {
+  readonly operations: PendingOperation[];
+  /** Starts a separate write for these operations if they wait too long, because the request in flight may hang. */
+  flushTimer?: TimerHandle | undefined;
 }
 
-function take(pending: PendingCalls): readonly PendingCall[] {
-  pending.overtaking?.cancel();
-  pending.overtaking = undefined;
-  return pending.calls.splice(0);
+/** Removes and returns all operations of the backlog, and cancels its timer. */
+function drainBacklog(backlog: Backlog): readonly PendingOperation[] {
+  backlog.flushTimer?.cancel();
+  backlog.flushTimer = undefined;
+  return backlog.operations.splice(0);
 }
 
-const ORDER = { withdraw: 0, renew: 1, attempt: 2 };
+const OPERATION_ORDER = { withdraw: 0, renew: 1, attempt: 2 };
 
 /**
- * Writes the queues of this process, one write at a time for each key. Calls that come meanwhile are written together,
- * so the claims of one process never cause conflicts with each other, and many of them cost one write.
+ * Writes the queues for all claims of this process, with one write in flight for each key. Operations that are
+ * submitted during a write are batched into the next one. So local claims do not conflict with each other, and many
+ * operations cost one write.
  *
- * A change is decided on the queue as this process last saw it, because the write fails if that was wrong. A call that
- * changes nothing is decided on a queue that was read since the call was made.
+ * An operation that changes the queue is decided on the cached queue, because the write fails if the cache is stale. An
+ * operation that changes nothing only completes on a queue that the store returned after the operation was submitted.
  */
 export class QueueWriter {
-  private readonly pending = new Map<string, PendingCalls>();
-  private readonly listeners = new Map<string, Set<(written: QueueDraft) => void>>();
-  private readonly queues: KnownQueues;
+  private readonly backlogs = new Map<string, Backlog>();
+  private readonly listeners = new Map<string, Set<(queue: QueueDraft) => void>>();
+  private readonly cache: QueueCache;
 
   constructor(
     private readonly store: CasStore,
-    private readonly leases: Leases,
+    private readonly leaseExpiry: LeaseExpiry,
     private readonly clock: Clock,
   ) {
-    this.queues = new KnownQueues(clock, (key) => this.listeners.has(key));
+    this.cache = new QueueCache(clock, (key) => this.listeners.has(key));
   }
 
-  async read(key: string): Promise<KnownQueue> {
+  async read(key: string): Promise<CachedQueue> {
     const sentAt = this.clock.now();
     const current = await this.store.read(key);
-    return this.queues.learn(key, current, { sentAt, receivedAt: this.clock.now() });
+    return this.cache.setFromStore(key, current, { sentAt, receivedAt: this.clock.now() });
   }
 
-  /** Makes the call, and returns its answer. Rejects if it is not known whether it took effect. */
-  settle<T>(key: string, call: Call<T>): Promise<T> {
+  /** Adds an operation to the next batch of its key, and returns its result. Rejects if the outcome is unknown. */
+  submit<T>(key: string, operation: QueueOperation<T>): Promise<T> {
     return new Promise<T>((resolve) => {
-      const pendingCall = new PendingCall(call, resolve as (answer: Promise<unknown>) => void);
-      const pending = this.pending.get(key);
-      if (pending === undefined) return this.begin(key, [pendingCall]);
-      pending.calls.push(pendingCall);
-      // An eviction is not about a claim of this process.
-      const leaseMs = call.claim?.request.leaseMs ?? 10_000;
-      // The two writes may conflict. Then one of them is decided again.
-      pending.overtaking ??= this.clock.setTimeout(() => this.begin(key, take(pending)), leaseMs * OVERTAKES_AFTER);
+      const pendingOperation = new PendingOperation(operation, resolve as (result: Promise<unknown>) => void);
+      const backlog = this.backlogs.get(key);
+      if (backlog === undefined) return this.startWriteLoop(key, [pendingOperation]);
+      backlog.operations.push(pendingOperation);
+      const leaseMs = operation.claim?.request.leaseMs ?? FALLBACK_LEASE_MS;
+      // If this timer fires, two writes are in flight. If they conflict, the batch that lost is decided again.
+      backlog.flushTimer ??= this.clock.setTimeout(
+        () => this.startWriteLoop(key, drainBacklog(backlog)),
+        leaseMs * MAX_BATCH_WAIT_FRACTION,
+      );
     });
   }
 
-  /** Calls `written`, a function of its own, after each write of this process, until the returned function is called. */
-  listen(key: string, written: (queue: QueueDraft) => void): () => void {
-    const all = this.listeners.get(key) ?? new Set();
-    this.listeners.set(key, all.add(written));
+  /**
+   * Calls `listener` after each successful write of this process to the key, until the returned function is called.
+   * Each caller must pass a different function, because the listeners are kept in a set.
+   */
+  addWriteListener(key: string, listener: (queue: QueueDraft) => void): () => void {
+    const listeners = this.listeners.get(key) ?? new Set();
+    this.listeners.set(key, listeners.add(listener));
     return () => {
-      all.delete(written);
-      if (all.size === 0 && this.listeners.get(key) === all) this.listeners.delete(key);
+      listeners.delete(listener);
+      if (listeners.size === 0 && this.listeners.get(key) === listeners) this.listeners.delete(key);
     };
   }
 
-  private begin(key: string, calls: readonly PendingCall[]): void {
-    const pending = { calls: [] };
-    this.pending.set(key, pending);
-    // Later in this turn, so that the other calls of the turn are in the first write.
-    queueMicrotask(() => void this.settleAll(key, calls, pending));
+  private startWriteLoop(key: string, batch: readonly PendingOperation[]): void {
+    const backlog = { operations: [] };
+    this.backlogs.set(key, backlog);
+    // Start in a microtask, so that the first write includes all operations that are submitted synchronously.
+    queueMicrotask(() => void this.runWriteLoop(key, batch, backlog));
   }
 
-  private async settleAll(key: string, first: readonly PendingCall[], pending: PendingCalls): Promise<void> {
-    let calls = first;
-    let queue = this.queues.recall(key);
+  /** Processes batches until every operation is settled and the backlog is empty. */
+  private async runWriteLoop(key: string, firstBatch: readonly PendingOperation[], backlog: Backlog): Promise<void> {
+    let batch = firstBatch;
+    let queue = this.cache.get(key);
     for (;;) {
-      calls = [...calls, ...take(pending)].filter(({ isSettled }) => !isSettled);
-      if (calls.length === 0) break;
-      if (calls.length > 1) calls = calls.toSorted((a, b) => ORDER[a.call.kind] - ORDER[b.call.kind]);
+      batch = [...batch, ...drainBacklog(backlog)].filter(({ isSettled }) => !isSettled);
+      if (batch.length === 0) break;
+      if (batch.length > 1)
+        batch = batch.toSorted((a, b) => OPERATION_ORDER[a.operation.kind] - OPERATION_ORDER[b.operation.kind]);
       try {
-        queue = await this.settleOnce(key, calls, queue);
+        queue = await this.processBatch(key, batch, queue);
       } catch (error) {
-        rejectConcerned(calls, error);
-        queue = this.queues.recall(key);
+        rejectAffected(batch, error);
+        queue = this.cache.get(key);
       }
     }
-    if (this.pending.get(key) === pending) this.pending.delete(key);
+    if (this.backlogs.get(key) === backlog) this.backlogs.delete(key);
   }
 
-  /** Decides the calls, and writes the queue if one of them changes it. Returns the queue after that. */
-  private async settleOnce(key: string, calls: readonly PendingCall[], queue: KnownQueue): Promise<KnownQueue> {
-    const draft = new QueueDraft(queue, this.leases);
-    const decisions = decideAll(calls, draft);
-    if (draft.isChanged) return this.write(key, calls, decisions, queue, draft);
-    for (const [call, decision] of decisions) if (call.isFresh) call.settle(() => decision(0n));
-    if (calls.every(({ isSettled }) => isSettled)) return queue;
+  /**
+   * Decides the operations, and writes the queue if one of them changed it. Otherwise reads the queue, if an operation
+   * still needs a fresh one. Returns the latest known queue.
+   */
+  private async processBatch(
+    key: string,
+    batch: readonly PendingOperation[],
+    queue: CachedQueue,
+  ): Promise<CachedQueue> {
+    const draft = new QueueDraft(queue, this.leaseExpiry);
+    const resultFactories = applyToDraft(batch, draft);
+    if (draft.needsWrite) return this.write(key, batch, resultFactories, queue, draft);
+    for (const [pending, createResult] of resultFactories)
+      if (pending.hasFreshQueue) pending.settle(() => createResult(0n));
+    if (batch.every(({ isSettled }) => isSettled)) return queue;
     const current = await this.read(key);
-    for (const call of calls) call.isFresh = true;
+    for (const pending of batch) pending.hasFreshQueue = true;
     return current;
   }
 
-  /** Writes the draft, and answers the calls. After a conflict, only those that can wait. Returns the present queue. */
+  /**
+   * Writes the draft and settles the operations. After a conflict, it settles only the operations whose `onConflict`
+   * returns a result. Returns the current queue.
+   */
   private async write(
     key: string,
-    calls: readonly PendingCall[],
-    decisions: ReadonlyMap<PendingCall, Decision<unknown>>,
-    queue: KnownQueue,
+    batch: readonly PendingOperation[],
+    resultFactories: ReadonlyMap<PendingOperation, ResultFactory<unknown>>,
+    queue: CachedQueue,
     draft: QueueDraft,
-  ): Promise<KnownQueue> {
-    const { leases, queues, store } = this;
-    const claims = [...decisions.keys()].flatMap(({ call }) => call.claim ?? []);
-    const value = encodeQueue(draft.entries, (entry) => leases.silentMs(queue, entry));
+  ): Promise<CachedQueue> {
+    const { leaseExpiry, cache, store } = this;
+    const claims = [...resultFactories.keys()].flatMap(({ operation }) => operation.claim ?? []);
+    const value = encodeQueue(draft.entries, (entry) => leaseExpiry.getHeartbeatAgeMs(queue, entry));
     const sentAt = this.clock.now();
     for (const claim of claims) claim.onWriteSent();
-    const writing = store.write(key, value, queue.version, draft.isNews, leases.longestMs(draft.entries));
-    const written = await writing.catch((error: unknown) => {
+    const request = store.write(
+      key,
+      value,
+      queue.version,
+      draft.shouldNotify,
+      leaseExpiry.getMaxLifetimeMs(draft.entries),
+    );
+    const writeResult = await request.catch((error: unknown) => {
       for (const claim of claims) {
         if (error instanceof NotSentError) claim.onWriteSettled();
         else claim.onWriteFailed();
       }
       throw error;
     });
-    const exchange = { sentAt, receivedAt: this.clock.now() };
+    const roundTrip = { sentAt, receivedAt: this.clock.now() };
     for (const claim of claims) claim.onWriteSettled();
-    if (!written.ok) {
-      const present = queues.learn(key, written.current, exchange);
-      const draftOfPresent = new QueueDraft(present, leases);
-      for (const call of calls) call.isFresh = true;
-      for (const call of decisions.keys()) {
-        const answer = call.call.giveWay?.(draftOfPresent, exchange.receivedAt - sentAt);
-        if (answer !== undefined) call.settle(() => answer);
+    if (!writeResult.ok) {
+      const current = cache.setFromStore(key, writeResult.current, roundTrip);
+      const currentDraft = new QueueDraft(current, leaseExpiry);
+      for (const pending of batch) pending.hasFreshQueue = true;
+      for (const pending of resultFactories.keys()) {
+        const result = pending.operation.onConflict?.(currentDraft, roundTrip.receivedAt - sentAt);
+        if (result !== undefined) pending.settle(() => result);
       }
-      return present;
+      return current;
     }
-    const { version } = written;
-    const entries = draft.entries.map((entry) => asWritten(entry, version));
-    const present = queues.keep(key, version, entries, exchange);
+    const { version } = writeResult;
+    const entries = draft.entries.map((entry) => resolvePendingVersions(entry, version));
+    const current = cache.set(key, version, entries, roundTrip);
     for (const claim of claims) {
       const entry = draft.get(claim.request.id);
-      if (entry?.heartbeat === THIS_WRITE) claim.renewedBy(exchange, entry.leaseMs);
+      if (entry?.heartbeat === PENDING_VERSION) claim.onHeartbeatWritten(roundTrip, entry.leaseMs);
     }
-    for (const [call, decision] of decisions) call.settle(() => decision(version));
+    for (const [pending, createResult] of resultFactories) pending.settle(() => createResult(version));
     this.listeners.get(key)?.forEach((listener) => listener(draft));
-    return present;
+    return current;
   }
 }
 
-/** Decides the calls one after the other, each on the draft that the calls before it leave. Rejects those that fail. */
-function decideAll(calls: readonly PendingCall[], draft: QueueDraft): ReadonlyMap<PendingCall, Decision<unknown>> {
-  const decisions = new Map<PendingCall, Decision<unknown>>();
-  for (const each of calls) {
+/** Applies the operations to the draft in order, and rejects those that throw. */
+function applyToDraft(
+  batch: readonly PendingOperation[],
+  draft: QueueDraft,
+): ReadonlyMap<PendingOperation, ResultFactory<unknown>> {
+  const resultFactories = new Map<PendingOperation, ResultFactory<unknown>>();
+  for (const pending of batch) {
     try {
-      const decision = each.call.decide(draft);
-      if (decision !== 'postponed') decisions.set(each, decision);
+      const createResult = pending.operation.decide(draft);
+      if (createResult !== 'postponed') resultFactories.set(pending, createResult);
     } catch (error) {
-      each.reject(error);
+      pending.reject(error);
     }
   }
-  return decisions;
+  return resultFactories;
 }
 
 /**
- * Rejects the calls whose write or read failed. After a LockError, such as for a queue that is too long for the store,
- * only the last call is rejected: without it, the others may succeed.
+ * Rejects the operations of a batch whose write or read failed. After a LockError, such as for a queue that is too
+ * large for the store, only the last operation is rejected, because the others may succeed without it.
  */
-function rejectConcerned(calls: readonly PendingCall[], error: unknown): void {
-  const concerned = isLockError(error) ? calls.filter(({ isSettled }) => !isSettled).slice(-1) : calls;
-  for (const call of concerned) call.reject(error);
+function rejectAffected(batch: readonly PendingOperation[], error: unknown): void {
+  const affected = isLockError(error) ? batch.filter(({ isSettled }) => !isSettled).slice(-1) : batch;
+  for (const pending of affected) pending.reject(error);
 }

@@ -1,80 +1,81 @@
 import type { TimerHandle, Clock } from '../../core/clock.js';
 
-/** How long a change may stay unread, in milliseconds for each claim that has to leave first. */
-const READ_AFTER_MS = 100;
+/** How long a notification may be held back, in milliseconds for each claim that still has to leave the queue. */
+const WAKEUP_DELAY_PER_DEPARTURE_MS = 100;
 
 /**
- * Returns how many of the claims ahead have to leave, at least, before a claim with this limit holds the key. See
- * `sharing-rule.ts`.
+ * Returns the minimum number of claims in `ahead` that must leave the queue before a claim with this `maxHolders` is
+ * granted. See `SharingSet` for the rule that decides which claims can hold a key together.
  */
-export function departuresBefore(maxHolders: number, ahead: readonly { readonly maxHolders: number }[]): number {
-  const shared = ahead.filter((each) => each.maxHolders === Infinity).length;
+export function countRequiredDepartures(maxHolders: number, ahead: readonly { readonly maxHolders: number }[]): number {
+  const shared = ahead.filter((claim) => claim.maxHolders === Infinity).length;
   const limited = ahead.length - shared;
   return Math.max(1, maxHolders === Infinity ? limited : shared + Math.max(0, limited + 1 - maxHolders));
 }
 
 /**
- * Notifies a waiting claim of those changes of its queue that may have granted it the key.
+ * Filters the store's notifications, so that a waiting claim wakes up only when it may have been granted the key.
  *
- * If each change notified each of _n_ waiters, every hand-off and every heartbeat would cost _n_ reads. As a rule, a
- * change removes one claim at most. So a claim that has to wait for the departure of _k_ others reads the queue after
- * _k_ changes, and all waiters together read it about log(_n_) times for each change. Now and then, one write removes
- * several claims. So a change is also read after some time.
+ * If every change woke all _n_ waiters, each hand-off and each heartbeat would cost _n_ reads. A change usually removes
+ * at most one claim. So a claim that needs _k_ other claims to leave wakes up after _k_ changes, and all waiters
+ * together read the queue about log(_n_) times per change. Because one write can remove several claims, a timer also
+ * wakes the claim some time after any change.
  */
-export class TurnWatch {
+export class WakeupFilter {
   /** How many changes the store has reported. */
-  private changes = 0;
-  /** The same, when the latest attempt began. */
-  private readAt = 0;
-  /** The number of changes after which the claim may hold the key. Infinity: an attempt is under way. */
-  private turnAt = Infinity;
-  private alarm: TimerHandle | undefined;
+  private changeCount = 0;
+  /** The value of `changeCount` when the last attempt started. */
+  private changeCountAtAttempt = 0;
+  /** The value of `changeCount` at which the claim may be granted, or Infinity while the filter is paused. */
+  private wakeupThreshold = Infinity;
+  private fallbackTimer: TimerHandle | undefined;
 
   constructor(
     private readonly clock: Clock,
     private readonly notify: () => void,
   ) {}
 
-  /** Whether the claim waits, and no attempt is under way. */
+  /** Whether the claim is waiting and has no attempt in flight. */
   get isWaiting(): boolean {
-    return this.turnAt < Infinity;
+    return this.wakeupThreshold < Infinity;
   }
 
-  /** An attempt begins to ask for the queue. */
-  reading(): void {
-    this.readAt = this.changes;
-    this.end();
+  /** Pauses notifications during an attempt. Changes are still counted, because the attempt may miss them. */
+  onAttemptStarted(): void {
+    this.changeCountAtAttempt = this.changeCount;
+    this.pause();
   }
 
-  /** The attempt was answered: so many claims have to leave before the key is granted. */
-  answered(departures: number): void {
-    this.turnAt = this.readAt + departures;
-    if (this.changes > this.readAt) this.check();
+  /** Resumes notifications. `departures` is the number of claims that must leave before this claim is granted. */
+  onAttemptRefused(departures: number): void {
+    this.wakeupThreshold = this.changeCountAtAttempt + departures;
+    if (this.changeCount > this.changeCountAtAttempt) this.notifyOrSchedule();
   }
 
-  changed(): void {
-    this.changes += 1;
-    if (this.turnAt < Infinity) this.check();
+  /** Counts a change that the store has reported. */
+  onChange(): void {
+    this.changeCount += 1;
+    if (this.wakeupThreshold < Infinity) this.notifyOrSchedule();
   }
 
-  /** Notifies no more until the next answer. */
-  end(): void {
-    this.turnAt = Infinity;
-    this.alarm?.cancel();
-    this.alarm = undefined;
+  /** Stops notifications until the next call of `onAttemptRefused`. */
+  pause(): void {
+    this.wakeupThreshold = Infinity;
+    this.fallbackTimer?.cancel();
+    this.fallbackTimer = undefined;
   }
 
-  private check(): void {
-    const departures = this.turnAt - this.changes;
+  private notifyOrSchedule(): void {
+    const departures = this.wakeupThreshold - this.changeCount;
     if (departures <= 0) {
       this.notify();
       return;
     }
-    this.alarm ??= this.clock.setTimeout(() => {
-      this.alarm = undefined;
+    this.fallbackTimer ??= this.clock.setTimeout(() => {
+      this.fallbackTimer = undefined;
       this.notify();
-    }, departures * READ_AFTER_MS);
-    // The waiting caller has a timer that keeps the process alive.
-    this.alarm.unref();
+    }, departures * WAKEUP_DELAY_PER_DEPARTURE_MS);
+    // This timer need not keep the process alive, because the waiting caller's timer does that.
+    this.fallbackTimer.unref();
   }
 }

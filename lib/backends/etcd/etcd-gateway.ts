@@ -1,16 +1,15 @@
 import { Agent as HttpAgent, type IncomingMessage, request as httpRequest } from 'node:http';
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
-import type { SecureContextOptions } from 'node:tls';
-import { notSent } from '../../errors/not-sent.error.js';
-import { classified, factsOf, type FinalErrors, NO_TLS } from '../cas/utils/classify-error.js';
+import { toNotSentError } from '../../errors/not-sent.error.js';
+import {
+  classifyError,
+  getErrorDetails,
+  type PermanentErrors,
+  TLS_ERROR_PATTERN,
+} from '../cas/utils/classify-error.js';
+import type { EtcdTls } from './etcd.options.js';
 
-/** `ca`: the authority of the server's certificate. `cert` and `key`: the certificate of the client. */
-export type EtcdTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'passphrase' | 'pfx'> & {
-  readonly servername?: string | undefined;
-  readonly rejectUnauthorized?: boolean | undefined;
-};
-
-/** How to reach a cluster. */
+/** The validated connection options for an etcd cluster. */
 export interface EtcdSettings {
   readonly endpoints: readonly URL[];
   readonly user: { readonly name: string; readonly password: string } | undefined;
@@ -18,28 +17,28 @@ export interface EtcdSettings {
   readonly timeoutMs: number;
 }
 
-interface Request {
+interface GatewayRequest {
   readonly path: string;
   readonly body: object;
   readonly signal: AbortSignal;
-  /** Takes each message of a stream, which ends only by an error. */
-  readonly receive?: (message: never) => void;
+  /** Receives each message of a streaming response. A stream only ends with an error. */
+  readonly onMessage?: (message: never) => void;
 }
 
 /** An idle connection is closed after this time, before etcd or a proxy closes it. */
-const IDLE_MS = 30_000;
-/** How often TCP probes a silent connection, because a machine that has crashed does not close it. */
+const IDLE_TIMEOUT_MS = 30_000;
+/** The idle time after which TCP keep-alive probes a connection. A crashed machine does not close its connections. */
 const KEEP_ALIVE_MS = 5_000;
-/** Without the watch. More connections did not make it faster. */
+/** The maximum number of connections to one member. More connections did not increase the throughput. */
 const MAX_CONNECTIONS = 64;
 
-const FINAL_ERRORS: FinalErrors = {
+const PERMANENT_ERRORS: PermanentErrors = {
   config: [
     [/user name is empty/, 'authentication is required. Set username and password'],
     [/authentication failed|invalid user ID|user name not found/, 'login refused. Check username and password'],
     [/permission denied/, 'permission denied. Grant the user readwrite on all keys that begin with the prefix'],
     [/Not Found|Not Implemented|page not found/, 'no JSON gateway at this URL. etcd 3.4 or later has one by default'],
-    [NO_TLS, 'no TLS connection. Check tls, and whether the url must begin with http:// or https://'],
+    [TLS_ERROR_PATTERN, 'no TLS connection. Check tls, and whether the url must begin with http:// or https://'],
     [/HTTP request to an HTTPS server/, 'the server expects TLS. Set a url that begins with https://'],
   ],
   refused: [
@@ -48,55 +47,63 @@ const FINAL_ERRORS: FinalErrors = {
   ],
 };
 
-/** Sends calls to the JSON gateway of one member until it fails, then to the next. Logs in if a user is set. */
+/**
+ * Sends requests to the JSON gateway of one cluster member, and switches to the next member after a failure.
+ * Authenticates if a user is configured.
+ */
 export class EtcdGateway {
   private readonly agent: HttpAgent;
-  /** Index of the member that gets the next call. */
-  private current: number;
+  /** The index of the cluster member that receives the next request. */
+  private memberIndex: number;
   private token: Promise<string | undefined> | undefined;
   private isClosed = false;
 
   constructor(private readonly settings: EtcdSettings) {
-    const options = { keepAlive: true, timeout: IDLE_MS, maxSockets: MAX_CONNECTIONS };
+    const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS, maxSockets: MAX_CONNECTIONS };
     const isSecure = settings.endpoints[0]!.protocol === 'https:';
     this.agent = isSecure ? new HttpsAgent({ ...settings.tls, ...options }) : new HttpAgent(options);
-    // Random, so that not all clients use the same member.
-    this.current = Math.floor(Math.random() * settings.endpoints.length);
+    // Start with a random member, so that not all clients use the same one.
+    this.memberIndex = Math.floor(Math.random() * settings.endpoints.length);
   }
 
-  /** Returns the answer. Rejects after `timeoutMs` at the latest, with an error as the core needs it. */
-  async call<Answer>(path: string, body: object): Promise<Answer> {
+  /**
+   * Sends a request and returns its response. Rejects after `timeoutMs` at the latest. Other errors are converted by
+   * `classifyError`.
+   */
+  async call<Result>(path: string, body: object): Promise<Result> {
     const { timeoutMs } = this.settings;
     const signal = AbortSignal.timeout(timeoutMs);
     try {
       if (this.isClosed) throw new Error('the store is closed');
-      return (await this.send({ path, body, signal })) as Answer;
+      return (await this.send({ path, body, signal })) as Result;
     } catch (error) {
-      // Idle connections may be dead, too, and each would cost another `timeoutMs`.
+      // Close the idle connections. They may be dead as well, and each would cost another `timeoutMs`.
       for (const socket of Object.values(this.agent.freeSockets).flat()) socket?.destroy();
       if (signal.aborted) throw new Error(`etcd did not answer within ${timeoutMs} ms`, { cause: error });
-      const problem = classified('etcd', FINAL_ERRORS, error);
-      // A write with a lease that has ended has no effect. The next one gets another lease.
-      const hadNoEffect = wasNeverSent(error) || problem.message.includes('requested lease not found');
-      throw hadNoEffect ? notSent(problem) : problem;
+      const classifiedError = classifyError('etcd', PERMANENT_ERRORS, error);
+      // etcd does not apply a write whose lease has expired. The retry uses a new lease.
+      const hadNoEffect = wasNeverSent(error) || classifiedError.message.includes('requested lease not found');
+      throw hadNoEffect ? toNotSentError(classifiedError) : classifiedError;
     }
   }
 
   /**
-   * Returns the answer. Rejects when the connection is lost, `signal` aborts or `receive` throws. Repeats the request with a
-   * new token if etcd rejects the old one, because a rejected request had no effect.
+   * Sends a request without a timeout, and returns its response. Rejects if the connection is lost, `signal` is aborted
+   * or `onMessage` throws. If etcd rejects the auth token, the request had no effect, and is retried once with a new
+   * token.
    */
-  async send(request: Request): Promise<unknown> {
-    for (let isFirst = true; ; isFirst = false) {
+  async send(request: GatewayRequest): Promise<unknown> {
+    for (let isFirstTry = true; ; isFirstTry = false) {
       const token = (this.token ??= this.logIn(request.signal));
       try {
-        return await this.onSomeMember(request, await token);
+        return await this.sendWithFailover(request, await token);
       } catch (error) {
-        // The token is old or unknown, or there is none and authentication was just enabled.
-        const isInvalid = /user name is empty|invalid auth token|auth store is old|revision in header is old/i;
-        const mayHelp = isInvalid.test(factsOf(error).message);
+        // The token has expired or is unknown, or it is missing because authentication was only just enabled.
+        const invalidTokenPattern =
+          /user name is empty|invalid auth token|auth store is old|revision in header is old/i;
+        const isTokenRejected = invalidTokenPattern.test(getErrorDetails(error).message);
         if (this.token === token) this.token = undefined;
-        if (!isFirst || !mayHelp) throw error;
+        if (!isFirstTry || !isTokenRejected) throw error;
       }
     }
   }
@@ -107,18 +114,18 @@ export class EtcdGateway {
   }
 
   /**
-   * After a failure, the next call goes to another member. The same request is repeated there only if it was never
-   * sent, because otherwise it may have taken effect.
+   * Sends a request to the current member, and switches to the next member if it fails. The request is only retried on
+   * that member if it was never sent, because otherwise it may already have taken effect.
    */
-  private async onSomeMember(request: Request, token?: string): Promise<unknown> {
+  private async sendWithFailover(request: GatewayRequest, token?: string): Promise<unknown> {
     const { endpoints } = this.settings;
-    for (let left = endpoints.length - 1; ; left -= 1) {
-      const { current } = this;
+    for (let remainingMembers = endpoints.length - 1; ; remainingMembers -= 1) {
+      const { memberIndex } = this;
       try {
-        return await answerIn(await this.post(endpoints[current]!, request, token), request);
+        return await readResponse(await this.post(endpoints[memberIndex]!, request, token), request);
       } catch (error) {
-        if (this.current === current) this.current = (current + 1) % endpoints.length;
-        if (left === 0 || !wasNeverSent(error)) throw error;
+        if (this.memberIndex === memberIndex) this.memberIndex = (memberIndex + 1) % endpoints.length;
+        if (remainingMembers === 0 || !wasNeverSent(error)) throw error;
       }
     }
   }
@@ -127,22 +134,26 @@ export class EtcdGateway {
     const { user } = this.settings;
     if (user === undefined) return undefined;
     try {
-      const answer = await this.onSomeMember({ path: '/v3/auth/authenticate', body: user, signal });
-      return (answer as { token: string }).token;
+      const response = await this.sendWithFailover({ path: '/v3/auth/authenticate', body: user, signal });
+      return (response as { token: string }).token;
     } catch (error) {
-      // No token is needed until authentication is enabled. Then etcd rejects a request without one.
-      if (factsOf(error).message.includes('authentication is not enabled')) return undefined;
+      // Continue without a token. Once authentication is enabled, etcd rejects a request, and `send` logs in again.
+      if (getErrorDetails(error).message.includes('authentication is not enabled')) return undefined;
       throw error;
     }
   }
 
-  private post(endpoint: URL, { path, body, signal }: Request, token: string | undefined): Promise<IncomingMessage> {
+  private post(
+    endpoint: URL,
+    { path, body, signal }: GatewayRequest,
+    token: string | undefined,
+  ): Promise<IncomingMessage> {
     const headers = { 'content-type': 'application/json', ...(token !== undefined && { authorization: token }) };
     const url = new URL(endpoint.pathname.replace(/\/$/, '') + path, endpoint);
     const send = this.agent instanceof HttpsAgent ? httpsRequest : httpRequest;
     return new Promise((resolve, reject) => {
       const request = send(url, { method: 'POST', headers, agent: this.agent, signal }, (response) => {
-        // The process may end although it watches. A waiting caller has a timer that keeps it alive.
+        // An open watch must not keep the process alive. The timer of a waiting caller does that.
         response.socket.setKeepAlive(true, KEEP_ALIVE_MS).unref();
         resolve(response.setEncoding('utf8'));
       });
@@ -152,24 +163,27 @@ export class EtcdGateway {
   }
 }
 
-/** Reads a response, in which a stream has a message in each line. Rejects with the message of etcd if that is an error. */
-async function answerIn(response: IncomingMessage, { receive }: Request): Promise<unknown> {
+/**
+ * Reads a response and returns its JSON body. For a stream, passes each line to `onMessage` instead. Rejects with
+ * etcd's message if the response is an error.
+ */
+async function readResponse(response: IncomingMessage, { onMessage }: GatewayRequest): Promise<unknown> {
   const { statusCode = 0 } = response;
   let text = '';
   for await (const chunk of response) {
     text += chunk as string;
-    if (statusCode !== 200 || receive === undefined) continue;
+    if (statusCode !== 200 || onMessage === undefined) continue;
     const lines = text.split('\n');
     text = lines.pop()!;
-    for (const line of lines) if (line !== '') receive(JSON.parse(line) as never);
+    for (const line of lines) if (line !== '') onMessage(JSON.parse(line) as never);
   }
-  if (statusCode === 200 && receive === undefined) return JSON.parse(text);
+  if (statusCode === 200 && onMessage === undefined) return JSON.parse(text);
   if (statusCode === 200) throw new Error('the connection was closed');
   throw new Error(/"message":"([^"]+)/.exec(text)?.[1] ?? `${statusCode}: ${text.slice(0, 200)}`);
 }
 
 /** Returns whether the request failed before it was sent, so that it surely had no effect. */
 function wasNeverSent(error: unknown): boolean {
-  const { code, syscall } = factsOf(error);
-  return ['connect', 'getaddrinfo'].includes(syscall) || NO_TLS.test(code);
+  const { code, syscall } = getErrorDetails(error);
+  return ['connect', 'getaddrinfo'].includes(syscall) || TLS_ERROR_PATTERN.test(code);
 }

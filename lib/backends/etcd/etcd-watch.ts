@@ -1,7 +1,7 @@
 import type { EtcdGateway } from './etcd-gateway.js';
-import type { Receive } from '../cas/utils/watchers.js';
+import type { ChangeReceiver } from '../cas/utils/watchers.js';
 
-interface Message {
+interface WatchMessage {
   readonly result?: {
     readonly header?: { readonly revision?: string };
     readonly created?: boolean;
@@ -10,11 +10,11 @@ interface Message {
   };
 }
 
-/** Receives the changes of a range of keys on one connection, until that is lost. */
+/** Watches a range of keys on one connection, until that connection is lost. */
 export class EtcdWatch {
   private connection: AbortController | undefined;
-  /** The latest revision that arrived on the present connection. */
-  private received = 0n;
+  /** The last revision that was received on the current connection. */
+  private lastRevision = 0n;
 
   constructor(
     private readonly gateway: EtcdGateway,
@@ -22,30 +22,31 @@ export class EtcdWatch {
     private readonly timeoutMs: number,
   ) {}
 
-  receive: Receive = async (connection, connected, notify) => {
+  receive: ChangeReceiver = async (connection, onConnected, notify) => {
     this.connection = connection;
-    this.received = 0n;
-    this.expect(1n);
-    const receive = ({ result }: Message): void => {
-      // Such as for an old token. The calls of the claims, which poll meanwhile, get a new one.
+    this.lastRevision = 0n;
+    // Every message has a revision of at least 1, so this sets a timeout for etcd's confirmation of the watch.
+    this.expectRevision(1n);
+    const onMessage = ({ result }: WatchMessage): void => {
+      // etcd refuses a watch with an expired auth token, for example. The claims then poll, which renews the token.
       if (result === undefined || result.canceled) throw new Error('the watch was refused');
-      this.received = BigInt(result.header?.revision ?? 0n);
-      if (result.created) connected();
+      this.lastRevision = BigInt(result.header?.revision ?? 0n);
+      if (result.created) onConnected();
       for (const { kv } of result.events ?? []) notify(kv.key);
     };
     const body = { create_request: this.range };
-    await this.gateway.send({ path: '/v3/watch', body, signal: connection.signal, receive });
+    await this.gateway.send({ path: '/v3/watch', body, signal: connection.signal, onMessage });
   };
 
   /**
-   * This process has written the revision, so it must arrive within `timeoutMs`. Otherwise the connection is replaced,
-   * because a member that is cut off from its cluster sends nothing and stays connected.
+   * Aborts the connection unless the watch receives this revision within `timeoutMs`. The store calls this after its
+   * own writes, because a member that is partitioned from its cluster stays connected but sends nothing.
    */
-  expect(revision: bigint): void {
+  expectRevision(revision: bigint): void {
     const { connection } = this;
-    if (connection === undefined || this.received >= revision) return;
+    if (connection === undefined || this.lastRevision >= revision) return;
     setTimeout(() => {
-      if (this.received < revision) connection.abort();
+      if (this.lastRevision < revision) connection.abort();
     }, this.timeoutMs).unref();
   }
 }

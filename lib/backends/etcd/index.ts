@@ -1,3 +1,2 @@
-export { type EtcdTls } from './etcd-gateway.js';
 export { EtcdBackend } from './etcd.backend.js';
-export type { EtcdBackendOptions } from './etcd.store.js';
+export type { EtcdBackendOptions, EtcdTls } from './etcd.options.js';

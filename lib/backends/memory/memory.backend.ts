@@ -18,13 +18,13 @@ interface Entry {
   readonly maxHolders: number;
   readonly sequence: bigint;
   readonly since: number;
-  leaseEndsAt: number;
+  expiresAt: number;
   notify: ((status?: ClaimStatus) => void) | undefined;
 }
 
 /** The queue of one key. The cost of a call does not grow with the number of holders. */
 interface Queue {
-  /** All claims by their ids, in order of arrival. */
+  /** All claims by ID, in order of arrival. */
   readonly entries: Map<string, Entry>;
   readonly holders: SharingSet<Entry>;
   /** The claims behind the holders, in order of arrival. */
@@ -32,29 +32,29 @@ interface Queue {
 }
 
 /**
- * Keeps locks in the memory of this process. Other processes do not see them, so use it only if the application runs as
- * one process, and in tests. LockModule uses it if you set no other `backend`.
+ * Stores locks in the memory of this process. Other processes do not see them, so use this backend only in tests, or if
+ * the application runs as a single process. LockModule uses it if you do not set `backend`.
  *
- * The locks never expire, whatever `leaseMs` is, because their holders live in this process.
+ * The locks never expire, regardless of `leaseMs`, because a holder cannot crash without the backend ending too.
  */
 export class MemoryBackend implements LockBackend {
   readonly name: string = 'memory';
   private readonly queues = new Map<string, Queue>();
   private readonly clock: Clock;
-  private readonly expires: boolean;
-  /** Ids of evicted claims, until they are withdrawn. */
-  private readonly evicted = new Set<string>();
-  /** By the ids of their lock managers, with the time at which they were written. */
-  private readonly written = new Map<string, { readonly report: string; readonly at: number }>();
+  private readonly shouldExpire: boolean;
+  /** The IDs of evicted claims that have not been withdrawn yet. */
+  private readonly evictedIds = new Set<string>();
+  /** The process reports by the ID of their lock manager. */
+  private readonly reports = new Map<string, { readonly report: string; readonly writtenAt: number }>();
   private lastSequence = 0;
 
   /**
-   * `dependencies` are for tests and simulations. With `expires: true`, claims expire after their lease, as on a server.
-   * Default: false.
+   * @param dependencies Settings for tests and simulations. `clock` replaces the system clock. With `expires: true`,
+   * claims expire after their lease, as they do on a server. By default they never expire.
    */
   constructor(dependencies: { readonly clock?: Clock; readonly expires?: boolean } = {}) {
     this.clock = dependencies.clock ?? systemClock;
-    this.expires = dependencies.expires ?? false;
+    this.shouldExpire = dependencies.expires ?? false;
   }
 
   claim(request: ClaimRequest): BackendClaim {
@@ -75,83 +75,83 @@ export class MemoryBackend implements LockBackend {
   }
 
   async inspect(key: string): Promise<readonly QueueEntry[]> {
-    const { entries, holders } = this.living(key) ?? newQueue();
+    const { entries, holders } = this.pruneQueue(key) ?? createQueue();
     return [...entries.values()].map((entry) => {
-      const { maxHolders, sequence, since, leaseEndsAt } = entry;
+      const { maxHolders, sequence, since, expiresAt } = entry;
       const { id, owner } = entry.request;
-      const state = { held: holders.has(entry), leaseLeftMs: leaseEndsAt - this.clock.now() };
+      const state = { held: holders.has(entry), leaseLeftMs: expiresAt - this.clock.now() };
       return { id, maxHolders, sequence, since, ...state, ...(owner !== undefined && { owner }) };
     });
   }
 
   async *list({ prefix = '' }: { readonly prefix?: string } = {}): AsyncIterable<string> {
     for (const key of [...this.queues.keys()]) {
-      if (key.startsWith(prefix) && this.living(key) !== undefined) yield key;
+      if (key.startsWith(prefix) && this.pruneQueue(key) !== undefined) yield key;
     }
   }
 
   async evict(key: string, id: string): Promise<boolean> {
-    const queue = this.living(key);
+    const queue = this.pruneQueue(key);
     const entry = queue?.entries.get(id);
     if (queue === undefined || entry === undefined) return false;
-    this.evicted.add(id);
-    this.remove(queue, entry);
+    this.evictedIds.add(id);
+    this.removeEntry(queue, entry);
     entry.notify?.();
     return true;
   }
 
   async writeReport(id: string, report: string | undefined): Promise<void> {
-    if (report === undefined) this.written.delete(id);
-    else this.written.set(id, { report, at: this.clock.now() });
+    if (report === undefined) this.reports.delete(id);
+    else this.reports.set(id, { report, writtenAt: this.clock.now() });
   }
 
   async readReports(): Promise<readonly StoredReport[]> {
     const now = this.clock.now();
-    const all = [...this.written.values()].map(({ report, at }) => ({ report, ageMs: now - at }));
+    const all = [...this.reports.values()].map(({ report, writtenAt }) => ({ report, ageMs: now - writtenAt }));
     return all.filter(({ ageMs }) => ageMs < REPORT_LIFETIME_MS);
   }
 
   private attempt(request: ClaimRequest, enqueue: boolean, notify: Entry['notify']): ClaimStatus {
-    const queue = this.living(request.key) ?? newQueue();
-    if (this.evicted.size > 0 && this.evicted.has(request.id)) throw new LockLostError(request.key, 'forced');
-    const entry = queue.entries.get(request.id) ?? this.join(queue, request);
+    const queue = this.pruneQueue(request.key) ?? createQueue();
+    if (this.evictedIds.size > 0 && this.evictedIds.has(request.id)) throw new LockLostError(request.key, 'forced');
+    const entry = queue.entries.get(request.id) ?? this.addEntry(queue, request);
     entry.notify = notify;
-    entry.leaseEndsAt = this.clock.now() + this.leaseOf(request.leaseMs);
-    const status = this.status(queue, entry);
-    if (!status.held && !enqueue) this.remove(queue, entry);
+    entry.expiresAt = this.clock.now() + this.getGrantedLeaseMs(request.leaseMs);
+    const status = this.getStatus(queue, entry);
+    if (!status.held && !enqueue) this.removeEntry(queue, entry);
     return status;
   }
 
   private renew(request: ClaimRequest, leaseMs: number): RenewResult {
-    const entry = this.living(request.key)?.entries.get(request.id);
-    if (entry === undefined) return this.evicted.has(request.id) ? 'evicted' : 'lost';
-    entry.leaseEndsAt = this.clock.now() + this.leaseOf(leaseMs);
+    const entry = this.pruneQueue(request.key)?.entries.get(request.id);
+    if (entry === undefined) return this.evictedIds.has(request.id) ? 'evicted' : 'lost';
+    entry.expiresAt = this.clock.now() + this.getGrantedLeaseMs(leaseMs);
     return 'renewed';
   }
 
   private withdraw({ key, id }: ClaimRequest): boolean {
-    if (this.evicted.size > 0) this.evicted.delete(id);
-    const queue = this.living(key);
+    if (this.evictedIds.size > 0) this.evictedIds.delete(id);
+    const queue = this.pruneQueue(key);
     const entry = queue?.entries.get(id);
     if (queue === undefined || entry === undefined) return false;
-    this.remove(queue, entry);
+    this.removeEntry(queue, entry);
     return true;
   }
 
-  private leaseOf(leaseMs: number): number {
-    return this.expires ? leaseMs : Infinity;
+  private getGrantedLeaseMs(leaseMs: number): number {
+    return this.shouldExpire ? leaseMs : Infinity;
   }
 
   /**
-   * Adds a claim. Its sequence is the time in microseconds since 1970, so that sequences rise over restarts. If the
-   * clock has not advanced, it is the last sequence plus one.
+   * Adds a claim to the queue. Its sequence is the time in microseconds since 1970, so that sequences keep increasing
+   * across restarts. If the clock has not advanced, the sequence is the previous one plus one.
    */
-  private join(queue: Queue, request: ClaimRequest): Entry {
+  private addEntry(queue: Queue, request: ClaimRequest): Entry {
     const since = this.clock.wall();
     this.lastSequence = Math.max(this.lastSequence + 1, Math.floor(since * 1000));
     const sequence = BigInt(this.lastSequence);
     const { maxHolders } = request;
-    const entry: Entry = { request, maxHolders, sequence, since, leaseEndsAt: 0, notify: undefined };
+    const entry: Entry = { request, maxHolders, sequence, since, expiresAt: 0, notify: undefined };
     if (queue.entries.size === 0) this.queues.set(request.key, queue);
     queue.entries.set(request.id, entry);
     if (queue.waiters.size === 0 && queue.holders.canAdmit(entry.maxHolders)) queue.holders.add(entry);
@@ -159,7 +159,7 @@ export class MemoryBackend implements LockBackend {
     return entry;
   }
 
-  private remove(queue: Queue, entry: Entry): void {
+  private removeEntry(queue: Queue, entry: Entry): void {
     queue.entries.delete(entry.request.id);
     queue.holders.delete(entry);
     queue.waiters.delete(entry);
@@ -177,35 +177,36 @@ export class MemoryBackend implements LockBackend {
       holders.add(entry);
       admitted.push(entry);
     }
-    for (const entry of admitted) entry.notify?.(this.status(queue, entry));
+    for (const entry of admitted) entry.notify?.(this.getStatus(queue, entry));
   }
 
-  /** Returns the queue without the claims whose lease has ended, or undefined if there is none. */
-  private living(key: string): Queue | undefined {
+  /** Removes the expired claims of a key, and returns its queue. Returns undefined if the key has no claims. */
+  private pruneQueue(key: string): Queue | undefined {
     const queue = this.queues.get(key);
-    if (queue === undefined || !this.expires) return queue;
+    if (queue === undefined || !this.shouldExpire) return queue;
     const now = this.clock.now();
-    for (const entry of queue.entries.values()) if (entry.leaseEndsAt <= now) this.remove(queue, entry);
-    // A claim that was notified may have joined a new queue.
+    for (const entry of queue.entries.values()) if (entry.expiresAt <= now) this.removeEntry(queue, entry);
+    // Read the map again. The queue may have been deleted, and a notified claim may have created a new one.
     return this.queues.get(key);
   }
 
-  private status({ entries, holders }: Queue, entry: Entry): ClaimStatus {
+  private getStatus({ entries, holders }: Queue, entry: Entry): ClaimStatus {
     const { sequence, request } = entry;
-    if (holders.has(entry)) return { held: true, sequence, leaseMs: this.leaseOf(request.leaseMs) };
+    if (holders.has(entry)) return { held: true, sequence, leaseMs: this.getGrantedLeaseMs(request.leaseMs) };
     const now = this.clock.now();
     let ahead = 0;
-    // The claim expires unless it asks again, so it asks after half of its lease, or when a claim ahead expires.
+    // A waiting claim expires without further attempts. Let it retry after half of its lease, or sooner if a claim
+    // ahead of it expires before then.
     let retryAfterMs = request.leaseMs / 2;
     for (const other of entries.values()) {
       if (other === entry) break;
       ahead += 1;
-      retryAfterMs = Math.min(retryAfterMs, other.leaseEndsAt - now);
+      retryAfterMs = Math.min(retryAfterMs, other.expiresAt - now);
     }
     return { held: false, ahead, sequence, retryAfterMs: Math.max(1, retryAfterMs) };
   }
 }
 
-function newQueue(): Queue {
+function createQueue(): Queue {
   return { entries: new Map(), holders: new SharingSet(), waiters: new Set() };
 }

@@ -1,26 +1,36 @@
 import type { Socket } from 'node:net';
 import mysql, { type Pool, type PoolConnection, type QueryOptions, type ResultSetHeader } from 'mysql2';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { notSent } from '../../errors/not-sent.error.js';
-import { Batches } from '../cas/utils/batcher.js';
-import { factsOf, type FinalErrors, NO_TLS } from '../cas/utils/classify-error.js';
-import { type Done, noteAnswer, type PoolSettings, SqlPool, type Statement } from '../cas/utils/sql-pool.js';
+import { toNotSentError } from '../../errors/not-sent.error.js';
+import { Batcher } from '../cas/utils/batcher.js';
+import { getErrorDetails, type PermanentErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
+import {
+  type Callback,
+  markConnectionAlive,
+  type PoolSettings,
+  SqlPool,
+  type Statement,
+} from '../cas/utils/sql-pool.js';
 
 /**
- * Each statement is a transaction that reads what others have committed. It waits for the locks of others for a second at
- * most, so that it has no effect long after it was given up.
+ * Configures the connections of the backend's own pool. Each statement is a separate transaction that reads committed
+ * data. A statement waits for a database lock for at most one second, so that it cannot take effect long after its
+ * caller has given up.
  */
-const SESSION = [
+const SESSION_SETUP_SQL = [
   "SET SESSION autocommit = 1, innodb_lock_wait_timeout = 1, lock_wait_timeout = 1, sql_mode = 'STRICT_ALL_TABLES'",
   'SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED',
 ];
 
-/** The same limits for one statement on a connection of the application, which gets its own limits back. */
-const BORROW =
+/** Sets the same lock timeouts on a connection of the application's pool, and saves the previous values. */
+const SHORTEN_TIMEOUTS_SQL =
   'SET @nestjs_locked_rows = @@innodb_lock_wait_timeout, @nestjs_locked_tables = @@lock_wait_timeout, ' +
   'innodb_lock_wait_timeout = 1, lock_wait_timeout = 1';
-/** The variables are NULL on a connection that came too late to be used. */
-const GIVE_BACK =
+/**
+ * Restores the saved timeouts. The variables are NULL if the pool provided the connection too late, so that it was
+ * never used.
+ */
+const RESTORE_TIMEOUTS_SQL =
   'SET innodb_lock_wait_timeout = CAST(IFNULL(@nestjs_locked_rows, @@innodb_lock_wait_timeout) AS UNSIGNED), ' +
   'lock_wait_timeout = CAST(IFNULL(@nestjs_locked_tables, @@lock_wait_timeout) AS UNSIGNED)';
 
@@ -28,13 +38,20 @@ const GIVE_BACK =
 const IN_TRANSACTION = 1;
 const AUTOCOMMIT = 2;
 
-/** Other settings of the application would change the results. Only a function takes the place of its `typeCast`. */
-const RESULTS: Partial<QueryOptions> = { typeCast: (_field, next) => next(), rowsAsArray: false, nestTables: false };
+/**
+ * Overrides the settings of the application's pool that would change the format of results. `typeCast` must be a
+ * function, because no other value overrides the pool's function.
+ */
+const RESULT_OPTIONS: Partial<QueryOptions> = {
+  typeCast: (_field, next) => next(),
+  rowsAsArray: false,
+  nestTables: false,
+};
 
-/** The server confirms the writes of a request one after the other, and all have to be confirmed in time. */
-const MAX_WRITES = 4;
+/** The maximum number of writes in one request. The server commits them sequentially, all within one timeout. */
+const MAX_BATCH_SIZE = 4;
 
-const FINAL_ERRORS: FinalErrors = {
+const PERMANENT_ERRORS: PermanentErrors = {
   config: [
     [/^ER_(ACCESS_DENIED|NOT_SUPPORTED_AUTH|HOST_NOT)/, 'login refused. Check user name and password'],
     [/^ER_(DBACCESS_DENIED|BAD_DB|NO_DB)/, 'the database does not exist, or the user may not use it'],
@@ -49,107 +66,121 @@ const FINAL_ERRORS: FinalErrors = {
     [/^ER_NO_SUCH_TABLE/, 'the table does not exist. Set createTable: true, or run mysqlTableSql() in a migration'],
     [/^ER_BINLOG_STMT_MODE/, 'the server accepts no write of a lock. Set its binlog_format to ROW or MIXED'],
     [/^ER_BAD_FIELD/, 'the table was not made for locks. Set another name with the option table'],
-    [NO_TLS, 'no TLS connection. Check the certificates, and ssl of the url or the pool'],
+    [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and ssl of the url or the pool'],
     [/^Pool is closed/, 'the pool was ended. End it after the application has closed its locks'],
   ],
   refused: [[/^ER_(DISK|RECORD_FILE)_FULL/, 'the disk is full. The server accepts no new claims until space is freed']],
 };
 
 /** Runs statements on MySQL or MariaDB. */
-export class MysqlConnections extends SqlPool<Pool, PoolConnection> {
+export class MysqlPool extends SqlPool<Pool, PoolConnection> {
   protected readonly name = 'mysql';
-  protected readonly finalErrors = FINAL_ERRORS;
-  protected readonly noTable = 'ER_NO_SUCH_TABLE';
-  private readonly writes = new Batches<Statement, ResultSetHeader>((all) => this.writeAll(all), MAX_WRITES);
+  protected readonly permanentErrors = PERMANENT_ERRORS;
+  protected readonly missingTableCode = 'ER_NO_SUCH_TABLE';
+  private readonly batcher = new Batcher<Statement, ResultSetHeader>(
+    (statements) => this.sendBatch(statements),
+    MAX_BATCH_SIZE,
+  );
 
   constructor(settings: PoolSettings<Pool>) {
-    super(settings, createPool, { connection: noteAnswer, release: noteAnswer });
+    super(settings, createPool, { connection: markConnectionAlive, release: markConnectionAlive });
   }
 
-  /** `together`: sends the write in one request with the others of this turn, if the pool allows that. */
-  write(statement: Statement, together: boolean): Promise<ResultSetHeader> {
-    return together && this.isOwn ? this.writes.add(statement) : this.run(statement);
+  /**
+   * Runs a write statement.
+   *
+   * @param canBatch Whether the write may share a request with other writes from this turn of the event loop. Only the
+   * backend's own pool allows several statements in a request.
+   */
+  write(statement: Statement, canBatch: boolean): Promise<ResultSetHeader> {
+    return canBatch && this.ownsPool ? this.batcher.add(statement) : this.run(statement);
   }
 
-  protected query(connection: PoolConnection, { name, text, values }: Statement, done: Done<unknown>): void {
-    const options = { sql: text, values, ...RESULTS };
-    // The server keeps a prepared statement until the connection is closed.
-    if (this.isOwn && name !== undefined) connection.execute(options, done);
-    else connection.query(options, done);
+  protected query(connection: PoolConnection, { name, text, values }: Statement, callback: Callback<unknown>): void {
+    const options = { sql: text, values, ...RESULT_OPTIONS };
+    // Do not prepare statements on the application's pool, because the server keeps them until the connection closes.
+    if (this.ownsPool && name !== undefined) connection.execute(options, callback);
+    else connection.query(options, callback);
   }
 
-  protected connect(done: Done<PoolConnection>): void {
-    this.pool.getConnection(done);
+  protected connect(callback: Callback<PoolConnection>): void {
+    this.pool.getConnection(callback);
   }
 
-  /** The answer of the server to any statement tells. */
-  protected async isFree(connection: PoolConnection): Promise<boolean> {
-    if (this.isOwn) return true;
-    const begun = this.ask<ResultSetHeader>(connection, { text: BORROW, values: [] });
-    const { serverStatus } = await begun.catch((error: Error) => {
-      throw notSent(error);
+  /**
+   * On the application's pool, shortens the lock timeouts, and reads the transaction status from the response to that
+   * statement. The backend's own pool never has an open transaction.
+   */
+  protected async isOutsideTransaction(connection: PoolConnection): Promise<boolean> {
+    if (this.ownsPool) return true;
+    const response = this.runOnConnection<ResultSetHeader>(connection, { text: SHORTEN_TIMEOUTS_SQL, values: [] });
+    const { serverStatus } = await response.catch((error: Error) => {
+      throw toNotSentError(error);
     });
     if ((serverStatus & AUTOCOMMIT) !== 0) return (serverStatus & IN_TRANSACTION) === 0;
-    this.giveBack(connection, false);
+    this.releaseConnection(connection, false);
     throw new LockConfigError('mysql: the connections of the pool have autocommit = 0. Set url in place of pool');
   }
 
-  /** A server that only reads is a replica, and a new connection to the same name may reach the primary. */
-  protected isRefusal(code: string): boolean {
+  /**
+   * An `ER_` code shows that the server responded, so the connection works. The exceptions are the errors of a
+   * read-only replica: a new connection to the same host name may reach the primary.
+   */
+  protected isConnectionUsableAfter(code: string): boolean {
     return /^ER_(?!OPTION_PREVENTS_STATEMENT|READ_ONLY_MODE|CANT_EXECUTE_IN_READ_ONLY)/.test(code);
   }
 
-  protected giveBack(connection: PoolConnection, isUsable: boolean): void {
+  protected releaseConnection(connection: PoolConnection, isUsable: boolean): void {
     if (isUsable) {
-      // The next user of the connection does not wait for it, and its statements come after this one.
-      if (!this.isOwn) connection.query(GIVE_BACK, (error) => error && connection.destroy());
+      // There is no need to wait for the response, because the statements of the next user are queued behind this one.
+      if (!this.ownsPool) connection.query(RESTORE_TIMEOUTS_SQL, (error) => error && connection.destroy());
       connection.release();
       return;
     }
-    // `mysql2` alone waits until the server closes the connection, and the server may be gone.
+    // Also destroy the socket. `mysql2` waits for the server to close it, and the server may be dead.
     connection.destroy();
-    streamOf(connection).destroy();
+    getSocket(connection).destroy();
   }
 
-  /** The pool fails if one of its connections was being opened and fails. */
+  /** Ignores the error that `end` reports if a connection attempt was in progress and fails. */
   protected endPool(): Promise<void> {
     return new Promise((resolve) => this.pool.end(() => resolve()));
   }
 
-  /** Sends several statements in one request. Each is a transaction of its own, and after an error the rest is not run. */
-  private async writeAll(statements: readonly Statement[]): Promise<readonly ResultSetHeader[]> {
+  /** Sends several statements in one request. Each is a separate transaction, and an error skips the remaining ones. */
+  private async sendBatch(statements: readonly Statement[]): Promise<readonly ResultSetHeader[]> {
     if (statements.length === 1) return [await this.run<ResultSetHeader>(statements[0]!)];
     const text = statements.map((statement) => statement.text).join(';');
     const values = statements.flatMap((statement) => statement.values);
     try {
       return await this.run<ResultSetHeader[]>({ text, values });
     } catch (error) {
-      // The others may have taken effect.
+      // Do not let the caller treat this as a conflict, because earlier statements of the batch may have taken effect.
       if (isRolledBack(error)) throw new Error(`one of ${statements.length} writes failed`, { cause: error });
       throw error;
     }
   }
 }
 
-/** Returns a pool for a store alone. */
+/** Creates the backend's own pool. */
 function createPool(uri: string, connectTimeout: number): Pool {
-  // The pool never closes idle connections. TCP probes them, so that a firewall does not forget them.
+  // The pool never closes idle connections. TCP keep-alive prevents a firewall from dropping them.
   const pool = mysql.createPool({ uri, connectTimeout, keepAliveInitialDelay: 10_000, multipleStatements: true });
   pool.on('connection', (connection) => {
-    for (const sql of SESSION) connection.query(sql, (error) => error && connection.destroy());
+    for (const sql of SESSION_SETUP_SQL) connection.query(sql, (error) => error && connection.destroy());
   });
   // Idle connections must not keep the process alive.
-  pool.on('acquire', (connection) => streamOf(connection).ref());
-  pool.on('release', (connection) => streamOf(connection).unref());
+  pool.on('acquire', (connection) => getSocket(connection).ref());
+  pool.on('release', (connection) => getSocket(connection).unref());
   return pool;
 }
 
-/** The types of mysql2 lack the stream. */
-function streamOf(connection: PoolConnection): Socket {
+/** Returns the socket of a connection, which is missing from the types of mysql2. */
+function getSocket(connection: PoolConnection): Socket {
   return (connection as unknown as { stream: Socket }).stream;
 }
 
-/** Returns whether a statement was rolled back because of a concurrent one. */
+/** Returns whether a statement was rolled back because of a deadlock with a concurrent statement. */
 export function isRolledBack(error: unknown): boolean {
-  return factsOf(error).code === 'ER_LOCK_DEADLOCK';
+  return getErrorDetails(error).code === 'ER_LOCK_DEADLOCK';
 }

@@ -1,51 +1,53 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { PostgresConnections } from './postgres-pool.js';
-import { resultOf } from '../cas/utils/sql-pool.js';
-import type { Receive } from '../cas/utils/watchers.js';
+import type { PostgresPool } from './postgres-pool.js';
+import { awaitCallback } from '../cas/utils/sql-pool.js';
+import type { ChangeReceiver } from '../cas/utils/watchers.js';
 
-const PROBE_EVERY_MS = 5_000;
-const PROBE = 'probe';
+const PROBE_INTERVAL_MS = 5_000;
+const PROBE_PAYLOAD = 'probe';
 
 /**
- * Receives the notifications of a table on one connection, until that is lost.
+ * Listens for the notifications of a table on a dedicated connection, until that connection is lost.
  *
- * The store counts as connected only while this connection receives its own probes. Behind a pooler in transaction mode,
- * LISTEN succeeds and no notification ever arrives. And the loss of a connection may stay unnoticed for long.
+ * The function regularly sends itself a probe notification, and fails if the probe does not arrive. This detects two
+ * problems: a connection that was dropped silently, and a pooler in transaction mode, behind which LISTEN succeeds but
+ * no notification ever arrives.
  */
 export async function receiveNotifications(
-  pool: PostgresConnections,
+  pool: PostgresPool,
   channel: string,
-  ...[connection, connected, notify]: Parameters<Receive>
+  ...[connection, onConnected, notify]: Parameters<ChangeReceiver>
 ): Promise<void> {
   const { signal } = connection;
   const { timeoutMs } = pool.settings;
-  const client = await pool.borrowForGood();
-  const ask = (text: string): Promise<unknown> =>
-    resultOf((done) => client.query(text, done), timeoutMs, `${text} was not answered`);
-  let echoed: (error?: unknown) => void = () => undefined;
-  client.on('notification', ({ payload = '' }) => (payload === PROBE ? echoed() : notify(payload)));
+  const client = await pool.acquireDedicatedConnection();
+  const runQuery = (text: string): Promise<unknown> =>
+    awaitCallback((callback) => client.query(text, callback), timeoutMs, `${text} was not answered`);
+  let settleProbe: (error?: unknown) => void = () => undefined;
+  client.on('notification', ({ payload = '' }) => (payload === PROBE_PAYLOAD ? settleProbe() : notify(payload)));
   for (const event of ['error', 'end']) client.once(event, () => connection.abort());
-  signal.addEventListener('abort', () => echoed(signal.reason));
+  signal.addEventListener('abort', () => settleProbe(signal.reason));
   const probe = async (): Promise<void> => {
     signal.throwIfAborted();
-    const send = (done: typeof echoed): void => {
-      echoed = done;
-      // On another connection, because one receives its own notifications even if it receives no others.
-      pool.run({ text: 'SELECT pg_notify($1, $2)', values: [channel, PROBE] }).catch(done);
+    const send = (callback: typeof settleProbe): void => {
+      settleProbe = callback;
+      // Send the probe on another connection. Behind a pooler, a connection may receive its own notifications even
+      // though it receives no others.
+      pool.run({ text: 'SELECT pg_notify($1, $2)', values: [channel, PROBE_PAYLOAD] }).catch(callback);
     };
-    await resultOf(send, timeoutMs, 'no notification arrived');
+    await awaitCallback(send, timeoutMs, 'no notification arrived');
   };
   try {
-    await ask(`LISTEN "${channel}"`);
+    await runQuery(`LISTEN "${channel}"`);
     await probe();
-    connected();
+    onConnected();
     for (;;) {
-      await sleep(PROBE_EVERY_MS, undefined, { signal, ref: false });
+      await sleep(PROBE_INTERVAL_MS, undefined, { signal, ref: false });
       await probe();
     }
   } finally {
-    // Behind a pooler, the connection to the server stays open, and another client gets it.
-    await ask(`UNLISTEN "${channel}"`).catch(() => undefined);
-    pool.giveBack(client, false);
+    // Unsubscribe explicitly, because a pooler keeps the server connection open and gives it to another client.
+    await runQuery(`UNLISTEN "${channel}"`).catch(() => undefined);
+    pool.releaseConnection(client, false);
   }
 }

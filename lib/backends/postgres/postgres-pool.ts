@@ -1,82 +1,91 @@
 import type { EventEmitter } from 'node:events';
 import pg, { type ClientBase, type Pool, type PoolClient, type QueryConfig } from 'pg';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { notSent } from '../../errors/not-sent.error.js';
-import { type FinalErrors, NO_TLS } from '../cas/utils/classify-error.js';
-import { type Done, noteAnswer, type PoolSettings, SqlPool, type Statement } from '../cas/utils/sql-pool.js';
+import { toNotSentError } from '../../errors/not-sent.error.js';
+import { type PermanentErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
+import {
+  type Callback,
+  markConnectionAlive,
+  type PoolSettings,
+  SqlPool,
+  type Statement,
+} from '../cas/utils/sql-pool.js';
 
-/** Returns all columns as text. The type parsers of the pool are not used, because they may change bigints. */
-const AS_TEXT = { getTypeParser: () => String };
+/** Type parsers that return every column as text. The pool's own parsers might lose the precision of bigints. */
+const TEXT_TYPE_PARSERS = { getTypeParser: () => String };
 
 /**
- * Prepares a connection for statements that the server plans once, and returns a row. With a few rows in the table, it
- * would plan to read all of them for each key, and go on so with thousands.
+ * Configures a connection for prepared statements that the server plans only once. Sequential scans are disabled,
+ * because a plan that was made for a nearly empty table would still scan the whole table when it has thousands of rows.
  *
- * Behind a pooler such as PgBouncer, the next statement may run on another connection to the server, and other clients get
- * this one. The pooler gives its clients other process ids than the server. Then this statement changes nothing.
+ * The statement returns a row only on a direct connection. Behind a pooler such as PgBouncer, the client's process id
+ * differs from the server's, so the statement changes nothing. This is intended, because a pooler shares its server
+ * connections between clients.
  */
-const SESSION = `SELECT set_config('enable_seqscan', 'off', false), set_config('plan_cache_mode', 'force_generic_plan', false)
+const SESSION_SETUP_SQL = `SELECT set_config('enable_seqscan', 'off', false),
+  set_config('plan_cache_mode', 'force_generic_plan', false)
   WHERE pg_backend_pid() = $1`;
 
-/** By SQLSTATE or the code of Node. */
-const FINAL_ERRORS: FinalErrors = {
+/** The patterns match an SQLSTATE, an error code of Node, or a message of `pg`. */
+const PERMANENT_ERRORS: PermanentErrors = {
   config: [
     [/^28|SASL|password must be/, 'login refused. Check user name, password and pg_hba.conf'],
     [/^3D000/, 'the database does not exist'],
     [/^(42P01|3F000)/, 'the table does not exist. Set createTable: true, or run postgresTableSql() in a migration'],
     [/^42501/, 'permission denied. Create the table in a migration, and grant the rights in docs/backends/postgres.md'],
     [/^(42|0A000)/, 'the table was not made for locks. Set another name with the option table'],
-    [NO_TLS, 'no TLS connection. Check the certificates, and ssl of the pool'],
+    [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and ssl of the pool'],
     [/after calling end on the pool/, 'the pool was ended. End it after the application has closed its locks'],
   ],
   refused: [[/^53100/, 'the disk of the server is full. It accepts no new claims until space is freed']],
 };
 
-/** Connections for which the server keeps the plans of statements. */
-const planned = new WeakSet<ClientBase>();
+/** The connections on which `SESSION_SETUP_SQL` took effect. Only these use prepared statements. */
+const directConnections = new WeakSet<ClientBase>();
 
-/** The transaction status of the connections of `pg` before 8.21, which have no `getTransactionStatus`. */
+/** The transaction status of each connection, for `pg` before 8.21, which has no `getTransactionStatus`. */
 const transactionStatuses = new WeakMap<ClientBase, string>();
 
 /** Runs statements on PostgreSQL. */
-export class PostgresConnections extends SqlPool<Pool, PoolClient> {
+export class PostgresPool extends SqlPool<Pool, PoolClient> {
   protected readonly name = 'postgres';
-  protected readonly finalErrors = FINAL_ERRORS;
-  protected readonly noTable = '42P01';
+  protected readonly permanentErrors = PERMANENT_ERRORS;
+  protected readonly missingTableCode = '42P01';
 
   constructor(settings: PoolSettings<Pool>) {
-    // Without a listener for errors, the loss of an idle connection ends the process.
-    super(settings, createPool, { error: ignore, connect: noteAnswer, release: returned });
+    // Without an error listener, the loss of an idle connection would crash the process.
+    super(settings, createPool, { error: ignoreError, connect: markConnectionAlive, release: onRelease });
   }
 
   /**
-   * Takes a connection that stays taken. Rejects if the pool is too small: even if all stores on the pool take one, two
-   * are left, one for the statements of the locks, and one for the application.
+   * Gets a connection for long-term use. Rejects if the pool is too small for that: after every store on the pool has
+   * taken such a connection, one must be left for the lock statements and one for the application.
    */
-  async borrowForGood(): Promise<PoolClient> {
-    const stores = this.pool.listeners('release').filter((each) => each === returned).length;
-    if (this.pool.options.max < stores + 2) throw new Error('the pool is too small');
-    const client = await this.borrow();
-    letProcessEnd(client);
+  async acquireDedicatedConnection(): Promise<PoolClient> {
+    const storeCount = this.pool.listeners('release').filter((listener) => listener === onRelease).length;
+    if (this.pool.options.max < storeCount + 2) throw new Error('the pool is too small');
+    const client = await this.acquireConnection();
+    unrefConnection(client);
     return client;
   }
 
-  giveBack(client: PoolClient, isUsable: boolean): void {
-    // A server that is gone never confirms the end of the connection.
-    if (!isUsable) letProcessEnd(client);
+  releaseConnection(client: PoolClient, isUsable: boolean): void {
+    // A dead server never confirms that the connection is closed, so the socket must not keep the process alive.
+    if (!isUsable) unrefConnection(client);
     client.release(!isUsable);
-    client.off('error', ignore);
+    client.off('error', ignoreError);
   }
 
-  protected connect(done: Done<PoolClient>): void {
+  protected connect(callback: Callback<PoolClient>): void {
     this.pool.connect((error, client) => {
-      // Not after the promise, because the connection may be lost before that, and an error without a listener is thrown.
-      client?.on('error', ignore);
-      done(error, client);
+      // Add the listener synchronously. The connection may be lost before a promise callback runs, and an error event
+      // without a listener is thrown.
+      client?.on('error', ignoreError);
+      callback(error, client);
     });
   }
 
-  protected isFree(client: PoolClient): boolean | Promise<boolean> {
+  protected isOutsideTransaction(client: PoolClient): boolean | Promise<boolean> {
     if ((client as Partial<PoolClient>).getTransactionStatus !== undefined)
       return isIdle(client.getTransactionStatus());
     const status = transactionStatuses.get(client);
@@ -84,35 +93,41 @@ export class PostgresConnections extends SqlPool<Pool, PoolClient> {
   }
 
   /**
-   * Stores the transaction status with which the server ends each of its responses on a connection. Returns the present one,
-   * for which it sends an empty statement. Gives the connection back if it rejects.
+   * Starts to record the transaction status that the server sends after each response on this connection. Sends an
+   * empty statement to get the current status, and returns it. Releases the connection before it rejects.
    */
   private async trackTransactionStatus(client: PoolClient): Promise<string | undefined> {
     const { connection } = client as { readonly connection?: EventEmitter };
     if (connection === undefined) {
-      this.giveBack(client, true);
+      this.releaseConnection(client, true);
       throw new LockConfigError(
-        'postgres: pg.native before pg 8.21 does not report open transactions. Update pg to 8.21 or later, or set url ' +
-          'in place of pool',
+        'postgres: pg.native before pg 8.21 does not report open transactions. Update pg to 8.21 or later, ' +
+          'or set url in place of pool',
       );
     }
-    // The listener is the first one, because that of the client continues the caller of the statement.
+    // This listener must run before the client's own listener, which resumes the caller of the statement.
     connection.prependListener('readyForQuery', ({ status }: { readonly status: string }) => {
       transactionStatuses.set(client, status);
     });
-    await this.ask(client, { text: ';', values: [] }).catch((error: Error) => {
-      throw notSent(error);
+    await this.runOnConnection(client, { text: ';', values: [] }).catch((error: Error) => {
+      throw toNotSentError(error);
     });
     return transactionStatuses.get(client);
   }
 
-  /** A standby refuses to write (25006), and a new connection to the same name may reach the primary. */
-  protected isRefusal(sqlState: string): boolean {
+  /**
+   * An SQLSTATE shows that the server responded, so the connection works. The exception is 25006, with which a standby
+   * refuses writes: a new connection to the same host name may reach the primary.
+   */
+  protected isConnectionUsableAfter(sqlState: string): boolean {
     return /^(?!25006)\d/.test(sqlState);
   }
 
-  protected query(client: PoolClient, { name, text, values }: Statement, done: Done<unknown>): void {
-    client.query({ text, values, types: AS_TEXT, ...(planned.has(client) && { name }) } as QueryConfig, done);
+  protected query(client: PoolClient, { name, text, values }: Statement, callback: Callback<unknown>): void {
+    client.query(
+      { text, values, types: TEXT_TYPE_PARSERS, ...(directConnections.has(client) && { name }) } as QueryConfig,
+      callback,
+    );
   }
 
   protected endPool(): Promise<void> {
@@ -120,32 +135,35 @@ export class PostgresConnections extends SqlPool<Pool, PoolClient> {
   }
 }
 
-/** Without a timeout, ten new connections to a server that does not answer would use up the pool for ever. */
+/**
+ * Creates the backend's own pool. It needs a connection timeout, because ten connection attempts to an unresponsive
+ * server would otherwise exhaust the pool forever.
+ */
 function createPool(connectionString: string, connectionTimeoutMillis: number): Pool {
   const onConnect = async (client: ClientBase): Promise<void> => {
     const { processID } = client as ClientBase & { readonly processID: number };
-    const { rowCount } = await client.query(SESSION, [processID]);
-    if (rowCount === 1) planned.add(client);
+    const { rowCount } = await client.query(SESSION_SETUP_SQL, [processID]);
+    if (rowCount === 1) directConnections.add(client);
   };
-  // The pool calls `unref` for this option, which pg before 8.7 does not have.
+  // With this option, the pool calls `unref` on its clients. That method does not exist before pg 8.7.
   const allowExitOnIdle = 'unref' in pg.Client.prototype;
   return new pg.Pool({ connectionString, connectionTimeoutMillis, allowExitOnIdle, onConnect });
 }
 
-/** Returns whether a transaction status is neither that of an open transaction nor that of a failed one. */
+/** Returns whether a transaction status means neither an open transaction (T) nor a failed one (E). */
 function isIdle(status: unknown): boolean {
   return status !== 'T' && status !== 'E';
 }
 
-/** Lets the process end although the connection is open. A waiting caller has a timer that keeps it alive. */
-function letProcessEnd(client: PoolClient): void {
-  // The types of pg lack this method, and so does pg before 8.7.
+/** Lets the process exit while the connection is open. The timer of a waiting caller still keeps the process alive. */
+function unrefConnection(client: PoolClient): void {
+  // The method is missing from the types of pg, and does not exist before pg 8.7.
   (client as PoolClient & { unref?(): void }).unref?.();
 }
 
-/** Notes that a connection works if the store or the application returns it to the pool without an error. */
-function returned(error: unknown, client: PoolClient): void {
-  if (!error) noteAnswer(client);
+/** Marks a connection as alive when the store or the application releases it without an error. */
+function onRelease(error: unknown, client: PoolClient): void {
+  if (!error) markConnectionAlive(client);
 }
 
-function ignore(): void {}
+function ignoreError(): void {}

@@ -1,11 +1,12 @@
 import { CasBackend } from '../cas/cas.backend.js';
-import { type PostgresBackendOptions, PostgresStore } from './postgres.store.js';
+import type { PostgresBackendOptions } from './postgres.options.js';
+import { PostgresStore } from './postgres.store.js';
 
 /**
- * Stores locks in a table of PostgreSQL 12 or later: `new PostgresBackend({ url })`. No
- * write is part of a transaction of the application.
+ * Stores locks in a table of PostgreSQL 12 or later: `new PostgresBackend({ url })`. The backend connects on first use.
+ * Its writes are never part of the application's transactions.
  *
- * What it cannot promise: a database that loses confirmed writes also loses locks. That can happen with
+ * Limitation: if the database loses confirmed writes, it also loses locks. That can happen with
  * `synchronous_commit = off`, or after a failover to an asynchronous standby.
  */
 export class PostgresBackend extends CasBackend {

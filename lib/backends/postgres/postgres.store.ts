@@ -1,68 +1,60 @@
-import type { Pool } from 'pg';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
-import { Batches } from '../cas/utils/batcher.js';
+import { Batcher } from '../cas/utils/batcher.js';
 import type { Statement } from '../cas/utils/sql-pool.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
-import { factsOf } from '../cas/utils/classify-error.js';
+import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
-import { readPoolSettings, TABLE_OPTIONS, type TableOptions } from '../cas/utils/store-options.js';
+import { resolvePoolSettings, SQL_OPTION_NAMES } from '../cas/utils/resolve-options.js';
 import { Watchers } from '../cas/utils/watchers.js';
-import { PostgresConnections } from './postgres-pool.js';
+import { PostgresPool } from './postgres-pool.js';
 import { receiveNotifications } from './postgres-listener.js';
-import { namesOf, postgresTableSql } from './postgres.schema.js';
+import type { PostgresBackendOptions } from './postgres.options.js';
+import { resolveObjectNames, postgresTableSql } from './postgres.schema.js';
 
-/** Either `url` or `pool` is required. */
-export interface PostgresBackendOptions extends TableOptions<Pool> {
-  /**
-   * Whether to notify waiters with NOTIFY, and to keep one connection for LISTEN if the pool has three or more. If no
-   * notifications arrive, as on a smaller pool or behind a pooler in transaction mode, the waiters ask ten times a
-   * second. `false` saves the commands in that case. Use the same value in all processes. Default: true.
-   */
-  readonly listen?: boolean | undefined;
-}
+/** The maximum number of keys that one statement writes. Larger batches would only delay their first keys. */
+const MAX_BATCH_SIZE = 32;
+/** The columns that a batched write returns for each row: the 1-based index of its key in $1, and its version. */
+const RETURNED_COLUMNS = 'array_position($1::bytea[], key)::text AS key_index, version::text AS version';
 
-/** How many keys one statement writes. With more, the first would only wait for the others. */
-const MAX_WRITES = 32;
-/** The place of the key of a row among those in $1, from 1 on. */
-const PLACE = 'array_position($1::bytea[], key)::text AS place, version::text AS version';
-
-/** The columns of all statements. */
-type Rows = { readonly rows: readonly Readonly<Record<'place' | 'version' | 'value' | 'age', string>>[] };
+/** The result of any statement in this file. Each statement returns only some of these columns. */
+type Rows = { readonly rows: readonly Readonly<Record<'key_index' | 'version' | 'value' | 'age', string>>[] };
 /** A key, with its value for an insertion, or its expected version for a deletion. */
-type Write = readonly [key: Buffer, given: Uint8Array | string];
+type BatchedWrite = readonly [key: Buffer, argument: Uint8Array | string];
 
 /** The compare-and-swap store of `PostgresBackend`. */
 export class PostgresStore implements CasStore {
   readonly name = 'postgres';
-  readonly watch?: (key: string, changed: () => void) => () => void;
-  private readonly table: ReturnType<typeof namesOf>;
-  private readonly pool: PostgresConnections;
+  readonly watch?: (key: string, onChange: () => void) => () => void;
+  private readonly table: ReturnType<typeof resolveObjectNames>;
+  private readonly pool: PostgresPool;
   private readonly watchers: Watchers | undefined;
-  private readonly insertions: Batches<Write, Version | undefined>;
-  private readonly deletions: Batches<Write, Version | undefined>;
+  private readonly insertions: Batcher<BatchedWrite, Version | undefined>;
+  private readonly deletions: Batcher<BatchedWrite, Version | undefined>;
 
-  /** Connects at the first call. @throws LockConfigError if an option is wrong. */
+  /** @throws LockConfigError if an option is invalid. */
   constructor(options: PostgresBackendOptions) {
-    assertKnownOptions(options, { ...TABLE_OPTIONS, listen: true });
+    assertKnownOptions(options, { ...SQL_OPTION_NAMES, listen: true });
     const { table, listen = true } = options;
-    this.table = namesOf(table);
+    this.table = resolveObjectNames(table);
     const { name, sequence, channel } = this.table;
-    // In turns, because concurrent CREATE … IF NOT EXISTS statements fail.
-    const create = `SELECT pg_advisory_xact_lock(${turnOf(name, `''`)});\n${postgresTableSql(table)}`;
-    const settings = readPoolSettings('PostgresBackend', options, ['postgres:', 'postgresql:'], create);
-    this.pool = new PostgresConnections(settings);
-    const turns = allTurns(name, settings.timeoutMs);
-    const insert = `INSERT INTO ${name} (key, value, version) SELECT key, value, nextval('${sequence}')
-      FROM unnest($1::bytea[], $2::bytea[]) AS given (key, value) WHERE ${turns}
-      ON CONFLICT (key) DO NOTHING RETURNING ${PLACE}`;
-    const remove = `DELETE FROM ${name} WHERE key = ANY ($1::bytea[])
-      AND version = ($2::bigint[])[array_position($1::bytea[], key)] AND ${turns} RETURNING ${PLACE}`;
-    this.insertions = this.batches('insert', insert);
-    this.deletions = this.batches('delete', remove);
+    // Take an advisory lock first, because concurrent CREATE … IF NOT EXISTS statements can fail.
+    const tableLockId = buildAdvisoryLockIdSql(name, `''`);
+    const createTableSql = `SELECT pg_advisory_xact_lock(${tableLockId});\n${postgresTableSql(table)}`;
+    const settings = resolvePoolSettings('PostgresBackend', options, ['postgres:', 'postgresql:'], createTableSql);
+    this.pool = new PostgresPool(settings);
+    const advisoryLocks = buildAdvisoryLocksSql(name, settings.timeoutMs);
+    const insertSql = `INSERT INTO ${name} (key, value, version) SELECT key, value, nextval('${sequence}')
+      FROM unnest($1::bytea[], $2::bytea[]) AS given (key, value) WHERE ${advisoryLocks}
+      ON CONFLICT (key) DO NOTHING RETURNING ${RETURNED_COLUMNS}`;
+    const deleteSql = `DELETE FROM ${name} WHERE key = ANY ($1::bytea[])
+      AND version = ($2::bigint[])[array_position($1::bytea[], key)] AND ${advisoryLocks}
+      RETURNING ${RETURNED_COLUMNS}`;
+    this.insertions = this.createBatcher('insert', insertSql);
+    this.deletions = this.createBatcher('delete', deleteSql);
     if (!listen) return;
     const watchers = new Watchers((...connection) => receiveNotifications(this.pool, channel, ...connection));
     this.watchers = watchers;
-    this.watch = (key, changed) => watchers.add(Buffer.from(key).toString('hex'), changed);
+    this.watch = (key, onChange) => watchers.add(Buffer.from(key).toString('hex'), onChange);
   }
 
   async read(key: string): Promise<VersionedValue | null> {
@@ -74,7 +66,7 @@ export class PostgresStore implements CasStore {
   }
 
   async write(key: string, next: Uint8Array | null, expected: Version | null, notify = true): Promise<WriteResult> {
-    const version = await this.replace(key, next, expected, notify && this.watchers !== undefined);
+    const version = await this.compareAndSwap(key, next, expected, notify && this.watchers !== undefined);
     return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
   }
 
@@ -92,63 +84,72 @@ export class PostgresStore implements CasStore {
     await this.pool.close();
   }
 
-  /** Returns the version of the write. undefined: the present value has another version than expected. */
-  private async replace(
+  /** Returns the version of the write, or undefined if the key does not have the expected version. */
+  private async compareAndSwap(
     key: string,
     next: Uint8Array | null,
     expected: Version | null,
-    notifies: boolean,
+    shouldNotify: boolean,
   ): Promise<Version | undefined> {
     if (next === null && expected === null) return (await this.read(key)) === null ? 0n : undefined;
     if (expected === null) return this.insertions.add([Buffer.from(key), next!]);
     if (next === null) return this.deletions.add([Buffer.from(key), String(expected)]);
-    // One by one, so that a row which someone has locked by hand ends no other lock.
+    // Updates are not batched, so that a manually locked row cannot block the renewals of other locks.
     const { name: table, sequence, channel } = this.table;
-    const notification = notifies ? `, pg_notify('${channel}', encode($1, 'hex'))` : '';
+    const notification = shouldNotify ? `, pg_notify('${channel}', encode($1, 'hex'))` : '';
     const text = `UPDATE ${table} SET value = $2, version = nextval('${sequence}'), written_at = clock_timestamp()
-      WHERE key = $1 AND version = $3 RETURNING '1' AS place, version::text AS version${notification}`;
-    const name = notifies ? 'update and notify' : 'update';
-    return (await this.writeAll({ name, text, values: [Buffer.from(key), next, String(expected)] })).get('1');
+      WHERE key = $1 AND version = $3 RETURNING '1' AS key_index, version::text AS version${notification}`;
+    const name = shouldNotify ? 'update and notify' : 'update';
+    return (await this.runWrite({ name, text, values: [Buffer.from(key), next, String(expected)] })).get('1');
   }
 
-  /** Free locks are acquired and released with these, and no other process waits for them. */
-  private batches(name: string, text: string): Batches<Write, Version | undefined> {
-    const make = async (writes: readonly Write[]): Promise<(Version | undefined)[]> => {
-      const values = [writes.map(([key]) => key), writes.map(([, given]) => given)];
-      const versions = await this.writeAll({ name, text, values });
+  /**
+   * Creates a batcher for insertions or deletions, which acquire and release uncontended locks. They send no
+   * notifications, because no other process is waiting.
+   */
+  private createBatcher(name: string, text: string): Batcher<BatchedWrite, Version | undefined> {
+    const sendBatch = async (writes: readonly BatchedWrite[]): Promise<(Version | undefined)[]> => {
+      const values = [writes.map(([key]) => key), writes.map(([, argument]) => argument)];
+      const versions = await this.runWrite({ name, text, values });
       return writes.map((_, index) => versions.get(String(index + 1)));
     };
-    // After a lock timeout, the server has undone the whole statement.
-    return new Batches(make, MAX_WRITES, (error) => factsOf(error).code === '55P03');
+    // After a lock timeout (55P03), the server has rolled back the whole statement, so each write can be retried.
+    return new Batcher(sendBatch, MAX_BATCH_SIZE, (error) => getErrorDetails(error).code === '55P03');
   }
 
-  /** Returns the version of each write by its place, from 1 on. One that met a conflict has none. */
-  private async writeAll(statement: Statement): Promise<ReadonlyMap<string, Version>> {
+  /** Runs a write, and returns the versions by the 1-based index of their keys. Keys with a conflict are missing. */
+  private async runWrite(statement: Statement): Promise<ReadonlyMap<string, Version>> {
     const { rows } = await this.pool.run<Rows>(statement).catch((error: unknown): Rows => {
-      // Concurrent transactions fail if the isolation level of the database is higher than READ COMMITTED.
-      if (['40001', '40P01'].includes(factsOf(error).code)) return { rows: [] };
+      // Treat a serialization failure or a deadlock as a conflict. Concurrent writes fail in this way if the isolation
+      // level of the database is higher than READ COMMITTED.
+      if (['40001', '40P01'].includes(getErrorDetails(error).code)) return { rows: [] };
       throw error;
     });
-    return new Map(rows.map(({ place, version }) => [place, BigInt(version)]));
+    return new Map(rows.map((row) => [row.key_index, BigInt(row.version)]));
   }
 }
 
 /**
- * Returns a condition that waits for the turns of all keys in $1 before the first row is written, in an order that is the
- * same for all statements. If one takes too long, the statement fails, because its caller would have given up.
+ * Returns an SQL condition that takes an advisory lock for each key in $1 before the first row is written. All
+ * statements take the locks in the same order, which prevents deadlocks. The statement fails if it waits for a lock for
+ * half of the command timeout, so that it does not take effect after its caller has given up.
  *
- * **The versions of a key must rise in the order of its writes.** An insertion takes its version from the sequence
- * before it writes the row. If another insertion and a deletion came in between, the late row would have a smaller
- * version than the deleted one. So insertions and deletions of a key take turns, by an advisory lock. An update needs
- * no turn, because it takes its version after it has found the row with the expected one.
+ * **The versions of a key must increase in the order of its writes.** An insertion takes its version from the sequence
+ * before it writes the row. If another insertion and a deletion happened in between, the delayed row would have a lower
+ * version than the deleted one. The advisory lock prevents this by serializing the insertions and deletions of a key.
+ * An update needs no such lock, because it takes its version after it has found the row with the expected version.
  */
-function allTurns(table: string, withinMs: number): string {
-  return `(SELECT count(pg_advisory_xact_lock(turn)::text)
-    FROM (SELECT ${turnOf(table, 'key')} AS turn, set_config('lock_timeout', '${Math.ceil(withinMs / 2)}', true)
-      FROM unnest($1::bytea[]) AS key ORDER BY turn) AS ordered) > 0`;
+function buildAdvisoryLocksSql(table: string, commandTimeoutMs: number): string {
+  return `(SELECT count(pg_advisory_xact_lock(lock_id)::text)
+    FROM (SELECT ${buildAdvisoryLockIdSql(table, 'key')} AS lock_id,
+      set_config('lock_timeout', '${Math.ceil(commandTimeoutMs / 2)}', true)
+      FROM unnest($1::bytea[]) AS key ORDER BY lock_id) AS ordered) > 0`;
 }
 
-/** Contains the table, because other tables and programs may use advisory locks in the same database. */
-function turnOf(table: string, key: string): string {
+/**
+ * Returns an SQL expression for the id of a key's advisory lock. The hash includes the table name, because other tables
+ * and programs may use advisory locks in the same database.
+ */
+function buildAdvisoryLockIdSql(table: string, key: string): string {
   return `hashtextextended('nestjs-locked ${table} ' || encode(${key}, 'hex'), 0)`;
 }

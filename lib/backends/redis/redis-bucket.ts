@@ -1,18 +1,21 @@
 import type { Clock } from '../../core/clock.js';
 import type { RedisChannel } from './redis-channel.js';
-import { classified } from './redis.errors.js';
-import type { RedisPort } from './redis-transport.interface.js';
+import { classifyError } from './redis.errors.js';
+import type { RedisTransport } from './redis-transport.interface.js';
 
 /**
- * With more calls in a command, the server would wait for this process, and this process for the server. 32 calls take
- * the server about 0.2 ms.
+ * The maximum batch size. With larger batches, the server and this process would take turns being idle instead of
+ * working in parallel. The server needs about 0.2 ms for 32 calls.
  */
 const MAX_CALLS_PER_COMMAND = 32;
-/** Callers seldom wait for a renewal. But more of them would block the server for its other clients. */
+/**
+ * Renewals may fill a larger batch, because callers rarely wait for them. An even larger batch would block the server
+ * for its other clients.
+ */
 const MAX_RENEWALS_PER_COMMAND = 250;
 
-/** The calls, and their letters; `lua/calls.ts` describes them. */
-const LETTERS = {
+/** The letter that encodes each verb in a command. `calls.lua.ts` documents the verbs. */
+const VERB_CODES = {
   join: 'j',
   try: 't',
   rejoin: 'J',
@@ -24,111 +27,122 @@ const LETTERS = {
   publish: 'p',
   reports: 's',
 } as const;
-export type CallVerb = keyof typeof LETTERS;
+/** An operation of the Lua script. */
+export type CallVerb = keyof typeof VERB_CODES;
 
-/** Calls that are sent as one command. */
+/** Calls that are sent as one command. The i-th call consists of `keys[i]`, `verbs[i]` and `payloads[i]`. */
 interface Batch {
-  readonly queues: string[];
+  readonly keys: string[];
   verbs: string;
-  readonly calls: string[];
-  /** The first reply is the time of the server. */
+  readonly payloads: string[];
+  /** The server time, followed by the reply to each call. */
   readonly replies: Promise<readonly unknown[]>;
 }
 
-/** The calls of this turn, with their buckets. */
-const unsent = new Map<Batch, RedisBucket>();
+/** The batches that have not been sent yet, each with its bucket. */
+const unsentBatches = new Map<Batch, RedisBucket>();
 
-/** Called if the process exits in this turn. Otherwise the keys of methods that have just ended would stay locked. */
-function withdrawAll(): void {
-  for (const [batch, bucket] of unsent) bucket.withdraw(batch);
+/**
+ * Sends the pending withdrawals if the process exits before their batches are sent. Otherwise the keys of methods that
+ * have just returned would stay locked until their leases expire.
+ */
+function sendWithdrawalsOnExit(): void {
+  for (const [batch, bucket] of unsentBatches) bucket.sendWithdrawals(batch);
 }
 
 /**
- * The locks of one hash slot. A single server has one bucket, and a Cluster has 64, each of them on one of its nodes.
+ * The locks of one hash slot. A standalone server has one bucket. A Cluster has 64, which are spread over its nodes.
  *
- * All calls that the claims of this process make in one turn of the event loop are sent together, in order.
+ * A bucket batches calls: the calls that this process makes in one turn of the event loop are sent together, in order.
  */
 export class RedisBucket {
-  /** The calls of this turn. */
-  private batch: Batch | undefined = undefined;
-  /** The clock of the server in µs, as its latest reply told it; 0: not known. */
-  private serverMicros = 0;
-  /** When the request for that reply was sent. */
-  private serverAskedAt = 0;
+  /** The batch to which new calls are added. */
+  private openBatch: Batch | undefined = undefined;
+  /** The server time in µs from the latest reply that contained it, or 0 before the first such reply. */
+  private serverTimeMicros = 0;
+  /** The local monotonic time at which the request for `serverTimeMicros` was sent, in milliseconds. */
+  private serverTimeRequestedAt = 0;
 
-  /** `name` is `<prefix>:{<number>}:`. The braces put all keys and channels of the bucket into one hash slot. */
+  /**
+   * @param keyPrefix `<prefix>:{<index>}:`. The hash tag puts all keys and channels of the bucket into one hash slot.
+   */
   constructor(
-    private readonly name: string,
+    private readonly keyPrefix: string,
     readonly channel: RedisChannel,
-    private readonly connection: RedisPort,
+    private readonly transport: RedisTransport,
     private readonly clock: Clock,
     private readonly commandTimeoutMs: number,
   ) {}
 
-  /** Returns the name of a queue. The locked key comes last, so two of them never get one name. */
-  queueOf(key: string): string {
-    return `${this.name}queue:${key}`;
+  /** Returns the Redis key of the queue for a lock key. The lock key comes last, so different keys never collide. */
+  getQueueKey(key: string): string {
+    return `${this.keyPrefix}queue:${key}`;
   }
 
-  /** The key of the reports of all processes. */
-  get reports(): string {
-    return `${this.name}reports`;
+  /** The Redis key of the sorted set that indexes the reports of all processes. */
+  get reportIndexKey(): string {
+    return `${this.keyPrefix}reports`;
   }
 
-  /** Returns what `read` makes of the reply, which `lua/calls.ts` describes. */
-  call<T>(verb: CallVerb, queue: string, call: string, read: (reply: unknown) => T | Promise<T>): Promise<T> {
-    const batch = (this.batch ??= this.begin());
-    batch.queues.push(queue);
-    batch.verbs += LETTERS[verb];
-    const index = batch.calls.push(call);
-    if (index >= (verb === 'renew' ? MAX_RENEWALS_PER_COMMAND : MAX_CALLS_PER_COMMAND)) this.batch = undefined;
+  /**
+   * Adds a call to the open batch, and resolves with its parsed reply. `calls.lua.ts` documents the payloads and the
+   * replies.
+   */
+  call<T>(verb: CallVerb, key: string, payload: string, parseReply: (reply: unknown) => T | Promise<T>): Promise<T> {
+    const batch = (this.openBatch ??= this.createBatch());
+    batch.keys.push(key);
+    batch.verbs += VERB_CODES[verb];
+    const index = batch.payloads.push(payload);
+    if (index >= (verb === 'renew' ? MAX_RENEWALS_PER_COMMAND : MAX_CALLS_PER_COMMAND)) this.openBatch = undefined;
     return batch.replies.then((replies) => {
       const reply = replies[index];
-      // This call alone failed.
+      // This call failed in the script. The other calls of the batch are not affected.
       if (Array.isArray(reply) && reply[0] === 'failed')
-        throw classified(new Error(reply[1] as string), this.connection.cluster);
-      return read(reply);
+        throw classifyError(new Error(reply[1] as string), this.transport.isCluster);
+      return parseReply(reply);
     });
   }
 
-  private begin(): Batch {
-    // After all microtasks of this turn, because callers that one reply resumed call again together.
-    const turn = new Promise((resolve) => process.nextTick(resolve));
+  private createBatch(): Batch {
+    // Send the batch after the pending microtasks, so that all callers which one reply has resumed share the next
+    // batch.
+    const nextTick = new Promise((resolve) => process.nextTick(resolve));
     const batch: Batch = {
-      queues: [],
+      keys: [],
       verbs: '',
-      calls: [],
-      replies: turn.then(() => this.send(batch)),
+      payloads: [],
+      replies: nextTick.then(() => this.send(batch)),
     };
-    if (unsent.size === 0) process.on('exit', withdrawAll);
-    unsent.set(batch, this);
+    if (unsentBatches.size === 0) process.on('exit', sendWithdrawalsOnExit);
+    unsentBatches.set(batch, this);
     return batch;
   }
 
-  /** Sends only the withdrawals of a batch. A claim that joins now would outlive its process. */
-  withdraw({ queues, verbs, calls }: Batch): void {
-    const chosen = calls.flatMap((_, index) => (verbs[index] === LETTERS.withdraw ? index : []));
-    if (chosen.length === 0) return;
-    const letters = LETTERS.withdraw.repeat(chosen.length);
-    const keys = chosen.map((index) => queues[index]!);
-    void this.connection.run(keys, [0, letters, ...chosen.map((index) => calls[index]!)]);
+  /** Sends only the withdrawals of a batch, when the process exits. An attempt would leave a claim behind. */
+  sendWithdrawals({ keys, verbs, payloads }: Batch): void {
+    const indexes = payloads.flatMap((_, index) => (verbs[index] === VERB_CODES.withdraw ? index : []));
+    if (indexes.length === 0) return;
+    const withdrawalVerbs = VERB_CODES.withdraw.repeat(indexes.length);
+    const withdrawalKeys = indexes.map((index) => keys[index]!);
+    void this.transport.runScript(withdrawalKeys, [0, withdrawalVerbs, ...indexes.map((index) => payloads[index]!)]);
   }
 
   private async send(batch: Batch): Promise<readonly unknown[]> {
-    unsent.delete(batch);
-    if (unsent.size === 0) process.off('exit', withdrawAll);
-    if (this.batch === batch) this.batch = undefined;
+    unsentBatches.delete(batch);
+    if (unsentBatches.size === 0) process.off('exit', sendWithdrawalsOnExit);
+    if (this.openBatch === batch) this.openBatch = undefined;
     const sentAt = this.clock.now();
-    const keys = /[jt]/i.test(batch.verbs) ? [...batch.queues, `${this.name}last`] : batch.queues;
-    // The latest time, by the server's clock, at which this command may take effect. The server read its clock after it
-    // was asked. So since then, its clock has advanced by at most as much as this one.
-    const laterBy = (sentAt - this.serverAskedAt + this.commandTimeoutMs) * 1_000;
-    const notAfter = this.serverMicros === 0 ? 0 : Math.ceil(this.serverMicros + laterBy);
-    const replies = await this.connection.run(keys, [notAfter, batch.verbs, ...batch.calls]);
-    const [micros] = replies as [number];
-    if (micros > 0) {
-      this.serverMicros = micros;
-      this.serverAskedAt = sentAt;
+    const keys = /[jt]/i.test(batch.verbs) ? [...batch.keys, `${this.keyPrefix}last`] : batch.keys;
+    // `notAfter` is the server time after which the script rejects the attempts of this batch, because the command has
+    // timed out here. It is an upper bound: the server read its clock after `serverTimeRequestedAt`, so its clock has
+    // advanced since then by no more than the local clock.
+    const offsetMicros = (sentAt - this.serverTimeRequestedAt + this.commandTimeoutMs) * 1_000;
+    const notAfter = this.serverTimeMicros === 0 ? 0 : Math.ceil(this.serverTimeMicros + offsetMicros);
+    const replies = await this.transport.runScript(keys, [notAfter, batch.verbs, ...batch.payloads]);
+    const [serverTimeMicros] = replies as [number];
+    if (serverTimeMicros > 0) {
+      this.serverTimeMicros = serverTimeMicros;
+      this.serverTimeRequestedAt = sentAt;
     }
     return replies as readonly unknown[];
   }

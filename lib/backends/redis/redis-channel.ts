@@ -1,71 +1,82 @@
 import type { HeldStatus } from '../../core/lock-backend.interface.js';
-import type { RedisPort } from './redis-transport.interface.js';
+import type { RedisTransport } from './redis-transport.interface.js';
 
-/** A claim that gets notifications. */
-interface Listener {
-  /** `held` and `epoch`: it was granted in this epoch. Without them, it should ask. */
-  notified(held?: HeldStatus, epoch?: string): void;
+/** Receives the notifications for one claim. */
+interface ChannelListener {
+  /** With arguments, the claim was granted in that epoch. Without arguments, the claim should query the server. */
+  onNotification(held?: HeldStatus, epoch?: string): void;
 }
 
-/** The channel on which this process gets the notifications about the keys of one bucket. */
+/** The pub/sub channel on which this process receives the notifications for the keys of one bucket. */
 export class RedisChannel {
-  /** By the ids of the claims. */
-  readonly listeners = new Map<string, Listener>();
+  /** The listeners, by claim id. */
+  readonly listeners = new Map<string, ChannelListener>();
   isSubscribed = false;
-  private subscribing: Promise<void> | undefined = undefined;
+  /** The pending or confirmed subscription. Undefined before the first one, and after a failure. */
+  private subscription: Promise<void> | undefined = undefined;
 
   constructor(
     readonly name: string,
-    private readonly connection: RedisPort,
+    private readonly transport: RedisTransport,
   ) {}
 
-  /** A claim must not wait before this is done, because a claim whose process is not subscribed is taken for dead. */
+  /**
+   * Subscribes to the channel, unless that is done or in progress. A claim must not join a queue as a waiter before
+   * this resolves, because the script treats a process without a subscription as dead.
+   */
   subscribe(): Promise<void> {
-    if (this.subscribing !== undefined) return this.subscribing;
-    const subscribing = this.connection.subscribe(this.name);
-    this.subscribing = subscribing;
-    subscribing.then(
+    if (this.subscription !== undefined) return this.subscription;
+    const subscription = this.transport.subscribe(this.name);
+    this.subscription = subscription;
+    subscription.then(
       () => {
-        if (this.subscribing === subscribing) this.isSubscribed = true;
+        if (this.subscription === subscription) this.isSubscribed = true;
       },
       () => {
-        if (this.subscribing === subscribing) this.subscribing = undefined;
+        if (this.subscription === subscription) this.subscription = undefined;
       },
     );
-    return subscribing;
+    return subscription;
   }
 
-  /** Called when the subscription has ended. Notifications that came since are lost, so all claims ask again. */
-  async subscribeAgain(): Promise<void> {
-    if (this.subscribing === undefined && this.listeners.size === 0) return;
-    this.subscribing = undefined;
+  /**
+   * Subscribes again after the subscription was lost. Then makes all claims query the server, because they may have
+   * missed notifications in between.
+   */
+  async resubscribe(): Promise<void> {
+    if (this.subscription === undefined && this.listeners.size === 0) return;
+    this.subscription = undefined;
     this.isSubscribed = false;
     await this.subscribe().then(
-      () => [...this.listeners.values()].forEach((listener) => listener.notified()),
-      // The connection says when to try again.
+      () => [...this.listeners.values()].forEach((listener) => listener.onNotification()),
+      // After a failure, the transport calls `onUnsubscribed` again when it is time to retry.
       () => undefined,
     );
   }
 
-  /** The server says that this process does not subscribe. */
+  /** Replaces the subscriber connection. Called when the server reports that this process is not subscribed. */
   reconnect(): void {
-    this.connection.reconnectMessages();
+    this.transport.reconnectSubscriber();
   }
 
   /**
-   * A notification did not arrive. The connection may be dead. Nothing is due on it, so its silence shows only if the
-   * server has to answer.
+   * Checks that the subscriber connection is alive, after a notification was missed. A dead connection goes unnoticed
+   * while it is idle. So this repeats the subscription, and the transport replaces the connection if no response
+   * arrives.
    */
-  check(): void {
-    this.connection.subscribe(this.name).catch(() => undefined);
+  checkConnection(): void {
+    this.transport.subscribe(this.name).catch(() => undefined);
   }
 
-  /** A message is `<id> <sequence> <lease in ms> <epoch>`, or the id of a claim that should ask. */
-  heard(message: string): void {
-    // Other clients of the server may publish anything on the channel.
+  /**
+   * Passes a message on to its claim. A grant has the format `<id> <sequence> <lease in ms> <epoch>`. A message with
+   * only an id means that the claim should query the server.
+   */
+  onMessage(message: string): void {
+    // Ignore malformed messages, because other clients of the server can publish anything on the channel.
     const [, id, sequence, leaseMs, epoch] = /^(\S+)(?: (\d{1,16}) (\d{1,10}) (\w*))?$/.exec(message) ?? [];
     const listener = id === undefined ? undefined : this.listeners.get(id);
-    if (sequence === undefined) listener?.notified();
-    else listener?.notified({ held: true, sequence: BigInt(sequence), leaseMs: Number(leaseMs) }, epoch);
+    if (sequence === undefined) listener?.onNotification();
+    else listener?.onNotification({ held: true, sequence: BigInt(sequence), leaseMs: Number(leaseMs) }, epoch);
   }
 }

@@ -8,77 +8,84 @@ import type {
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import type { RedisBucket } from './redis-bucket.js';
 
-/** A waiting claim asks about once in a lease. `lua/calls.ts` keeps it in the queue for half a lease longer. */
+/** The longest delay between the attempts of a waiting claim, in leases. The script keeps it queued for 1.6 leases. */
 const LEASES_PER_RETRY = 1.1;
 
-type Notify = (status?: ClaimStatus) => void;
+type NotificationCallback = (status?: ClaimStatus) => void;
 
-/** What `lua/calls.ts` returns for an attempt. */
-type Reply =
+/** The reply to an attempt, as `calls.lua.ts` documents it. A number is the sequence of a grant. */
+type AttemptReply =
   | number
-  | ['waiting', sequence: number, ahead: number, frontLeftMs: number, frontLeaseMs: number, epoch: string]
+  | ['waiting', sequence: number, ahead: number, holderRemainingMs: number, holderLeaseMs: number, epoch: string]
   | ['refused', ahead: number]
   | ['late' | 'outdated' | 'evicted' | 'unsubscribed'];
 
-/** One claim on Redis. */
+/** One claim on Redis. Translates attempts, renewals and the withdrawal into calls of the Lua script. */
 export class RedisClaim implements BackendClaim {
-  private readonly queue: string;
-  /** The claim as `lua/queue.ts` names it, without its owner, which only a call that may join has to send. */
+  private readonly queueKey: string;
+  /** The claim in the format of `queue.lua.ts`, without the owner. Only attempts need to send the owner. */
   private readonly name: string;
-  /** Settles when the first attempt may be sent. Later calls wait for it, too, so that they are sent in order. */
-  private ready: Promise<void> | undefined = undefined;
-  /** Number of the latest attempt or withdrawal, and of the latest attempt that was answered. */
-  private sent = 0;
-  private answered = 0;
-  /** Its sequence by that answer. An answer that came too late for the core still tells it. */
+  /**
+   * The channel subscription that an attempt had to wait for, if any. Later attempts and the withdrawal wait for it
+   * too, so that all requests are sent in order.
+   */
+  private pendingSubscription: Promise<void> | undefined = undefined;
+  /** The number of the latest attempt or withdrawal that was sent. They are numbered from 1. */
+  private lastSentNumber = 0;
+  /** The number of the latest attempt whose reply contained a sequence. */
+  private lastRespondedNumber = 0;
+  /** The sequence from that reply. It is recorded even if the core has already timed out the attempt. */
   private sequence = 0;
   /**
-   * The sequence and the epoch with which it was last told to wait. The epoch is empty once the claim gave up that
+   * The sequence and the epoch of the last `waiting` reply. The epoch is empty once the claim has given up that
    * sequence.
    */
-  private waitedWith = { sequence: 0, epoch: '' };
-  private notify: Notify | undefined = undefined;
+  private queuedAs = { sequence: 0, epoch: '' };
+  private notify: NotificationCallback | undefined = undefined;
 
-  /** `process` names the process in its claims and its channels. */
+  /** @param processId Identifies this process in claim names and channel names. */
   constructor(
     private readonly bucket: RedisBucket,
     private readonly request: ClaimRequest,
-    process: string,
+    processId: string,
   ) {
     const { key, id, maxHolders, leaseMs, hasExactLease } = request;
-    this.queue = bucket.queueOf(key);
-    // `join` and no template string, which would keep the string of each of its steps in memory.
+    this.queueKey = bucket.getQueueKey(key);
+    // Use `join`, because the result of a template literal would keep its intermediate strings in memory.
     this.name = [
       maxHolders === Infinity ? 0 : maxHolders,
       Math.ceil(leaseMs),
-      hasExactLease ? '' : process,
+      hasExactLease ? '' : processId,
       `${id} `,
     ].join(':');
   }
 
   attempt({ enqueue }: { readonly enqueue: boolean }): Promise<ClaimStatus> {
     const { channel } = this.bucket;
-    const subscribing = channel.isSubscribed ? undefined : channel.subscribe();
-    if (enqueue) this.ready = subscribing;
-    // A claim that does not wait needs no notifications yet, except that of an eviction.
-    else subscribing?.catch(() => undefined);
-    if (this.ready === undefined) return this.ask(enqueue);
-    return (enqueue ? this.ready : this.ready.catch(() => undefined)).then(() => this.ask(enqueue));
+    const subscription = channel.isSubscribed ? undefined : channel.subscribe();
+    if (enqueue) this.pendingSubscription = subscription;
+    // An attempt that does not enqueue need not wait for the subscription, which it needs only to learn of an eviction.
+    else subscription?.catch(() => undefined);
+    if (this.pendingSubscription === undefined) return this.sendAttempt(enqueue);
+    const ready = enqueue ? this.pendingSubscription : this.pendingSubscription.catch(() => undefined);
+    return ready.then(() => this.sendAttempt(enqueue));
   }
 
   renew(leaseMs: number): Promise<RenewResult> {
-    const call = `${Math.ceil(leaseMs)} ${this.sequence} ${this.name}`;
-    return this.bucket.call('renew', this.queue, call, (reply) => {
+    const payload = `${Math.ceil(leaseMs)} ${this.sequence} ${this.name}`;
+    return this.bucket.call('renew', this.queueKey, payload, (reply) => {
       if (reply === 1) return 'renewed';
       return reply === 0 ? 'lost' : 'evicted';
     });
   }
 
   withdraw(): Promise<boolean> {
-    return this.ready === undefined ? this.leave() : this.ready.catch(() => undefined).then(() => this.leave());
+    return this.pendingSubscription === undefined
+      ? this.sendWithdrawal()
+      : this.pendingSubscription.catch(() => undefined).then(() => this.sendWithdrawal());
   }
 
-  watch(notify: Notify): () => void {
+  watch(notify: NotificationCallback): () => void {
     const { id } = this.request;
     const { listeners } = this.bucket.channel;
     this.notify = notify;
@@ -87,59 +94,67 @@ export class RedisClaim implements BackendClaim {
   }
 
   /**
-   * A notification arrived. It grants the claim only if it names the present sequence, and comes from the epoch in
-   * which the claim waits. While an attempt is not answered, no notification does, because the answer may bring another
-   * sequence. After a notification that grants nothing, the claim asks.
+   * Handles a notification from the channel. It counts as a grant only if it has the current sequence of the claim and
+   * comes from the epoch in which the claim was queued. It never counts while an attempt has no reply, because that
+   * reply may bring a different sequence. Any other notification is passed on without a status, so the core queries the
+   * server.
    */
-  notified(held?: HeldStatus, epoch?: string): void {
-    const { sequence, waitedWith } = this;
-    const isOfEpoch = sequence !== waitedWith.sequence || epoch === waitedWith.epoch;
-    const isGrant = this.answered === this.sent && isOfEpoch && held?.sequence === BigInt(sequence);
+  onNotification(held?: HeldStatus, epoch?: string): void {
+    const { sequence, queuedAs } = this;
+    const isSameEpoch = sequence !== queuedAs.sequence || epoch === queuedAs.epoch;
+    const isGrant =
+      this.lastRespondedNumber === this.lastSentNumber && isSameEpoch && held?.sequence === BigInt(sequence);
     this.notify?.(isGrant ? held : undefined);
   }
 
-  private leave(): Promise<boolean> {
-    this.sent += 1;
-    return this.bucket.call('withdraw', this.queue, `${this.sequence} ${this.name}`, (reply) => reply === 1);
+  private sendWithdrawal(): Promise<boolean> {
+    this.lastSentNumber += 1;
+    return this.bucket.call('withdraw', this.queueKey, `${this.sequence} ${this.name}`, (reply) => reply === 1);
   }
 
-  private ask(enqueue: boolean, isRepetition = false): Promise<ClaimStatus> {
-    const { bucket, queue, request, waitedWith } = this;
+  private sendAttempt(enqueue: boolean, isResend = false): Promise<ClaimStatus> {
+    const { bucket, queueKey, request, queuedAs } = this;
     const claim = this.name + (request.owner ?? '');
-    const attempt = (this.sent += 1);
-    const read = (reply: unknown): ClaimStatus | Promise<ClaimStatus> => {
+    const attemptNumber = (this.lastSentNumber += 1);
+    const parseReply = (reply: unknown): ClaimStatus | Promise<ClaimStatus> => {
       if (typeof reply === 'number') {
-        // It waited with this sequence, so a notification should have told it before it asked.
-        if (reply === this.waitedWith.sequence) bucket.channel.check();
-        this.learn(attempt, reply);
+        // The claim was granted while it was queued, but no notification said so. The subscriber connection may be
+        // dead.
+        if (reply === this.queuedAs.sequence) bucket.channel.checkConnection();
+        this.recordSequence(attemptNumber, reply);
         return { held: true, sequence: BigInt(reply), leaseMs: request.leaseMs };
       }
-      const answer = reply as Exclude<Reply, number>;
-      return !isRepetition && this.isToRepeat(attempt, answer)
-        ? this.ask(enqueue, true)
-        : this.notHeld(attempt, answer);
+      const refusal = reply as Exclude<AttemptReply, number>;
+      return !isResend && this.prepareResend(attemptNumber, refusal)
+        ? this.sendAttempt(enqueue, true)
+        : this.handleRefusal(attemptNumber, refusal);
     };
-    // Only a claim that has asked before may have been evicted, or have a sequence to give up.
-    if (attempt === 1) return bucket.call(enqueue ? 'join' : 'try', queue, claim, read);
-    const call = `${waitedWith.sequence}@${waitedWith.epoch} ${claim}`;
-    return bucket.call(enqueue ? 'rejoin' : 'retry', queue, call, read);
+    // Later attempts use other verbs, because by then the claim may have been evicted or have an outdated sequence.
+    if (attemptNumber === 1) return bucket.call(enqueue ? 'join' : 'try', queueKey, claim, parseReply);
+    const payload = `${queuedAs.sequence}@${queuedAs.epoch} ${claim}`;
+    return bucket.call(enqueue ? 'rejoin' : 'retry', queueKey, payload, parseReply);
   }
 
-  private isToRepeat(attempt: number, [outcome]: Exclude<Reply, number>): boolean {
-    // After a later attempt, that one decides. After a withdrawal, the claim must not come back.
-    if (attempt !== this.sent) return false;
-    if (outcome === 'outdated') this.waitedWith = { sequence: this.waitedWith.sequence, epoch: '' };
-    // The attempt was late, or the server's clock was set forward, which is known now.
+  /**
+   * Returns whether the attempt should be sent again at once. Gives up the sequence if the server called it outdated.
+   */
+  private prepareResend(attemptNumber: number, [outcome]: Exclude<AttemptReply, number>): boolean {
+    // Do not resend if a later attempt has superseded this one, or if the claim has been withdrawn since.
+    if (attemptNumber !== this.lastSentNumber) return false;
+    if (outcome === 'outdated') this.queuedAs = { sequence: this.queuedAs.sequence, epoch: '' };
+    // `late` may only mean that the server's clock was set forward. The reply has updated the bucket's estimate of that
+    // clock, so a second attempt can succeed.
     return outcome === 'outdated' || outcome === 'late';
   }
 
-  private notHeld(attempt: number, reply: Exclude<Reply, number>): ClaimStatus {
+  /** Returns the status for a reply that does not grant the claim, or throws if the reply reports a failure. */
+  private handleRefusal(attemptNumber: number, reply: Exclude<AttemptReply, number>): ClaimStatus {
     const { key, leaseMs } = this.request;
     switch (reply[0]) {
       case 'waiting': {
-        const [, sequence, ahead, frontLeftMs, frontLeaseMs, epoch] = reply;
-        if (this.learn(attempt, sequence)) this.waitedWith = { sequence, epoch };
-        const retryAfterMs = retryAfter(leaseMs, ahead, frontLeftMs, frontLeaseMs);
+        const [, sequence, ahead, holderRemainingMs, holderLeaseMs, epoch] = reply;
+        if (this.recordSequence(attemptNumber, sequence)) this.queuedAs = { sequence, epoch };
+        const retryAfterMs = getRetryAfterMs(leaseMs, ahead, holderRemainingMs, holderLeaseMs);
         return { held: false, ahead, sequence: BigInt(sequence), retryAfterMs };
       }
       case 'refused':
@@ -156,22 +171,25 @@ export class RedisClaim implements BackendClaim {
     }
   }
 
-  /** Keeps the sequence unless a later attempt was answered before. */
-  private learn(attempt: number, sequence: number): boolean {
-    if (attempt < this.answered) return false;
-    this.answered = attempt;
+  /** Records the sequence from a reply, unless a later attempt has already got its reply. Returns whether it did. */
+  private recordSequence(attemptNumber: number, sequence: number): boolean {
+    if (attemptNumber < this.lastRespondedNumber) return false;
+    this.lastRespondedNumber = attemptNumber;
     this.sequence = sequence;
     return true;
   }
 }
 
 /**
- * Returns after how many milliseconds to ask again. The next claim in the queue asks when the lease of the holder ends,
- * in case the holder is dead. A live holder renews after a third of its lease, so it always has more than 0.6 of it
- * left. If it has less, it may be dead, and all claims ask at that time. Otherwise, once in a lease is enough for them.
+ * Returns the delay until the next attempt of a waiting claim, in milliseconds. The default is about one lease. A claim
+ * retries as soon as the holder's lease expires, if that is earlier, in two cases:
+ *
+ * - The claim is next in the queue. If the holder is dead, no notification will arrive.
+ * - Less than 60 % of the holder's lease is left. A live holder renews after a third of its lease, so this holder may
+ *   be dead.
  */
-function retryAfter(leaseMs: number, ahead: number, frontLeftMs: number, frontLeaseMs: number): number {
-  const oncePerLease = LEASES_PER_RETRY * Math.min(leaseMs, frontLeaseMs);
-  const mayBeNext = ahead === 1 || frontLeftMs < 0.6 * frontLeaseMs;
-  return mayBeNext ? Math.min(Math.max(0, frontLeftMs) + 10, oncePerLease) : oncePerLease;
+function getRetryAfterMs(leaseMs: number, ahead: number, holderRemainingMs: number, holderLeaseMs: number): number {
+  const pollIntervalMs = LEASES_PER_RETRY * Math.min(leaseMs, holderLeaseMs);
+  const shouldRetryAtExpiry = ahead === 1 || holderRemainingMs < 0.6 * holderLeaseMs;
+  return shouldRetryAtExpiry ? Math.min(Math.max(0, holderRemainingMs) + 10, pollIntervalMs) : pollIntervalMs;
 }

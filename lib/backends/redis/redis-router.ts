@@ -1,147 +1,155 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { beforeSending, Connections } from './redis-connections.js';
-import { classified } from './redis.errors.js';
-import type { Arguments, Driver } from './drivers/redis-driver.interface.js';
-import type { RedisPort, RedisPortListeners } from './redis-transport.interface.js';
+import { waitBeforeSending, RedisConnectionPool } from './redis-connection-pool.js';
+import { classifyError } from './redis.errors.js';
+import type { CommandArguments, RedisDriver } from './drivers/redis-driver.interface.js';
+import type { RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
 import { loadScript, type Script } from './scripts/calls.lua.js';
 
-/** When to subscribe again after that has failed. */
-const RESUBSCRIBE_MS = 500;
+/** The delay before a failed subscription is retried. */
+const RESUBSCRIBE_DELAY_MS = 500;
 
 /**
- * The servers of one backend, with one connection for commands and one for messages to each of them, so that neither
- * waits for the other.
+ * Routes each command to the server that stores its key, and follows Cluster redirects. Keeps two connections to each
+ * server, one for commands and one for subscriptions, so that replies and notifications do not delay each other.
  */
-export class RedisServers implements RedisPort {
-  readonly cluster: boolean;
-  writesAtOnce = false;
+export class RedisRouter implements RedisTransport {
+  readonly isCluster: boolean;
+  writesSynchronously = false;
   private readonly script: Script;
-  private readonly commands: Connections;
-  private readonly messages: Connections;
-  /** Channels that are subscribed, and those that will be subscribed again. */
-  private readonly subscribed = new Set<string>();
-  private readonly failed = new Set<string>();
+  private readonly commandPool: RedisConnectionPool;
+  private readonly subscriberPool: RedisConnectionPool;
+  private readonly subscribedChannels = new Set<string>();
+  /** The channels whose subscription has failed, and for which a retry is scheduled. */
+  private readonly channelsToResubscribe = new Set<string>();
+  /** The cached addresses of all primaries. */
   private primaries: Promise<readonly string[]> | undefined;
-  /** Which server has which bucket. */
-  private readonly addresses = new Map<string, string>();
+  /** The address of the server that is believed to store each bucket. */
+  private readonly addressByBucket = new Map<string, string>();
 
   constructor(
-    private readonly driver: Driver,
+    private readonly driver: RedisDriver,
     private readonly commandTimeoutMs: number,
-    private readonly listeners: RedisPortListeners,
+    private readonly listeners: RedisTransportListeners,
   ) {
-    this.cluster = driver.cluster;
-    this.script = loadScript(driver);
-    this.commands = new Connections(driver, commandTimeoutMs, {
-      message: () => undefined,
-      ready: () => {
-        this.writesAtOnce = driver.writesAtOnce;
-        listeners.commandsReady();
+    this.isCluster = driver.isCluster;
+    this.script = loadScript({ cluster: driver.isCluster });
+    this.commandPool = new RedisConnectionPool(driver, commandTimeoutMs, {
+      onMessage: () => undefined,
+      onReady: () => {
+        this.writesSynchronously = driver.writesSynchronously;
+        listeners.onCommandConnectionReady();
       },
-      ended: () => (this.writesAtOnce = false),
+      onClosed: () => (this.writesSynchronously = false),
     });
-    this.messages = new Connections(driver, commandTimeoutMs, {
-      message: listeners.message,
-      ready: () => undefined,
-      ended: () => {
-        const lost = [...this.subscribed];
-        this.subscribed.clear();
-        lost.forEach(listeners.unsubscribed);
+    this.subscriberPool = new RedisConnectionPool(driver, commandTimeoutMs, {
+      onMessage: listeners.onMessage,
+      onReady: () => undefined,
+      onClosed: () => {
+        const lostChannels = [...this.subscribedChannels];
+        this.subscribedChannels.clear();
+        lostChannels.forEach(listeners.onUnsubscribed);
       },
     });
   }
 
-  run(keys: readonly string[], args: Arguments): Promise<unknown> {
+  runScript(keys: readonly string[], args: CommandArguments): Promise<unknown> {
     const { text, digest } = this.script;
-    return this.ask(keys[0]!, 'evalsha', [digest, keys.length, ...keys, ...args]).catch((error: Error) => {
+    return this.sendRouted(keys[0]!, 'evalsha', [digest, keys.length, ...keys, ...args]).catch((error: Error) => {
       if (!error.message.includes('NOSCRIPT')) throw error;
-      return this.ask(keys[0]!, 'eval', [text, keys.length, ...keys, ...args]);
+      return this.sendRouted(keys[0]!, 'eval', [text, keys.length, ...keys, ...args]);
     });
   }
 
   async subscribe(channel: string): Promise<void> {
     try {
-      // Finds the server by a command, because ioredis 5 never answers if another one has the channel.
-      if (this.cluster) await this.ask(channel, 'pttl', [channel]);
-      await this.ask(channel, this.cluster ? 'ssubscribe' : 'subscribe', [channel], this.messages);
-      this.subscribed.add(channel);
+      // Send an ordinary command first, to learn which node owns the channel. With ioredis 5, SSUBSCRIBE on the wrong
+      // node never settles.
+      if (this.isCluster) await this.sendRouted(channel, 'pttl', [channel]);
+      await this.sendRouted(channel, this.isCluster ? 'ssubscribe' : 'subscribe', [channel], this.subscriberPool);
+      this.subscribedChannels.add(channel);
     } catch (error) {
-      if (!this.messages.isClosed && !(error instanceof LockConfigError)) this.subscribeLater(channel);
+      if (!this.subscriberPool.isClosed && !(error instanceof LockConfigError)) this.scheduleResubscribe(channel);
       throw error;
     }
   }
 
-  reconnectMessages(): void {
-    this.messages.replace();
+  reconnectSubscriber(): void {
+    this.subscriberPool.resetReadyConnections();
   }
 
   async info(): Promise<string> {
-    return (await this.ask('', 'info', [])) as string;
+    return (await this.sendRouted('', 'info', [])) as string;
   }
 
   async *scan(match: string): AsyncIterable<string> {
     for (const address of await this.findPrimaries()) {
       let cursor = '0';
       do {
-        const reply = await this.commands.ask(address, 'scan', [cursor, 'MATCH', match, 'COUNT', 1_000]);
-        const [next, keys] = reply as [string, string[]];
+        const reply = await this.commandPool.send(address, 'scan', [cursor, 'MATCH', match, 'COUNT', 1_000]);
+        const [nextCursor, keys] = reply as [string, string[]];
         yield* keys;
-        cursor = next;
+        cursor = nextCursor;
       } while (cursor !== '0');
     }
   }
 
   close(): void {
-    this.commands.close();
-    this.messages.close();
+    this.commandPool.close();
+    this.subscriberPool.close();
   }
 
-  /** Also if another request subscribes first, because all claims of the channel have to ask again. */
-  private subscribeLater(channel: string): void {
-    if (this.failed.has(channel)) return;
-    this.failed.add(channel);
+  /**
+   * Schedules `onUnsubscribed` for the channel. The timer is not canceled if another request subscribes in the
+   * meantime, because the claims of the channel may have missed notifications and must query the server in any case.
+   */
+  private scheduleResubscribe(channel: string): void {
+    if (this.channelsToResubscribe.has(channel)) return;
+    this.channelsToResubscribe.add(channel);
     setTimeout(() => {
-      this.failed.delete(channel);
-      this.listeners.unsubscribed(channel);
-    }, RESUBSCRIBE_MS).unref();
+      this.channelsToResubscribe.delete(channel);
+      this.listeners.onUnsubscribed(channel);
+    }, RESUBSCRIBE_DELAY_MS).unref();
   }
 
-  /** Asks the server that has the key. If it is connected, the request is sent before this returns. */
-  private ask(key: string, command: string, args: Arguments, connections = this.commands): Promise<unknown> {
-    // All keys and channels with the same text in braces are on one server.
+  /**
+   * Sends a command to the server that stores the key, and follows one redirect. If that server is known and connected,
+   * the client gets the command before this returns.
+   */
+  private sendRouted(key: string, command: string, args: CommandArguments, pool = this.commandPool): Promise<unknown> {
+    // All keys and channels with the same hash tag are on the same server.
     const bucket = key.slice(0, key.indexOf('}'));
-    const address = this.addresses.get(bucket);
-    const answer =
+    const address = this.addressByBucket.get(bucket);
+    const response =
       address === undefined
-        ? this.anyPrimary(bucket).then((any) => connections.ask(any, command, args))
-        : connections.ask(address, command, args);
-    return answer.catch((error: Error) => {
-      const [, kind, other] = /^(MOVED|ASK) \d+ (\S+)/.exec(error.message) ?? [];
-      if (other === undefined) {
-        // After any other error, another server may have the bucket.
-        const isInPlace = /^(NOSCRIPT|TRYAGAIN)/.test(error.message);
-        if (!isInPlace && this.addresses.delete(bucket)) this.primaries = undefined;
+        ? this.assignRandomPrimary(bucket).then((primary) => pool.send(primary, command, args))
+        : pool.send(address, command, args);
+    return response.catch((error: Error) => {
+      const [, redirectType, redirectAddress] = /^(MOVED|ASK) \d+ (\S+)/.exec(error.message) ?? [];
+      if (redirectAddress === undefined) {
+        // After any error but these two, forget the address, because the bucket may have moved to another server.
+        const isAddressValid = /^(NOSCRIPT|TRYAGAIN)/.test(error.message);
+        if (!isAddressValid && this.addressByBucket.delete(bucket)) this.primaries = undefined;
         throw error;
       }
-      if (kind === 'MOVED') this.addresses.set(bucket, other);
-      else connections.ask(other, 'asking', []).catch(() => undefined);
-      return connections.ask(other, command, args);
+      if (redirectType === 'MOVED') this.addressByBucket.set(bucket, redirectAddress);
+      else pool.send(redirectAddress, 'asking', []).catch(() => undefined);
+      return pool.send(redirectAddress, command, args);
     });
   }
 
-  /** In a Cluster, any primary can be asked for a bucket. If another one has it, the answer names that one. */
-  private async anyPrimary(bucket: string): Promise<string> {
+  /** Picks a primary for a bucket whose server is unknown. In a Cluster, a wrong guess results in a redirect. */
+  private async assignRandomPrimary(bucket: string): Promise<string> {
     const addresses = await this.findPrimaries();
     const address = addresses[Math.floor(Math.random() * addresses.length)]!;
-    this.addresses.set(bucket, address);
+    this.addressByBucket.set(bucket, address);
     return address;
   }
 
   private findPrimaries(): Promise<readonly string[]> {
-    this.primaries ??= this.driver.primaries().catch((error: unknown) => {
+    this.primaries ??= this.driver.findPrimaries().catch((error: unknown) => {
       this.primaries = undefined;
-      throw classified(error, this.cluster);
+      throw classifyError(error, this.isCluster);
     });
-    return beforeSending(this.primaries, this.commandTimeoutMs);
+    return waitBeforeSending(this.primaries, this.commandTimeoutMs);
   }
 }

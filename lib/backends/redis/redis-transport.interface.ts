@@ -1,31 +1,33 @@
-import type { Arguments } from './drivers/redis-driver.interface.js';
+import type { CommandArguments } from './drivers/redis-driver.interface.js';
 
-/** How a backend reaches its servers: `RedisServers`, or a simulated server. */
-export interface RedisPort {
+/** The connection of a backend to its servers. Implemented by `RedisRouter`, and by a simulated server in tests. */
+export interface RedisTransport {
   /** Whether keys are spread over several primaries. */
-  readonly cluster: boolean;
-  /** Whether `run` would write to the socket now, before it returns. */
-  readonly writesAtOnce: boolean;
-  /** Runs the script `lua/calls.ts` once. After a rejection it may have run, or may still run. */
-  run(keys: readonly string[], args: Arguments): Promise<unknown>;
+  readonly isCluster: boolean;
+  /** Whether `runScript` would currently write to the socket before it returns. */
+  readonly writesSynchronously: boolean;
+  /** Runs the script of `calls.lua.ts`, without retries. If this rejects, the script may have run or may still run. */
+  runScript(keys: readonly string[], args: CommandArguments): Promise<unknown>;
   /**
-   * Resolves when the server has confirmed the subscription, also if there was one before. If the server does not
-   * answer, the connection is replaced.
+   * Subscribes to the channel, and resolves when the server has confirmed that. Waits for a response even if the
+   * channel is already subscribed. If the server does not respond, the connection is replaced.
    */
   subscribe(channel: string): Promise<void>;
-  /** Replaces the connection for messages, because it leads to a former primary. */
-  reconnectMessages(): void;
-  /** Returns what the server says in reply to `INFO`. */
+  /** Replaces the subscriber connections. Used when such a connection still leads to a former primary. */
+  reconnectSubscriber(): void;
+  /** Returns the reply of the server to `INFO`. */
   info(): Promise<string>;
-  /** Returns the names of the keys that match, each at least once. */
+  /** Yields the keys that match the glob pattern. A key may be yielded more than once. */
   scan(match: string): AsyncIterable<string>;
   close(): void;
 }
 
-export interface RedisPortListeners {
-  readonly message: (channel: string, message: string) => void;
-  /** A subscription has ended, for example with its connection. The channel should be subscribed again. */
-  readonly unsubscribed: (channel: string) => void;
-  /** A connection for commands is ready, for the first time or again. */
-  readonly commandsReady: () => void;
+/** The callbacks through which a transport reports events to the backend. */
+export interface RedisTransportListeners {
+  /** Called for each pub/sub message. */
+  readonly onMessage: (channel: string, message: string) => void;
+  /** Called when a subscription was lost, for example with its connection. The backend should subscribe again. */
+  readonly onUnsubscribed: (channel: string) => void;
+  /** Called whenever a command connection becomes ready, including after a reconnect. */
+  readonly onCommandConnectionReady: () => void;
 }

@@ -8,87 +8,88 @@ import {
 import { type Clock, type Random, systemClock, systemRandom } from '../../core/clock.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { RedisBucket } from './redis-bucket.js';
-import { CLUSTER_BUCKETS, clusterBucketOf } from './cluster-buckets.js';
-import type { Driver } from './drivers/redis-driver.interface.js';
+import { CLUSTER_BUCKET_COUNT, getClusterBucketIndex } from './cluster-buckets.js';
+import type { RedisDriver } from './drivers/redis-driver.interface.js';
 import { RedisChannel } from './redis-channel.js';
 import { RedisClaim } from './redis-claim.js';
-import { ioredisDriver } from './drivers/ioredis.driver.js';
-import { nodeRedisDriver } from './drivers/node-redis.driver.js';
-import { isIoredis, readOptions, type RedisBackendOptions, type RedisConnection } from './redis.options.js';
-import type { RedisPort, RedisPortListeners } from './redis-transport.interface.js';
-import { serverWarnings } from './server-warnings.js';
-import { RedisServers } from './redis-router.js';
+import { createIoredisDriver } from './drivers/ioredis.driver.js';
+import { createNodeRedisDriver } from './drivers/node-redis.driver.js';
+import { isIoredis, resolveOptions, type RedisBackendOptions, type RedisConnection } from './redis.options.js';
+import type { RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
+import { getServerWarnings } from './server-warnings.js';
+import { RedisRouter } from './redis-router.js';
 
-/** 72 bits. */
+/** The length of the random process id. 12 characters contain 72 random bits. */
 const PROCESS_ID_CHARACTERS = 12;
 
 /**
- * Stores locks on Redis or Valkey: a single server, a primary found by Sentinel, or a Cluster. A release notifies the
- * process of the next claim, which then has its lock without another request. A notification that gets lost costs time:
- * the next claim asks again about once in a lease, and after every reconnect.
+ * Stores locks on Redis or Valkey: a standalone server, a primary managed by Sentinel, or a Cluster. A release notifies
+ * the process of the next waiter, which then holds the lock without another request. A lost notification only causes a
+ * delay, because waiters also poll about once per lease and after every reconnect.
  *
- * What it cannot promise: Redis replicates asynchronously, so a failover may forget a lock that was granted just
- * before. Its holder learns that from its next renewal. Fencing tokens rise all the same.
+ * Limitation: Redis replicates asynchronously, so a failover can lose a lock that was granted just before it. The
+ * holder finds out at its next renewal. Fencing tokens keep increasing across a failover.
  */
 export class RedisBackend implements LockBackend {
   readonly name = 'redis';
-  private readonly connection: RedisPort;
-  /** Begins the name of each key and channel. */
+  private readonly transport: RedisTransport;
+  /** The prefix of all keys and channels. */
   private readonly prefix: string;
   private readonly buckets: readonly RedisBucket[];
-  /** Names this process in its claims and in its channels. */
-  private readonly process: string;
-  private readonly warn: (warning: string) => void;
-  private readonly warned = new Set<string>();
+  /** Identifies this process in claim names and channel names. */
+  private readonly processId: string;
+  private readonly onWarning: (warning: string) => void;
+  private readonly reportedWarnings = new Set<string>();
 
   /**
-   * Connects when the first lock is acquired. `dependencies` are for tests and simulations.
+   * Creates the backend. It connects when it is first used.
    *
-   * @throws LockConfigError if an option is wrong.
+   * @param dependencies Replacements for the clock, the random source and the transport, for tests and simulations.
+   * @throws LockConfigError if an option is invalid.
    */
   constructor(
     options: RedisBackendOptions,
     dependencies: {
       readonly clock?: Clock;
       readonly random?: Random;
-      readonly connection?: (listeners: RedisPortListeners) => RedisPort;
+      readonly connection?: (listeners: RedisTransportListeners) => RedisTransport;
     } = {},
   ) {
-    const { connection, prefix, commandTimeoutMs, onWarning } = readOptions(options);
-    this.warn = onWarning;
-    this.process = (dependencies.random ?? systemRandom).id().slice(0, PROCESS_ID_CHARACTERS);
-    const listeners: RedisPortListeners = {
-      message: (name, message) => this.channelOf(name)?.heard(message),
-      unsubscribed: (name) => void this.channelOf(name)?.subscribeAgain(),
-      commandsReady: () => void this.checkServer(),
+    const { connection, prefix, commandTimeoutMs, onWarning } = resolveOptions(options);
+    this.onWarning = onWarning;
+    this.processId = (dependencies.random ?? systemRandom).id().slice(0, PROCESS_ID_CHARACTERS);
+    const listeners: RedisTransportListeners = {
+      onMessage: (name, message) => this.findChannel(name)?.onMessage(message),
+      onUnsubscribed: (name) => void this.findChannel(name)?.resubscribe(),
+      onCommandConnectionReady: () => void this.checkServer(),
     };
-    this.connection =
+    this.transport =
       dependencies.connection?.(listeners) ??
-      new RedisServers(driverOf(connection, commandTimeoutMs), commandTimeoutMs, listeners);
+      new RedisRouter(createDriver(connection, commandTimeoutMs), commandTimeoutMs, listeners);
     this.prefix = prefix;
-    this.buckets = Array.from({ length: this.connection.cluster ? CLUSTER_BUCKETS : 1 }, (_, number) => {
-      const name = `${this.prefix}:{${number}}:`;
-      const channel = new RedisChannel(`${name}notify:${this.process}`, this.connection);
-      return new RedisBucket(name, channel, this.connection, dependencies.clock ?? systemClock, commandTimeoutMs);
+    this.buckets = Array.from({ length: this.transport.isCluster ? CLUSTER_BUCKET_COUNT : 1 }, (_, index) => {
+      const keyPrefix = `${this.prefix}:{${index}}:`;
+      const channel = new RedisChannel(`${keyPrefix}notify:${this.processId}`, this.transport);
+      return new RedisBucket(keyPrefix, channel, this.transport, dependencies.clock ?? systemClock, commandTimeoutMs);
     });
   }
 
   get flushesReleases(): boolean {
-    return this.connection.writesAtOnce;
+    return this.transport.writesSynchronously;
   }
 
   get warnings(): readonly string[] {
-    return [...this.warned];
+    return [...this.reportedWarnings];
   }
 
   claim(request: ClaimRequest): BackendClaim {
-    return new RedisClaim(this.bucketOf(request.key), request, this.process);
+    return new RedisClaim(this.getBucket(request.key), request, this.processId);
   }
 
   async inspect(key: string): Promise<readonly QueueEntry[]> {
-    const bucket = this.bucketOf(key);
-    const report = await bucket.call('inspect', bucket.queueOf(key), '', (reply) => reply);
-    const [holders, ...fields] = report as [number, ...(string | number)[]];
+    const bucket = this.getBucket(key);
+    const reply = await bucket.call('inspect', bucket.getQueueKey(key), '', (reply) => reply);
+    const [holderCount, ...fields] = reply as [number, ...(string | number)[]];
     const entries: QueueEntry[] = [];
     for (let index = 0; index < fields.length; index += 3) {
       const [claim, sequence, leaseLeftMs] = fields.slice(index, index + 3) as [string, string, number];
@@ -96,7 +97,7 @@ export class RedisBackend implements LockBackend {
       entries.push({
         id: id ?? claim,
         maxHolders: Number(maxHolders) || Infinity,
-        held: index / 3 < holders,
+        held: index / 3 < holderCount,
         sequence: BigInt(sequence),
         since: Math.floor(Number(sequence) / 1_000),
         leaseLeftMs,
@@ -108,25 +109,25 @@ export class RedisBackend implements LockBackend {
 
   async *list({ prefix = '' }: { readonly prefix?: string } = {}): AsyncIterable<string> {
     const pattern = `${escapeGlob(this.prefix)}:{*}:queue:${escapeGlob(prefix)}*`;
-    for await (const queue of this.connection.scan(pattern)) {
-      yield queue.slice(queue.indexOf('}:queue:') + '}:queue:'.length);
+    for await (const queueKey of this.transport.scan(pattern)) {
+      yield queueKey.slice(queueKey.indexOf('}:queue:') + '}:queue:'.length);
     }
   }
 
   evict(key: string, id: string): Promise<boolean> {
-    const bucket = this.bucketOf(key);
-    return bucket.call('evict', bucket.queueOf(key), id, (reply) => reply === 1);
+    const bucket = this.getBucket(key);
+    return bucket.call('evict', bucket.getQueueKey(key), id, (reply) => reply === 1);
   }
 
-  /** In a Cluster, all reports are in the first bucket. */
+  /** Stores a process report. All reports are in the first bucket, even in a Cluster. */
   async writeReport(id: string, report = ''): Promise<void> {
     const bucket = this.buckets[0]!;
-    await bucket.call('publish', bucket.reports, `${id} ${report}`, () => undefined);
+    await bucket.call('publish', bucket.reportIndexKey, `${id} ${report}`, () => undefined);
   }
 
   async readReports(): Promise<readonly StoredReport[]> {
     const bucket = this.buckets[0]!;
-    const fields = await bucket.call('reports', bucket.reports, '', (reply) => reply as (string | number)[]);
+    const fields = await bucket.call('reports', bucket.reportIndexKey, '', (reply) => reply as (string | number)[]);
     const reports: StoredReport[] = [];
     for (let index = 0; index < fields.length; index += 3) {
       const [key, ageMs, report] = fields.slice(index, index + 3) as [string, number, string];
@@ -137,31 +138,33 @@ export class RedisBackend implements LockBackend {
   }
 
   async close(): Promise<void> {
-    this.connection.close();
+    this.transport.close();
   }
 
-  private bucketOf(key: string): RedisBucket {
+  private getBucket(key: string): RedisBucket {
     const { buckets } = this;
-    return buckets[buckets.length === 1 ? 0 : clusterBucketOf(key)]!;
+    return buckets[buckets.length === 1 ? 0 : getClusterBucketIndex(key)]!;
   }
 
-  private channelOf(name: string): RedisChannel | undefined {
+  private findChannel(name: string): RedisChannel | undefined {
     return this.buckets.find(({ channel }) => channel.name === name)?.channel;
   }
 
+  /** Checks the server settings and the permission to subscribe, and reports each new warning to `onWarning`. */
   private async checkServer(): Promise<void> {
-    // A new user of Redis 7 has no channels, so an application would start, and its first lock would fail.
-    const refusals = this.buckets[0]!.channel.subscribe().then(
+    // Try to subscribe, because a new ACL user of Redis 7 may not use any channel. Without this warning, the
+    // application would start normally and fail at its first lock.
+    const subscriptionWarnings = this.buckets[0]!.channel.subscribe().then(
       () => [],
       (error: unknown) =>
         error instanceof LockConfigError ? [`every lock that may wait fails. ${error.message}`] : [],
     );
-    const info = await this.connection.info().catch(() => '');
-    for (const warning of [...serverWarnings(info, this.connection.cluster), ...(await refusals)]) {
-      if (this.warned.has(warning)) continue;
-      this.warned.add(warning);
+    const info = await this.transport.info().catch(() => '');
+    for (const warning of [...getServerWarnings(info, this.transport.isCluster), ...(await subscriptionWarnings)]) {
+      if (this.reportedWarnings.has(warning)) continue;
+      this.reportedWarnings.add(warning);
       try {
-        this.warn(warning);
+        this.onWarning(warning);
       } catch (error) {
         process.emitWarning(error as Error);
       }
@@ -169,10 +172,10 @@ export class RedisBackend implements LockBackend {
   }
 }
 
-function driverOf(connection: RedisConnection, timeoutMs: number): Driver {
-  if (!('client' in connection)) return ioredisDriver(connection, timeoutMs);
+function createDriver(connection: RedisConnection, timeoutMs: number): RedisDriver {
+  if (!('client' in connection)) return createIoredisDriver(connection, timeoutMs);
   const { client } = connection;
-  return isIoredis(client) ? ioredisDriver({ client }, timeoutMs) : nodeRedisDriver(client, timeoutMs);
+  return isIoredis(client) ? createIoredisDriver({ client }, timeoutMs) : createNodeRedisDriver(client, timeoutMs);
 }
 
 function escapeGlob(text: string): string {

@@ -3,10 +3,10 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 
 /**
- * Errors of the configuration, which a retry does not solve, and what to do. Servers word them differently, and an
- * error within a script is part of another one. So the patterns match anywhere in the message.
+ * Patterns of configuration errors, which a retry cannot fix, each with advice for the user. The patterns match
+ * anywhere in the message, because servers word the errors differently and wrap errors that occur inside a script.
  */
-const CONFIG = [
+const CONFIG_ERRORS = [
   [/NOAUTH|WRONGPASS|invalid password|invalid username-password/i, 'login refused. Check user name and password'],
   [
     /NOPERM|The user executing the script|ACL failure in script/i,
@@ -22,37 +22,44 @@ const CONFIG = [
   [/unknown command|Unknown subcommand/i, 'the server is too old, or forbids a command that is needed'],
 ] as const;
 
-/** Messages about options that only the locks themselves can set, and what they mean for the user. */
-const REWORDED = [
+/**
+ * Replacements for messages of the client libraries that refer to options which this backend sets itself, and which the
+ * user cannot change.
+ */
+const MESSAGE_REPLACEMENTS = [
   [/HELLO must be called.* at the same time/, 'Authentication required.'],
   [/All sentinels are unreachable and retry is disabled\./, 'no sentinel can be reached.'],
 ] as const;
 
 /**
- * Returns the error of a failed command as the core needs it. LockConfigError and LockBackendError are final. After any
- * other error the core asks again:
+ * Converts the error of a failed command into the error that the core expects. Returns a LockConfigError or a
+ * LockBackendError for a permanent failure. Otherwise returns a plain Error, after which the core retries:
  *
- * - The command did not run, but may soon: READONLY, LOADING, MASTERDOWN, MISCONF, NOREPLICAS, BUSY, CLUSTERDOWN,
- *   TRYAGAIN, too many clients, and a connection that is refused.
- * - It is not known whether it ran: the connection was closed, or no answer came in time.
+ * - The command did not run, but a retry may succeed: READONLY, LOADING, MASTERDOWN, MISCONF, NOREPLICAS, BUSY,
+ *   CLUSTERDOWN, TRYAGAIN, too many clients, or a refused connection.
+ * - The command may or may not have run: the connection was closed, or the response timed out.
  *
- * ioredis adds the arguments of the command to its errors, with claim ids and passwords. They are removed.
+ * Only the name and the message of the original error are kept, because ioredis attaches the command arguments to its
+ * errors, and those contain claim ids and passwords.
  */
-export function classified(error: unknown, cluster: boolean): Error {
+export function classifyError(error: unknown, isCluster: boolean): Error {
   if (isLockError(error)) return error;
-  // If no node of a Cluster can be used, the reason is only in a property of the error.
+  // If no node of a Cluster is usable, ioredis puts the actual reason in `lastNodeError`.
   const { name = 'Error', message = String(error) }: Partial<Error> = Object(error).lastNodeError ?? Object(error);
   const cause = Object.assign(new Error(message), { name });
   if (/\bOOM\b/.test(message)) {
-    const problem = `redis: the server is out of memory, and grants no new locks until some is freed (${message})`;
-    return new LockBackendError(undefined, problem, cause);
+    const description = `redis: the server is out of memory, and grants no new locks until some is freed (${message})`;
+    return new LockBackendError(undefined, description, cause);
   }
-  const fact = REWORDED.reduce((text, [pattern, meaning]) => text.replace(pattern, meaning), message);
-  // A node of a Cluster names another one. Only a Cluster client follows.
-  const isRedirected = !cluster && /^(MOVED|ASK) /.test(message);
+  const detail = MESSAGE_REPLACEMENTS.reduce(
+    (text, [pattern, replacement]) => text.replace(pattern, replacement),
+    message,
+  );
+  // A redirect to another node is a configuration error unless the client is a Cluster client, which follows it.
+  const isRedirected = !isCluster && /^(MOVED|ASK) /.test(message);
   const advice = isRedirected
     ? 'this server belongs to a Cluster. Set client to a Cluster client'
-    : CONFIG.find(([pattern]) => pattern.test(message))?.[1];
-  if (advice !== undefined) return new LockConfigError(`redis: ${advice} (${fact})`, undefined, { cause });
-  return fact === message ? cause : new Error(fact, { cause });
+    : CONFIG_ERRORS.find(([pattern]) => pattern.test(message))?.[1];
+  if (advice !== undefined) return new LockConfigError(`redis: ${advice} (${detail})`, undefined, { cause });
+  return detail === message ? cause : new Error(detail, { cause });
 }

@@ -4,35 +4,44 @@ import { REPORT_PREFIX } from '../cas/cas-store.interface.js';
 /** The options of `SharedMemoryBackend.allocate`. */
 export interface SharedMemorySize {
   /**
-   * How many keys can have a queue at the same time, 1 to 30 000. More keys work, too, but share the room of others.
-   * Default: 1024.
+   * The expected number of keys that are in use at the same time, from 1 to 30,000. It determines the number of hash
+   * buckets. You can use more keys, but then more of them share the space of a bucket.
+   *
+   * @default 1024
    */
   readonly keys?: number | undefined;
   /**
-   * Room for the queue of a key, in bytes, 256 to 2^20. A queue needs about 120 bytes for each claim, and the key. Keys
-   * that fall into the same bucket share the room. Default: 8192.
+   * The size of each hash bucket in bytes, from 256 to 2^20. The queue of a key needs about 120 bytes per claim, plus
+   * the length of the key. Keys that hash to the same bucket share its space.
+   *
+   * @default 8192
    */
   readonly bytesPerBucket?: number | undefined;
 }
 
-/** A key of a bucket, with its value. */
-export interface Item {
+/** A key and its value in a bucket. */
+export interface BucketEntry {
   readonly key: Buffer;
   readonly version: bigint;
-  /** When it was written, in nanoseconds by `process.hrtime`, which is the same in all threads. */
+  /** When the entry was written, in nanoseconds of `process.hrtime`. All threads share that clock. */
   readonly writtenAt: bigint;
   readonly value: Buffer;
 }
 
-/** A bucket as it was read: its head, and the content of the block that the head names. */
-export interface Snapshot {
+/** A consistent copy of a bucket: its head, and the entries in the block that the head points to. */
+export interface BucketSnapshot {
   readonly head: bigint;
-  readonly content: readonly Item[];
+  readonly entries: readonly BucketEntry[];
 }
 
 /**
- * The buffer has words of 8 bytes: these, the heads of the buckets, and the numbers of the free blocks in any order, with
- * zeros between them. The blocks follow.
+ * The indexes of the header fields, in 8-byte words. The buffer consists of four sections:
+ *
+ * - The header.
+ * - The heads, one word per bucket. A head contains a change counter and the number of the block that stores the
+ *   bucket's entries. Block numbers start at 1, and 0 means that the bucket is empty.
+ * - The free list, one word per block. It contains the numbers of the free blocks in any order, and 0 in unused slots.
+ * - The blocks. A block starts with one word for the length of its packed entries.
  */
 enum Header {
   magic,
@@ -40,184 +49,205 @@ enum Header {
   blockBytes,
   /** All versions are larger than this one. */
   firstVersion,
-  /** Index of the first head. */
+  /** The index of the first head, which follows the header. */
   heads,
 }
+/** Identifies a buffer that `allocateBuffer` has created: "nlock2" in ASCII. */
 const MAGIC = 0x6e6c_6f63_6b32n;
-const WORD = 8;
-/** The number of a block takes this many bits of a head. The other bits count the changes of the head. */
+const WORD_BYTES = 8;
+/** The number of low bits of a head that contain the block number. The remaining bits are the change counter. */
 const BLOCK_BITS = 16n;
 const BLOCK_MASK = (1n << BLOCK_BITS) - 1n;
-/** Blocks for writes under way. A worker that is terminated during a write takes one with it for good. */
+/** Extra blocks for writes in progress. A worker that is terminated during a write leaks one block permanently. */
 const SPARE_BLOCKS = 1_024;
-/** Reports of threads have buckets of their own, behind those of the queues, so that no queue lacks room because of them. */
+/** Process reports have separate buckets after those of the queues, so that they never take space from a queue. */
 const REPORT_BUCKETS = 64;
-const REPORT = Buffer.from(REPORT_PREFIX);
-/** Bytes for the version, the time, the length of the key and the length of the value. */
-const ITEM_HEADER = 24;
+const REPORT_PREFIX_BYTES = Buffer.from(REPORT_PREFIX);
+/** The size of an entry's header: version (8 bytes), write time (8), key length (4) and value length (4). */
+const ENTRY_HEADER_BYTES = 24;
 
-/** @throws LockConfigError if a size is out of range. */
-export function allocate({ keys = 1_024, bytesPerBucket = 8_192 }: SharedMemorySize): SharedArrayBuffer {
-  const isAllowed = (size: number, least: number, most: number): boolean =>
-    Number.isInteger(size) && size >= least && size <= most;
-  if (!isAllowed(keys, 1, 30_000) || !isAllowed(bytesPerBucket, 256, 2 ** 20)) {
+/**
+ * Creates the shared buffer for a `Buckets` table, with all buckets empty.
+ *
+ * @throws LockConfigError if a size is out of range.
+ */
+export function allocateBuffer({ keys = 1_024, bytesPerBucket = 8_192 }: SharedMemorySize): SharedArrayBuffer {
+  const isInRange = (size: number, min: number, max: number): boolean =>
+    Number.isInteger(size) && size >= min && size <= max;
+  if (!isInRange(keys, 1, 30_000) || !isInRange(bytesPerBucket, 256, 2 ** 20)) {
     throw new LockConfigError('SharedMemoryBackend: keys must be from 1 to 30000, and bytesPerBucket from 256 to 2^20');
   }
   const buckets = 2 ** Math.ceil(Math.log2(keys));
-  const blockBytes = Math.ceil(bytesPerBucket / WORD) * WORD;
-  const { free, blocks, data } = layoutOf(buckets);
-  const words = new BigInt64Array(new SharedArrayBuffer(data + blocks * blockBytes));
-  // Versions begin at the time, so that they also rise over restarts of the process.
+  const blockBytes = Math.ceil(bytesPerBucket / WORD_BYTES) * WORD_BYTES;
+  const { freeListIndex, blockCount, blocksOffset } = computeLayout(buckets);
+  const words = new BigInt64Array(new SharedArrayBuffer(blocksOffset + blockCount * blockBytes));
+  // Versions start at the current time in microseconds, so that they keep increasing across restarts of the process.
   words.set([MAGIC, BigInt(buckets), BigInt(blockBytes), BigInt(Date.now()) * 1_000n]);
-  for (let block = 1; block <= blocks; block += 1) words[free + block - 1] = BigInt(block);
+  for (let block = 1; block <= blockCount; block += 1) words[freeListIndex + block - 1] = BigInt(block);
   return words.buffer as SharedArrayBuffer;
 }
 
-/** `free`: index of the first word for a free block. `data`: offset of the first block, in bytes. */
-function layoutOf(buckets: number): { readonly free: number; readonly blocks: number; readonly data: number } {
+/** Computes the layout of a buffer. `freeListIndex` is in words, and `blocksOffset` is in bytes. */
+function computeLayout(buckets: number): {
+  readonly freeListIndex: number;
+  readonly blockCount: number;
+  readonly blocksOffset: number;
+} {
   const heads = buckets + REPORT_BUCKETS;
-  // At least one for each bucket, so that a withdrawal always finds a free block.
-  const blocks = heads + SPARE_BLOCKS;
-  const free = Header.heads + heads;
-  return { free, blocks, data: (free + blocks) * WORD };
+  // There is a block for every bucket, so that a withdrawal always finds a free block.
+  const blockCount = heads + SPARE_BLOCKS;
+  const freeListIndex = Header.heads + heads;
+  return { freeListIndex, blockCount, blocksOffset: (freeListIndex + blockCount) * WORD_BYTES };
 }
 
 /**
- * A hash table in shared memory. The head of a bucket names the block with its content, and that block is never
- * changed. A write puts the new content into a free block, and then replaces the head by one compare-and-exchange. So
- * no thread reads a value that is half written, and a terminated thread blocks no other one. At worst, one free block
- * is lost.
+ * A lock-free hash table in shared memory. The head of a bucket points to the block with the bucket's entries, and that
+ * block is never modified while it is in use. A write stores the new entries in a free block, and then replaces the
+ * head with one atomic compare-and-exchange. As a result, no thread reads a partially written value, and a terminated
+ * thread never blocks the others. At worst, it leaks one block.
  *
- * Each write also counts up the head. So two equal heads have the same content.
+ * Every write also increments the counter in the head, so two equal heads of a bucket always mean the same entries.
  */
 export class Buckets {
   readonly words: BigInt64Array;
   private readonly bytes: Buffer;
-  private readonly buckets: number;
+  private readonly bucketCount: number;
   private readonly blockBytes: number;
-  /** Where this thread looks for a free block first: where it has put the last one. So it rarely meets another thread. */
-  private slot = 0;
+  /**
+   * The slot of the free list at which this thread starts searching, which is the slot that it used last. This keeps
+   * threads from competing for the same slots.
+   */
+  private freeListCursor = 0;
 
-  /** @throws LockConfigError if the buffer was not created by `allocate`. */
+  /** @throws LockConfigError if the buffer was not created by `SharedMemoryBackend.allocate`. */
   constructor(buffer: SharedArrayBuffer) {
     const isShared = Object.prototype.toString.call(buffer) === '[object SharedArrayBuffer]';
-    this.words = new BigInt64Array(isShared && buffer.byteLength % WORD === 0 ? buffer : new SharedArrayBuffer(WORD));
+    this.words = new BigInt64Array(
+      isShared && buffer.byteLength % WORD_BYTES === 0 ? buffer : new SharedArrayBuffer(WORD_BYTES),
+    );
     if (this.words[Header.magic] !== MAGIC) {
       throw new LockConfigError(
         'SharedMemoryBackend: buffer must be created with SharedMemoryBackend.allocate(), and passed to other threads unchanged',
       );
     }
     this.bytes = Buffer.from(buffer);
-    this.buckets = Number(this.words[Header.buckets]);
+    this.bucketCount = Number(this.words[Header.buckets]);
     this.blockBytes = Number(this.words[Header.blockBytes]);
   }
 
-  /** Returns the index of the head for a key. */
-  headOf(key: Uint8Array): number {
+  /** Hashes a key with FNV-1a, and returns the index of its bucket's head in `words`. */
+  getHeadIndex(key: Uint8Array): number {
     let hash = 0x811c9dc5;
     for (const byte of key) hash = Math.imul(hash ^ byte, 0x01000193);
     const mixed = hash ^ (hash >>> 15);
-    const isReport = REPORT.equals(key.subarray(0, REPORT.length));
-    return Header.heads + (isReport ? this.buckets + (mixed & (REPORT_BUCKETS - 1)) : mixed & (this.buckets - 1));
+    const isReport = REPORT_PREFIX_BYTES.equals(key.subarray(0, REPORT_PREFIX_BYTES.length));
+    return (
+      Header.heads + (isReport ? this.bucketCount + (mixed & (REPORT_BUCKETS - 1)) : mixed & (this.bucketCount - 1))
+    );
   }
 
-  read(index: number): Snapshot {
+  /** Returns a snapshot of the bucket whose head is at `index`. */
+  read(index: number): BucketSnapshot {
     const { words } = this;
     for (;;) {
       const head = Atomics.load(words, index);
-      const packed = this.copyOf(Number(head & BLOCK_MASK));
-      // Another thread may have reused the block while it was copied. An exchange and not a load, because the reads above
-      // must not be reordered after it.
-      if (Atomics.compareExchange(words, index, head, head) === head) return { head, content: unpack(packed) };
+      const packed = this.copyBlock(Number(head & BLOCK_MASK));
+      // Retry if the head has changed, because another thread may have reused the block during the copy. The check uses
+      // `compareExchange` instead of `load`, so that the reads above cannot be reordered after it.
+      if (Atomics.compareExchange(words, index, head, head) === head) return { head, entries: unpackEntries(packed) };
     }
   }
 
-  *readAll(): Iterable<Item> {
-    for (let bucket = 0; bucket < this.buckets + REPORT_BUCKETS; bucket += 1)
-      yield* this.read(Header.heads + bucket).content;
+  *readAll(): Iterable<BucketEntry> {
+    for (let bucket = 0; bucket < this.bucketCount + REPORT_BUCKETS; bucket += 1)
+      yield* this.read(Header.heads + bucket).entries;
   }
 
-  /** Returns the version of the next write, if the head does not change before it. */
-  versionAfter(head: bigint): bigint {
+  /** Returns the version that a write gets if it replaces the given head. */
+  getNextVersion(head: bigint): bigint {
     return this.words[Header.firstVersion]! + (head >> BLOCK_BITS) + 1n;
   }
 
-  /** Returns false if another thread was faster. @throws LockConfigError if the content does not fit into a block. */
-  swap(index: number, { head }: Snapshot, content: readonly Item[]): boolean {
+  /**
+   * Replaces the entries of a bucket. Returns false if another thread has changed the bucket since the snapshot.
+   *
+   * @throws LockConfigError if the entries do not fit into a block, or if no free block is left.
+   */
+  compareAndSwap(index: number, { head }: BucketSnapshot, entries: readonly BucketEntry[]): boolean {
     const { words } = this;
-    const packed = pack(content);
-    const needed = WORD + packed.length;
-    if (needed > this.blockBytes) {
+    const packed = packEntries(entries);
+    const neededBytes = WORD_BYTES + packed.length;
+    if (neededBytes > this.blockBytes) {
       throw new LockConfigError(
-        `the queues in one bucket (keys: ${content.length}) need ${needed} bytes, but it has room for ${this.blockBytes}. ` +
-          `Use SharedMemoryBackend.allocate({ bytesPerBucket: ${2 ** Math.ceil(Math.log2(needed))} })` +
-          (content.length > 1 ? ', or more keys' : ''),
+        `the queues in one bucket (keys: ${entries.length}) need ${neededBytes} bytes, but it has room for ${this.blockBytes}. ` +
+          `Use SharedMemoryBackend.allocate({ bytesPerBucket: ${2 ** Math.ceil(Math.log2(neededBytes))} })` +
+          (entries.length > 1 ? ', or more keys' : ''),
       );
     }
-    const block = content.length === 0 ? 0 : this.takeBlock();
+    const block = entries.length === 0 ? 0 : this.allocateBlock();
     if (block !== 0) {
-      this.bytes.writeUInt32LE(packed.length, this.offset(block));
-      this.bytes.set(packed, this.offset(block) + WORD);
+      this.bytes.writeUInt32LE(packed.length, this.getBlockOffset(block));
+      this.bytes.set(packed, this.getBlockOffset(block) + WORD_BYTES);
     }
-    const next = (((head >> BLOCK_BITS) + 1n) << BLOCK_BITS) | BigInt(block);
-    const isSwapped = Atomics.compareExchange(words, index, head, next) === head;
-    const unused = isSwapped ? Number(head & BLOCK_MASK) : block;
-    if (unused !== 0) this.giveBack(unused);
+    const nextHead = (((head >> BLOCK_BITS) + 1n) << BLOCK_BITS) | BigInt(block);
+    const isSwapped = Atomics.compareExchange(words, index, head, nextHead) === head;
+    const unusedBlock = isSwapped ? Number(head & BLOCK_MASK) : block;
+    if (unusedBlock !== 0) this.freeBlock(unusedBlock);
     return isSwapped;
   }
 
-  private copyOf(block: number): Buffer {
+  private copyBlock(block: number): Buffer {
     if (block === 0) return Buffer.alloc(0);
-    const start = this.offset(block) + WORD;
-    const length = Math.min(this.bytes.readUInt32LE(start - WORD), this.blockBytes - WORD);
+    const start = this.getBlockOffset(block) + WORD_BYTES;
+    const length = Math.min(this.bytes.readUInt32LE(start - WORD_BYTES), this.blockBytes - WORD_BYTES);
     return Buffer.from(this.bytes.subarray(start, start + length));
   }
 
-  private offset(block: number): number {
-    return layoutOf(this.buckets).data + (block - 1) * this.blockBytes;
+  private getBlockOffset(block: number): number {
+    return computeLayout(this.bucketCount).blocksOffset + (block - 1) * this.blockBytes;
   }
 
-  private takeBlock(): number {
-    const { free, blocks } = layoutOf(this.buckets);
-    for (let looked = 0; looked < blocks; looked += 1) {
-      const block = Number(Atomics.exchange(this.words, free + this.slot, 0n));
+  private allocateBlock(): number {
+    const { freeListIndex, blockCount } = computeLayout(this.bucketCount);
+    for (let scanned = 0; scanned < blockCount; scanned += 1) {
+      const block = Number(Atomics.exchange(this.words, freeListIndex + this.freeListCursor, 0n));
       if (block !== 0) return block;
-      this.slot = (this.slot + 1) % blocks;
+      this.freeListCursor = (this.freeListCursor + 1) % blockCount;
     }
     throw new LockConfigError(
       'no free block is left, because too many threads were terminated during a write. Allocate a new buffer',
     );
   }
 
-  private giveBack(block: number): void {
-    const { free, blocks } = layoutOf(this.buckets);
-    while (Atomics.compareExchange(this.words, free + this.slot, 0n, BigInt(block)) !== 0n) {
-      this.slot = (this.slot + 1) % blocks;
+  private freeBlock(block: number): void {
+    const { freeListIndex, blockCount } = computeLayout(this.bucketCount);
+    while (Atomics.compareExchange(this.words, freeListIndex + this.freeListCursor, 0n, BigInt(block)) !== 0n) {
+      this.freeListCursor = (this.freeListCursor + 1) % blockCount;
     }
   }
 }
 
-function pack(content: readonly Item[]): Buffer {
-  const parts = content.flatMap(({ key, version, writtenAt, value }) => {
-    const header = Buffer.allocUnsafe(ITEM_HEADER);
+function packEntries(entries: readonly BucketEntry[]): Buffer {
+  const chunks = entries.flatMap(({ key, version, writtenAt, value }) => {
+    const header = Buffer.allocUnsafe(ENTRY_HEADER_BYTES);
     header.writeBigInt64LE(version, 0);
     header.writeBigInt64LE(writtenAt, 8);
     header.writeUInt32LE(key.length, 16);
     header.writeUInt32LE(value.length, 20);
     return [header, key, value];
   });
-  return Buffer.concat(parts);
+  return Buffer.concat(chunks);
 }
 
-function unpack(packed: Buffer): readonly Item[] {
-  const content: Item[] = [];
-  for (let at = 0; at < packed.length;) {
-    const keyEnd = at + ITEM_HEADER + packed.readUInt32LE(at + 16);
-    const end = keyEnd + packed.readUInt32LE(at + 20);
-    const [version, writtenAt] = [packed.readBigInt64LE(at), packed.readBigInt64LE(at + 8)];
-    const key = packed.subarray(at + ITEM_HEADER, keyEnd);
-    content.push({ key, version, writtenAt, value: packed.subarray(keyEnd, end) });
-    at = end;
+function unpackEntries(packed: Buffer): readonly BucketEntry[] {
+  const entries: BucketEntry[] = [];
+  for (let offset = 0; offset < packed.length;) {
+    const keyEnd = offset + ENTRY_HEADER_BYTES + packed.readUInt32LE(offset + 16);
+    const end = keyEnd + packed.readUInt32LE(offset + 20);
+    const [version, writtenAt] = [packed.readBigInt64LE(offset), packed.readBigInt64LE(offset + 8)];
+    const key = packed.subarray(offset + ENTRY_HEADER_BYTES, keyEnd);
+    entries.push({ key, version, writtenAt, value: packed.subarray(keyEnd, end) });
+    offset = end;
   }
-  return content;
+  return entries;
 }

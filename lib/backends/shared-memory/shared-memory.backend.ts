@@ -1,13 +1,15 @@
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import { CasBackend } from '../cas/cas.backend.js';
-import { allocate, type SharedMemorySize } from './buckets.js';
+import { allocateBuffer, type SharedMemorySize } from './buckets.js';
 import { type SharedMemoryBackendOptions, SharedMemoryStore } from './shared-memory.store.js';
 
 /**
- * Stores locks in memory that the worker threads of one process share. Each thread creates a store with the same
- * buffer: `new SharedMemoryBackend({ buffer })`.
+ * Stores locks in memory that is shared between the worker threads of one process. Call
+ * `SharedMemoryBackend.allocate()` once, and create a backend with that buffer in each thread:
+ * `new SharedMemoryBackend({ buffer })`.
  *
- * The locks of a terminated worker expire like those of a process that crashed, so choose a short `leaseMs`.
+ * The locks of a terminated worker stay held until their leases expire, like those of a crashed process. Choose a short
+ * `leaseMs` to free them quickly.
  */
 export class SharedMemoryBackend extends CasBackend {
   /** @throws LockConfigError if an option is invalid. */
@@ -16,13 +18,13 @@ export class SharedMemoryBackend extends CasBackend {
   }
 
   /**
-   * Allocates the memory. Call it once, and pass the result to all threads. The default size is 17 MB of address space,
-   * of which the operating system provides only the part that is used.
+   * Allocates the shared buffer. Call this method once, and pass the result to all threads. With the default size, the
+   * buffer takes 17 MB of address space, but the operating system commits only the pages that are used.
    *
    * @throws LockConfigError if a size is out of range.
    */
   static allocate(size: SharedMemorySize = {}): SharedArrayBuffer {
     assertKnownOptions(size, { keys: true, bytesPerBucket: true });
-    return allocate(size);
+    return allocateBuffer(size);
   }
 }

@@ -1,15 +1,18 @@
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
-import { Buckets, type Item, type Snapshot } from './buckets.js';
+import { Buckets, type BucketEntry, type BucketSnapshot } from './buckets.js';
 
-/** The options of a `SharedMemoryBackend`, the same in all threads. */
+/** The options of a `SharedMemoryBackend`. Use the same options in all threads. */
 export interface SharedMemoryBackendOptions extends ClockDriftOptions {
-  /** The result of `SharedMemoryBackend.allocate()`. Pass it to each worker thread with `workerData` or `postMessage`. */
+  /**
+   * The buffer that `SharedMemoryBackend.allocate()` returned. Pass it to each worker thread with `workerData` or
+   * `postMessage`.
+   */
   readonly buffer: SharedArrayBuffer;
 }
 
-/** A wait for a change cannot be cancelled. After the watch has ended, it goes on for this time at most. */
+/** The timeout of `Atomics.waitAsync`. That wait cannot be canceled, so it may outlast a watch by this much. */
 const MAX_WAIT_MS = 1_000;
 
 /** The compare-and-swap store of `SharedMemoryBackend`. */
@@ -17,52 +20,54 @@ export class SharedMemoryStore implements CasStore {
   readonly name = 'shared-memory';
   private readonly buckets: Buckets;
 
-  /** @throws LockConfigError if the buffer was not created by `allocate`. */
+  /** @throws LockConfigError if the buffer was not created by `SharedMemoryBackend.allocate`. */
   constructor(options: SharedMemoryBackendOptions) {
     assertKnownOptions(options, { buffer: true, driftRatio: true });
     this.buckets = new Buckets(options.buffer);
   }
 
   async read(key: string): Promise<VersionedValue | null> {
-    const bytes = Buffer.from(key);
-    return versioned(itemOf(this.buckets.read(this.buckets.headOf(bytes)), bytes));
+    const keyBytes = Buffer.from(key);
+    return toVersionedValue(findEntry(this.buckets.read(this.buckets.getHeadIndex(keyBytes)), keyBytes));
   }
 
   async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
-    const bytes = Buffer.from(key);
-    const index = this.buckets.headOf(bytes);
+    const keyBytes = Buffer.from(key);
+    const index = this.buckets.getHeadIndex(keyBytes);
     for (;;) {
       const snapshot = this.buckets.read(index);
-      const current = itemOf(snapshot, bytes);
-      if ((current?.version ?? null) !== expected) return { ok: false, current: versioned(current) };
-      const version = this.buckets.versionAfter(snapshot.head);
-      const others = snapshot.content.filter((item) => item !== current);
+      const current = findEntry(snapshot, keyBytes);
+      if ((current?.version ?? null) !== expected) return { ok: false, current: toVersionedValue(current) };
+      const version = this.buckets.getNextVersion(snapshot.head);
+      const others = snapshot.entries.filter((entry) => entry !== current);
       const writtenAt = process.hrtime.bigint();
-      const content =
-        next === null ? others : [...others, { key: bytes, version, writtenAt, value: Buffer.from(next) }];
-      // Another thread was faster. It may have written another key of the bucket, so this write may still succeed.
-      if (!this.buckets.swap(index, snapshot, content)) continue;
+      const entries =
+        next === null ? others : [...others, { key: keyBytes, version, writtenAt, value: Buffer.from(next) }];
+      // Retry if another thread has changed the bucket. It may have written a different key, so this write may still
+      // succeed.
+      if (!this.buckets.compareAndSwap(index, snapshot, entries)) continue;
       Atomics.notify(this.buckets.words, index);
       return { ok: true, version };
     }
   }
 
-  watch(key: string, changed: () => void): () => void {
+  watch(key: string, onChange: () => void): () => void {
     const { buckets } = this;
-    const index = buckets.headOf(Buffer.from(key));
-    const watch = { isOver: false };
-    const callAfterChanges = async (): Promise<void> => {
-      for (let head = Atomics.load(buckets.words, index); !watch.isOver;) {
+    const index = buckets.getHeadIndex(Buffer.from(key));
+    const watch = { isStopped: false };
+    const watchLoop = async (): Promise<void> => {
+      for (let head = Atomics.load(buckets.words, index); !watch.isStopped;) {
         await Atomics.waitAsync(buckets.words, index, head, MAX_WAIT_MS).value;
-        const before = head;
+        const previousHead = head;
         head = Atomics.load(buckets.words, index);
-        // Waiting claims count the changes, and several may have come before this thread was awake.
-        const changes = Number(buckets.versionAfter(head) - buckets.versionAfter(before));
-        for (let calls = 0; calls < changes && !watch.isOver; calls += 1) changed();
+        // Call the listener once per change, because waiting claims count the calls. The bucket may have changed
+        // several times before this thread woke up.
+        const changes = Number(buckets.getNextVersion(head) - buckets.getNextVersion(previousHead));
+        for (let calls = 0; calls < changes && !watch.isStopped; calls += 1) onChange();
       }
     };
-    void callAfterChanges();
-    return () => void (watch.isOver = true);
+    void watchLoop();
+    return () => void (watch.isStopped = true);
   }
 
   async *list(prefix: string): AsyncIterable<string> {
@@ -70,12 +75,12 @@ export class SharedMemoryStore implements CasStore {
   }
 }
 
-function itemOf({ content }: Snapshot, key: Buffer): Item | undefined {
-  return content.find((item) => item.key.equals(key));
+function findEntry({ entries }: BucketSnapshot, key: Buffer): BucketEntry | undefined {
+  return entries.find((entry) => entry.key.equals(key));
 }
 
-function versioned(item: Item | undefined): VersionedValue | null {
-  if (item === undefined) return null;
-  const { version, value, writtenAt } = item;
+function toVersionedValue(entry: BucketEntry | undefined): VersionedValue | null {
+  if (entry === undefined) return null;
+  const { version, value, writtenAt } = entry;
   return { version, value, ageMs: Number(process.hrtime.bigint() - writtenAt) / 1e6 };
 }

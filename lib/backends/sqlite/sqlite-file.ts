@@ -4,102 +4,117 @@ import { quote } from '../../errors/messages.js';
 import type { Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import type { OpenSqlite, SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
 
-/** Marks the file as one of this store: "nlck" in ASCII. */
+/** Identifies a database file that this backend has created: "nlck" in ASCII. */
 const APPLICATION_ID = 0x6e6c636b;
 /**
- * The file systems of Linux that several machines can use at the same time, by their numbers in `linux/magic.h`: NFS, SMB,
- * Ceph, AFS and OCFS2.
+ * The Linux file systems that several machines can mount at the same time, by their magic numbers in `linux/magic.h`:
+ * NFS, SMB, Ceph, AFS and OCFS2.
  */
-const NETWORK = [0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400, 0x5346414f, 0x6b414653, 0x7461636f];
+const NETWORK_FILE_SYSTEMS = [0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400, 0x5346414f, 0x6b414653, 0x7461636f];
 /**
- * More than what a power failure may undo. SQLite syncs its log to the disk after a thousand pages, and each write of a
- * hundred processes may add some.
+ * How far the version counter is advanced each time the file is opened. This exceeds the number of writes that a power
+ * failure can undo: SQLite syncs its write-ahead log after 1,000 pages, and concurrent writes of 100 processes may add
+ * some more.
  */
 const SKIPPED_VERSIONS = 2 ** 17;
 
 /**
- * A full disk must end no lock. So the file and its log get this space in advance, in bytes. Renewals and releases need no
- * other, because SQLite begins the log anew after a thousand pages (4 MB).
+ * The disk space that is preallocated for the database and for its write-ahead log, so that a full disk does not cause
+ * the loss of a held lock. Renewals and releases need no further space, because SQLite restarts the log after 1,000
+ * pages (4 MB).
  */
 const RESERVED_BYTES = 5 * 2 ** 20;
-/** Joining claims may need more. While the disk has less space than this, in bytes, none can join. */
-const SPARE_BYTES = 2 ** 24;
+/**
+ * New claims may need more than the preallocated space, so they are refused while less disk space than this is free.
+ */
+const MIN_FREE_BYTES = 2 ** 24;
 
-/** `written_at` is the time of `uptimeMs`. */
-const DEFINITION = `
+/** Creates the tables. `written_at` is a result of `getUptimeMs`, and the table `latest` holds the version counter. */
+const SCHEMA_SQL = `
   CREATE TABLE IF NOT EXISTS locks (key BLOB PRIMARY KEY, value BLOB NOT NULL, version INTEGER NOT NULL,
     written_at REAL NOT NULL) WITHOUT ROWID;
   CREATE TABLE IF NOT EXISTS latest (id INTEGER PRIMARY KEY CHECK (id = 1), version INTEGER NOT NULL);
   PRAGMA application_id = ${APPLICATION_ID};`;
 
 /**
- * One connection to a file of locks. All calls are synchronous and take about 0.1 ms. If another process is writing,
- * they throw at once (`isBusy`) instead of blocking the event loop.
+ * One connection to the SQLite file that stores the locks. All calls are synchronous, and take about 0.1 ms. If another
+ * process is writing, a call throws a "database is locked" error immediately instead of blocking the event loop.
  *
- * **Versions** come from one counter, which a write raises in its own transaction. So they rise in the order of the
- * writes, for all keys. A write is not synced to the disk, because that would block the event loop for some
- * milliseconds. A crash of a process loses nothing. A power failure may lose the latest writes, and with them the
- * counter. That ends all processes that had the lost locks, and each opening skips more versions than may be lost. A
- * new file starts at the clock, so that versions also rise if the file was deleted.
+ * Versions come from a single counter, which each write increments within its transaction. Versions therefore increase
+ * in the order of the writes, across all keys.
+ *
+ * Writes are not synced to the disk, because that would block the event loop for several milliseconds. A process crash
+ * loses no data, but a power failure may undo the last writes, including their increments of the counter. That is safe,
+ * because a power failure also ends all processes that held those locks, and opening the file skips more versions than
+ * can have been lost. In a new file, the counter starts at the current time, so that versions also keep increasing if
+ * the file is deleted.
  */
 export class SqliteFile {
   private readonly database: SqliteDatabase;
-  private readonly statements: ReturnType<typeof prepare>;
-  private readonly identity: string | undefined;
-  private writes = 0;
+  private readonly statements: ReturnType<typeof prepareStatements>;
+  /** The device and inode numbers of the file when it was opened. */
+  private readonly fileId: string | undefined;
+  private localWriteCount = 0;
 
-  /** Creates the file if it does not exist. Its folder must exist. */
+  /**
+   * Opens the file, and creates it if it does not exist. Its directory must exist.
+   *
+   * @throws LockConfigError if the file belongs to another application, or is on a network file system.
+   */
   constructor(
     open: OpenSqlite,
     private readonly path: string,
-    private readonly spareBytes = SPARE_BYTES,
+    private readonly minFreeBytes = MIN_FREE_BYTES,
   ) {
     this.database = open(path);
     try {
-      this.setUp();
-      this.statements = prepare(this.database);
-      this.identity = identityOf(path);
+      this.initialize();
+      this.statements = prepareStatements(this.database);
+      this.fileId = getFileId(path);
     } catch (error) {
       this.database.close();
       throw error;
     }
   }
 
-  /** Whether the path no longer leads to this file. Other processes would use the new one, and grant locks there. */
+  /**
+   * Whether the file was deleted or replaced after it was opened. This connection must not be used then, because other
+   * processes would grant locks in the new file.
+   */
   get isReplaced(): boolean {
-    return identityOf(this.path) !== this.identity;
+    return getFileId(this.path) !== this.fileId;
   }
 
-  /** A number that differs after each write, for any key. Reading it takes a few microseconds. */
-  get latestWrite(): number {
-    // SQLite counts only the writes of other connections.
-    return this.statements.latestWrite.get()!.data_version + this.writes;
+  /** A number that changes with every write to any key. Reading it takes a few microseconds. */
+  get changeCounter(): number {
+    // `data_version` changes only with the writes of other connections, so add the writes of this connection.
+    return this.statements.latestWrite.get()!.data_version + this.localWriteCount;
   }
 
   read(key: string): VersionedValue | null {
     const row = this.statements.read.get(Buffer.from(key));
     if (row === undefined) return null;
-    return { version: BigInt(row.version), value: Buffer.from(row.value), ageMs: ageOf(row.writtenAt) };
+    return { version: BigInt(row.version), value: Buffer.from(row.value), ageMs: getAgeMs(row.writtenAt) };
   }
 
   write(key: string, next: Uint8Array | null, expected: Version | null): WriteResult {
     const { nextVersion, put, remove } = this.statements;
-    const bytes = Buffer.from(key);
-    return this.transaction(() => {
+    const keyBytes = Buffer.from(key);
+    return this.runInTransaction(() => {
       const current = this.read(key);
       if ((current?.version ?? null) !== expected) return { ok: false, current };
-      // Only a claim that joins makes a queue longer.
-      const joins = next !== null && next.length > (current?.value.length ?? 0);
-      if (joins && spaceOn(this.path) < this.spareBytes) throw new Error('the disk is full');
+      // The stored value of a queue grows only when a claim is added.
+      const addsClaim = next !== null && next.length > (current?.value.length ?? 0);
+      if (addsClaim && getFreeBytes(this.path) < this.minFreeBytes) throw new Error('the disk is full');
       const { version } = nextVersion.get()!;
-      if (next === null) remove.run(bytes);
-      else put.run(bytes, next, version, uptimeMs());
-      this.writes += 1;
+      if (next === null) remove.run(keyBytes);
+      else put.run(keyBytes, next, version, getUptimeMs());
+      this.localWriteCount += 1;
       return { ok: true, version: BigInt(version) };
     });
   }
 
-  /** Returns up to `limit` keys in the order of their bytes, from `from` on and below `end`. */
+  /** Returns up to `limit` keys in byte order, from `from` (inclusive) to `end` (exclusive). */
   list(from: Uint8Array, end: Uint8Array, limit: number): readonly Buffer[] {
     return this.statements.list.all(from, end, limit).map(({ key }) => Buffer.from(key));
   }
@@ -108,44 +123,50 @@ export class SqliteFile {
     this.database.close();
   }
 
-  private setUp(): void {
+  private initialize(): void {
     const { database } = this;
-    // Waiting would block the event loop. The store repeats the call instead.
+    // Do not let SQLite wait for other writers, which would block the event loop. `SqliteStore` retries instead.
     database.exec('PRAGMA busy_timeout = 0');
-    const valueOf = (sql: string): unknown => Object.values(database.prepare(sql).get() as object)[0];
-    // In this order, because another process may be creating the tables, which sets the id in the same transaction.
-    const isNew = valueOf('SELECT count(*) FROM sqlite_schema') === 0;
-    if (!isNew && valueOf('PRAGMA application_id') !== APPLICATION_ID) {
+    const queryValue = (sql: string): unknown => Object.values(database.prepare(sql).get() as object)[0];
+    // Check for tables before reading the application id. Another process may be creating the tables right now, and it
+    // sets the id in the same transaction.
+    const isNew = queryValue('SELECT count(*) FROM sqlite_schema') === 0;
+    if (!isNew && queryValue('PRAGMA application_id') !== APPLICATION_ID) {
       throw new LockConfigError(
         `SqliteBackend: the file ${quote(this.path)} is the database of another application, whose transactions would block the locks. Set another file, which need not exist`,
       );
     }
-    if (isOnNetwork(this.path) || valueOf('PRAGMA journal_mode = WAL') !== 'wal') {
+    if (isOnNetworkFileSystem(this.path) || queryValue('PRAGMA journal_mode = WAL') !== 'wal') {
       throw new LockConfigError(
         `SqliteBackend: the file ${quote(this.path)} is on a network file system, where two machines could hold the same lock. Set a file on a local disk, or use another store`,
       );
     }
-    // Later writes are not synced to the disk.
+    // Sync the next transaction to the disk, so that the skipped versions survive a power failure. Later writes are not
+    // synced.
     database.exec('PRAGMA synchronous = FULL');
-    this.transaction(() => {
-      database.exec(DEFINITION);
+    this.runInTransaction(() => {
+      database.exec(SCHEMA_SQL);
       database.prepare('INSERT OR IGNORE INTO latest (id, version) VALUES (1, ?)').run(Date.now() * 1_000);
       database.prepare('UPDATE latest SET version = version + ?').run(SKIPPED_VERSIONS);
     });
     database.exec('PRAGMA synchronous = NORMAL');
     if (statSync(`${this.path}-wal`).size < RESERVED_BYTES) {
-      // Two transactions, because only the first one writes these bytes to the log, and the second one frees them.
+      // Preallocate the space by creating and dropping a large table. This takes two transactions: the first has to
+      // commit to write the bytes to the log, and the second frees them for reuse.
       database.exec(`CREATE TABLE IF NOT EXISTS spare AS SELECT zeroblob(${RESERVED_BYTES}) AS bytes`);
       database.exec('DROP TABLE IF EXISTS spare');
     }
   }
 
-  /** Takes the lock for writing at the beginning. Otherwise a transaction could fail after it has read. */
-  private transaction<T>(work: () => T): T {
+  /**
+   * Runs the callback in a transaction that takes SQLite's write lock at the start. A deferred transaction could fail
+   * to get that lock after it has already read data.
+   */
+  private runInTransaction<T>(callback: () => T): T {
     const { database } = this;
     database.exec('BEGIN IMMEDIATE');
     try {
-      const result = work();
+      const result = callback();
       database.exec('COMMIT');
       return result;
     } catch (error) {
@@ -159,47 +180,48 @@ export class SqliteFile {
   }
 }
 
-function prepare(database: SqliteDatabase) {
-  const statement = <Row = never>(sql: string): SqliteStatement<Row> => database.prepare(sql) as SqliteStatement<Row>;
+function prepareStatements(database: SqliteDatabase) {
+  const prepare = <Row = never>(sql: string): SqliteStatement<Row> => database.prepare(sql) as SqliteStatement<Row>;
   return {
-    read: statement<{ version: number; value: Uint8Array; writtenAt: number }>(
+    read: prepare<{ version: number; value: Uint8Array; writtenAt: number }>(
       'SELECT version, value, written_at AS writtenAt FROM locks WHERE key = ?',
     ),
-    latestWrite: statement<{ data_version: number }>('PRAGMA data_version'),
-    // An empty value may arrive as NULL.
-    list: statement<{ key: Uint8Array }>(
+    latestWrite: prepare<{ data_version: number }>('PRAGMA data_version'),
+    // The driver may bind an empty buffer as NULL, so `list` and `put` convert it back with `ifnull`.
+    list: prepare<{ key: Uint8Array }>(
       `SELECT key FROM locks WHERE key >= ifnull(?, x'') AND key < ? ORDER BY key LIMIT ?`,
     ),
-    nextVersion: statement<{ version: number }>('UPDATE latest SET version = version + 1 RETURNING version'),
-    put: statement(`REPLACE INTO locks VALUES (?, ifnull(?, x''), ?, ?)`),
-    remove: statement('DELETE FROM locks WHERE key = ?'),
+    nextVersion: prepare<{ version: number }>('UPDATE latest SET version = version + 1 RETURNING version'),
+    put: prepare(`REPLACE INTO locks VALUES (?, ifnull(?, x''), ?, ?)`),
+    remove: prepare('DELETE FROM locks WHERE key = ?'),
   };
 }
 
-/** How long the machine has been running. All its processes read the same time, and no program can set it. */
-function uptimeMs(): number {
+/** Returns the time since the machine booted. All processes on the machine share this clock, and none can set it. */
+function getUptimeMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }
 
-/** Returns how old a value is, at least. */
-function ageOf(writtenAt: number): number {
-  const now = uptimeMs();
-  // It was written before the machine started.
+/** Returns a lower bound for the age of a value that was written at the given uptime. */
+function getAgeMs(writtenAt: number): number {
+  const now = getUptimeMs();
+  // A write time in the future means that the value was written before the last reboot.
   return writtenAt > now ? now : now - writtenAt;
 }
 
-/** Returns false on other systems than Linux. */
-export function isOnNetwork(path: string, { type } = statfsSync(path)): boolean {
-  return NETWORK.includes(type);
+/** Returns whether a path is on a network file system. Detection works only on Linux: elsewhere the result is false. */
+export function isOnNetworkFileSystem(path: string, { type } = statfsSync(path)): boolean {
+  return NETWORK_FILE_SYSTEMS.includes(type);
 }
 
-/** Returns how much space the disk has left, in bytes. Some file systems have no limit. */
-function spaceOn(path: string): number {
+/** Returns the free space of the file system in bytes, or Infinity if the file system has no size limit. */
+function getFreeBytes(path: string): number {
   const { blocks, bavail, bsize } = statfsSync(path);
   return blocks === 0 ? Infinity : bavail * bsize;
 }
 
-function identityOf(path: string): string | undefined {
+/** Returns the device and inode numbers of a file, or undefined if the file does not exist. */
+function getFileId(path: string): string | undefined {
   const stats = statSync(path, { bigint: true, throwIfNoEntry: false });
   return stats && `${stats.dev}:${stats.ino}`;
 }

@@ -1,50 +1,57 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
 
-type Value = number | string | Uint8Array | null;
+type SqlValue = number | string | Uint8Array | null;
 
+/** A prepared statement of either driver. */
 export interface SqliteStatement<Row = unknown> {
-  run(...values: Value[]): unknown;
-  get(...values: Value[]): Row | undefined;
-  all(...values: Value[]): Row[];
+  run(...values: SqlValue[]): unknown;
+  get(...values: SqlValue[]): Row | undefined;
+  all(...values: SqlValue[]): Row[];
 }
 
-/** The part that `node:sqlite` and `better-sqlite3` have in common. All calls are synchronous. */
+/** The API that `node:sqlite` and `better-sqlite3` have in common. All calls are synchronous. */
 export interface SqliteDatabase {
   exec(sql: string): unknown;
   prepare(sql: string): SqliteStatement;
   close(): unknown;
 }
 
+/** Opens the database file at `path`, and creates it if it does not exist. */
 export type OpenSqlite = (path: string) => SqliteDatabase;
 
-type Driver = new (path: string) => SqliteDatabase;
+type DatabaseClass = new (path: string) => SqliteDatabase;
 
-/** Kept, because jest refuses an import between two tests, where a store may have to open its file again. */
-let loaded: OpenSqlite | undefined;
+/** The driver is cached, because a store may reopen its file between two tests, when Jest does not allow an import. */
+let cachedOpen: OpenSqlite | undefined;
 
 /**
- * Returns how to open a file: with `node:sqlite` if this Node has it, otherwise with the package `better-sqlite3`.
- * @throws LockConfigError if neither can be used.
+ * Loads an SQLite driver, and returns a function that opens a file with it. Uses `node:sqlite` if this version of Node
+ * has it, and the package `better-sqlite3` otherwise.
+ *
+ * @throws LockConfigError if neither driver can be used.
  */
 export async function loadSqlite(): Promise<OpenSqlite> {
-  return (loaded ??= builtInDriver() ?? (await installedDriver()));
+  return (cachedOpen ??= loadBuiltInDriver() ?? (await loadInstalledDriver()));
 }
 
-/** Without an import, because bundlers and older versions of Node do not know this module. */
-function builtInDriver(): OpenSqlite | undefined {
-  const { DatabaseSync } = (process.getBuiltinModule('node:sqlite') ?? {}) as { readonly DatabaseSync?: Driver };
+/**
+ * Loads `node:sqlite`, or returns undefined if it is not available. Uses `getBuiltinModule` instead of an import,
+ * because bundlers and older versions of Node do not know this module.
+ */
+function loadBuiltInDriver(): OpenSqlite | undefined {
+  const { DatabaseSync } = (process.getBuiltinModule('node:sqlite') ?? {}) as { readonly DatabaseSync?: DatabaseClass };
   return DatabaseSync && ((path) => new DatabaseSync(path));
 }
 
-async function installedDriver(): Promise<OpenSqlite> {
-  // In a `try` block, because esbuild does not demand the package then.
+async function loadInstalledDriver(): Promise<OpenSqlite> {
+  // The import must be inside a `try` block, or esbuild fails to bundle an application that lacks the package.
   try {
     // @ts-expect-error The package is optional, and has no types of its own.
     const exported = (await import(/* webpackIgnore: true */ 'better-sqlite3')) as { readonly default?: unknown };
-    // Compilers to CommonJS may pass on what the package exports, without a namespace around it.
-    const Database = (exported.default ?? exported) as Driver;
-    checkNodeApi(Database);
-    // The native code of the package is loaded with the first database.
+    // When compiled to CommonJS, the import may return the package's export directly, without a `default` property.
+    const Database = (exported.default ?? exported) as DatabaseClass;
+    assertNodeApiSupported(Database);
+    // Open a database now to detect a broken build, because the package loads its native code on first use.
     new Database(':memory:').close();
     return (path) => new Database(path);
   } catch (cause) {
@@ -59,10 +66,12 @@ async function installedDriver(): Promise<OpenSqlite> {
 }
 
 /**
- * Refuses `better-sqlite3` 13, the first version with `explain`, on a Node without Node-API 10. Its native code would crash the
- * process there.
+ * Checks that this version of Node can run the installed `better-sqlite3`. Version 13 crashes the process unless Node
+ * supports Node-API 10. That version is recognized by its new method `explain`.
+ *
+ * @throws LockConfigError if the versions are incompatible.
  */
-export function checkNodeApi(
+export function assertNodeApiSupported(
   Database: { readonly prototype: object },
   nodeApi = Number(process.versions['napi']),
 ): void {

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path';
-import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
@@ -7,37 +7,39 @@ import { NotSentError } from '../../errors/not-sent.error.js';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
-import { classified, type FinalErrors } from '../cas/utils/classify-error.js';
+import { classifyError, type PermanentErrors } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { loadSqlite } from './sqlite.driver.js';
 import { SqliteFile } from './sqlite-file.js';
 
+/** The options of a `SqliteBackend`. */
 export interface SqliteBackendOptions extends ClockDriftOptions {
   /**
-   * Path of the file, such as `'/var/lib/shop/locks.sqlite'`, the same in all processes. The store creates the file, but
-   * not its folder. Use it for locks only. It must be on a disk of this machine, and not on a network drive.
+   * The path of the database file, such as `'/var/lib/shop/locks.sqlite'`. All processes must use the same file. The
+   * backend creates the file, but not its directory. Do not store anything else in the file. It must be on a local
+   * disk, not on a network drive.
    */
   readonly file: string;
 }
 
-/** How long a call is repeated while other processes write, in milliseconds. Each write takes about 0.1 ms. */
-const GIVE_UP_AFTER_MS = 1_000;
-/** The longest pause between two of these attempts, in milliseconds. */
-const LONGEST_PAUSE_MS = 10;
-/** For how long calls may run without a turn of the event loop, in milliseconds. */
-const PAUSE_EVERY_MS = 5;
-/** How often waiting claims look for changes, in milliseconds. */
-const LOOK_EVERY_MS = 5;
+/** How long a call is retried while other processes hold the write lock. Each of their writes takes about 0.1 ms. */
+const BUSY_TIMEOUT_MS = 1_000;
+/** The upper limit of the exponential backoff between those retries. */
+const MAX_RETRY_DELAY_MS = 10;
+/** How long consecutive calls may run before the store yields to the event loop. */
+const YIELD_INTERVAL_MS = 5;
+/** How often the store checks for changes while claims are waiting. */
+const POLL_INTERVAL_MS = 5;
 
-/** A waiting claim, with the version of its queue that it knows of. */
+/** A subscription to the changes of a key, with the last version of that key that was seen. */
 interface Watcher {
   readonly key: string;
-  readonly changed: () => void;
+  readonly onChange: () => void;
   version: Version | undefined;
 }
 
-/** By the messages of SQLite, which are the same with both drivers. */
-const FINAL_ERRORS: FinalErrors = {
+/** The errors that a retry cannot fix. They are matched by SQLite's messages, which are the same with both drivers. */
+const FINAL_ERRORS: PermanentErrors = {
   config: [
     [
       /unable to open|directory does not exist/,
@@ -58,13 +60,17 @@ export class SqliteStore implements CasStore {
   private readonly path: string;
   private file: SqliteFile | undefined;
   private isClosed = false;
-  private pauseDueAt = 0;
+  private nextYieldAt = 0;
   private readonly watchers = new Set<Watcher>();
-  private looking: NodeJS.Timeout | undefined;
-  /** The latest write that the watchers know of. */
-  private latestWrite: number | undefined;
+  private pollTimer: NodeJS.Timeout | undefined;
+  /** The file's change counter at the last poll. */
+  private lastChangeCounter: number | undefined;
 
-  /** Opens the file at the first call. @throws LockConfigError if an option is wrong. */
+  /**
+   * Validates the options. The file is opened when the store is first used.
+   *
+   * @throws LockConfigError if an option is invalid.
+   */
   constructor(options: SqliteBackendOptions) {
     assertKnownOptions(options, { file: true, driftRatio: true });
     const { file } = options;
@@ -77,29 +83,32 @@ export class SqliteStore implements CasStore {
   }
 
   read(key: string): Promise<VersionedValue | null> {
-    return this.run((file) => file.read(key));
+    return this.runWithRetry((file) => file.read(key));
   }
 
   write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
-    return this.run((file) => file.write(key, next, expected));
+    return this.runWithRetry((file) => file.write(key, next, expected));
   }
 
-  /** SQLite cannot notify another process. But it takes some microseconds to see whether one has written. */
-  watch(key: string, changed: () => void): () => void {
-    const watcher = { key, changed, version: this.versionOf(key) };
+  /**
+   * Watches a key by polling, because SQLite cannot notify other processes. A poll that finds no change takes only a
+   * few microseconds.
+   */
+  watch(key: string, onChange: () => void): () => void {
+    const watcher = { key, onChange, version: this.tryReadVersion(key) };
     this.watchers.add(watcher);
-    // Does not keep the process alive, because a waiting caller has timers of its own for that.
-    this.looking ??= setInterval(() => this.look(), LOOK_EVERY_MS).unref();
+    // The timer does not keep the process alive, because a waiting caller has its own timers that do.
+    this.pollTimer ??= setInterval(() => this.poll(), POLL_INTERVAL_MS).unref();
     return () => {
       this.watchers.delete(watcher);
       if (this.watchers.size > 0) return;
-      clearInterval(this.looking);
-      this.looking = undefined;
+      clearInterval(this.pollTimer);
+      this.pollTimer = undefined;
     };
   }
 
   list(prefix: string): AsyncIterable<string> {
-    return listInPages(prefix, (...page) => this.run((file) => file.list(...page)));
+    return listInPages(prefix, (...page) => this.runWithRetry((file) => file.list(...page)));
   }
 
   async close(): Promise<void> {
@@ -108,58 +117,63 @@ export class SqliteStore implements CasStore {
     this.file = undefined;
   }
 
-  /** Tells the watchers whose queues have changed. */
-  private look(): void {
-    const latest = this.seen((file) => file.latestWrite);
-    if (latest === this.latestWrite) return;
-    this.latestWrite = latest;
+  /** Notifies the watchers whose keys have changed since the last poll. */
+  private poll(): void {
+    const changeCounter = this.tryRead((file) => file.changeCounter);
+    if (changeCounter === this.lastChangeCounter) return;
+    this.lastChangeCounter = changeCounter;
     for (const watcher of this.watchers) {
-      const version = this.versionOf(watcher.key);
+      const version = this.tryReadVersion(watcher.key);
       if (version === watcher.version) continue;
       watcher.version = version;
-      watcher.changed();
+      watcher.onChange();
     }
   }
 
-  private versionOf(key: string): Version | undefined {
-    return this.seen((file) => file.read(key)?.version);
+  private tryReadVersion(key: string): Version | undefined {
+    return this.tryRead((file) => file.read(key)?.version);
   }
 
-  /** Returns undefined after an error, because the calls of the claims report it. */
-  private seen<T>(look: (file: SqliteFile) => T): T | undefined {
+  /**
+   * Reads from the file, or returns undefined if the file is not open or the read fails. The error can be ignored here,
+   * because the next request of a claim reports it.
+   */
+  private tryRead<T>(read: (file: SqliteFile) => T): T | undefined {
     try {
-      return this.file && look(this.file);
+      return this.file && read(this.file);
     } catch {
       return undefined;
     }
   }
 
   /**
-   * Repeats the work while other processes write. The pauses are asynchronous, because SQLite would block the event
-   * loop.
+   * Runs the callback with the open file, and retries with backoff while another process holds the write lock. The
+   * store waits asynchronously, because SQLite's own busy timeout would block the event loop.
+   *
+   * @throws NotSentError if the file is still locked after `BUSY_TIMEOUT_MS`.
    */
-  private async run<T>(work: (file: SqliteFile) => T): Promise<T> {
-    const giveUpAt = performance.now() + GIVE_UP_AFTER_MS;
-    if (performance.now() >= this.pauseDueAt) {
-      // No call waits for anything outside of this process. So without a pause, a series of locks would let no timer run,
-      // and the renewals of other locks would be late.
-      await nextTurn();
-      this.pauseDueAt = performance.now() + PAUSE_EVERY_MS;
+  private async runWithRetry<T>(callback: (file: SqliteFile) => T): Promise<T> {
+    const deadline = performance.now() + BUSY_TIMEOUT_MS;
+    if (performance.now() >= this.nextYieldAt) {
+      // Yield regularly, because SQLite calls are synchronous. Otherwise a loop of lock operations would keep timers
+      // from firing, and delay the renewals of other locks.
+      await yieldToEventLoop();
+      this.nextYieldAt = performance.now() + YIELD_INTERVAL_MS;
     }
-    for (let longestMs = 1; ; longestMs = Math.min(2 * longestMs, LONGEST_PAUSE_MS)) {
+    for (let maxDelayMs = 1; ; maxDelayMs = Math.min(2 * maxDelayMs, MAX_RETRY_DELAY_MS)) {
       try {
-        return work(await this.open());
+        return callback(await this.open());
       } catch (error) {
-        if (!isBusy(error)) throw classified(`sqlite ${quote(this.path)}`, FINAL_ERRORS, error);
+        if (!isBusyError(error)) throw classifyError(`sqlite ${quote(this.path)}`, FINAL_ERRORS, error);
       }
-      if (performance.now() >= giveUpAt) {
-        throw new NotSentError(new Error(`sqlite: other processes have locked the file for ${GIVE_UP_AFTER_MS} ms`));
+      if (performance.now() >= deadline) {
+        throw new NotSentError(new Error(`sqlite: other processes have locked the file for ${BUSY_TIMEOUT_MS} ms`));
       }
-      await sleep(longestMs * Math.random());
+      await sleep(maxDelayMs * Math.random());
     }
   }
 
-  /** Returns the open file. Opens it again if it was deleted or replaced, because other processes use the new one. */
+  /** Returns the open file. Reopens it if it was deleted or replaced, because other processes use the new file. */
   private async open(): Promise<SqliteFile> {
     const open = await loadSqlite();
     if (this.isClosed) throw new LockBackendError(undefined, 'sqlite: the store is closed');
@@ -171,7 +185,7 @@ export class SqliteStore implements CasStore {
   }
 }
 
-/** Returns whether another process was writing, so that the statement had no effect and can be repeated. */
-function isBusy(error: unknown): boolean {
+/** Returns whether a statement failed because another process was writing. It had no effect, and can be retried. */
+function isBusyError(error: unknown): boolean {
   return /database is locked|locking protocol/.test((error as Error).message);
 }

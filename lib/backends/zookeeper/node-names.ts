@@ -1,65 +1,77 @@
-/** What the name of a claim's node says: `<id>,<max holders>,<number>`. The server appends the number. */
-export interface ClaimName {
-  /** The whole name. */
+/** The parsed name of a claim's node, which has the format `<id>,<max holders>,<number>`. */
+export interface ClaimNodeName {
+  /** The complete name of the node, without the path of its queue. */
   readonly name: string;
   readonly id: string;
   readonly maxHolders: number;
-  /** How many nodes were created in the queue before this one. Starts again at 0 in a new queue. */
+  /**
+   * The counter that the server appends to the name. It is the number of nodes that were created in the queue before
+   * this one, so it restarts at 0 when a queue is deleted and created again.
+   */
   readonly number: number;
 }
 
-/** The claims on a key, front first, by the names of their nodes. */
-export type Queue = readonly ClaimName[];
+/** The claims on a key in queue order, as parsed from the names of their nodes. */
+export type Queue = readonly ClaimNodeName[];
 
-/** Returns the name of a claim's node without its number. An encoded id has no comma. */
-export function claimPrefix(id: string, maxHolders: number): string {
-  return `${encode(id)},${maxHolders === Infinity ? 'all' : maxHolders},`;
+/**
+ * Returns the name of a claim's node without the number that the server appends. The comma is a safe separator, because
+ * an encoded id never contains one.
+ */
+export function formatClaimPrefix(id: string, maxHolders: number): string {
+  return `${encodeNodeName(id)},${maxHolders === Infinity ? 'all' : maxHolders},`;
 }
 
-/** Reads the name of a claim's node. undefined: another application has created the node. */
-export function readClaimName(name: string): ClaimName | undefined {
+/** Parses the name of a claim's node. Returns undefined for a node that another application has created. */
+export function parseClaimName(name: string): ClaimNodeName | undefined {
   const [, encoded = '', maxHolders, number] = /^([^,]+),(all|[1-9]\d*),(-?\d+)$/.exec(name) ?? [];
-  const id = decode(encoded);
+  const id = decodeNodeName(encoded);
   if (id === undefined || id === '') return undefined;
   return { name, id, maxHolders: maxHolders === 'all' ? Infinity : Number(maxHolders), number: Number(number) };
 }
 
-/** Returns the data of a claim's node, for people: the lease that its session gives, and `ClaimRequest.owner`. */
-export function claimData(leaseMs: number, owner = ''): string {
+/**
+ * Returns the data to store in a claim's node: the lease duration of its session, and `ClaimRequest.owner`. The data is
+ * only used for diagnostics.
+ */
+export function formatClaimData(leaseMs: number, owner = ''): string {
   return `${leaseMs} ${owner}`;
 }
 
-/** Reads the data of a claim's node. Returns nothing if another client has written it. */
-export function readClaimData(data: string): { readonly leaseMs?: number; readonly owner?: string } {
+/** Parses the data of a claim's node. Returns an empty object if another client has overwritten the data. */
+export function parseClaimData(data: string): { readonly leaseMs?: number; readonly owner?: string } {
   const [, leaseMs, owner = ''] = /^(\d+) ([^]*)$/.exec(data) ?? [];
   return leaseMs === undefined ? {} : { leaseMs: Number(leaseMs), ...(owner !== '' && { owner }) };
 }
 
 /**
- * Returns the claims among these nodes, in the order in which the nodes were created. Their numbers have 32 bits and
- * wrap around, which the sign of a difference survives.
+ * Parses the names of a queue's child nodes, and returns the claims in the order of their creation. The numbers in the
+ * names are 32-bit integers that wrap around. Truncating their difference to 32 bits keeps the order correct.
  */
-export function readQueue(names: readonly string[]): Queue {
+export function parseQueue(names: readonly string[]): Queue {
   return names
-    .map(readClaimName)
+    .map(parseClaimName)
     .filter((claim) => claim !== undefined)
     .toSorted((a, b) => (a.number - b.number) | 0);
 }
 
 /**
- * Returns a text as the name of a node. Characters that ZooKeeper forbids in a name, or gives a meaning, are written as
- * a percent sign and hex digits. So two keys never have the same node, and the key can be read from the name.
+ * Encodes a key or an id as a node name. Characters that ZooKeeper forbids or treats specially are percent-encoded. The
+ * encoding is reversible, so two different keys never share a node.
  */
-export function encode(text: string): string {
+export function encodeNodeName(text: string): string {
   const encoded = encodeURIComponent(text);
   return /^\.{1,2}$/.test(encoded) ? encoded.replaceAll('.', '%2E') : encoded;
 }
 
-/** Returns undefined if `encode` never returns this name, because another application has created the node. */
-export function decode(name: string): string | undefined {
+/**
+ * Reverses `encodeNodeName`. Returns undefined if that function cannot have produced the name, which means that another
+ * application has created the node.
+ */
+export function decodeNodeName(name: string): string | undefined {
   try {
     const text = decodeURIComponent(name);
-    return encode(text) === name ? text : undefined;
+    return encodeNodeName(text) === name ? text : undefined;
   } catch {
     return undefined;
   }

@@ -1,27 +1,28 @@
 import type { TimerHandle, Clock } from '../../core/clock.js';
-import { flights } from './zookeeper-client.js';
+import { splitIntoBatches } from './zookeeper-client.js';
 import type { SessionPool } from './session-pool.js';
-import { within } from './session-dependencies.js';
+import { waitWithTimeout } from './session-dependencies.js';
 
-const CHECK_EVERY_MS = 5_000;
-/** The requests of callers wait behind a flight, so the flights are small. */
-const QUEUES_PER_FLIGHT = 50;
-const CLOSE_WITHIN_MS = 1_000;
+const SWEEP_INTERVAL_MS = 5_000;
+/** The number of deletions that are sent together. It is small, because lock requests have to wait behind them. */
+const QUEUES_PER_PIPELINE = 50;
+const CLOSE_TIMEOUT_MS = 1_000;
 
 /**
- * Deletes queues that claims of this process have left. Otherwise each key that was ever locked would have a node until
- * the server deletes it, and the server deletes only 10,000 a minute by default.
+ * Deletes the nodes of empty queues that this process has used. Otherwise every key that was ever locked would keep its
+ * node until the server deletes it, and by default the server deletes only 10,000 container nodes per minute.
  *
- * A queue is deleted when this process has not used it between two checks. So a key that is locked often keeps its
- * queue, and no claim on it needs the round trip that creates one. The server refuses to delete a queue that has
- * claims. A claim that joins just after the deletion creates the queue again.
+ * A queue is deleted if this process has not used it between two sweeps. A key that is locked often therefore keeps its
+ * queue, which saves the round trip that creates it. The deletion is safe: the server refuses to delete a queue that
+ * contains claims, and a claim that arrives just after the deletion creates the queue again.
  *
- * What is left to the server: the queues of processes that crashed or lost their connection.
+ * The queues of processes that crashed or lost their connection are deleted by the server.
  */
-export class UnusedQueues {
-  /** Paths of the queues that were left since the latest check, and of those that were left before it. */
-  private recent = new Set<string>();
-  private older = new Set<string>();
+export class QueueReaper {
+  /** The paths of the queues that were used since the last sweep. */
+  private recentPaths = new Set<string>();
+  /** The paths of the queues that were last used before the last sweep. The next sweep deletes these queues. */
+  private olderPaths = new Set<string>();
   private timer: TimerHandle | undefined;
 
   constructor(
@@ -29,42 +30,44 @@ export class UnusedQueues {
     private readonly clock: Clock,
   ) {}
 
-  /** Whether a claim of this process has left the queue in the last seconds, so that it probably exists. */
-  has(path: string): boolean {
-    return this.recent.has(path) || this.older.has(path);
+  /** Returns whether this process has used the queue in the last few seconds, so that the queue probably exists. */
+  wasRecentlyUsed(path: string): boolean {
+    return this.recentPaths.has(path) || this.olderPaths.has(path);
   }
 
-  /** Must be called when a claim of this process has left the queue. */
-  add(path: string): void {
-    this.older.delete(path);
-    this.recent.add(path);
-    this.timer ??= this.checkLater();
+  /** Records that a claim of this process was removed from the queue, and schedules the deletion of the queue. */
+  markUsed(path: string): void {
+    this.olderPaths.delete(path);
+    this.recentPaths.add(path);
+    this.timer ??= this.scheduleSweep();
   }
 
-  /** Deletes all queues that are empty now. Gives up after a second, or at once if there is no connection. */
+  /**
+   * Deletes all recorded queues that are empty. Gives up after one second, or immediately if there is no connection.
+   */
   async close(): Promise<void> {
     this.timer?.cancel();
-    const deleting = this.delete([...this.older, ...this.recent]);
-    await within(this.clock, CLOSE_WITHIN_MS, deleting).catch(() => undefined);
+    const deletion = this.deleteIfEmpty([...this.olderPaths, ...this.recentPaths]);
+    await waitWithTimeout(this.clock, CLOSE_TIMEOUT_MS, deletion).catch(() => undefined);
   }
 
-  private checkLater(): TimerHandle {
-    const alarm = this.clock.setTimeout(() => {
-      const unused = [...this.older];
-      this.older = this.recent;
-      this.recent = new Set();
-      this.timer = this.older.size > 0 ? this.checkLater() : undefined;
-      this.delete(unused).catch(() => undefined);
-    }, CHECK_EVERY_MS);
-    alarm.unref();
-    return alarm;
+  private scheduleSweep(): TimerHandle {
+    const timer = this.clock.setTimeout(() => {
+      const unusedPaths = [...this.olderPaths];
+      this.olderPaths = this.recentPaths;
+      this.recentPaths = new Set();
+      this.timer = this.olderPaths.size > 0 ? this.scheduleSweep() : undefined;
+      this.deleteIfEmpty(unusedPaths).catch(() => undefined);
+    }, SWEEP_INTERVAL_MS);
+    timer.unref();
+    return timer;
   }
 
-  private async delete(paths: readonly string[]): Promise<void> {
-    for (const flight of flights(paths, QUEUES_PER_FLIGHT)) {
-      const session = this.sessions.connected;
+  private async deleteIfEmpty(paths: readonly string[]): Promise<void> {
+    for (const batch of splitIntoBatches(paths, QUEUES_PER_PIPELINE)) {
+      const session = this.sessions.connectedSession;
       if (session === undefined) return;
-      await session.ask((client) => Promise.all(flight.map((path) => client.delete(path))));
+      await session.request((client) => Promise.all(batch.map((path) => client.delete(path))));
     }
   }
 }

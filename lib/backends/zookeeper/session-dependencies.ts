@@ -3,69 +3,82 @@ import { type Clock, systemClock } from '../../core/clock.js';
 import type { OpenDriver } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
 
-/** What a session uses of its environment. A simulation replaces it. */
+/** The clock, the driver and the network access of a session. Tests and the simulation replace them. */
 export interface SessionDependencies {
   readonly clock: SessionClock;
   readonly openDriver: OpenDriver;
-  readonly makeRelay: (settings: ZooKeeperSettings, clock: SessionClock) => Relay;
-  /** Calls `call` after the running code has returned. */
-  readonly nextTurn: (call: () => void) => void;
+  readonly createRelay: (settings: ZooKeeperSettings, clock: SessionClock) => Relay;
+  /** Runs the callback after the current call stack has returned, like `setImmediate`. */
+  readonly defer: (callback: () => void) => void;
 }
 
-/** The clocks that a session needs. The servers count its timeout while this machine sleeps, too. */
+/** A clock that also measures uptime, because a session's timeout keeps running while this machine is suspended. */
 export interface SessionClock extends Clock {
-  /** Returns milliseconds that never jump, and go on while the machine is suspended. */
+  /** Returns a time in milliseconds that never jumps, and that keeps advancing while the machine is suspended. */
   uptime(): number;
 }
 
-/** The server that the driver of one session connects to. See `ZooKeeperRelay`. */
+/** A local proxy between the driver of one session and the ZooKeeper servers. See `ZooKeeperRelay`. */
 export interface Relay {
-  /** Timeout of the session. That is the requested one until the server has granted one. */
+  /** The session timeout in milliseconds: first the requested value, and then the value that the server granted. */
   timeoutMs: number;
   /**
-   * When the latest handshake was sent to a server, by `uptime`. If the driver is connected, the leader has heard of
-   * the session since then.
+   * When the last handshake was sent to a server, measured with `uptime`. If the driver is connected, the leader has
+   * created or refreshed the session after this time.
    */
-  readonly handshakeAt: number;
+  readonly handshakeSentAt: number;
   /**
-   * When the driver last received something, or connected. Infinity while it has no connection. After a silence of
-   * `MAX_SILENCE` it stays as it is, because the driver may close its connection before it reads what arrives then.
+   * The monotonic time at which the driver connected or last received data, or Infinity while it has no connection. The
+   * value stops advancing once the connection has been idle for `MAX_IDLE_RATIO` of the session timeout, because the
+   * driver may then close the connection before it reads any new data.
    */
-  readonly heardAt: number;
-  /** Resolves to the address for the driver. */
+  readonly lastReceivedAt: number;
+  /** Starts listening, and resolves to the `host:port` address that the driver must connect to. */
   open(): Promise<string>;
   /**
-   * Ends the session if a server can be reached, and closes the connection of the driver: in order, or `atOnce`.
-   * Resolves when it is closed.
+   * Ends the session if a server is reachable, and closes the driver's connection. Resolves when it is closed.
+   *
+   * @param immediately Whether to destroy the driver's connection instead of closing it gracefully.
    */
-  close(atOnce: boolean): Promise<void>;
+  close(immediately: boolean): Promise<void>;
 }
 
 /**
- * Part of a session's timeout. The driver closes its connection after two thirds of the timeout without a message, and
- * the event loop does not notice that. So the relay or the session always closes it before.
+ * The fraction of the session timeout for which the driver's connection may be idle. After two thirds of the timeout
+ * without a message, the driver closes its socket without unregistering it from the event loop. To prevent that, the
+ * relay or the session always closes the connection earlier.
  */
-export const MAX_SILENCE = 0.6;
+export const MAX_IDLE_RATIO = 0.6;
 
-/** The clocks and the event loop of this machine. */
-export const systemTime: Pick<SessionDependencies, 'clock' | 'nextTurn'> = {
+/** The default dependencies that use the real clocks and the real event loop. */
+export const systemDependencies: Pick<SessionDependencies, 'clock' | 'defer'> = {
   clock: {
     ...systemClock,
-    // Other systems than Linux may report the uptime in whole seconds. Their monotonic clock goes on during a sleep.
+    // Systems other than Linux may report the uptime in whole seconds. Their monotonic clock is used instead, because
+    // it keeps advancing during a suspend.
     uptime: process.platform === 'linux' ? () => uptime() * 1_000 : systemClock.now,
   },
-  nextTurn: setImmediate,
+  defer: setImmediate,
 };
 
 /**
- * Returns what `promise` settles to. After that time, a rejection of it is ignored.
+ * Waits for a promise, but no longer than `timeoutMs`. A rejection after the timeout is ignored.
  *
- * @throws Error if it does not settle within `ms`. `problem` says what has not happened.
+ * @param message The beginning of the timeout error's message, which says what did not happen.
+ * @throws Error if the promise does not settle in time.
  */
-export async function within<T>(clock: Clock, ms: number, promise: Promise<T>, problem = 'no answer'): Promise<T> {
+export async function waitWithTimeout<T>(
+  clock: Clock,
+  timeoutMs: number,
+  promise: Promise<T>,
+  message = 'no answer',
+): Promise<T> {
   let cancel = (): void => undefined;
   const timeout = new Promise<never>((_, reject) => {
-    ({ cancel } = clock.setTimeout(() => reject(new Error(`${problem} within ${Math.round(ms)} ms`)), ms));
+    ({ cancel } = clock.setTimeout(
+      () => reject(new Error(`${message} within ${Math.round(timeoutMs)} ms`)),
+      timeoutMs,
+    ));
   });
   try {
     return await Promise.race([promise, timeout]);

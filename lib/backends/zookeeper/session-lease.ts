@@ -1,61 +1,68 @@
 import type { SessionClock } from './session-dependencies.js';
 
-// Parts of the session timeout. The sixteenth that is left is for clocks that differ in speed.
-const LEASE = 1 / 2;
-const FOLLOWER_REPORTS_WITHIN = 1 / 4;
-const OLDEST_CONFIRMED = 7 / 16;
+// These ratios are fractions of the session timeout. The lease and the maximum age of a confirmation add up to 15/16.
+// The remaining 1/16 is a margin for clock drift.
+const LEASE_RATIO = 1 / 2;
+const FOLLOWER_REPORT_INTERVAL_RATIO = 1 / 4;
+const MAX_CONFIRMATION_AGE_RATIO = 7 / 16;
 
-/** How many heartbeats are sent in a session timeout. */
+/** The number of heartbeats that are sent during one session timeout. */
 export const HEARTBEATS_PER_TIMEOUT = 16;
 
 /**
- * Decides whether locks of a session may be granted and renewed.
+ * Decides whether the locks of a session may be granted and renewed.
  *
- * The leader ends a session that it has not heard of for the session timeout. A request through a follower does not
- * count for that. The leader hears of the session when the follower next reports its live clients: every half tick, and
- * a tick is at most half a timeout. A follower talks to the leader in order. So a heartbeat is confirmed by the answer
- * to a later one, if that was sent a quarter of a timeout after the first was answered.
+ * The ZooKeeper leader expires a session after one session timeout without activity. A request to a follower does not
+ * count as activity until the follower reports its live clients to the leader. The follower does that every half
+ * `tickTime`, and `tickTime` is at most half a session timeout. Its messages reach the leader in order. A heartbeat is
+ * therefore confirmed (known to have been reported to the leader) when a later heartbeat gets a response, provided that
+ * the later one was sent at least a quarter of a timeout after the response to the first.
  *
- * Each lease is half a timeout, and is given only while the last confirmed heartbeat is less than half a timeout old.
- * These ages are measured by `uptime`, which goes on while the machine sleeps, and which no user can set. The other two
- * clocks do not notice a sleep if the wall clock is set back right after it (seed 70045038).
+ * A lease lasts half a timeout, and is granted only while the last confirmed heartbeat is less than 7/16 of a timeout
+ * old. Ages are measured with `uptime`, which advances during a suspend and cannot be set. The monotonic clock and the
+ * wall clock both miss a suspend if the wall clock is set back right after it (simulation seed 70045038).
  */
 export class SessionLease {
-  private answeredAt: number;
-  /** Answered heartbeats that are not confirmed yet, oldest first. */
-  private readonly unconfirmed: { readonly sentAt: number; readonly answeredAt: number }[] = [];
+  /** The monotonic time of the last response to a heartbeat. Initially, the time at which this object was created. */
+  private lastResponseAt: number;
+  /** The heartbeats that got a response but are not confirmed yet, oldest first. Times are measured with `uptime`. */
+  private readonly unconfirmedHeartbeats: { readonly sentAt: number; readonly respondedAt: number }[] = [];
 
-  /** `confirmedAt` is a time, by `uptime`, after which the leader has created the session or heard of it. */
+  /** @param confirmedAt An `uptime` after which the leader is known to have created or refreshed the session. */
   constructor(
     private readonly clock: Pick<SessionClock, 'now' | 'uptime'>,
     readonly timeoutMs: number,
     private confirmedAt: number,
   ) {
-    this.answeredAt = clock.now();
+    this.lastResponseAt = clock.now();
   }
 
   get leaseMs(): number {
-    return this.timeoutMs * LEASE;
+    return this.timeoutMs * LEASE_RATIO;
   }
 
-  /** Whether the session surely lives on for a lease. */
+  /** Whether the session is guaranteed to stay alive for at least one more lease. */
   get canGrant(): boolean {
-    return this.clock.uptime() - this.confirmedAt < this.timeoutMs * OLDEST_CONFIRMED;
+    return this.clock.uptime() - this.confirmedAt < this.timeoutMs * MAX_CONFIRMATION_AGE_RATIO;
   }
 
-  /** Whether no heartbeat was answered for a whole timeout, so that the server has probably ended the session. */
+  /** Whether no heartbeat got a response for a whole timeout, so that the server has probably expired the session. */
   get hasExpired(): boolean {
-    return this.clock.now() - this.answeredAt >= this.timeoutMs;
+    return this.clock.now() - this.lastResponseAt >= this.timeoutMs;
   }
 
-  /** Records the answer to a heartbeat that was sent at `sentAt`, by `uptime`. */
-  answered(sentAt: number): void {
-    this.answeredAt = this.clock.now();
-    const answeredAt = this.clock.uptime();
-    const reportedUntil = sentAt - this.timeoutMs * FOLLOWER_REPORTS_WITHIN;
-    while (this.unconfirmed.length > 0 && this.unconfirmed[0]!.answeredAt <= reportedUntil) {
-      this.confirmedAt = this.unconfirmed.shift()!.sentAt;
+  /**
+   * Records the response to a heartbeat, and confirms the earlier heartbeats that are old enough.
+   *
+   * @param sentAt When the heartbeat was sent, measured with `uptime`.
+   */
+  recordHeartbeat(sentAt: number): void {
+    this.lastResponseAt = this.clock.now();
+    const respondedAt = this.clock.uptime();
+    const reportedUntil = sentAt - this.timeoutMs * FOLLOWER_REPORT_INTERVAL_RATIO;
+    while (this.unconfirmedHeartbeats.length > 0 && this.unconfirmedHeartbeats[0]!.respondedAt <= reportedUntil) {
+      this.confirmedAt = this.unconfirmedHeartbeats.shift()!.sentAt;
     }
-    this.unconfirmed.push({ sentAt, answeredAt });
+    this.unconfirmedHeartbeats.push({ sentAt, respondedAt });
   }
 }

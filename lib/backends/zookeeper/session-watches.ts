@@ -1,47 +1,52 @@
 import type { ZooKeeperClient } from './zookeeper-client.js';
 
-/** After a lost connection, the driver names all watched paths in one request, which may have a megabyte. */
-const MAX_BYTES = 900_000;
+/**
+ * The maximum total length of the watched paths. After a reconnect, the driver lists all of them in one request, and
+ * the server limits a request to one megabyte.
+ */
+const MAX_WATCHED_BYTES = 900_000;
 
 interface Watch {
-  /** Called when the watch ends. */
+  /** The callbacks to run when the watch is triggered. */
   readonly watchers: Set<() => void>;
   /** Whether the node existed when the watch was set. */
   readonly exists: Promise<boolean>;
 }
 
 /**
- * The watches of one session on nodes that may be deleted. A node has one watch, whatever the number of watchers. A
- * watch fires once and cannot be removed, so it counts until then, even without watchers.
+ * Tracks the watches that one session has set to detect the deletion of nodes. All watchers of a node share one
+ * ZooKeeper watch. A watch fires once and cannot be removed, so it counts toward `bytes` until it fires, even if it has
+ * no watchers left.
  */
 export class SessionWatches {
-  /** By the paths of the nodes. */
+  /** The active watches, by the path of the watched node. */
   private readonly watches = new Map<string, Watch>();
-  /** How many bytes the watched paths have. */
+  /** The total length of the watched paths, in bytes. */
   bytes = 0;
 
   constructor(private readonly client: ZooKeeperClient) {}
 
   /**
-   * Watches a node. `watcher` is called when the node was deleted, when the session has ended, or when the connection was
-   * lost before the watch was set. The driver sets all other watches again on a new connection.
+   * Watches a node. The watcher is called when the node is deleted or does not exist, when the session ends, or when
+   * the connection is lost before the watch is set. The driver restores existing watches after a reconnect.
    *
-   * Resolves to whether the node exists, as of the last answer in the session, because the server reports a deletion
-   * before it answers any later request. undefined: there is no room for another watch.
+   * @returns A promise of whether the node exists, or undefined if the session has no capacity for another watch. The
+   * result is current as of the session's last response, because the server reports a deletion before it responds to
+   * any later request.
    */
   watch(path: string, watcher: () => void): Promise<boolean> | undefined {
-    const known = this.watches.get(path);
-    if (known !== undefined) {
-      known.watchers.add(watcher);
-      return known.exists;
+    const existing = this.watches.get(path);
+    if (existing !== undefined) {
+      existing.watchers.add(watcher);
+      return existing.exists;
     }
-    if (this.bytes + path.length > MAX_BYTES) return undefined;
-    const exists = this.client.children(path, true).then((children) => children !== undefined);
+    if (this.bytes + path.length > MAX_WATCHED_BYTES) return undefined;
+    const exists = this.client.getChildren(path, true).then((children) => children !== undefined);
     this.watches.set(path, { watchers: new Set([watcher]), exists });
     this.bytes += path.length;
     exists.then(
-      (does) => does || this.end(path),
-      () => this.end(path),
+      (doesExist) => doesExist || this.trigger(path),
+      () => this.trigger(path),
     );
     return exists;
   }
@@ -50,8 +55,8 @@ export class SessionWatches {
     this.watches.get(path)?.watchers.delete(watcher);
   }
 
-  /** Must be called when the watch of a node has fired. */
-  end(path: string): void {
+  /** Removes the watch of a node, and calls its watchers. The session calls this when the ZooKeeper watch fires. */
+  trigger(path: string): void {
     const watch = this.watches.get(path);
     if (watch === undefined) return;
     this.watches.delete(path);
@@ -59,8 +64,8 @@ export class SessionWatches {
     for (const watcher of watch.watchers) watcher();
   }
 
-  /** Must be called when the session has ended. */
-  endAll(): void {
-    for (const path of [...this.watches.keys()]) this.end(path);
+  /** Triggers all watches. The session calls this when it ends. */
+  triggerAll(): void {
+    for (const path of [...this.watches.keys()]) this.trigger(path);
   }
 }

@@ -1,25 +1,30 @@
-import type { ClaimName, Queue } from './node-names.js';
+import type { ClaimNodeName, Queue } from './node-names.js';
 
 /**
- * Returns the names of the nodes that a waiting claim watches: as few as possible, but one of them is deleted before
- * the claim is granted, or at that moment.
+ * Returns the names of the nodes that a waiting claim must watch. The list is as short as possible, but the claim
+ * cannot be granted until at least one of these nodes is deleted.
  *
- * The claim waits because of a blocker. That is a claim ahead, or the claim itself, whose `maxHolders` is at most the
- * number of claims ahead. It blocks until it leaves, or until fewer than its `maxHolders` are ahead. So it is enough to
- * watch the blocker and the nearest others ahead, as many nodes as its `maxHolders`. The lowest `maxHolders` needs the
- * fewest: an exclusive claim watches one node. Of several blockers, the nearest one is likely to leave last, and so
- * causes the fewest notifications without a grant.
+ * A claim waits because of a blocker: a claim ahead of it, or the claim itself, whose `maxHolders` is at most the
+ * number of claims ahead. The blocker stops blocking when it is withdrawn, or when fewer than its `maxHolders` claims
+ * are ahead. It is therefore enough to watch `maxHolders` nodes: the blocker and the nearest other claims ahead.
+ *
+ * The blocker with the lowest `maxHolders` needs the fewest watches, so an exclusive claim watches one node. If there
+ * are several such blockers, the nearest one is chosen. It is likely to be withdrawn last, and so causes the fewest
+ * notifications without a grant.
+ *
+ * @param ahead The number of claims ahead of the waiting claim, which is also its index in the queue.
  */
-export function nodesToWatch(queue: Queue, ahead: number): readonly string[] {
-  const isShared = (claim: ClaimName | undefined): boolean => claim?.maxHolders === Infinity;
-  // Shared claims and claims with a limit exclude each other, so the nearest one of the other kind is enough.
-  const other = queue.slice(0, ahead).findLast((claim) => isShared(claim) !== isShared(queue[ahead]));
-  if (other !== undefined) return [other.name];
+export function selectWatchTargets(queue: Queue, ahead: number): readonly string[] {
+  const isShared = (claim: ClaimNodeName | undefined): boolean => claim?.maxHolders === Infinity;
+  // Shared claims and claims with a finite `maxHolders` exclude each other. If a claim of the other kind is ahead, it
+  // is enough to watch the nearest such claim.
+  const incompatible = queue.slice(0, ahead).findLast((claim) => isShared(claim) !== isShared(queue[ahead]));
+  if (incompatible !== undefined) return [incompatible.name];
 
   const claims = queue.slice(0, ahead + 1);
-  const fewest = claims.reduce((least, { maxHolders }) => Math.min(least, maxHolders), Infinity);
-  const blocker = claims.findLast(({ maxHolders }) => maxHolders === fewest)!;
-  const nearest = claims.toReversed().filter((claim) => claim !== blocker);
-  const others = [blocker, ...nearest].filter((claim) => claim !== queue[ahead]);
-  return others.slice(0, fewest).map(({ name }) => name);
+  const lowestLimit = claims.reduce((lowest, { maxHolders }) => Math.min(lowest, maxHolders), Infinity);
+  const blocker = claims.findLast(({ maxHolders }) => maxHolders === lowestLimit)!;
+  const nearestFirst = claims.toReversed().filter((claim) => claim !== blocker);
+  const candidates = [blocker, ...nearestFirst].filter((claim) => claim !== queue[ahead]);
+  return candidates.slice(0, lowestLimit).map(({ name }) => name);
 }

@@ -1,99 +1,105 @@
 import type { BackendClaim, ClaimRequest, ClaimStatus, RenewResult } from '../../core/lock-backend.interface.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import { countHolders } from '../../core/lock-mode.js';
-import { type NodeTerms, ZooKeeperNode } from './zookeeper-node.js';
-import { claimPrefix, encode } from './node-names.js';
-import { nodesToWatch } from './watch-targets.js';
+import { type NodeSpec, ZooKeeperNode } from './zookeeper-node.js';
+import { formatClaimPrefix, encodeNodeName } from './node-names.js';
+import { selectWatchTargets } from './watch-targets.js';
 import type { SessionPool } from './session-pool.js';
-import type { UnusedQueues } from './queue-reaper.js';
+import type { QueueReaper } from './queue-reaper.js';
 
-/** How often a waiter asks if its session has no room for its watches. */
-const UNWATCHED_RETRY_MS = 250;
+/** How often a waiting claim polls the queue if its session has no capacity for more watches. */
+const POLL_INTERVAL_MS = 250;
 
-/** What the claims of a backend share. */
-export interface ZooKeeperParts {
-  /** Path of the node below which all queues are. */
+/** The state that all claims of one `ZooKeeperBackend` share. */
+export interface ZooKeeperContext {
+  /** The path of the parent node of all queues. */
   readonly root: string;
   readonly sessions: SessionPool;
-  readonly unusedQueues: UnusedQueues;
-  /** By their paths: the claims that are in a queue, or may be. */
+  readonly queueReaper: QueueReaper;
+  /** The claims of this backend that may have a node in a queue, by `NodeSpec.pathPrefix`. */
   readonly claims: Map<string, ZooKeeperClaim>;
 }
 
 /**
- * A claim on ZooKeeper. It has one node at a time. When the session of a waiting claim has ended, it joins the queue
- * again with a node in another session.
+ * A claim that is stored as an ephemeral node in the queue of its key. The claim has one node at a time. If the session
+ * of a waiting claim ends, the next attempt creates a new node in another session, at the end of the queue.
  */
 export class ZooKeeperClaim implements BackendClaim {
-  readonly terms: NodeTerms;
+  readonly nodeSpec: NodeSpec;
   private notify: (() => void) | undefined;
   private node: ZooKeeperNode | undefined;
-  /** Paths of the nodes that it watches: its own, and some ahead of it while it waits. */
-  private readonly watched = new Set<string>();
-  /** Another client has deleted its node. Until it is withdrawn, the claim does not join again. */
+  /** The paths that the claim watches: its own node and, while it waits, some of the nodes ahead of it. */
+  private readonly watchedPaths = new Set<string>();
+  /** Whether another client has deleted the claim's node. The claim creates no new node until it is withdrawn. */
   private isEvicted = false;
+  /** Resolves when the most recent call of `attempt`, `renew` or `withdraw` has finished. */
   private lastCall: Promise<unknown> = Promise.resolve();
 
   constructor(
     private readonly request: ClaimRequest,
-    private readonly parts: ZooKeeperParts,
+    private readonly context: ZooKeeperContext,
   ) {
     const { key, id, maxHolders, owner } = request;
-    const queuePath = `${parts.root}/${encode(key)}`;
-    this.terms = { id, queuePath, path: `${queuePath}/${claimPrefix(id, maxHolders)}`, owner };
+    const queuePath = `${context.root}/${encodeNodeName(key)}`;
+    this.nodeSpec = { id, queuePath, pathPrefix: `${queuePath}/${formatClaimPrefix(id, maxHolders)}`, owner };
   }
 
   attempt({ enqueue }: { readonly enqueue: boolean }): Promise<ClaimStatus> {
-    return this.inOrder(async () => {
-      const node = await this.openNode();
-      const place = this.isEvicted ? undefined : await node.join();
-      if (place === undefined) {
+    return this.runSerially(async () => {
+      const node = await this.getOrReserveNode();
+      const position = this.isEvicted ? undefined : await node.enqueue();
+      if (position === undefined) {
         this.isEvicted = true;
         throw new LockLostError(this.request.key, 'forced');
       }
-      const { name, sequence, queue, ahead } = place;
+      const { name, sequence, queue, ahead } = position;
       const held = ahead < countHolders(queue);
       const { leaseMs } = node.session;
-      this.unwatch();
+      this.unwatchAll();
       if (held) return { held, sequence, leaseMs };
       if (!enqueue) {
-        await this.leave();
+        await this.deleteNode();
         return { held, ahead, retryAfterMs: leaseMs };
       }
-      const watches = [name, ...nodesToWatch(queue, ahead)].map((each) => this.watchNode(node, node.pathOf(each)));
-      return { held, ahead, sequence, retryAfterMs: watches.includes(undefined) ? UNWATCHED_RETRY_MS : leaseMs };
+      const watches = [name, ...selectWatchTargets(queue, ahead)].map((target) =>
+        this.watchNode(node, node.getSiblingPath(target)),
+      );
+      return { held, ahead, sequence, retryAfterMs: watches.includes(undefined) ? POLL_INTERVAL_MS : leaseMs };
     });
   }
 
   renew(leaseMs: number): Promise<RenewResult> {
-    return this.inOrder(async () => {
-      const node = this.liveNode();
+    return this.runSerially(async () => {
+      const node = this.getLiveNode();
       if (this.isEvicted) return 'evicted';
       if (node?.path === undefined) return 'lost';
       const { path, session } = node;
-      // The lease is that of the session. So with another duration, the claim has to be withdrawn.
-      if (leaseMs !== this.request.leaseMs) session.keepFor(leaseMs, this.withdrawAgain);
+      // A different duration means that the claim should expire after that time. A node lives as long as its session,
+      // so a timer has to withdraw the claim instead.
+      if (leaseMs !== this.request.leaseMs) session.retainFor(leaseMs, this.withdrawInBackground);
       await session.confirm();
-      // From the first renewal on, the holder learns at once of its eviction, and its node need not be read again. A
-      // watch is too costly for a shorter hold.
+      // The first renewal sets a watch on the claim's node. The holder is then notified of an eviction immediately, and
+      // later renewals need not read the node. The watch is not set at the grant, because that would cost too much for
+      // locks that are held only briefly.
       const exists =
-        this.watchNode(node, path) ?? session.ask(async (client) => (await client.read(path)) !== undefined);
-      this.isEvicted = !(await session.inTime(exists));
+        this.watchNode(node, path) ?? session.request(async (client) => (await client.read(path)) !== undefined);
+      this.isEvicted = !(await session.withRequestTimeout(exists));
       return this.isEvicted ? 'evicted' : 'renewed';
     });
   }
 
   withdraw(): Promise<boolean> {
-    return this.inOrder(async () => {
-      const { node, parts } = this;
-      // The claim was in the queue until this process ended its session.
-      const hasClosed = (): boolean => parts.sessions.closed !== undefined;
+    return this.runSerially(async () => {
+      const { node, context } = this;
+      // If the backend is closed, the claim counts as withdrawn, because ending the session deletes its node.
+      const isBackendClosed = (): boolean => context.sessions.closeReason !== undefined;
       try {
-        return (await this.leave()) || hasClosed();
+        return (await this.deleteNode()) || isBackendClosed();
       } catch (error) {
-        if (hasClosed()) return true;
-        // The core may give up, but the node would stay in the queue for as long as the session.
-        node?.session.retries.add(this.withdrawAgain);
+        if (isBackendClosed()) return true;
+        // Retry at the next heartbeat. The core eventually stops retrying because it expects the claim to expire, but
+        // the node would stay in the queue until the session ends.
+        node?.session.pendingRetries.add(this.withdrawInBackground);
         throw error;
       }
     });
@@ -104,60 +110,63 @@ export class ZooKeeperClaim implements BackendClaim {
     return () => (this.notify = undefined);
   }
 
-  private readonly askAgain = (): void => this.notify?.();
+  private readonly onWatchTriggered = (): void => this.notify?.();
 
-  private readonly withdrawAgain = (): void => void this.withdraw().catch(() => undefined);
+  private readonly withdrawInBackground = (): void => void this.withdraw().catch(() => undefined);
 
-  /** Runs the calls of the claim one after the other. */
-  private inOrder<T>(call: () => Promise<T>): Promise<T> {
+  /** Runs a call after all earlier calls of this claim have finished. */
+  private runSerially<T>(call: () => Promise<T>): Promise<T> {
     const result = this.lastCall.then(call);
     this.lastCall = result.catch(() => undefined);
     return result;
   }
 
-  /** Returns the node, created or not. If its session has ended, returns a new one in another session. */
-  private async openNode(): Promise<ZooKeeperNode> {
-    const known = this.liveNode();
-    if (known !== undefined) return known;
-    const { claims, sessions, unusedQueues } = this.parts;
-    const session = await sessions.reserve(this.terms.path.length);
-    claims.set(this.terms.path, this);
-    this.node = new ZooKeeperNode(session, this.terms, unusedQueues.has(this.terms.queuePath));
+  /**
+   * Returns the claim's node, which may not exist on the server yet. If the claim has no node in a live session,
+   * reserves capacity in a session and returns a new node.
+   */
+  private async getOrReserveNode(): Promise<ZooKeeperNode> {
+    const liveNode = this.getLiveNode();
+    if (liveNode !== undefined) return liveNode;
+    const { claims, sessions, queueReaper } = this.context;
+    const session = await sessions.reserve(this.nodeSpec.pathPrefix.length);
+    claims.set(this.nodeSpec.pathPrefix, this);
+    this.node = new ZooKeeperNode(session, this.nodeSpec, queueReaper.wasRecentlyUsed(this.nodeSpec.queuePath));
     return this.node;
   }
 
-  /** Returns the node unless it has ended with its session. */
-  private liveNode(): ZooKeeperNode | undefined {
-    if (this.node?.session.checkAlive() === false) this.dropNode(this.node);
+  /** Returns the claim's node, or undefined if there is none. Discards a node whose session has ended. */
+  private getLiveNode(): ZooKeeperNode | undefined {
+    if (this.node?.session.checkAlive() === false) this.forgetNode(this.node);
     return this.node;
   }
 
-  /** Deletes the node. Returns false if it was gone before. */
-  private async leave(): Promise<boolean> {
-    const node = this.liveNode();
-    const deleted = (await node?.delete()) === true;
-    if (deleted) this.parts.unusedQueues.add(this.terms.queuePath);
-    if (node !== undefined) this.dropNode(node);
+  /** Deletes the claim's node, and clears the eviction flag. Returns false if the node did not exist. */
+  private async deleteNode(): Promise<boolean> {
+    const node = this.getLiveNode();
+    const wasDeleted = (await node?.delete()) === true;
+    if (wasDeleted) this.context.queueReaper.markUsed(this.nodeSpec.queuePath);
+    if (node !== undefined) this.forgetNode(node);
     this.isEvicted = false;
-    return deleted;
+    return wasDeleted;
   }
 
-  /** Forgets the node, which does not exist any more. */
-  private dropNode({ session }: ZooKeeperNode): void {
-    const { claims, sessions } = this.parts;
-    this.unwatch();
+  /** Discards the local state of a node that no longer exists, and frees its capacity in the session. */
+  private forgetNode({ session }: ZooKeeperNode): void {
+    const { claims, sessions } = this.context;
+    this.unwatchAll();
     this.node = undefined;
-    sessions.free(session, this.terms.path.length);
-    claims.delete(this.terms.path);
+    sessions.free(session, this.nodeSpec.pathPrefix.length);
+    claims.delete(this.nodeSpec.pathPrefix);
   }
 
   private watchNode({ session }: ZooKeeperNode, path: string): Promise<boolean> | undefined {
-    this.watched.add(path);
-    return session.watches.watch(path, this.askAgain);
+    this.watchedPaths.add(path);
+    return session.watches.watch(path, this.onWatchTriggered);
   }
 
-  private unwatch(): void {
-    for (const path of this.watched) this.node?.session.watches.unwatch(path, this.askAgain);
-    this.watched.clear();
+  private unwatchAll(): void {
+    for (const path of this.watchedPaths) this.node?.session.watches.unwatch(path, this.onWatchTriggered);
+    this.watchedPaths.clear();
   }
 }

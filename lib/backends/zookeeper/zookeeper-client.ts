@@ -1,10 +1,10 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import type { Done, DriverHandle, Stat } from './zookeeper.driver.js';
+import type { DriverCallback, DriverHandle, Stat } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
 import type { SessionDependencies } from './session-dependencies.js';
 
-// Codes of the driver. From the first one of the server down, they are answers of the server.
-const FIRST_OF_SERVER = -100;
+// The result codes of the driver. Codes of `FIRST_SERVER_CODE` and below are responses from the server.
+const FIRST_SERVER_CODE = -100;
 const OK = 0;
 const UNIMPLEMENTED = -6;
 const NO_NODE = -101;
@@ -19,64 +19,73 @@ const ANY_VERSION = -1;
 const PERSISTENT = 0;
 const EPHEMERAL_SEQUENTIAL = 3;
 const CONTAINER = 4;
-/** Gives all rights to the user of `auth`, and none to others. */
-const OWN = [{ perms: 31, scheme: 'auth', auth: '' }];
+/** An ACL that grants all permissions to the authenticated user, and none to anyone else. */
+const CREATOR_ALL_ACL = [{ perms: 31, scheme: 'auth', auth: '' }];
 
+/** Receives the connection events and the watch events of a `ZooKeeperClient`. */
 export interface ClientListeners {
-  connected(): void;
-  disconnected(): void;
+  onConnected(): void;
+  onDisconnected(): void;
   /** The server has ended or refused the session. */
-  closed(reason: Error): void;
-  /** A watch has fired. It does not fire again. */
-  deleted(path: string): void;
+  onClosed(reason: Error): void;
+  /** A watched node was deleted. The watch does not fire again. */
+  onNodeDeleted(path: string): void;
 }
 
-/** Splits a list into parts that are sent together. Other requests wait behind them. */
-export function* flights<T>(items: readonly T[], size: number): Iterable<readonly T[]> {
+/** Splits a list into batches for pipelining. A limited size bounds how long other requests wait behind a batch. */
+export function* splitIntoBatches<T>(items: readonly T[], size: number): Iterable<readonly T[]> {
   for (let start = 0; start < items.length; start += size) yield items.slice(start, start + size);
 }
 
 /**
- * Uses the driver only in ways that are safe. Otherwise the driver ends the process, loses the session, or receives
- * nothing any more:
+ * A promise-based wrapper around the native driver. The driver is easy to misuse in ways that crash the process, lose
+ * the session or stop all responses, so this class follows these rules:
  *
- * - `close` is never called while the driver calls a listener or a callback.
- * - A handle is initialised once, so there is one object for each session.
- * - Each call has a callback, and no ACL is read.
- * - Watches fire as events of the handle. Callbacks of their own would be unsafe, and leak memory.
- * - `response_counter_limit` has its maximum, because an answer may arrive in more than ten pieces.
- * - The driver connects to a relay of this process (`relay.ts`). It must not resolve host names, which it does after
- *   each answer, and its connection must always be closed in order.
- * - Listeners and callbacks are called after the driver has returned, in the same order. While it reports a lost
- *   connection, it still watches the file descriptor of its closed socket. A socket that is opened then gets that one.
+ * - `close` is never called while the driver is running a listener or a callback.
+ * - A handle is initialized only once, so each session has its own handle and client.
+ * - Every request passes a callback, and no request reads an ACL.
+ * - Watches are delivered as events of the handle. Per-watch callbacks would be unsafe, and would leak memory.
+ * - `response_counter_limit` is set to its maximum, because a response may arrive in more than ten chunks.
+ * - The driver connects only to `ZooKeeperRelay`. The driver would otherwise resolve host names after every response,
+ *   and its connection must always be closed gracefully.
+ * - Listeners and callbacks are deferred until the driver has returned, and keep their order. While the driver reports
+ *   a lost connection, it still polls the file descriptor of its closed socket, and a socket that a listener opened at
+ *   that moment would reuse that descriptor.
  *
- * The driver never answers requests to a closed session, nor those that it gets while it receives nothing. `fail`
- * rejects them.
+ * The driver never completes requests of a closed session, nor requests that are made while it receives no data.
+ * `rejectAll` rejects those requests.
  *
- * A request rejects with a LockConfigError if a retry is pointless. After any other error, it is not known whether the
+ * A request rejects with a LockConfigError if a retry cannot succeed. After any other error, it is unknown whether the
  * request took effect.
  */
 export class ZooKeeperClient {
-  /** Reject the requests that have no answer yet. */
-  private readonly pending = new Set<(error: Error) => void>();
-  /** Calls of listeners and callbacks that wait until the driver has returned. */
-  private calls: (() => void)[] = [];
+  /** The `reject` functions of the requests that are in flight. */
+  private readonly pendingRejects = new Set<(error: Error) => void>();
+  /** The listener calls and response callbacks that will run after the driver has returned. */
+  private deferredCallbacks: (() => void)[] = [];
+  /** The error that was first passed to `rejectAll`. Once it is set, every request rejects with it. */
   private failure: Error | undefined;
 
-  /** Begins to connect to the relay. `handle` must be new. */
+  /**
+   * Starts connecting to the relay.
+   *
+   * @param handle A driver handle that has not been initialized yet.
+   */
   constructor(
     private readonly handle: DriverHandle,
-    private readonly dependencies: Pick<SessionDependencies, 'nextTurn'>,
+    private readonly dependencies: Pick<SessionDependencies, 'defer'>,
     private readonly settings: ZooKeeperSettings,
     relayAddress: string,
     listeners: ClientListeners,
   ) {
     const notify = (listener: () => void): void =>
-      this.callLater(() => void (this.failure === undefined && listener()));
-    handle.on('connect', () => notify(() => listeners.connected()));
-    handle.on('connecting', () => notify(() => listeners.disconnected()));
-    handle.on('close', (_client, code) => notify(() => listeners.closed(this.errorOf(code, 'the session has ended'))));
-    handle.on('deleted', (_client, path) => notify(() => listeners.deleted(path)));
+      this.deferCallback(() => void (this.failure === undefined && listener()));
+    handle.on('connect', () => notify(() => listeners.onConnected()));
+    handle.on('connecting', () => notify(() => listeners.onDisconnected()));
+    handle.on('close', (_client, code) =>
+      notify(() => listeners.onClosed(this.createError(code, 'the session has ended'))),
+    );
+    handle.on('deleted', (_client, path) => notify(() => listeners.onNodeDeleted(path)));
     handle.init({
       connect: relayAddress,
       timeout: settings.sessionTimeoutMs,
@@ -95,9 +104,9 @@ export class ZooKeeperClient {
     return this.handle.timeout;
   }
 
-  // Reads. The server that the client is connected to answers them, and may be behind the leader.
+  // The next methods are reads. The connected server handles them alone, and its data may lag behind the leader's.
 
-  /** Returns undefined if the node does not exist, or this client may not read it. */
+  /** Returns the metadata and the data of a node, or undefined if it does not exist or this client may not read it. */
   async read(path: string): Promise<(Stat & { readonly data: string }) | undefined> {
     type Values = [Stat | null, Buffer | null];
     const [, stat, data] = await this.send<Values>([NO_NODE, NO_AUTH], (done) => this.handle.a_get(path, false, done));
@@ -105,22 +114,27 @@ export class ZooKeeperClient {
   }
 
   /**
-   * Returns undefined if the node does not exist. Then there is no watch either, which `a_exists` would leave behind.
-   * The watch of a claim's node, which has no children, fires when it is deleted. A watch of its data would fire, too,
-   * when another client writes it.
+   * Returns the metadata of a node and the names of its children, or undefined if the node does not exist.
+   *
+   * @param watch Whether to set a child watch. A claim's node has no children, so its child watch fires only when the
+   * node is deleted. A data watch would also fire when another client writes to the node, and `a_exists` would leave a
+   * watch behind if the node does not exist.
    */
-  async children(path: string, watch = false): Promise<(Stat & { readonly names: readonly string[] }) | undefined> {
+  async getChildren(path: string, watch = false): Promise<(Stat & { readonly names: readonly string[] }) | undefined> {
     type Values = [string[] | null, Stat | null];
     const [, names, stat] = await this.send<Values>([NO_NODE], (done) =>
       this.handle.a_get_children2(path, watch, done),
     );
-    // A copy, because the array of the driver may be of another realm, and so would be all arrays made from it.
+    // Copy the array, because the driver's array may belong to another JavaScript realm, as would any derived array.
     return names === null || stat === null ? undefined : { ...stat, names: [...names] };
   }
 
-  // Requests that the leader takes part in.
+  // The next methods send requests that go through the leader.
 
-  /** Creates the node of a claim. Returns its path with its number, or undefined if the queue does not exist. */
+  /**
+   * Creates an ephemeral sequential node. Returns its path, including the number that the server appended, or undefined
+   * if the parent node does not exist.
+   */
   async createClaim(prefix: string, data: string): Promise<string | undefined> {
     const [code, path] = await this.send<[string]>([NO_NODE], (done) =>
       this.handle.a_create(prefix, data, EPHEMERAL_SEQUENTIAL, done),
@@ -129,25 +143,25 @@ export class ZooKeeperClient {
   }
 
   /**
-   * Creates a node unless it exists. Returns false if its parent does not exist.
+   * Creates a node unless it already exists. Returns false if its parent does not exist.
    *
-   * The driver can only create nodes that are open to all. So with `auth`, the next request protects the node, unless
-   * it is above the root.
+   * The driver can only create nodes that are open to all clients. If `auth` is set, a second request in the same
+   * pipeline therefore restricts the node's ACL, unless the node is an ancestor of the root.
    */
   async create(path: string, { container = false } = {}): Promise<boolean> {
     const { auth, root } = this.settings;
-    const isOwn = auth !== undefined && path.startsWith(root);
+    const shouldSetAcl = auth !== undefined && path.startsWith(root);
     const flags = container ? CONTAINER : PERSISTENT;
     const [[code]] = await Promise.all([
       this.send<[string]>([NODE_EXISTS, NO_NODE], (done) => this.handle.a_create(path, '', flags, done)),
-      isOwn && this.send([NO_NODE], (done) => this.handle.a_set_acl(path, ANY_VERSION, OWN, done)),
+      shouldSetAcl && this.send([NO_NODE], (done) => this.handle.a_set_acl(path, ANY_VERSION, CREATOR_ALL_ACL, done)),
     ]);
     return code !== NO_NODE;
   }
 
   /**
-   * Creates the root, and missing nodes above it. Begins at the end of the path, because the client may have no right
-   * to create nodes above.
+   * Creates the root node and its missing ancestors. Tries the deepest node first, because the client may lack the
+   * permission to create nodes higher up.
    */
   async createRoot(path = this.settings.root): Promise<void> {
     if (path === '' || (await this.create(path))) return;
@@ -162,63 +176,72 @@ export class ZooKeeperClient {
     return code === OK;
   }
 
-  /** Later reads see all that the leader has committed by now. Also proves that the leader knows the session. */
+  /**
+   * Makes everything that the leader has committed so far visible to later reads. A response also proves that the
+   * leader knows the session.
+   */
   async sync(): Promise<void> {
     await this.send<[string]>([NO_NODE], (done) => this.handle.a_sync(this.settings.root, done));
   }
 
-  /** Rejects all requests that have no answer yet, and all later ones. */
-  fail(error: Error): void {
+  /** Rejects all requests that are in flight, and all future requests. */
+  rejectAll(error: Error): void {
     this.failure ??= error;
-    for (const reject of [...this.pending]) reject(error);
+    for (const reject of [...this.pendingRejects]) reject(error);
   }
 
-  /** Closes the driver. If it is connected, it blocks the event loop until the server has answered: up to 1.5 s. */
+  /** Closes the driver. A connected driver blocks the event loop until the server responds, for up to 1.5 seconds. */
   close(): void {
     this.handle.close();
   }
 
-  /** Sends a request at once. Returns the code, which is OK or one of `answers`, and the values of the answer. */
+  /**
+   * Sends a request immediately, and resolves to the result code and the values of the response.
+   *
+   * @param expectedCodes The codes other than OK that resolve the promise. All remaining codes reject it.
+   */
   private send<Values extends unknown[] = []>(
-    answers: readonly number[],
-    call: (done: Done<Values>) => number,
+    expectedCodes: readonly number[],
+    call: (done: DriverCallback<Values>) => number,
   ): Promise<[code: number, ...Values]> {
     return new Promise((resolve, reject) => {
       if (this.failure !== undefined) return reject(this.failure);
-      this.pending.add(reject);
-      const sent = call((code, text, ...values) =>
-        this.callLater(() => {
-          if (!this.pending.delete(reject)) return;
-          if (code === OK || answers.includes(code)) resolve([code, ...values]);
-          else reject(this.errorOf(code, text));
+      this.pendingRejects.add(reject);
+      const sendCode = call((code, text, ...values) =>
+        this.deferCallback(() => {
+          if (!this.pendingRejects.delete(reject)) return;
+          if (code === OK || expectedCodes.includes(code)) resolve([code, ...values]);
+          else reject(this.createError(code, text));
         }),
       );
-      // With another code, the driver never calls back.
-      if (sent !== OK && this.pending.delete(reject)) reject(this.errorOf(sent, 'not sent'));
+      // If the driver does not accept the request, it never calls the callback.
+      if (sendCode !== OK && this.pendingRejects.delete(reject)) reject(this.createError(sendCode, 'not sent'));
     });
   }
 
-  private callLater(call: () => void): void {
-    this.calls.push(call);
-    if (this.calls.length > 1) return;
-    this.dependencies.nextTurn(() => {
-      const { calls } = this;
-      this.calls = [];
-      for (const each of calls) each();
+  private deferCallback(callback: () => void): void {
+    this.deferredCallbacks.push(callback);
+    if (this.deferredCallbacks.length > 1) return;
+    this.dependencies.defer(() => {
+      const { deferredCallbacks } = this;
+      this.deferredCallbacks = [];
+      for (const callback of deferredCallbacks) callback();
     });
   }
 
-  /** Returns a LockConfigError if a retry is pointless. */
-  private errorOf(code: number, text: string): Error {
-    const refusedAuth = 'refused auth. Is the digest scheme enabled on the server?';
+  /** Creates the error for a result code. The error is a LockConfigError if a retry cannot succeed. */
+  private createError(code: number, text: string): Error {
+    const authAdvice = 'refused auth. Is the digest scheme enabled on the server?';
     const advice = {
       [UNIMPLEMENTED]: 'has no container nodes. Use version 3.5.3 or newer.',
       [NO_AUTH]: `does not permit access below ${this.settings.root}. Set auth, or grant the rights in docs/backends/zookeeper.md.`,
-      [AUTH_FAILED]: refusedAuth,
-      [AUTH_FAILED_STATE]: refusedAuth,
+      [AUTH_FAILED]: authAdvice,
+      [AUTH_FAILED_STATE]: authAdvice,
       [LOCAL_SESSION]: 'creates no ephemeral nodes for local sessions. Set localSessionsUpgradingEnabled=true there.',
     }[code];
     if (advice !== undefined) return new LockConfigError(`ZooKeeper ${advice} (${code})`);
-    return new Error(`ZooKeeper ${code > FIRST_OF_SERVER ? 'did not answer' : 'refused a request'}: ${text} (${code})`);
+    return new Error(
+      `ZooKeeper ${code > FIRST_SERVER_CODE ? 'did not answer' : 'refused a request'}: ${text} (${code})`,
+    );
   }
 }

@@ -1,173 +1,191 @@
 import { isLockError } from '../../errors/lock.error.js';
 import type { ZooKeeperClient } from './zookeeper-client.js';
-import { claimData, type Queue, readQueue } from './node-names.js';
+import { formatClaimData, type Queue, parseQueue } from './node-names.js';
 import type { Stat } from './zookeeper.driver.js';
 import type { ZooKeeperSession } from './zookeeper-session.js';
 
-/** What all nodes of a claim have in common. */
-export interface NodeTerms {
+/** The properties of a claim's node that stay the same in every session. */
+export interface NodeSpec {
   readonly id: string;
   readonly queuePath: string;
-  /** Path of the node, without the number that the server appends. */
-  readonly path: string;
+  /** The path of the node, without the number that the server appends. */
+  readonly pathPrefix: string;
   readonly owner: string | undefined;
 }
 
-/** The place of a node in its queue. */
-interface Place {
+/** The position of a node in its queue. */
+interface QueuePosition {
   readonly name: string;
   readonly sequence: bigint;
   readonly queue: Queue;
-  /** How many claims are ahead. */
+  /** The number of claims ahead of the node. */
   readonly ahead: number;
 }
 
 /**
- * The node of a claim in one session. A claim that lost its session uses another object for its next node.
+ * The ephemeral node of a claim in one session. A claim that loses its session creates a new `ZooKeeperNode`.
  *
- * If the answer to its creation or deletion was lost, it is not known whether the node exists. Then the queue is
- * searched for it before anything else happens.
+ * | State   | `createdName` | `isExistenceUnknown` | Meaning                                                 |
+ * | ------- | ------------- | -------------------- | ------------------------------------------------------- |
+ * | absent  | undefined     | false                | the node was not created yet, or has been deleted       |
+ * | unknown | undefined     | true                 | a request to create or delete the node got no response  |
+ * | created | the name      | false                | the node was created (another client may delete it)     |
+ *
+ * In the state `unknown`, `enqueue` and `delete` first search the queue for the node.
  */
 export class ZooKeeperNode {
-  /** Its name with the number. undefined: it does not exist, or that is not known. */
-  private createdAs: string | undefined;
-  /** Id of the transaction that created it, if known. */
-  private createdBy: bigint | undefined;
-  /** Whether a request to create or delete it was not answered yet. */
-  private mayExist = false;
+  /** The node's name, including its number. Undefined unless the node is known to have been created. */
+  private createdName: string | undefined;
+  /** The id of the ZooKeeper transaction that created the node, if known. It is the sequence number of the claim. */
+  private creationZxid: bigint | undefined;
+  /** Whether a request to create or delete the node is in flight, or has failed without a response. */
+  private isExistenceUnknown = false;
 
-  /** `expectsQueue`: this process has used the queue lately. Otherwise it is created together with the node. */
+  /**
+   * @param expectsQueue Whether the queue probably exists, because this process has used it recently. If false, the
+   * queue is created together with the node.
+   */
   constructor(
     readonly session: ZooKeeperSession,
-    private readonly terms: NodeTerms,
+    private readonly spec: NodeSpec,
     private readonly expectsQueue: boolean,
   ) {}
 
-  /** Path of the node. undefined: it does not exist, or that is not known. */
+  /** The path of the node, or undefined unless the node is known to have been created. */
   get path(): string | undefined {
-    return this.createdAs && this.pathOf(this.createdAs);
+    return this.createdName && this.getSiblingPath(this.createdName);
   }
 
-  /** Returns the path of a node in the queue. */
-  pathOf(name: string): string {
-    return `${this.terms.queuePath}/${name}`;
+  /** Returns the path of the node with the given name in the same queue. */
+  getSiblingPath(name: string): string {
+    return `${this.spec.queuePath}/${name}`;
   }
 
   /**
-   * Creates the node unless that was done before. Returns its place in the queue. undefined: another client has deleted
-   * it.
+   * Creates the node unless it was already created, and returns its position in the queue. Returns undefined if another
+   * client has deleted the node.
    */
-  async join(): Promise<Place | undefined> {
-    await this.search();
-    const claims = this.createdAs === undefined ? await this.create(this.expectsQueue) : await this.readQueue();
-    const name = this.createdAs;
-    // The claim may have another node, of a session that has ended here, but not on the server yet.
-    const isOld = (claim: Queue[number]): boolean => claim.id === this.terms.id && claim.name !== name;
-    const queue = claims.filter((claim) => !isOld(claim));
+  async enqueue(): Promise<QueuePosition | undefined> {
+    await this.resolveExistence();
+    const claims =
+      this.createdName === undefined ? await this.createAndReadQueue(this.expectsQueue) : await this.readQueue();
+    const name = this.createdName;
+    // The claim may have a stale node from a session that this process has ended, but the server has not expired yet.
+    const isStale = (claim: Queue[number]): boolean => claim.id === this.spec.id && claim.name !== name;
+    const queue = claims.filter((claim) => !isStale(claim));
     const ahead = queue.findIndex((claim) => claim.name === name);
     if (name === undefined || ahead === -1) return undefined;
-    for (const old of claims.filter(isOld)) await this.session.ask((client) => client.delete(this.pathOf(old.name)));
-    if (this.createdBy === undefined) {
-      const stat = await this.session.ask((client) => client.read(this.pathOf(name)));
+    for (const stale of claims.filter(isStale))
+      await this.session.request((client) => client.delete(this.getSiblingPath(stale.name)));
+    if (this.creationZxid === undefined) {
+      const stat = await this.session.request((client) => client.read(this.getSiblingPath(name)));
       if (stat === undefined) return undefined;
-      this.createdBy = BigInt(stat.czxid);
+      this.creationZxid = BigInt(stat.czxid);
     }
-    return { name, sequence: this.createdBy, queue, ahead };
+    return { name, sequence: this.creationZxid, queue, ahead };
   }
 
   /** Deletes the node. Returns false if it did not exist. */
   async delete(): Promise<boolean> {
-    await this.search();
+    await this.resolveExistence();
     const { path } = this;
     if (path === undefined) return false;
-    this.createdAs = undefined;
-    this.mayExist = true;
-    const deleted = await this.session.ask((client) => client.delete(path));
-    this.mayExist = false;
-    return deleted;
+    this.createdName = undefined;
+    this.isExistenceUnknown = true;
+    const wasDeleted = await this.session.request((client) => client.delete(path));
+    this.isExistenceUnknown = false;
+    return wasDeleted;
   }
 
   /**
-   * Searches the queue for the node if it is not known whether it exists. A write before that makes all earlier changes
-   * visible, because most servers must agree to it: it deletes a node that cannot exist. A `sync` is not enough,
-   * because a former leader still answers it.
+   * If it is unknown whether the node exists, searches the queue for it.
+   *
+   * Before the read, this method tries to delete a path that cannot exist. That write needs a quorum of the servers,
+   * and so makes all earlier changes visible. A `sync` would not be enough, because a former leader still responds to
+   * it.
    */
-  private async search(): Promise<void> {
-    if (!this.mayExist) return;
-    const { session, terms } = this;
-    const queue = await this.readQueue((client) => client.delete(terms.path));
-    for (const { name } of queue.filter(({ id }) => id === terms.id)) {
-      const stat = await session.ask((client) => client.read(this.pathOf(name)));
+  private async resolveExistence(): Promise<void> {
+    if (!this.isExistenceUnknown) return;
+    const { session, spec } = this;
+    const queue = await this.readQueue((client) => client.delete(spec.pathPrefix));
+    for (const { name } of queue.filter(({ id }) => id === spec.id)) {
+      const stat = await session.request((client) => client.read(this.getSiblingPath(name)));
       if (stat?.ephemeralOwner === session.id) {
-        this.createdAs = name;
-        this.createdBy = BigInt(stat.czxid);
+        this.createdName = name;
+        this.creationZxid = BigInt(stat.czxid);
       }
     }
-    this.mayExist = false;
+    this.isExistenceUnknown = false;
   }
 
   /**
-   * Creates the node and returns the queue after that.
+   * Creates the node, and returns the queue as it is afterwards.
    *
-   * The requests are sent together and executed in order, so this takes one round trip. If the queue was expected to
-   * exist and does not, it takes a second one, in which the queue is created.
+   * The requests are pipelined and executed in order, so this takes one round trip. If the queue was expected to exist
+   * but does not, a second round trip creates the queue and the node.
    */
-  private async create(expectsQueue: boolean): Promise<Queue> {
+  private async createAndReadQueue(expectsQueue: boolean): Promise<Queue> {
     const { session } = this;
-    const { queuePath } = this.terms;
-    const [before, hasRoot, isCreated, after] = await session.askForLease((client) =>
+    const { queuePath } = this.spec;
+    const [before, hasRoot, isCreated, after] = await session.requestWithLease((client) =>
       Promise.all([
         expectsQueue ? client.read(queuePath) : undefined,
         expectsQueue || client.create(queuePath, { container: true }),
         this.createNode(client),
-        client.children(queuePath),
+        client.getChildren(queuePath),
       ]),
     );
     if (isCreated) {
-      this.createdBy = after && sequenceFrom(before, after);
-      return readQueue(after?.names ?? []);
+      this.creationZxid = after && inferSequence(before, after);
+      return parseQueue(after?.names ?? []);
     }
-    if (!hasRoot) await session.ask((client) => client.createRoot());
-    return this.create(false);
+    if (!hasRoot) await session.request((client) => client.createRoot());
+    return this.createAndReadQueue(false);
   }
 
-  /** Returns false if the queue does not exist. */
+  /** Sends the request that creates the node. Returns false if the queue does not exist. */
   private async createNode(client: ZooKeeperClient): Promise<boolean> {
-    const { owner, path, queuePath } = this.terms;
-    this.mayExist = true;
+    const { owner, pathPrefix, queuePath } = this.spec;
+    this.isExistenceUnknown = true;
     try {
-      const created = await client.createClaim(path, claimData(this.session.leaseMs, owner));
-      this.createdAs = created?.slice(queuePath.length + 1);
-      this.mayExist = false;
+      const createdPath = await client.createClaim(pathPrefix, formatClaimData(this.session.leaseMs, owner));
+      this.createdName = createdPath?.slice(queuePath.length + 1);
+      this.isExistenceUnknown = false;
     } catch (error) {
-      // After any other error, it is not known whether the node was created.
-      if (isLockError(error)) this.mayExist = false;
+      // A lock error means that the server refused the request. After any other error, the node may have been created.
+      if (isLockError(error)) this.isExistenceUnknown = false;
       throw error;
     }
-    return this.createdAs !== undefined;
+    return this.createdName !== undefined;
   }
 
-  /** Reads the queue after the request `catchUp`, which makes earlier changes visible. */
+  /**
+   * Reads the current claims in the queue.
+   *
+   * @param barrier Sends a request before the read, which makes earlier changes visible to that read.
+   */
   private readQueue(
-    catchUp: (client: ZooKeeperClient) => Promise<unknown> = (client) => client.sync(),
+    barrier: (client: ZooKeeperClient) => Promise<unknown> = (client) => client.sync(),
   ): Promise<Queue> {
-    return this.session.askForLease(async (client) => {
-      const [, children] = await Promise.all([catchUp(client), client.children(this.terms.queuePath)]);
-      return readQueue(children?.names ?? []);
+    return this.session.requestWithLease(async (client) => {
+      const [, children] = await Promise.all([barrier(client), client.getChildren(this.spec.queuePath)]);
+      return parseQueue(children?.names ?? []);
     });
   }
 }
 
 /**
- * Returns the sequence of a new claim: the id of the transaction that created its node, which the server does not tell.
- * It is that of the latest change of the queue, if nothing else changed between two readings just before and just after
- * the creation. undefined: something did.
+ * Infers the sequence number of a new claim, which is the id of the transaction that created its node. The response to
+ * the creation does not contain that id. But if the creation is the only change between two reads of the queue, the id
+ * is that of the queue's last change. Returns undefined if there were other changes.
  *
- * `before` is undefined if the queue was created in the same flight.
+ * @param before The queue's metadata just before the creation, or undefined if the queue was created in the same
+ * pipeline.
+ * @param after The queue's metadata just after the creation.
  */
-export function sequenceFrom(before: Stat | undefined, after: Stat): bigint | undefined {
+export function inferSequence(before: Stat | undefined, after: Stat): bigint | undefined {
   const isSameQueue = before === undefined || before.czxid === after.czxid;
-  // The `cversion` counts the children that were created and those that were deleted.
+  // `cversion` counts both the creations and the deletions of children.
   const changes = after.cversion - (before?.cversion ?? 0);
   const added = after.numChildren - (before?.numChildren ?? 0);
   return isSameQueue && changes === 1 && added === 1 ? BigInt(after.pzxid) : undefined;

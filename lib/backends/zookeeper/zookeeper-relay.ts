@@ -4,47 +4,52 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
-import { MAX_SILENCE, type Relay, type SessionClock, within } from './session-dependencies.js';
+import { MAX_IDLE_RATIO, type Relay, type SessionClock, waitWithTimeout } from './session-dependencies.js';
 
-/** Part of the session timeout for which the relay waits for a server. */
-const PATIENCE_PER_TIMEOUT = 1 / 3;
-const MAX_PATIENCE_MS = 5_000;
-const CLOSE_WITHIN_MS = 1_500;
-const RETRY_MS = 50;
-/** A request of 8 bytes, after its length: any number, and the operation that ends a session, which is -11. */
-const CLOSE_SESSION = Buffer.from('000000087ffffffefffffff5', 'hex');
+/** The fraction of the session timeout for which the relay waits for a server to connect or to send data. */
+const SERVER_TIMEOUT_RATIO = 1 / 3;
+const MAX_SERVER_TIMEOUT_MS = 5_000;
+const CLOSE_TIMEOUT_MS = 1_500;
+const RETRY_DELAY_MS = 50;
+/** The request that ends a session: its length (8), an arbitrary request id, and the opcode -11, in 4 bytes each. */
+const CLOSE_SESSION_REQUEST = Buffer.from('000000087ffffffefffffff5', 'hex');
 
 /**
- * Forwards the messages between the driver and one of the servers. The driver connects to this relay, on the loopback
- * interface, and never to a server.
+ * A TCP proxy between the driver and one of the ZooKeeper servers. The driver connects to this relay on the loopback
+ * interface, and never directly to a server.
  *
- * In four cases the driver closes its socket without telling the event loop, which goes on watching the file
- * descriptor: its connection is refused at once, is reset while it sends, is silent for long, or ends because it gets
- * other addresses. The next socket of the process has the same descriptor, and then it receives nothing or the process
- * ends. So the relay accepts every connection, and closes it in order before the driver gives it up. For each
- * connection, it resolves the host names again and chooses a server.
+ * The relay works around a bug. In four cases, the driver closes its socket without unregistering the file descriptor
+ * from the event loop: the connection is refused immediately, it is reset during a write, it is idle for too long, or
+ * the server addresses change. The next socket of the process reuses the descriptor, and then that socket receives no
+ * data or the process crashes.
+ *
+ * The relay therefore accepts every connection, and closes it gracefully before the driver would abandon it. For each
+ * connection, the relay resolves the host names again and chooses a server.
  */
 export class ZooKeeperRelay implements Relay {
   timeoutMs: number;
-  handshakeAt: number;
-  heardAt = Infinity;
-  private readonly listener = createServer({ allowHalfOpen: true, noDelay: true }, (driver) => void this.serve(driver));
-  private driver: Socket | undefined;
-  private server: Socket | undefined;
-  /** What the driver has sent. undefined once a server has answered. */
-  private handshake: Buffer[] | undefined;
-  /** The beginning of a request that the driver has not sent completely. */
-  private incomplete = Buffer.alloc(0);
-  /** Counts the servers that were tried, from a random start, so that clients spread over them. */
-  private tries = randomInt(1_000_000);
-  private closed = false;
+  handshakeSentAt: number;
+  lastReceivedAt = Infinity;
+  private readonly listener = createServer(
+    { allowHalfOpen: true, noDelay: true },
+    (driver) => void this.handleConnection(driver),
+  );
+  private driverSocket: Socket | undefined;
+  private serverSocket: Socket | undefined;
+  /** The data that the driver has sent so far, for replay to each server. Undefined once a server has responded. */
+  private handshakeChunks: Buffer[] | undefined;
+  /** The first bytes of a request that the driver has not finished sending. */
+  private partialRequest = Buffer.alloc(0);
+  /** Selects the next server to try. It starts at a random value, so that clients are spread over the servers. */
+  private serverCursor = randomInt(1_000_000);
+  private isClosed = false;
 
   constructor(
     private readonly settings: ZooKeeperSettings,
     private readonly clock: SessionClock,
   ) {
     this.timeoutMs = settings.sessionTimeoutMs;
-    this.handshakeAt = clock.uptime();
+    this.handshakeSentAt = clock.uptime();
   }
 
   async open(): Promise<string> {
@@ -54,100 +59,109 @@ export class ZooKeeperRelay implements Relay {
     return `127.0.0.1:${port}`;
   }
 
-  /** Ends the session in place of the driver, which would block the event loop until the server has answered. */
-  async close(atOnce: boolean): Promise<void> {
-    this.closed = true;
+  /** Ends the session on behalf of the driver, whose own `close` blocks the event loop until the server responds. */
+  async close(immediately: boolean): Promise<void> {
+    this.isClosed = true;
     this.listener.close();
-    const { driver, server } = this;
-    const ends = [driver, server].map((socket) => socket && !socket.destroyed && once(socket, 'close'));
-    // In the middle of another request, this one would be a part of that.
-    if (server?.writable === true && this.incomplete.length === 0) server.write(CLOSE_SESSION);
-    if (atOnce) driver?.destroy();
-    else driver?.end();
-    await within(this.clock, CLOSE_WITHIN_MS, Promise.allSettled(ends)).catch(() => undefined);
-    driver?.destroy();
-    server?.destroy();
+    const { driverSocket, serverSocket } = this;
+    const closeEvents = [driverSocket, serverSocket].map(
+      (socket) => socket && !socket.destroyed && once(socket, 'close'),
+    );
+    // Do not send the request in the middle of another one, because the server would read it as part of that request.
+    if (serverSocket?.writable === true && this.partialRequest.length === 0) serverSocket.write(CLOSE_SESSION_REQUEST);
+    if (immediately) driverSocket?.destroy();
+    else driverSocket?.end();
+    await waitWithTimeout(this.clock, CLOSE_TIMEOUT_MS, Promise.allSettled(closeEvents)).catch(() => undefined);
+    driverSocket?.destroy();
+    serverSocket?.destroy();
   }
 
-  private get patienceMs(): number {
-    return Math.min(MAX_PATIENCE_MS, this.timeoutMs * PATIENCE_PER_TIMEOUT);
+  /** How long the relay tries to connect to a server, and how long a connected server may send nothing. */
+  private get serverTimeoutMs(): number {
+    return Math.min(MAX_SERVER_TIMEOUT_MS, this.timeoutMs * SERVER_TIMEOUT_RATIO);
   }
 
-  /** Serves a new connection of the driver. It has one at a time, and expects nothing more on an earlier one. */
-  private async serve(driver: Socket): Promise<void> {
-    this.driver?.destroy();
-    this.server?.destroy();
-    this.driver = driver;
-    this.handshake = [];
-    this.incomplete = Buffer.alloc(0);
-    this.heardAt = this.clock.now();
+  /** Handles a new connection from the driver. The driver uses only one at a time, so the previous one is closed. */
+  private async handleConnection(driver: Socket): Promise<void> {
+    this.driverSocket?.destroy();
+    this.serverSocket?.destroy();
+    this.driverSocket = driver;
+    this.handshakeChunks = [];
+    this.partialRequest = Buffer.alloc(0);
+    this.lastReceivedAt = this.clock.now();
     driver.on('error', () => undefined);
-    driver.on('data', (bytes: Buffer) => this.forward(bytes));
+    driver.on('data', (bytes: Buffer) => this.forwardToServer(bytes));
     driver.on('end', () => driver.end());
     driver.on('close', () => {
-      if (this.driver !== driver) return;
-      this.heardAt = Infinity;
-      this.server?.destroy();
+      if (this.driverSocket !== driver) return;
+      this.lastReceivedAt = Infinity;
+      this.serverSocket?.destroy();
     });
-    const isConnected = await within(this.clock, this.patienceMs, this.findServer(driver)).catch(() => false);
-    // The driver reads the end of the connection, and connects again.
+    const isConnected = await waitWithTimeout(this.clock, this.serverTimeoutMs, this.connectToAnyServer(driver)).catch(
+      () => false,
+    );
+    // Closing the connection makes the driver reconnect.
     if (!isConnected) driver.end();
   }
 
-  private forward(bytes: Buffer): void {
-    this.handshake?.push(bytes);
-    this.server?.write(bytes);
-    // Each request begins with its length in 4 bytes.
-    let rest = Buffer.concat([this.incomplete, bytes]);
+  private forwardToServer(bytes: Buffer): void {
+    this.handshakeChunks?.push(bytes);
+    this.serverSocket?.write(bytes);
+    // Track where the last complete request ends. Each request has a 4-byte length prefix.
+    let rest = Buffer.concat([this.partialRequest, bytes]);
     while (rest.length >= 4 && rest.length >= 4 + rest.readUInt32BE()) rest = rest.subarray(4 + rest.readUInt32BE());
-    this.incomplete = rest;
+    this.partialRequest = rest;
   }
 
   /**
-   * Connects the driver to one server after another, until one answers its handshake. Servers that elect a leader close
-   * the connection, and the driver would then wait for a third of a timeout. Returns false if the driver has gone.
+   * Tries the servers in turn until one responds to the driver's handshake. The relay retries by itself, because
+   * servers close connections during a leader election, and the driver would then wait for a third of the session
+   * timeout. Returns false if the driver has disconnected or the relay was closed.
    */
-  private async findServer(driver: Socket): Promise<boolean> {
-    const { clock, patienceMs } = this;
+  private async connectToAnyServer(driver: Socket): Promise<boolean> {
+    const { clock, serverTimeoutMs } = this;
     const { servers } = this.settings;
-    const isWaiting = (): boolean => driver.writable && !this.closed;
-    while (isWaiting()) {
-      const { host, port } = servers[this.tries % servers.length]!;
-      const round = Math.floor(this.tries / servers.length);
-      this.tries += 1;
-      const eachMs = patienceMs / servers.length;
-      const addresses = await within(clock, eachMs, lookup(host, { all: true })).catch(() => []);
-      // A name may have the addresses of several servers. Each round tries the next one.
+    const isDriverWaiting = (): boolean => driver.writable && !this.isClosed;
+    while (isDriverWaiting()) {
+      const { host, port } = servers[this.serverCursor % servers.length]!;
+      const round = Math.floor(this.serverCursor / servers.length);
+      this.serverCursor += 1;
+      const perServerMs = serverTimeoutMs / servers.length;
+      const addresses = await waitWithTimeout(clock, perServerMs, lookup(host, { all: true })).catch(() => []);
+      // A host name may resolve to several servers. Each round through the host names tries the next address.
       const address = addresses[round % addresses.length]?.address;
       if (address !== undefined) {
         const server = connect({ host: address, port, noDelay: true, keepAlive: true });
-        // For as long as the socket lives, because an error without a listener would end the process.
+        // This listener is never removed, because an `error` event without a listener would crash the process.
         server.on('error', () => undefined);
         const connecting = once(server, 'connect');
-        const isConnected = await within(clock, eachMs / addresses.length, connecting).catch(() => false);
-        if (isConnected && isWaiting() && (await this.shakeHands(driver, server))) return true;
+        const isConnected = await waitWithTimeout(clock, perServerMs / addresses.length, connecting).catch(() => false);
+        if (isConnected && isDriverWaiting() && (await this.performHandshake(driver, server))) return true;
         server.destroy();
       }
-      await sleep(RETRY_MS, undefined, { ref: false });
+      await sleep(RETRY_DELAY_MS, undefined, { ref: false });
     }
     return false;
   }
 
-  /** Forwards the messages between the driver and a server. Resolves to whether the server answers the handshake. */
-  private shakeHands(driver: Socket, server: Socket): Promise<boolean> {
+  /**
+   * Sends the driver's handshake to a server, and starts forwarding the server's data to the driver. Resolves to
+   * whether the server responded.
+   */
+  private performHandshake(driver: Socket, server: Socket): Promise<boolean> {
     const { clock } = this;
-    this.server = server;
-    this.handshakeAt = clock.uptime();
-    for (const bytes of this.handshake ?? []) server.write(bytes);
+    this.serverSocket = server;
+    this.handshakeSentAt = clock.uptime();
+    for (const bytes of this.handshakeChunks ?? []) server.write(bytes);
     return new Promise((resolve) => {
       server.on('data', (bytes: Buffer) => {
-        if (clock.now() - this.heardAt < this.timeoutMs * MAX_SILENCE) this.heardAt = clock.now();
+        if (clock.now() - this.lastReceivedAt < this.timeoutMs * MAX_IDLE_RATIO) this.lastReceivedAt = clock.now();
         if (driver.writable) driver.write(bytes);
       });
       server.once('data', () => {
-        this.handshake = undefined;
-        this.watchSilence(server);
-        // The driver reads the end of its connection. A reset would be unsafe.
+        this.handshakeChunks = undefined;
+        this.startIdleTimer(server);
+        // Close the driver's connection gracefully, because a reset could trigger the bug that is described above.
         server.on('close', () => driver.end());
         resolve(true);
       });
@@ -155,13 +169,13 @@ export class ZooKeeperRelay implements Relay {
     });
   }
 
-  /** Closes the connection to a server that is silent for too long. The driver then connects again. */
-  private watchSilence(server: Socket): void {
-    const isSilent = (): boolean => this.clock.now() - this.heardAt >= this.patienceMs;
+  /** Closes the connection to a server that sends nothing for `serverTimeoutMs`, which makes the driver reconnect. */
+  private startIdleTimer(server: Socket): void {
+    const isIdle = (): boolean => this.clock.now() - this.lastReceivedAt >= this.serverTimeoutMs;
     const timer = setInterval(() => {
-      // After a blocked event loop, messages that have arrived meanwhile are read first.
-      if (isSilent()) setImmediate(() => void (isSilent() && server.destroy()));
-    }, this.patienceMs / 4);
+      // Check again after pending I/O, because data may have arrived while the event loop was blocked.
+      if (isIdle()) setImmediate(() => void (isIdle() && server.destroy()));
+    }, this.serverTimeoutMs / 4);
     timer.unref();
     server.on('close', () => clearInterval(timer));
   }

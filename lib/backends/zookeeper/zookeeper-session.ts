@@ -2,22 +2,28 @@ import type { TimerHandle } from '../../core/clock.js';
 import { ZooKeeperClient } from './zookeeper-client.js';
 import type { DriverHandle } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
-import { MAX_SILENCE, type Relay, type SessionDependencies, within } from './session-dependencies.js';
+import { MAX_IDLE_RATIO, type Relay, type SessionDependencies, waitWithTimeout } from './session-dependencies.js';
 import { HEARTBEATS_PER_TIMEOUT, SessionLease } from './session-lease.js';
 import { SessionWatches } from './session-watches.js';
 
 /**
- * One session: opening → connected ⇄ disconnected → ended. Its claims end with it, and no other session takes them
- * over.
+ * One ZooKeeper session. The nodes of its claims are deleted when it ends, and no other session takes them over.
  *
- * The driver keeps the session alive, but does not say whether that works, and reports the end of the session only when
- * it has a connection again. So this class sends heartbeats of its own. It ends the session itself when none was
- * answered for the whole session timeout.
+ * | State        | Entered when                                               | New requests          |
+ * | ------------ | ---------------------------------------------------------- | --------------------- |
+ * | connecting   | the session is opened, or loses its connection             | wait for a connection |
+ * | connected    | a server accepts the handshake                             | are sent              |
+ * | closing      | `close` is called while a claim is retained (`retainFor`)  | are rejected          |
+ * | ended        | the session expires, is closed, or is no longer needed     | are rejected          |
+ *
+ * The driver keeps the session alive, but does not report whether its pings succeed, and reports an expired session
+ * only after it has reconnected. This class therefore sends its own heartbeats, and ends the session if none of them
+ * gets a response for a whole session timeout.
  */
 export class ZooKeeperSession {
-  /** Called at the next heartbeat, once. */
-  readonly retries = new Set<() => void>();
-  /** How many bytes the paths of its nodes have. */
+  /** Callbacks that are run once, with the next heartbeat that is sent. Failed withdrawals are retried this way. */
+  readonly pendingRetries = new Set<() => void>();
+  /** The total length of the paths of the session's nodes, in bytes. `SessionPool` maintains this value. */
   nodeBytes = 0;
   readonly watches: SessionWatches;
   /** Resolves when the session has ended and its driver is closed. */
@@ -25,24 +31,28 @@ export class ZooKeeperSession {
   private resolveEnded!: () => void;
   private readonly client: ZooKeeperClient;
   private lease: SessionLease;
-  private connected = false;
-  /** Why it accepts no more requests. A session that keeps a claim lives on for a while. */
+  private hasConnection = false;
+  /** The error with which new requests are rejected. Set when the session is closing or has ended. */
   private closeReason: Error | undefined;
   private hasEnded = false;
-  /** Until when a claim stays although this process closes. */
-  private keptUntil = -Infinity;
+  /** The monotonic time until which a claim must stay in its queue, even if the backend is closed. */
+  private retainedUntil = -Infinity;
   private heartbeatTimer: TimerHandle | undefined;
-  /** When the event loop was last seen to run. */
-  private lastRunAt: number;
-  /** Resolve at the next change of the session. */
-  private readonly waiting: (() => void)[] = [];
-  /** Settles when the session is confirmed. undefined: the next call of `confirm` sends another request. */
-  private confirming: Promise<void> | undefined;
+  /** The monotonic time of the last `checkAlive` or connect. A long gap means that the event loop was blocked. */
+  private lastLivenessCheckAt: number;
+  /** Wake up the calls of `waitUntil` when the session connects, gets a heartbeat response, or ends. */
+  private readonly stateChangeResolvers: (() => void)[] = [];
+  /** The confirmation that calls of `confirm` currently share. Cleared when its request is made. */
+  private scheduledConfirmation: Promise<void> | undefined;
 
-  /** Begins to connect. @throws LockConfigError if the driver cannot be used. */
+  /**
+   * Creates a session and starts connecting. Does not wait for the connection.
+   *
+   * @throws LockConfigError if the driver cannot be used.
+   */
   static async open(settings: ZooKeeperSettings, dependencies: SessionDependencies): Promise<ZooKeeperSession> {
     const driver = await dependencies.openDriver();
-    const relay = dependencies.makeRelay(settings, dependencies.clock);
+    const relay = dependencies.createRelay(settings, dependencies.clock);
     return new ZooKeeperSession(settings, dependencies, relay, await relay.open(), driver);
   }
 
@@ -54,14 +64,14 @@ export class ZooKeeperSession {
     driver: DriverHandle,
   ) {
     this.ended = new Promise((resolve) => (this.resolveEnded = resolve));
-    this.lastRunAt = dependencies.clock.now();
-    // Nothing is granted with this lease, because the leader has not heard of the session yet.
+    this.lastLivenessCheckAt = dependencies.clock.now();
+    // This placeholder grants no leases, because the leader does not know the session yet.
     this.lease = new SessionLease(dependencies.clock, settings.sessionTimeoutMs, -Infinity);
     this.client = new ZooKeeperClient(driver, dependencies, settings, address, {
-      connected: () => this.onConnected(),
-      disconnected: () => (this.connected = false),
-      closed: (reason) => this.end(reason),
-      deleted: (path) => this.watches.end(path),
+      onConnected: () => this.onConnected(),
+      onDisconnected: () => (this.hasConnection = false),
+      onClosed: (reason) => this.end(reason),
+      onNodeDeleted: (path) => this.watches.trigger(path),
     });
     this.watches = new SessionWatches(this.client);
     this.sendHeartbeats();
@@ -72,39 +82,39 @@ export class ZooKeeperSession {
   }
 
   /**
-   * How many bytes of paths the largest transaction or request of the session has. Its end names all nodes, and a
-   * new connection all watches.
+   * The bytes that count toward the session's capacity: the total length of the node paths or of the watched paths,
+   * whichever is larger. The transaction that ends the session lists all nodes, and a reconnect lists all watches.
    */
-  get load(): number {
+  get usedBytes(): number {
     return Math.max(this.nodeBytes, this.watches.bytes);
   }
 
-  /** Lease duration of its claims, in milliseconds. Known once the session is connected. */
+  /** The lease duration of the session's claims, in milliseconds. The value is final once the session has connected. */
   get leaseMs(): number {
     return this.lease.leaseMs;
   }
 
   /** Whether requests can be sent now. */
   get isConnected(): boolean {
-    return this.connected && this.closeReason === undefined;
+    return this.hasConnection && this.closeReason === undefined;
   }
 
   /**
-   * Returns whether the session lives. Ends it if its time is over by the clock, even if no timer has run, or if the
-   * event loop was blocked for long.
+   * Returns whether the session is alive. First ends the session if it has expired according to the clock, even if no
+   * timer has fired yet, or if the event loop was blocked for too long.
    *
-   * After such a block, a timer of the driver would soon close its socket without telling the event loop. Then the next
-   * socket of the process receives nothing, or the process ends. No lock is lost by this, because all leases have ended
-   * before.
+   * After such a block, a timer in the driver would soon close its socket without unregistering it from the event loop.
+   * The next socket of the process would then receive no data, or the process would crash. Ending the session loses no
+   * lock, because all its leases have already expired.
    */
   checkAlive(): boolean {
     if (this.hasEnded) return false;
     const { lease } = this;
     const now = this.dependencies.clock.now();
-    const blockedMs = now - Math.min(this.lastRunAt, this.relay.heardAt);
-    this.lastRunAt = now;
-    if (blockedMs >= lease.timeoutMs * MAX_SILENCE) {
-      this.end(new Error(`the event loop was blocked for ${Math.round(blockedMs)} ms`), { atOnce: true });
+    const blockedMs = now - Math.min(this.lastLivenessCheckAt, this.relay.lastReceivedAt);
+    this.lastLivenessCheckAt = now;
+    if (blockedMs >= lease.timeoutMs * MAX_IDLE_RATIO) {
+      this.end(new Error(`the event loop was blocked for ${Math.round(blockedMs)} ms`), { immediately: true });
     } else if (lease.hasExpired) {
       this.end(new Error(`ZooKeeper has not answered for ${lease.timeoutMs} ms`));
     }
@@ -112,97 +122,116 @@ export class ZooKeeperSession {
   }
 
   /**
-   * Waits for a connection if necessary, sends requests, and returns what `send` resolves to. Requests that `send`
-   * makes without waiting are one flight: they take one round trip, and are executed in order. Requests that cannot be
-   * sent in time are not sent later.
+   * Waits for a connection, calls `send`, and returns its result. Requests that `send` makes without awaiting each
+   * other are pipelined: they take one round trip, and are executed in order. If the wait for a connection times out,
+   * `send` is never called.
+   *
+   * @throws Error if the session is closed, or if the connection or the response does not arrive in time.
    */
-  async ask<T>(send: (client: ZooKeeperClient) => Promise<T>): Promise<T> {
-    await this.until(() => this.connected || this.closeReason !== undefined, 'no connection to ZooKeeper');
+  async request<T>(send: (client: ZooKeeperClient) => Promise<T>): Promise<T> {
+    await this.waitUntil(() => this.hasConnection || this.closeReason !== undefined, 'no connection to ZooKeeper');
     if (this.closeReason !== undefined) throw this.closeReason;
-    return this.inTime(send(this.client));
-  }
-
-  /** Like `ask`, but returns only when the session surely lives on for a lease. So the answer may grant one. */
-  async askForLease<T>(send: (client: ZooKeeperClient) => Promise<T>): Promise<T> {
-    const answer = await this.ask(send);
-    await this.until(() => this.lease.canGrant, 'ZooKeeper has not confirmed the session');
-    if (this.hasEnded) throw this.closeReason;
-    return answer;
+    return this.withRequestTimeout(send(this.client));
   }
 
   /**
-   * Confirms the session, and that its watches are up to date. One request to the leader serves all claims that are
-   * renewed in one turn of the event loop. A follower that has lost the leader would still answer that the nodes exist.
+   * Like `request`, but also waits until the session is guaranteed to stay alive for one more lease. The caller may
+   * therefore grant or renew a lease based on the response.
+   */
+  async requestWithLease<T>(send: (client: ZooKeeperClient) => Promise<T>): Promise<T> {
+    const response = await this.request(send);
+    await this.waitUntil(() => this.lease.canGrant, 'ZooKeeper has not confirmed the session');
+    if (this.hasEnded) throw this.closeReason;
+    return response;
+  }
+
+  /**
+   * Confirms that the session is alive and that its watches are up to date. This takes a request to the leader, because
+   * a follower that is cut off from the leader would still report deleted nodes as existing. All claims that are
+   * renewed in the same turn of the event loop share one request.
    */
   confirm(): Promise<void> {
-    this.confirming ??= Promise.resolve().then(() => {
-      this.confirming = undefined;
-      return this.askForLease((client) => client.sync());
+    this.scheduledConfirmation ??= Promise.resolve().then(() => {
+      this.scheduledConfirmation = undefined;
+      return this.requestWithLease((client) => client.sync());
     });
-    return this.confirming;
-  }
-
-  /** Calls `done` after so many milliseconds. If the session is closed before, it ends then. */
-  keepFor(ms: number, done: () => void): void {
-    const { clock } = this.dependencies;
-    this.keptUntil = Math.max(this.keptUntil, clock.now() + ms);
-    clock.setTimeout(done, ms).unref();
+    return this.scheduledConfirmation;
   }
 
   /**
-   * Accepts no more requests, and ends the session. If a claim is kept, the session ends after that, and at the latest
-   * after a lease. Its connection keeps the process alive until then.
+   * Runs the callback after `ms` milliseconds. If `close` is called earlier, the session stays alive until that time,
+   * but for at most one lease.
+   */
+  retainFor(ms: number, callback: () => void): void {
+    const { clock } = this.dependencies;
+    this.retainedUntil = Math.max(this.retainedUntil, clock.now() + ms);
+    clock.setTimeout(callback, ms).unref();
+  }
+
+  /**
+   * Rejects new requests, and ends the session. If a claim is retained (see `retainFor`), this method returns
+   * immediately, and the session ends when the retention is over, or after one lease at the latest. The connection
+   * keeps the process alive until then.
    */
   async close(reason: Error): Promise<void> {
     const { clock } = this.dependencies;
-    const keptMs = Math.min(this.keptUntil - clock.now(), this.leaseMs);
-    if (this.connected && keptMs > 0) {
+    const retainedMs = Math.min(this.retainedUntil - clock.now(), this.leaseMs);
+    if (this.hasConnection && retainedMs > 0) {
       this.closeReason = reason;
-      clock.setTimeout(() => this.end(reason), keptMs);
+      clock.setTimeout(() => this.end(reason), retainedMs);
     } else {
       this.end(reason);
       await this.ended;
     }
   }
 
-  /** Ends the session. `atOnce`: closes the driver in this turn of the event loop. */
-  end(reason: Error, { atOnce = false } = {}): void {
+  /**
+   * Ends the session, rejects its requests and triggers its watches.
+   *
+   * @param options.immediately Whether to close the driver synchronously, instead of after the relay has closed.
+   */
+  end(reason: Error, { immediately = false } = {}): void {
     if (this.hasEnded) return;
     this.hasEnded = true;
     this.closeReason = reason;
-    this.connected = false;
+    this.hasConnection = false;
     this.heartbeatTimer?.cancel();
-    this.client.fail(reason);
-    const closed = this.relay.close(atOnce);
-    if (atOnce) this.client.close();
-    void closed.then(() => {
+    this.client.rejectAll(reason);
+    const relayClosed = this.relay.close(immediately);
+    if (immediately) this.client.close();
+    void relayClosed.then(() => {
       this.client.close();
       this.resolveEnded();
     });
-    this.changed();
-    this.watches.endAll();
+    this.notifyStateChange();
+    this.watches.triggerAll();
   }
 
-  /** Returns what `answer` settles to. @throws Error if that takes too long. `problem` says what has not happened. */
-  inTime<T>(answer: Promise<T>, problem = 'ZooKeeper did not answer'): Promise<T> {
-    const patienceMs = Math.min(4_000, Math.max(1_000, this.lease.timeoutMs / 2));
-    return within(this.dependencies.clock, patienceMs, answer, problem);
+  /**
+   * Waits for a response for half the session timeout, but for at least 1 and at most 4 seconds.
+   *
+   * @param timeoutMessage The beginning of the timeout error's message, which says what did not happen.
+   * @throws Error if the response does not arrive in time.
+   */
+  withRequestTimeout<T>(response: Promise<T>, timeoutMessage = 'ZooKeeper did not answer'): Promise<T> {
+    const requestTimeoutMs = Math.min(4_000, Math.max(1_000, this.lease.timeoutMs / 2));
+    return waitWithTimeout(this.dependencies.clock, requestTimeoutMs, response, timeoutMessage);
   }
 
   private onConnected(): void {
     const { clock } = this.dependencies;
     const { timeoutMs } = this.client;
     this.relay.timeoutMs = timeoutMs;
-    // The server has asked the leader about the session, or for a new one. So the leader has heard of it.
-    this.lease = new SessionLease(clock, timeoutMs, this.relay.handshakeAt);
-    // A blocked event loop before this moment does not concern the new connection.
-    this.lastRunAt = clock.now();
-    this.connected = true;
-    this.changed();
+    // During the handshake, the server had the leader create or revalidate the session, so the session is confirmed.
+    this.lease = new SessionLease(clock, timeoutMs, this.relay.handshakeSentAt);
+    // An earlier block of the event loop does not affect the new connection.
+    this.lastLivenessCheckAt = clock.now();
+    this.hasConnection = true;
+    this.notifyStateChange();
     this.sendHeartbeats();
   }
 
-  /** Sends a heartbeat now if there is a connection, and at regular intervals from now on. */
+  /** Schedules the next heartbeat. If the session is connected, also sends one now and runs the pending retries. */
   private sendHeartbeats(): void {
     const { lease } = this;
     const { clock } = this.dependencies;
@@ -211,27 +240,28 @@ export class ZooKeeperSession {
       if (this.checkAlive()) this.sendHeartbeats();
     }, lease.timeoutMs / HEARTBEATS_PER_TIMEOUT);
     this.heartbeatTimer.unref();
-    if (!this.connected) return;
+    if (!this.hasConnection) return;
     const sentAt = clock.uptime();
-    const answered = (): void => {
-      lease.answered(sentAt);
-      this.changed();
+    const onResponse = (): void => {
+      lease.recordHeartbeat(sentAt);
+      this.notifyStateChange();
     };
-    this.client.sync().then(answered, () => undefined);
-    const retries = [...this.retries];
-    this.retries.clear();
+    this.client.sync().then(onResponse, () => undefined);
+    const retries = [...this.pendingRetries];
+    this.pendingRetries.clear();
     for (const retry of retries) retry();
   }
 
-  /** Waits until `isTrue` returns true, or the session has ended. */
-  private until(isTrue: () => boolean, problem: string): Promise<void> {
+  /** Waits until the condition is true or the session has ended. Rejects after the request timeout. */
+  private waitUntil(condition: () => boolean, timeoutMessage: string): Promise<void> {
     const wait = async (): Promise<void> => {
-      while (this.checkAlive() && !isTrue()) await new Promise<void>((resolve) => void this.waiting.push(resolve));
+      while (this.checkAlive() && !condition())
+        await new Promise<void>((resolve) => void this.stateChangeResolvers.push(resolve));
     };
-    return this.inTime(wait(), problem);
+    return this.withRequestTimeout(wait(), timeoutMessage);
   }
 
-  private changed(): void {
-    for (const resolve of this.waiting.splice(0)) resolve();
+  private notifyStateChange(): void {
+    for (const resolve of this.stateChangeResolvers.splice(0)) resolve();
   }
 }

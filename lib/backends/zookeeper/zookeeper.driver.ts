@@ -1,24 +1,26 @@
 import { isMainThread } from 'node:worker_threads';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 
-/** Facts about a node. Transaction ids have 64 bits, and are exact below 2^53. */
+/** The metadata of a node. Transaction ids are 64-bit integers, which a number represents exactly below 2^53. */
 export interface Stat {
-  /** The transaction that created the node. */
+  /** The id of the transaction that created the node. */
   readonly czxid: number;
-  /** The latest transaction that created or deleted a child. */
+  /** The id of the last transaction that created or deleted a child. */
   readonly pzxid: number;
   /** How many times a child was created or deleted. */
   readonly cversion: number;
   readonly numChildren: number;
   readonly ctime: Date;
-  /** Id of the session that an ephemeral node belongs to, in hex. */
+  /** The id of the session that owns an ephemeral node, in hexadecimal. */
   readonly ephemeralOwner: string;
 }
 
-export type Done<Values extends unknown[] = []> = (code: number, text: string, ...values: Values) => void;
+/** Receives the result code of a request, the description of that code, and the values of the response. */
+export type DriverCallback<Values extends unknown[] = []> = (code: number, text: string, ...values: Values) => void;
 
 /**
- * The part of the driver that is used here. `ZooKeeperClient` says how, because much of the rest may end the process.
+ * The subset of the `zookeeper` package's API that this backend uses. Much of the remaining API can crash the process.
+ * See `ZooKeeperClient` for the rules of safe use.
  */
 export interface DriverHandle {
   readonly client_id: string;
@@ -28,29 +30,36 @@ export interface DriverHandle {
   on(event: 'close', listener: (client: unknown, code: number) => void): unknown;
   on(event: 'deleted', listener: (client: unknown, path: string) => void): unknown;
   init(config: { readonly connect: string; readonly timeout: number; readonly [option: string]: unknown }): unknown;
-  add_auth(scheme: string, auth: string, done: Done): number;
-  a_create(path: string, data: string, flags: number, done: Done<[path: string]>): number;
-  a_delete_(path: string, version: number, done: Done): number;
-  a_get(path: string, watch: boolean, done: Done<[stat: Stat | null, data: Buffer | null]>): number;
-  a_get_children2(path: string, watch: boolean, done: Done<[names: string[] | null, stat: Stat | null]>): number;
-  a_set_acl(path: string, version: number, acl: readonly object[], done: Done): number;
-  a_sync(path: string, done: Done<[path: string]>): number;
+  add_auth(scheme: string, auth: string, done: DriverCallback): number;
+  a_create(path: string, data: string, flags: number, done: DriverCallback<[path: string]>): number;
+  a_delete_(path: string, version: number, done: DriverCallback): number;
+  a_get(path: string, watch: boolean, done: DriverCallback<[stat: Stat | null, data: Buffer | null]>): number;
+  a_get_children2(
+    path: string,
+    watch: boolean,
+    done: DriverCallback<[names: string[] | null, stat: Stat | null]>,
+  ): number;
+  a_set_acl(path: string, version: number, acl: readonly object[], done: DriverCallback): number;
+  a_sync(path: string, done: DriverCallback<[path: string]>): number;
   close(): void;
 }
 
+/** Creates a driver handle that has not been initialized yet. */
 export type OpenDriver = () => Promise<DriverHandle>;
 
-type Driver = new () => DriverHandle;
+type DriverClass = new () => DriverHandle;
 
-/** Kept, because jest refuses an import between two tests, where a session may have to be replaced. */
-let loadedDriver: Driver | undefined;
+/** The class is cached, because a session may be replaced between two tests, when Jest does not allow an import. */
+let loadedDriver: DriverClass | undefined;
 
 /**
- * Creates a handle of the npm package `zookeeper`. Loads the package with the first session, so that applications
- * without ZooKeeper need not install it. @throws LockConfigError if the package cannot be used.
+ * Creates a handle of the npm package `zookeeper`. The package is loaded when the first session opens, so that
+ * applications that do not use ZooKeeper need not install it.
+ *
+ * @throws LockConfigError if the package cannot be loaded, or if this is a worker thread.
  */
 export const openDriver: OpenDriver = async () => {
-  // The driver has state for the whole process, and a second thread that loads it would end the process.
+  // The driver has process-wide state, and loading it in a second thread would crash the process.
   if (!isMainThread) {
     throw new LockConfigError(
       'the ZooKeeper driver works in the main thread only, and this is a worker thread. Use processes, or lock in the main thread.',
@@ -60,13 +69,18 @@ export const openDriver: OpenDriver = async () => {
   return new loadedDriver();
 };
 
-export async function loadDriver(load: () => Promise<unknown>): Promise<Driver> {
+/**
+ * Imports the driver with `load`, and returns its class.
+ *
+ * @throws LockConfigError with advice on the fix if the package is missing, was not built, or cannot be loaded.
+ */
+export async function loadDriver(load: () => Promise<unknown>): Promise<DriverClass> {
   try {
     const loaded = (await load()) as { readonly default?: unknown };
-    // Compilers to CommonJS may pass on what the package exports, without a namespace around it.
+    // When compiled to CommonJS, the import may return the package's export directly, without a `default` property.
     const driver = loaded.default ?? loaded;
     if (typeof driver !== 'function') throw new Error('it exports no class');
-    return driver as Driver;
+    return driver as DriverClass;
   } catch (cause) {
     const { code = '', message = '' } = cause as { code?: string; message?: string };
     let problem = `cannot be loaded: ${message}`;

@@ -1,85 +1,95 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 
+/** The options of a `ZooKeeperBackend`. */
 export interface ZooKeeperBackendOptions {
   /**
-   * The servers, such as `host:2181,host:2181/chroot`. Without a port: 2181. Without a chroot: the top of the tree. A
-   * missing chroot is created.
+   * The connection string: a comma-separated list of servers and an optional chroot, such as
+   * `host:2181,host:2181/chroot`. The default port is 2181. Without a chroot, paths start at the top of the ZooKeeper
+   * tree. The chroot node is created if it does not exist.
    */
   readonly connect: string;
   /**
-   * How long the session, and with it all locks, outlives the silence of this process, in milliseconds, at least 100.
-   * Default: 10 000. The server may grant another value: by default, it grants 2 to 20 of its ticks. The lease of each
-   * lock is half of it.
+   * How long ZooKeeper keeps the session and its locks after this process stops responding, in milliseconds. The
+   * minimum is 100. The server may grant a different value: by default, it allows 2 to 20 times its `tickTime`. The
+   * lease of every lock is half of the granted timeout.
+   *
+   * @default 10000
    */
   readonly sessionTimeoutMs?: number | undefined;
   /**
-   * The node below which all locks are kept. Created if it is missing. Applications that share locks need the same
-   * root. Default: `'/nestjs-locked'`.
+   * The path of the node under which all locks are stored. The node is created if it does not exist. Applications that
+   * share locks must use the same root.
+   *
+   * @default '/nestjs-locked'
    */
   readonly root?: string | undefined;
   /**
-   * A user of the digest scheme of ZooKeeper. All nodes that are created under `root` belong to this user. Default:
-   * none, and the nodes are open to all clients.
+   * The credentials for ZooKeeper's digest authentication. Only this user can access the nodes that are created under
+   * `root`. By default, the backend does not authenticate, and its nodes are open to all clients.
    */
   readonly auth?: { readonly user: string; readonly password: string } | undefined;
 }
 
-export interface Server {
+export interface ServerAddress {
   readonly host: string;
   readonly port: number;
 }
 
-/** The options, checked and with all defaults. */
+/** The validated options, with the defaults applied. */
 export interface ZooKeeperSettings {
-  readonly servers: readonly Server[];
+  readonly servers: readonly ServerAddress[];
   readonly sessionTimeoutMs: number;
-  /** Begins with the chroot. */
+  /** The full path of the root node, including the chroot. */
   readonly root: string;
-  /** Returns `user:password`. A function, so that the password does not show when the backend is printed. */
+  /** Returns `user:password`. This is a function so that logging the backend object does not reveal the password. */
   readonly auth: (() => string) | undefined;
 }
 
-const EXAMPLE = 'host:2181,host:2181/chroot';
+const CONNECT_EXAMPLE = 'host:2181,host:2181/chroot';
 
-/** @throws LockConfigError if an option is wrong. */
-export function readOptions(options: ZooKeeperBackendOptions): ZooKeeperSettings {
+/**
+ * Validates the options, and applies the defaults.
+ *
+ * @throws LockConfigError if an option is invalid.
+ */
+export function resolveOptions(options: ZooKeeperBackendOptions): ZooKeeperSettings {
   assertKnownOptions(options ?? {}, { connect: true, sessionTimeoutMs: true, root: true, auth: true });
   const { connect, sessionTimeoutMs = 10_000, root = '/nestjs-locked', auth } = options ?? {};
   if (typeof connect !== 'string') {
     throw new LockConfigError(
-      `ZooKeeperBackend: connect must be a string such as ${EXAMPLE}. Is a setting missing, such as ZOOKEEPER_CONNECT?`,
+      `ZooKeeperBackend: connect must be a string such as ${CONNECT_EXAMPLE}. Is a setting missing, such as ZOOKEEPER_CONNECT?`,
     );
   }
   const slash = connect.indexOf('/');
   const hosts = slash === -1 ? connect : connect.slice(0, slash);
-  const chroot = slash === -1 || slash === connect.length - 1 ? '' : readPath('the chroot', connect.slice(slash));
+  const chroot = slash === -1 || slash === connect.length - 1 ? '' : validatePath('the chroot', connect.slice(slash));
   if (typeof sessionTimeoutMs !== 'number' || !(sessionTimeoutMs >= 100 && sessionTimeoutMs < 2 ** 31)) {
     throw new LockConfigError(
       'ZooKeeperBackend: sessionTimeoutMs must be a number of milliseconds from 100 to 2147483647',
     );
   }
   return {
-    servers: hosts.split(',').map(readServer),
+    servers: hosts.split(',').map(parseServer),
     sessionTimeoutMs,
-    root: `${chroot}${readPath('root', root)}`,
-    auth: readAuth(auth),
+    root: `${chroot}${validatePath('root', root)}`,
+    auth: resolveAuth(auth),
   };
 }
 
-function readServer(text: string, index: number): Server {
+function parseServer(text: string, index: number): ServerAddress {
   const [, host = '', port = '2181'] = /^\s*(\[[\da-fA-F:.]+\]|[^\s:[\]]+)(?::(\d+))?\s*$/.exec(text) ?? [];
   if (host === '' || !(Number(port) >= 1 && Number(port) <= 65_535)) {
-    // The text is not shown, because it has a password if it was written like a URL.
+    // The message does not quote the text, because a connection string in URL style may contain a password.
     throw new LockConfigError(
-      `ZooKeeperBackend: connect must look like ${EXAMPLE}, but its server ${index + 1} does not`,
+      `ZooKeeperBackend: connect must look like ${CONNECT_EXAMPLE}, but its server ${index + 1} does not`,
     );
   }
   return { host: host.replace(/^\[|\]$/g, ''), port: Number(port) };
 }
 
-/** Accepts fewer characters than ZooKeeper, so that people can read the path. */
-function readPath(name: string, path: unknown): string {
+/** Returns the path if it is valid. Allows fewer characters than ZooKeeper does, to keep paths readable. */
+function validatePath(name: string, path: unknown): string {
   if (typeof path !== 'string' || !/^(\/(?!\.{1,2}(\/|$))[\w.:@+=~-]+)+$/.test(path)) {
     throw new LockConfigError(
       `ZooKeeperBackend: ${name} must be a path such as /a/b, of letters, digits and the characters _.:@+=~-`,
@@ -88,8 +98,8 @@ function readPath(name: string, path: unknown): string {
   return path;
 }
 
-/** Its errors show no part of the user or the password. */
-function readAuth(auth: ZooKeeperBackendOptions['auth']): (() => string) | undefined {
+/** Validates the credentials, and returns a getter for them. The error never includes the user or the password. */
+function resolveAuth(auth: ZooKeeperBackendOptions['auth']): (() => string) | undefined {
   if (auth === undefined) return undefined;
   const { user, password } = auth ?? {};
   const areStrings = typeof user === 'string' && typeof password === 'string';

@@ -1,41 +1,49 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { quote, show } from '../../errors/messages.js';
+import { quote, formatValue } from '../../errors/messages.js';
 
-/** The allowed values of an option: in words, for its error, and as a check. */
-export type Rule = readonly [expected: string, isValid: (value: unknown) => boolean];
+/** The allowed values of an option, as a description for the error message and as a predicate. */
+export type OptionRule = readonly [expected: string, isValid: (value: unknown) => boolean];
 
-export function isFrom(value: unknown, least: number, most = Infinity): value is number {
-  return typeof value === 'number' && value >= least && value <= most;
+export function isNumberInRange(value: unknown, min: number, max = Infinity): value is number {
+  return typeof value === 'number' && value >= min && value <= max;
 }
 
-export function isCount(value: unknown, least: number, most?: number): value is number {
-  return Number.isSafeInteger(value) && isFrom(value, least, most);
+export function isIntegerInRange(value: unknown, min: number, max?: number): value is number {
+  return Number.isSafeInteger(value) && isNumberInRange(value, min, max);
 }
 
-export function has(value: unknown, method: string): boolean {
+export function hasMethod(value: unknown, method: string): boolean {
   return typeof (value as Readonly<Record<string, unknown>> | null)?.[method] === 'function';
 }
 
-export function bad(name: string, value: unknown, expected: string): LockConfigError {
-  return new LockConfigError(`${name} must be ${expected}, not ${show(value)}`);
+export function createInvalidOptionError(name: string, value: unknown, expected: string): LockConfigError {
+  return new LockConfigError(`${name} must be ${expected}, not ${formatValue(value)}`);
 }
 
-/** @throws LockConfigError for an unknown option or a wrong value. */
-export function checkOptions(options: object, rules: Readonly<Record<string, Rule>>): void {
+/**
+ * Validates each option against its rule. Options that are undefined are skipped.
+ *
+ * @throws LockConfigError if an option is unknown or invalid.
+ */
+export function validateOptions(options: object, rules: Readonly<Record<string, OptionRule>>): void {
   assertKnownOptions(options, rules);
   for (const [name, [expected, isValid]] of Object.entries(rules)) {
     const value: unknown = Reflect.get(options, name);
-    if (value !== undefined && !isValid(value)) throw bad(name, value, expected);
+    if (value !== undefined && !isValid(value)) throw createInvalidOptionError(name, value, expected);
   }
 }
 
 /**
- * @throws LockConfigError for an option that does not exist, because it would be ignored: `mod: 'shared'` locks
- * exclusively.
+ * Rejects options that do not exist, because a typo would otherwise be ignored silently. For example, `mod: 'shared'`
+ * would acquire an exclusive lock.
+ *
+ * @throws LockConfigError if an option that is not undefined is missing from `knownOptions`.
  */
-export function assertKnownOptions(options: object, known: Readonly<Record<string, unknown>>): void {
+export function assertKnownOptions(options: object, knownOptions: Readonly<Record<string, unknown>>): void {
   for (const name of Object.keys(options)) {
-    if (Object.hasOwn(known, name) || Reflect.get(options, name) === undefined) continue;
-    throw new LockConfigError(`unknown option ${quote(name)}. The options are ${Object.keys(known).join(', ')}.`);
+    if (Object.hasOwn(knownOptions, name) || Reflect.get(options, name) === undefined) continue;
+    throw new LockConfigError(
+      `unknown option ${quote(name)}. The options are ${Object.keys(knownOptions).join(', ')}.`,
+    );
   }
 }

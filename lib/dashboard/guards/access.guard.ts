@@ -2,49 +2,56 @@ import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import { type CanActivate, type ExecutionContext, ForbiddenException, Inject, Injectable } from '@nestjs/common';
 import type { ModuleRef } from '@nestjs/core';
-import { checkOptions, type LockDashboardOptions } from '../lock-dashboard.options.js';
+import { validateDashboardOptions, type LockDashboardOptions } from '../lock-dashboard.options.js';
 
-/** A request of Express or Fastify. */
+/** An Express or Fastify request. */
 export type FrameworkRequest = IncomingMessage & {
-  /** The Fastify of the first releases of Nest 10 has only `url`. */
+  /** Missing in the Fastify version of early Nest 10 releases, which has only `url`. */
   readonly originalUrl?: string;
   readonly body?: unknown;
-  /** Address of the client. It is that of the user if the application trusts its proxy. */
+  /**
+   * The IP address of the client. Behind a proxy, it is the user's address only if the application trusts the proxy.
+   */
   readonly ip?: string;
-  /** Set by the guards and the middleware of many applications. */
+  /** The authenticated user, if a guard or a middleware of the application has set it. */
   user?: unknown;
 };
 
-/** Injection token of the result of `readAccess`. */
-export const ACCESS = 'LOCK_DASHBOARD_ACCESS';
+/** The injection token of the `AccessConfig`. */
+export const ACCESS_CONFIG = 'LOCK_DASHBOARD_ACCESS';
 
-interface Access {
+interface AccessConfig {
   readonly hosts: readonly string[];
   readonly guard: CanActivate | undefined;
 }
 
-/** Checks the options, and creates their guard if it is a class. */
-export async function readAccess(options: LockDashboardOptions, modules: ModuleRef): Promise<Access> {
-  checkOptions(options);
+/** Validates the dashboard options, and instantiates the `guard` option if it is a class. */
+export async function createAccessConfig(options: LockDashboardOptions, moduleRef: ModuleRef): Promise<AccessConfig> {
+  validateDashboardOptions(options);
   const { guard, hosts = [] } = options;
-  return { hosts: hosts.map(hostNameOf), guard: typeof guard === 'function' ? await modules.create(guard) : guard };
+  return {
+    hosts: hosts.map(parseHostName),
+    guard: typeof guard === 'function' ? await moduleRef.create(guard) : guard,
+  };
 }
 
 /**
- * Rejects requests for host names that the application does not know. Otherwise any web site could read the page and
- * release locks: it lets its own name resolve to the address of the application, and then the browser takes both for one
- * origin (DNS rebinding). `localhost` and IP addresses are always known, because no site can have them as its name.
+ * Rejects requests whose host name is not in the `hosts` option, to prevent DNS rebinding. In that attack, a website
+ * resolves its own name to the address of the application. The browser then treats both as one origin, so the site
+ * could read the dashboard and release locks. `localhost` and IP addresses are always allowed, because no other site
+ * can use them as its name.
  *
- * Then it asks the option `guard`, which a factory may return after Nest has read the guards of the controller.
+ * If the host is allowed, this guard delegates to the `guard` option. That option cannot always be applied with
+ * `@UseGuards`, because a factory may return it after Nest has read the guards of the controller.
  */
 @Injectable()
 export class AccessGuard implements CanActivate {
-  constructor(@Inject(ACCESS) private readonly access: Access) {}
+  constructor(@Inject(ACCESS_CONFIG) private readonly config: AccessConfig) {}
 
   canActivate(context: ExecutionContext): ReturnType<CanActivate['canActivate']> {
-    const { guard, hosts } = this.access;
+    const { guard, hosts } = this.config;
     const { headers } = context.switchToHttp().getRequest<IncomingMessage>();
-    const name = hostNameOf(headers.host ?? String(headers[':authority'] ?? ''));
+    const name = parseHostName(headers.host ?? String(headers[':authority'] ?? ''));
     const isLocal = name === 'localhost' || name.endsWith('.localhost') || isIP(name) !== 0;
     if (isLocal || hosts.includes(name)) return guard === undefined || guard.canActivate(context);
     const quoted = JSON.stringify(name);
@@ -55,8 +62,8 @@ export class AccessGuard implements CanActivate {
   }
 }
 
-/** Returns the name without a port and without the brackets of an IPv6 address, or an empty string. */
-function hostNameOf(host: string): string {
+/** Returns the host name without the port and without IPv6 brackets, or an empty string if `host` is invalid. */
+function parseHostName(host: string): string {
   const url = `http://${host}`;
   return URL.canParse(url) ? new URL(url).hostname.replace(/^\[|\]$/g, '') : '';
 }

@@ -7,21 +7,22 @@ import type { FrameworkRequest } from './access.guard.js';
 
 /** The user name and the password that `basicAuth` accepts. */
 export interface BasicAuthOptions {
-  /** Without a colon. */
+  /** The user name. It must not contain a colon. */
   readonly user: string;
-  /** Read it from the environment or from a secret store, not from the code. */
+  /** The password. Load it from the environment or a secret store instead of writing it in the code. */
   readonly password: string;
 }
 
-/** After a wrong password, no other one from the same address is checked for so long. */
-const PENALTY_MS = 1_000;
+/** After a wrong password, further passwords from the same IP address are rejected unchecked for this time. */
+const LOCKOUT_MS = 1_000;
 
 /**
- * Returns a guard for the lock dashboard that asks for a user name and a password, with HTTP Basic authentication. The
- * browser sends both with each request, so use it only over HTTPS or on a trusted network. Wrong passwords are logged, and
- * an address can try one a second.
+ * Creates a guard that protects the lock dashboard with HTTP Basic authentication. The browser sends the user name and
+ * the password with every request, so use it only over HTTPS or on a trusted network. Failed logins are logged, and are
+ * limited to one per second for each IP address.
  *
- * @throws LockConfigError if one of them is missing or empty, for example because a variable is not set.
+ * @throws LockConfigError if the user name or the password is missing or empty, for example because an environment
+ * variable is not set, or if the user name contains a colon.
  */
 export function basicAuth(options: BasicAuthOptions): CanActivate {
   assertKnownOptions(options, { user: true, password: true });
@@ -31,40 +32,43 @@ export function basicAuth(options: BasicAuthOptions): CanActivate {
     throw new LockConfigError(`basicAuth: ${name} must be a string that is not empty. Is its variable set?`);
   }
   if (user.includes(':')) throw new LockConfigError('basicAuth: user must not contain a colon');
-  const log = new Logger('LockDashboard');
-  const expected = digestOf(`${user}:${password}`);
-  /** Until when no password from an address is checked. */
-  const penalties = new Map<string, number>();
+  const logger = new Logger('LockDashboard');
+  const expectedDigest = sha256(`${user}:${password}`);
+  /** The time at which the lockout of each IP address ends. */
+  const lockedOutUntil = new Map<string, number>();
   return { canActivate };
 
   function canActivate(context: ExecutionContext): boolean {
     const http = context.switchToHttp();
     const request = http.getRequest<FrameworkRequest>();
     const [, credentials] = /^Basic +(\S+)$/i.exec(request.headers.authorization ?? '') ?? [];
-    if (credentials !== undefined && isRight(credentials, request.ip ?? String(request.socket.remoteAddress))) {
+    if (
+      credentials !== undefined &&
+      verifyCredentials(credentials, request.ip ?? String(request.socket.remoteAddress))
+    ) {
       request.user ??= { name: user };
       return true;
     }
     const response = http.getResponse<ServerResponse & { readonly raw?: ServerResponse }>();
-    // The browser asks for the password because of this header.
+    // This header makes the browser prompt for the credentials.
     (response.raw ?? response).setHeader('www-authenticate', 'Basic realm="Locks", charset="UTF-8"');
     throw new UnauthorizedException('The lock dashboard needs a user name and a password.');
   }
 
-  function isRight(credentials: string, address: string): boolean {
+  function verifyCredentials(credentials: string, address: string): boolean {
     const now = performance.now();
-    for (const [each, until] of penalties) if (until <= now) penalties.delete(each);
-    if (penalties.has(address)) {
+    for (const [lockedAddress, until] of lockedOutUntil) if (until <= now) lockedOutUntil.delete(lockedAddress);
+    if (lockedOutUntil.has(address)) {
       throw new HttpException('A wrong password was sent from this address. Try again in a second.', 429);
     }
-    // Digests have the same length, so the time of the comparison says nothing about the password.
-    if (timingSafeEqual(digestOf(Buffer.from(credentials, 'base64')), expected)) return true;
-    penalties.set(address, now + PENALTY_MS);
-    log.warn(`Wrong user name or password for the lock dashboard from ${address}`);
+    // Compare digests, which have a fixed length, so that the timing reveals nothing about the password.
+    if (timingSafeEqual(sha256(Buffer.from(credentials, 'base64')), expectedDigest)) return true;
+    lockedOutUntil.set(address, now + LOCKOUT_MS);
+    logger.warn(`Wrong user name or password for the lock dashboard from ${address}`);
     return false;
   }
 }
 
-function digestOf(text: string | Buffer): Buffer {
+function sha256(text: string | Buffer): Buffer {
   return createHash('sha256').update(text).digest();
 }

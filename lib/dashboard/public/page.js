@@ -1,93 +1,97 @@
-/** How soon the page asks again if the application does not answer. */
-const RETRY_MS = 2_000;
+/** The delay before the next poll after a request has failed. */
+const RETRY_DELAY_MS = 2_000;
 const TIMEOUT_MS = 10_000;
-const INVISIBLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
+const INVISIBLE_CHARACTERS = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
-/** The latest state that the server has sent; see page-state.ts. */
+/** The latest view model from the server. See view-model.ts for its fields. */
 let state;
 let receivedAt;
-/** The result of the latest button that was pressed. */
+/** The message about the result of the last force-release. */
 let notice = '';
-let timer;
-let hasLeft = false;
-/** The holder that the open dialog is about. */
-let target;
+let pollTimer;
+let isAccessDenied = false;
+/** The service, key and claim that the confirmation dialog is about to force-release. */
+let releaseTarget;
 
-// The server.
+// Requests to the server.
 
-/** Sends a POST, because browsers always say from which site it comes. Returns undefined if the user may not see the page. */
+/**
+ * Sends a request and returns the parsed response, or undefined if access is denied. All requests use POST, because
+ * browsers always send the origin with a POST, and the server checks it.
+ */
 async function post(path, body) {
   const response = await fetch(new URL(`../${path}`, import.meta.url), {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
     body: JSON.stringify(body),
-    // Many applications send people who have logged out to another page.
+    // Treat a redirect as denied access, because many applications redirect logged-out users to a login page.
     redirect: 'manual',
     signal: AbortSignal.timeout(TIMEOUT_MS),
   });
   if (response.type === 'opaqueredirect' || response.status === 401 || response.status === 403) {
     const { message = '' } = await response.json().catch(() => ({}));
-    return leave(message);
+    return showAccessDenied(message);
   }
-  const answer = await response.json();
-  if (!response.ok) throw new Error(answer.message ?? `The server answered with status ${response.status}.`);
-  return answer;
+  const result = await response.json();
+  if (!response.ok) throw new Error(result.message ?? `The server answered with status ${response.status}.`);
+  return result;
 }
 
-/** Shows the locks as they are now, and again after a while. A hidden page asks for nothing. */
+/** Fetches and renders the current state, and schedules the next poll. Polling stops while the page is hidden. */
 async function poll() {
-  let againMs = RETRY_MS;
-  clearTimeout(timer);
-  if (hasLeft) return;
+  let pollDelayMs = RETRY_DELAY_MS;
+  clearTimeout(pollTimer);
+  if (isAccessDenied) return;
   if (document.hidden) return markOutdated('This page was not visible.');
-  const asked = location.hash + prefix.value;
+  const requestedView = location.hash + prefixInput.value;
   try {
-    const answer = await post('state', { prefix: prefix.value, ...selectedKey() });
-    if (answer === undefined) return;
-    // The user may have chosen something else meanwhile.
-    if (asked !== location.hash + prefix.value) return;
-    ({ againMs, state } = answer);
+    const result = await post('state', { prefix: prefixInput.value, ...getSelectedKey() });
+    if (result === undefined) return;
+    // Discard the response if the user has changed the filter or the selected key meanwhile.
+    if (requestedView !== location.hash + prefixInput.value) return;
+    ({ pollDelayMs, state } = result);
     receivedAt = Date.now();
     document.body.classList.remove('outdated');
-    show('connection', 'Live');
-    showState();
+    render('connection', 'Live');
+    renderState();
   } catch {
     markOutdated('The application does not answer.');
   }
-  clearTimeout(timer);
-  timer = setTimeout(poll, againMs);
+  clearTimeout(pollTimer);
+  pollTimer = setTimeout(poll, pollDelayMs);
 }
 
 function markOutdated(reason) {
   document.body.classList.add('outdated');
-  const since = receivedAt === undefined ? '' : ` The page shows the locks as they were at ${timeOfDay(receivedAt)}.`;
-  show('connection', `${reason}${since}`);
+  const since = receivedAt === undefined ? '' : ` The page shows the locks as they were at ${formatTime(receivedAt)}.`;
+  render('connection', `${reason}${since}`);
 }
 
-/** The user has logged out, so the page must not show keys any longer. */
-function leave(reason) {
-  hasLeft = true;
+/** Removes all data from the page and stops polling, because the user is not, or no longer, authorized. */
+function showAccessDenied(reason) {
+  isAccessDenied = true;
   state = undefined;
   document.title = 'Locks';
   const text = `You may not see the locks, or no longer. Log in, and reload this page. ${reason}`;
-  document.body.replaceChildren(make('p', {}, text));
+  document.body.replaceChildren(createElement('p', {}, text));
 }
 
-// The address names the selected key, as in `/locks#order:4711`. So links, reloads and the back button work.
+// Links. The URL fragment holds the selected key, as in `/locks#order:4711`, so that links, reloads and the back button
+// work.
 
-function selectedKey() {
+function getSelectedKey() {
   const [key, ...rest] = location.hash.slice(1).split('&');
   if (key === '') return {};
-  return { key: decoded(key), service: new URLSearchParams(rest.join('&')).get('service') ?? undefined };
+  return { key: decodeLeniently(key), service: new URLSearchParams(rest.join('&')).get('service') ?? undefined };
 }
 
-function linkTo({ service, key }) {
+function buildKeyLink({ service, key }) {
   const name = service === state.services[0] ? '' : `&service=${encodeURIComponent(service)}`;
   return `#${encodeURI(key).replace(/[#&]/g, encodeURIComponent)}${name}`;
 }
 
-/** People type links by hand, so a key may have a `%` that encodes nothing. */
-function decoded(text) {
+/** Decodes a URL component, or returns it unchanged if it is malformed. A hand-typed link may contain a literal `%`. */
+function decodeLeniently(text) {
   try {
     return decodeURIComponent(text);
   } catch {
@@ -97,232 +101,268 @@ function decoded(text) {
 
 // The sections of the page.
 
-function showState() {
+function renderState() {
   const { length } = state.findings;
   document.title = length === 0 ? 'Locks' : `(${length}) Locks`;
-  show('diagnosis', ...diagnosis(state));
-  show('keys', ...keys(state.keys));
-  byId('jobs').hidden = state.runs.length === 0;
-  show('jobs', make('h2', {}, 'Jobs'), runs(state.runs));
-  show('processes', processes(state.processes));
-  byId('queue').hidden = location.hash.length < 2;
-  show('queue', ...queue(state.queue));
+  render('diagnosis', ...buildDiagnosisSection(state));
+  render('keys', ...buildKeysSection(state.keys));
+  getElement('jobs').hidden = state.runs.length === 0;
+  render('jobs', createElement('h2', {}, 'Jobs'), buildRunsSection(state.runs));
+  render('processes', buildProcessesSection(state.processes));
+  getElement('queue').hidden = location.hash.length < 2;
+  render('queue', ...buildQueueSection(state.queue));
 }
 
-function diagnosis({ findings, keys: { total, checked } }) {
+function buildDiagnosisSection({ findings, keys: { total, checked } }) {
   const list = findings.map(({ keys, remedy, sentence, service }) => {
     const links = keys
       .slice(0, 5)
-      .map((key) => make('a', { href: linkTo({ service, key }), class: 'key' }, visible(key)));
-    return make(
+      .map((key) => createElement('a', { href: buildKeyLink({ service, key }), class: 'key' }, escapeInvisible(key)));
+    return createElement(
       'li',
       { class: 'finding' },
-      make('strong', {}, `${visible(sentence)}${serviceText(service)}`),
-      make('p', {}, visible(remedy)),
+      createElement('strong', {}, `${escapeInvisible(sentence)}${formatServiceSuffix(service)}`),
+      createElement('p', {}, escapeInvisible(remedy)),
       ...links.flatMap((link) => [link, ' ']),
     );
   });
-  if (list.length === 0) list.push(make('li', {}, `Nothing is wrong. ${count(total, 'key')} locked.`));
-  const progress = `Checked ${checked.toLocaleString('en')} of ${count(total, 'key')}.`;
-  return [make('ol', {}, ...list), ...(checked < total ? [make('p', { class: 'soft' }, progress)] : [])];
+  if (list.length === 0) list.push(createElement('li', {}, `Nothing is wrong. ${formatCount(total, 'key')} locked.`));
+  const progress = `Checked ${checked.toLocaleString('en')} of ${formatCount(total, 'key')}.`;
+  return [
+    createElement('ol', {}, ...list),
+    ...(checked < total ? [createElement('p', { class: 'muted' }, progress)] : []),
+  ];
 }
 
-function keys({ isTruncated, matching, rows }) {
-  if (rows.length === 0) return [make('p', { class: 'soft' }, 'No such key is locked.')];
-  const number = `${rows.length} of ${isTruncated ? 'more than ' : ''}${count(matching, 'key')}`;
+function buildKeysSection({ isTruncated, matching, rows }) {
+  if (rows.length === 0) return [createElement('p', { class: 'muted' }, 'No such key is locked.')];
+  const summary = `${rows.length} of ${isTruncated ? 'more than ' : ''}${formatCount(matching, 'key')}`;
   const table = rows.map(({ holder, isHanging, key, service, waiters }) => [
-    make('a', { href: linkTo({ service, key }), class: 'key', title: visible(key) }, visible(key)),
+    createElement(
+      'a',
+      { href: buildKeyLink({ service, key }), class: 'key', title: escapeInvisible(key) },
+      escapeInvisible(key),
+    ),
     waiters === 0 ? '' : waiters.toLocaleString('en'),
-    holder === undefined ? '' : `${callerText(holder)}${holder.isLeader ? ' (leader)' : ''}`,
-    holder === undefined ? '' : duration(holder.forMs),
-    `${isHanging ? 'hangs' : ''}${serviceText(service)}`,
+    holder === undefined ? '' : `${formatCaller(holder)}${holder.isLeader ? ' (leader)' : ''}`,
+    holder === undefined ? '' : formatDuration(holder.forMs),
+    `${isHanging ? 'hangs' : ''}${formatServiceSuffix(service)}`,
   ]);
-  return [make('p', { class: 'soft' }, number), tableOf(['Key', 'Waiting', 'Held by', 'Held for', ''], table)];
+  return [
+    createElement('p', { class: 'muted' }, summary),
+    createTable(['Key', 'Waiting', 'Held by', 'Held for', ''], table),
+  ];
 }
 
-function runs(all) {
-  const rows = all.map(({ job, number, outcome, process = '', ranMs, service, tick }, index) => [
-    job === all[index - 1]?.job ? '' : make('span', { class: 'key' }, `${visible(job)}${serviceText(service)}`),
-    `${tick}${number > 1 ? `, run ${number}` : ''}`,
-    make(
+function buildRunsSection(runs) {
+  const rows = runs.map(({ job, attemptNumber, outcome, process = '', ranMs, service, tick }, index) => [
+    job === runs[index - 1]?.job
+      ? ''
+      : createElement('span', { class: 'key' }, `${escapeInvisible(job)}${formatServiceSuffix(service)}`),
+    `${tick}${attemptNumber > 1 ? `, run ${attemptNumber}` : ''}`,
+    createElement(
       'span',
-      /^(running|done|skipped)$/.test(outcome) ? {} : { class: 'problem' },
+      /^(running|completed|skipped)$/.test(outcome) ? {} : { class: 'problem' },
       outcome.replace('crashed', 'crashed with its replica'),
     ),
-    visible(process),
-    ranMs === undefined ? '' : duration(ranMs),
+    escapeInvisible(process),
+    ranMs === undefined ? '' : formatDuration(ranMs),
   ]);
-  return tableOf(['Job', 'Tick', 'Outcome', 'Replica', 'Ran for'], rows);
+  return createTable(['Job', 'Tick', 'Outcome', 'Replica', 'Ran for'], rows);
 }
 
-function processes(all) {
-  if (all.length === 0) return make('p', { class: 'soft' }, 'No process has reported in the last 30 seconds.');
-  const rows = all.map((process) => {
-    const { ageMs, application, latencyMs, lossCount, losses, name, pauses, place, renewedMs, service, version } =
+function buildProcessesSection(processes) {
+  if (processes.length === 0)
+    return createElement('p', { class: 'muted' }, 'No process has reported in the last 30 seconds.');
+  const rows = processes.map((process) => {
+    const { ageMs, application, latencyMs, lossCount, losses, name, pauses, namespace, renewedMs, service, version } =
       process;
-    const [last] = losses;
+    const [lastLoss] = losses;
     return [
-      `${visible(name)}${serviceText(service)}`,
-      visible(`${application ?? ''}${place === undefined ? '' : ` (${place})`}`),
+      `${escapeInvisible(name)}${formatServiceSuffix(service)}`,
+      escapeInvisible(`${application ?? ''}${namespace === undefined ? '' : ` (${namespace})`}`),
       version,
-      `${duration(ageMs)} ago`,
-      renewedMs === undefined ? '' : `${duration(renewedMs + ageMs)} ago`,
-      pauses.count === 0 ? 'runs' : `stopped for ${duration(pauses.longestMs)}`,
-      latencyMs === undefined ? '' : duration(latencyMs),
-      last === undefined ? '' : `${lossCount}, last: ${visible(last.key).slice(0, 40)} (${last.reason})`,
+      `${formatDuration(ageMs)} ago`,
+      renewedMs === undefined ? '' : `${formatDuration(renewedMs + ageMs)} ago`,
+      pauses.count === 0 ? 'runs' : `stopped for ${formatDuration(pauses.longestMs)}`,
+      latencyMs === undefined ? '' : formatDuration(latencyMs),
+      lastLoss === undefined
+        ? ''
+        : `${lossCount}, last: ${escapeInvisible(lastLoss.key).slice(0, 40)} (${lastLoss.reason})`,
     ];
   });
-  return tableOf(
+  return createTable(
     ['Process', 'Application', 'Version', 'Report', 'Last renewal', 'Event loop', 'Backend answers in', 'Lost locks'],
     rows,
   );
 }
 
-function queue(selected) {
-  const { key } = selectedKey();
+function buildQueueSection(selected) {
+  const { key } = getSelectedKey();
   if (key === undefined) return [];
-  const title = make('h2', {}, make('span', { class: 'key' }, visible(key)));
-  const close = make('a', { href: '#' }, 'Close');
-  if (selected === undefined) return [title, make('p', {}, 'It is not known who holds the key.'), close];
+  const title = createElement('h2', {}, createElement('span', { class: 'key' }, escapeInvisible(key)));
+  const close = createElement('a', { href: '#' }, 'Close');
+  if (selected === undefined) return [title, createElement('p', {}, 'It is not known who holds the key.'), close];
   const { claims, isHanging, waiters } = selected;
   const rows = claims.map(({ claim, forMs, isHolder, leaseLeftMs, token, ...caller }) => [
     isHolder ? 'holds' : 'waits',
-    callerText(caller),
-    forMs === undefined ? '' : duration(forMs),
-    isHolder && leaseLeftMs !== null ? `free in ${duration(leaseLeftMs)} if its process is dead` : '',
+    formatCaller(caller),
+    forMs === undefined ? '' : formatDuration(forMs),
+    isHolder && leaseLeftMs !== null ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '',
     isHolder && token !== undefined ? `fencing token ${token}` : '',
-    isHolder && isHanging ? make('button', { 'data-claim': claim, class: 'danger' }, 'Free the key…') : '',
+    isHolder && isHanging ? createElement('button', { 'data-claim': claim, class: 'danger' }, 'Free the key…') : '',
   ]);
-  const text = claims.length === 0 ? 'The key is free.' : `${count(waiters, 'caller')} waiting.`;
-  return [title, make('p', { role: 'status' }, notice), make('p', {}, text), tableOf([], rows), close];
+  const text = claims.length === 0 ? 'The key is free.' : `${formatCount(waiters, 'caller')} waiting.`;
+  return [
+    title,
+    createElement('p', { role: 'status' }, notice),
+    createElement('p', {}, text),
+    createTable([], rows),
+    close,
+  ];
 }
 
-function callerText(caller) {
+function formatCaller(caller) {
   const { process, operation } = caller;
-  return visible([operation ?? 'a caller', process].filter(Boolean).join(' on '));
+  return escapeInvisible([operation ?? 'a caller', process].filter(Boolean).join(' on '));
 }
 
-function serviceText(service) {
-  return state.services.length > 1 ? ` (${visible(service)})` : '';
+function formatServiceSuffix(service) {
+  return state.services.length > 1 ? ` (${escapeInvisible(service)})` : '';
 }
 
-// Freeing a key.
+// Force-releasing a key.
 
 document.addEventListener('click', ({ target: clicked }) => {
   const claim = clicked instanceof HTMLElement ? clicked.dataset.claim : undefined;
   if (claim === undefined) return;
   const { claims, key, service, waiters } = state.queue;
-  const holder = claims.find((each) => each.claim === claim);
-  target = { service, key, claim };
-  show(
+  const holder = claims.find((entry) => entry.claim === claim);
+  releaseTarget = { service, key, claim };
+  render(
     'free-text',
-    make('p', {}, make('span', { class: 'key' }, visible(key)), ` is held by ${callerText(holder)}.`),
-    make(
+    createElement(
       'p',
       {},
-      `${count(waiters, 'caller')} waiting. The next one gets the key at once, and the holder is told that it lost its lock.`,
+      createElement('span', { class: 'key' }, escapeInvisible(key)),
+      ` is held by ${formatCaller(holder)}.`,
     ),
-    make(
+    createElement(
+      'p',
+      {},
+      `${formatCount(waiters, 'caller')} waiting. The next one gets the key at once, ` +
+        `and the holder is told that it lost its lock.`,
+    ),
+    createElement(
       'p',
       {},
       'The code of the holder is not stopped. It may still write, so free the key only if that does no harm.',
     ),
-    make('p', { class: 'soft' }, 'The log of the application says who did it.'),
+    createElement('p', { class: 'muted' }, 'The log of the application says who did it.'),
   );
-  show('free-problem', '');
-  byId('free').showModal();
+  render('free-problem', '');
+  getElement('free').showModal();
 });
 
-byId('free-now').addEventListener('click', async () => {
+getElement('free-now').addEventListener('click', async () => {
   try {
-    const answer = await post('release', target);
-    if (answer === undefined) return;
-    const result = answer.released
+    const result = await post('release', releaseTarget);
+    if (result === undefined) return;
+    const resultText = result.released
       ? 'The key was freed.'
       : 'The holder had released the key before. Nothing was changed.';
-    notice = `${timeOfDay(Date.now())}: ${result}`;
-    byId('free').close();
-    // The button that opened the dialog disappears with the holder, and the focus would be lost with it.
-    byId('queue').focus();
+    notice = `${formatTime(Date.now())}: ${resultText}`;
+    getElement('free').close();
+    // Move the focus to the section, because the button that opened the dialog disappears together with the holder.
+    getElement('queue').focus();
     await poll();
   } catch (error) {
-    show('free-problem', /** @type {Error} */ (error).message);
+    render('free-problem', /** @type {Error} */ (error).message);
   }
 });
 
-// Elements. Keys and owners may contain HTML, so they are added as text, never as markup.
+// DOM helpers. Keys and owners may contain HTML, so they are always inserted as text, never as markup.
 
-function byId(id) {
+function getElement(id) {
   return /** @type {any} */ (document.getElementById(id));
 }
 
-function make(name, attributes, ...children) {
+function createElement(name, attributes, ...children) {
   const element = document.createElement(name);
   for (const [attribute, value] of Object.entries(attributes)) element.setAttribute(attribute, value);
   element.append(...children);
   return element;
 }
 
-function tableOf(titles, rows) {
-  const head = make('thead', {}, make('tr', {}, ...titles.map((title) => make('th', { scope: 'col' }, title))));
-  const body = rows.map((cells) => make('tr', {}, ...cells.map((cell) => make('td', {}, cell))));
-  return make('table', {}, ...(titles.length > 0 ? [head] : []), make('tbody', {}, ...body));
+function createTable(titles, rows) {
+  const head = createElement(
+    'thead',
+    {},
+    createElement('tr', {}, ...titles.map((title) => createElement('th', { scope: 'col' }, title))),
+  );
+  const body = rows.map((cells) => createElement('tr', {}, ...cells.map((cell) => createElement('td', {}, cell))));
+  return createElement('table', {}, ...(titles.length > 0 ? [head] : []), createElement('tbody', {}, ...body));
 }
 
-/** Replaces what an element contains. Nodes that are alike stay, and with them the focus and what the user has marked. */
-function show(id, ...children) {
-  const element = byId(id);
-  const fresh = element.cloneNode(false);
-  fresh.append(...children);
-  update(element, fresh);
+/** Replaces the children of an element. Existing nodes are reused, which preserves the focus and the text selection. */
+function render(id, ...children) {
+  const element = getElement(id);
+  const desired = element.cloneNode(false);
+  desired.append(...children);
+  patchElement(element, desired);
 }
 
-function update(element, fresh) {
-  for (const name of element.getAttributeNames()) if (!fresh.hasAttribute(name)) element.removeAttribute(name);
-  for (const name of fresh.getAttributeNames()) {
-    if (element.getAttribute(name) !== fresh.getAttribute(name)) element.setAttribute(name, fresh.getAttribute(name));
+/** Recursively changes the attributes and children of `element` to match those of `desired`. */
+function patchElement(element, desired) {
+  for (const name of element.getAttributeNames()) if (!desired.hasAttribute(name)) element.removeAttribute(name);
+  for (const name of desired.getAttributeNames()) {
+    if (element.getAttribute(name) !== desired.getAttribute(name))
+      element.setAttribute(name, desired.getAttribute(name));
   }
-  const children = [...fresh.childNodes];
+  const children = [...desired.childNodes];
   while (element.childNodes.length > children.length) element.lastChild.remove();
   children.forEach((child, index) => {
-    const present = element.childNodes[index];
-    if (present === undefined) element.append(child);
-    else if (present.nodeName !== child.nodeName) present.replaceWith(child);
-    else if (child instanceof Element) update(present, child);
-    else if (present.nodeValue !== child.nodeValue) present.nodeValue = child.nodeValue;
+    const existing = element.childNodes[index];
+    if (existing === undefined) element.append(child);
+    else if (existing.nodeName !== child.nodeName) existing.replaceWith(child);
+    else if (child instanceof Element) patchElement(existing, child);
+    else if (existing.nodeValue !== child.nodeValue) existing.nodeValue = child.nodeValue;
   });
 }
 
-// Text.
+// Text formatting.
 
-/** Escapes invisible characters and those that change the direction of the text, because they could disguise a key. */
-function visible(text) {
-  return text.replace(INVISIBLE, (character) => `\\u{${character.codePointAt(0).toString(16).padStart(4, '0')}}`);
+/** Escapes invisible characters and bidirectional control characters, because they could disguise a key. */
+function escapeInvisible(text) {
+  return text.replace(
+    INVISIBLE_CHARACTERS,
+    (character) => `\\u{${character.codePointAt(0).toString(16).padStart(4, '0')}}`,
+  );
 }
 
-function count(number, one) {
-  return `${number.toLocaleString('en')} ${one}${number === 1 ? '' : 's'}`;
+function formatCount(value, noun) {
+  return `${value.toLocaleString('en')} ${noun}${value === 1 ? '' : 's'}`;
 }
 
-function duration(ms) {
+function formatDuration(ms) {
   if (ms < 1_000) return `${Math.round(ms)} ms`;
   if (ms < 120_000) return `${Math.round(ms / 1_000)} s`;
   return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`;
 }
 
-function timeOfDay(at) {
+function formatTime(at) {
   return new Date(at).toLocaleTimeString([], { hourCycle: 'h23' });
 }
 
-const prefix = byId('prefix');
-prefix.addEventListener('input', () => {
-  clearTimeout(timer);
-  timer = setTimeout(poll, 200);
+const prefixInput = getElement('prefix');
+prefixInput.addEventListener('input', () => {
+  clearTimeout(pollTimer);
+  pollTimer = setTimeout(poll, 200);
 });
 addEventListener('hashchange', async () => {
   notice = '';
   await poll();
-  byId('queue')?.focus();
+  getElement('queue')?.focus();
 });
 document.addEventListener('visibilitychange', poll);
 void poll();

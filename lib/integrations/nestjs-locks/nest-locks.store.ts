@@ -4,32 +4,37 @@ import type { BackendClaim, LockBackend, MaybePromise } from '../../core/lock-ba
 import type { Timer } from '../../core/utils/timer-heap.js';
 import { toLockError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { ownerOf } from '../../core/lock-owner.js';
+import { createOwnerEncoder } from '../../core/lock-owner.js';
 import { LockManager } from '../../core/lock-manager.js';
 import { MAX_KEY_BYTES } from '../../core/keys.js';
 import { withTimeout } from '../../core/backend-call.js';
 import { getRetryDelayMs } from '../../core/utils/backoff.js';
 import { sleep } from '../../core/utils/sleep.js';
 
-const MAX_WITHDRAWALS = 20;
+/** How often a withdrawal is tried in the background after a failed request. */
+const MAX_WITHDRAWAL_RETRIES = 20;
 
 /**
- * The store of the official package `@nestjs/locks`, on Redis, PostgreSQL, MySQL, SQLite or etcd. Its locks and those of
- * nestjs-locked on the same backend exclude each other. With `storage`, the `LocksStorage` of that package, it registers itself.
+ * A store for the official package `@nestjs/locks`, backed by Redis, PostgreSQL, MySQL, SQLite or etcd. Its locks and
+ * the locks of nestjs-locked on the same backend exclude each other. If you pass the `LocksStorage` of `@nestjs/locks`
+ * as `storage`, the store registers itself there.
  *
- * All durations are in milliseconds. The methods reject with LockBackendError if the backend does not answer.
+ * All durations are in milliseconds. The methods reject with LockBackendError if the backend does not respond.
  *
- * What it cannot promise: on etcd, the lock of a crashed process is free after `ttl` only for a process that has asked for it
- * before. For others, it takes up to twice as long, and about three seconds at least.
+ * Limitation: on etcd, the lock of a crashed process is free after `ttl` only for a process that has already tried to
+ * acquire it. For other processes, it takes up to twice as long, and at least about three seconds.
  *
- * @throws LockConfigError on ZooKeeper, where a lock ends with its session, and not after its `ttl`.
+ * @throws LockConfigError on ZooKeeper, where a lock expires with its session and not after its `ttl`.
  */
 export class NestLocksStore {
-  /** The locks of this process, by key and owner. The official package renews and releases a lock where it was acquired. */
-  private readonly held = new Map<string, { readonly claim: BackendClaim; readonly end: Timer }>();
-  /** Counts as a user of the backend, so that a LockModule with the same backend does not close it first. */
+  /**
+   * The locks that this process holds, by key and owner. A local map is enough, because `@nestjs/locks` renews and
+   * releases a lock in the process that acquired it.
+   */
+  private readonly heldLocks = new Map<string, { readonly claim: BackendClaim; readonly expiryTimer: Timer }>();
+  /** Provides the runtime. It also keeps the backend open if a LockModule with the same backend shuts down first. */
   private readonly locks: LockManager;
-  private readonly process = ownerOf()('@nestjs/locks');
+  private readonly ownerDescription = createOwnerEncoder()('@nestjs/locks');
 
   constructor(backend: LockBackend, storage?: { registerSource(store: NestLocksStore): unknown }) {
     if (backend.name === 'zookeeper')
@@ -40,77 +45,103 @@ export class NestLocksStore {
     storage?.registerSource(this);
   }
 
-  /** Tries once. The token is a safe integer above all that the key has had. */
+  /**
+   * Tries once to acquire the lock. The fencing token is a safe integer that is larger than all earlier tokens of the
+   * key.
+   */
   async acquire(
     key: string,
     owner: string,
     ttl: number,
   ): Promise<{ acquired: true; fencingToken: number } | { acquired: false }> {
     const { backend, random } = this.locks[INTERNALS].runtime;
-    const terms = { key: storedKey(key), id: random.id(), maxHolders: 1, leaseMs: ttl, owner: this.process };
-    const claim = backend.claim({ ...terms, hasExactLease: true });
-    // After a failure, the lock may have been granted all the same.
-    const status = await this.ask(key, () => claim.attempt({ enqueue: false })).catch((error: unknown) =>
-      this.abandon(claim, error),
+    const request = {
+      key: toStorableKey(key),
+      id: random.id(),
+      maxHolders: 1,
+      leaseMs: ttl,
+      owner: this.ownerDescription,
+    };
+    const claim = backend.claim({ ...request, hasExactLease: true });
+    // Withdraw the claim if the attempt fails, because the backend may have granted it anyway.
+    const status = await this.callBackend(key, () => claim.attempt({ enqueue: false })).catch((error: unknown) =>
+      this.withdrawAndRethrow(claim, error),
     );
     if (!status.held) return { acquired: false };
-    this.keep(key, owner, claim, ttl);
+    this.trackLock(key, owner, claim, ttl);
     return { acquired: true, fencingToken: Number(status.sequence) };
   }
 
-  /** Lets the lock end `ttl` from now. Returns false if the owner no longer holds it. */
+  /** Sets the lock to expire `ttl` milliseconds from now. Returns false if the owner no longer holds the lock. */
   async renew(key: string, owner: string, ttl: number): Promise<boolean> {
-    const held = this.held.get(nameOf(key, owner));
-    if (held === undefined) return false;
-    const { claim, end } = held;
+    const heldLock = this.heldLocks.get(getLockId(key, owner));
+    if (heldLock === undefined) return false;
+    const { claim, expiryTimer } = heldLock;
     const { clock, timers } = this.locks[INTERNALS].runtime;
-    // Until the answer, it is not known when the lock ends. After a failure, its owner relies on the old end.
-    timers.cancel(end);
-    const renewal = await this.ask(key, () => claim.renew(ttl)).catch((error: unknown) => {
-      if (this.held.get(nameOf(key, owner)) === held) this.keep(key, owner, claim, end.dueAt - clock.now());
+    // Stop the expiry timer while the renewal is in flight, because the expiry time is unknown until it completes. If
+    // the renewal fails, restore the old expiry time, on which the owner still relies.
+    timers.cancel(expiryTimer);
+    const renewal = await this.callBackend(key, () => claim.renew(ttl)).catch((error: unknown) => {
+      if (this.heldLocks.get(getLockId(key, owner)) === heldLock)
+        this.trackLock(key, owner, claim, expiryTimer.dueAt - clock.now());
       throw error;
     });
-    // It may have been released meanwhile.
-    if (this.held.get(nameOf(key, owner))?.claim !== claim) return false;
-    if (renewal === 'renewed') this.keep(key, owner, claim, ttl);
+    // The lock may have been released while the renewal was in flight.
+    if (this.heldLocks.get(getLockId(key, owner))?.claim !== claim) return false;
+    if (renewal === 'renewed') this.trackLock(key, owner, claim, ttl);
     else this.release(key, owner).catch(() => undefined);
     return renewal === 'renewed';
   }
 
-  /** Frees the lock. Returns false if the owner no longer held it. After a failure, it goes on trying for some seconds. */
+  /**
+   * Releases the lock. Returns false if the owner no longer held it. If the request fails, this method rejects and
+   * retries in the background for some seconds.
+   */
   async release(key: string, owner: string): Promise<boolean> {
-    const claim = this.forget(key, owner);
+    const claim = this.untrackLock(key, owner);
     return (
-      claim !== undefined && this.ask(key, () => claim.withdraw()).catch((error: unknown) => this.abandon(claim, error))
+      claim !== undefined &&
+      this.callBackend(key, () => claim.withdraw()).catch((error: unknown) => this.withdrawAndRethrow(claim, error))
     );
   }
 
-  /** Closes the backend, unless a LockModule still uses it. Nest calls it. */
+  /** Closes the backend when the application shuts down, unless a LockModule still uses it. */
   onApplicationShutdown(): Promise<void> {
     return this.locks.close();
   }
 
-  /** A living process withdraws a lock that has ended. Otherwise it would stay in memory, and for a while on etcd. */
-  private keep(key: string, owner: string, claim: BackendClaim, ttl: number): void {
+  /**
+   * Records a held lock, and starts a timer that withdraws it when its `ttl` has passed. Otherwise an expired lock
+   * would stay in `heldLocks` forever, and on etcd for a while.
+   */
+  private trackLock(key: string, owner: string, claim: BackendClaim, ttl: number): void {
     const { clock, timers } = this.locks[INTERNALS].runtime;
-    this.forget(key, owner);
-    const end = timers.set(clock.now() + ttl, false, () => void this.release(key, owner).catch(() => undefined));
-    this.held.set(nameOf(key, owner), { claim, end });
+    this.untrackLock(key, owner);
+    const expiryTimer = timers.set(
+      clock.now() + ttl,
+      false,
+      () => void this.release(key, owner).catch(() => undefined),
+    );
+    this.heldLocks.set(getLockId(key, owner), { claim, expiryTimer });
   }
 
-  private forget(key: string, owner: string): BackendClaim | undefined {
-    const { claim, end } = this.held.get(nameOf(key, owner)) ?? {};
-    this.locks[INTERNALS].runtime.timers.cancel(end);
-    this.held.delete(nameOf(key, owner));
+  /** Removes a lock from `heldLocks` and cancels its timer. Returns its claim, or undefined if the lock is not held. */
+  private untrackLock(key: string, owner: string): BackendClaim | undefined {
+    const { claim, expiryTimer } = this.heldLocks.get(getLockId(key, owner)) ?? {};
+    this.locks[INTERNALS].runtime.timers.cancel(expiryTimer);
+    this.heldLocks.delete(getLockId(key, owner));
     return claim;
   }
 
-  /** Withdraws a claim in the background, and throws the error. If that fails again and again, the claim ends with its lease. */
-  private abandon(claim: BackendClaim, error: unknown): never {
+  /**
+   * Starts to withdraw a claim in the background, and throws the error. If all retries fail, the claim expires with its
+   * lease.
+   */
+  private withdrawAndRethrow(claim: BackendClaim, error: unknown): never {
     const runtime = this.locks[INTERNALS].runtime;
     const withdraw = async (failures: number): Promise<unknown> => {
       if (
-        failures > MAX_WITHDRAWALS ||
+        failures > MAX_WITHDRAWAL_RETRIES ||
         !(await sleep(runtime, getRetryDelayMs(runtime, failures), runtime.closingSignal))
       )
         return undefined;
@@ -120,19 +151,23 @@ export class NestLocksStore {
     throw error;
   }
 
-  private ask<T>(key: string | undefined, call: () => MaybePromise<T>): Promise<T> {
+  /** Calls the backend with a timeout, and converts a failure into a lock error. */
+  private callBackend<T>(key: string | undefined, call: () => MaybePromise<T>): Promise<T> {
     return withTimeout(this.locks[INTERNALS].runtime, call).catch((error: unknown) => {
       throw toLockError(error, { key, backend: this.locks.backend.name });
     });
   }
 }
 
-function nameOf(key: string, owner: string): string {
+function getLockId(key: string, owner: string): string {
   return JSON.stringify([key, owner]);
 }
 
-/** The official package allows keys that no backend can store. A hash stands for each of them. */
-function storedKey(key: string): string {
+/**
+ * Returns the key under which a lock is stored. `@nestjs/locks` allows keys that the backends cannot store, so those
+ * keys are replaced by their hash.
+ */
+function toStorableKey(key: string): string {
   const isStorable =
     key !== '' && !key.startsWith('\0') && key.isWellFormed() && Buffer.byteLength(key) <= MAX_KEY_BYTES;
   return isStorable ? key : `\0sha256:${createHash('sha256').update(key, 'utf16le').digest('base64url')}`;

@@ -2,18 +2,25 @@ import type { Attributes } from '@opentelemetry/api';
 import { isLockError } from '../../errors/lock.error.js';
 import type { EventOrigin } from '../../core/lock-event.interface.js';
 
-/** Name of the meter, of the tracer, and of the channels that the core publishes to. */
-export const NAME = 'nestjs-locked';
+/** The name of the meter and the tracer, and the base name of the diagnostics channels that the core publishes to. */
+export const INSTRUMENTATION_NAME = 'nestjs-locked';
 
-/** Returns the attributes of a lock, from one of its events or traces. */
-export type AttributesOf = (
+/** Returns the OpenTelemetry attributes for a lock event or a lock trace. */
+export type AttributeFactory = (
   origin: EventOrigin & { readonly operation?: string | undefined },
   keys: readonly string[],
 ) => Attributes;
 
-/** `keyTemplate` returns what many keys have in common, such as `'order:{id}'` for `'order:42'`. */
-export function attributesWith(keyTemplate: (key: string) => string | undefined = () => undefined): AttributesOf {
-  const templateOf = (keys: readonly string[]): string | undefined => {
+/**
+ * Creates the function that builds the attributes of metrics and spans.
+ *
+ * @param keyTemplate Maps a key to its template, such as `'order:42'` to `'order:{id}'`. If it throws, the attribute
+ * `lock.key.template` is omitted.
+ */
+export function createAttributeFactory(
+  keyTemplate: (key: string) => string | undefined = () => undefined,
+): AttributeFactory {
+  const getTemplate = (keys: readonly string[]): string | undefined => {
     try {
       const templates = new Set(keys.map(keyTemplate).filter((template) => template !== undefined));
       return templates.size === 0 ? undefined : [...templates].toSorted().join(' + ');
@@ -22,7 +29,7 @@ export function attributesWith(keyTemplate: (key: string) => string | undefined 
     }
   };
   return ({ service, backend, operation }, keys) => {
-    const template = templateOf(keys);
+    const template = getTemplate(keys);
     return {
       'lock.system': backend,
       'lock.service': service,
@@ -33,11 +40,11 @@ export function attributesWith(keyTemplate: (key: string) => string | undefined 
 }
 
 /**
- * Returns why a call did not get its lock, for the attribute `error.type`. Never the message of the error, because that
- * names keys and servers.
+ * Returns the value of the attribute `error.type` for a failed acquisition. The error message is never used, because it
+ * contains keys and server names.
  */
-export function errorTypeOf(error: unknown): string {
-  // Every other error is the reason of an AbortSignal.
+export function getErrorType(error: unknown): string {
+  // An error that is not a lock error is the abort reason of the caller's AbortSignal.
   if (!isLockError(error)) return 'aborted';
   const { code, reason } = error as { readonly code: string; readonly reason?: string };
   // `LOCK_BACKEND` becomes `backend`.

@@ -1,40 +1,46 @@
 import { type DynamicModule, Module, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
-import { lockServicesOf } from '../../discovery/lock-modules.util.js';
-import { observeContendedHolds } from './metrics.js';
-import { type LockTelemetryOptions, observeLocks } from './instrumentation.js';
+import { getLockServices } from '../../discovery/lock-modules.util.js';
+import { observeContendedHolds } from './observe-metrics.js';
+import { type LockTelemetryOptions, observeLocks } from './observe-locks.js';
 
-/** Observes locks from the creation of the application until it has shut down. */
-function observation(options: LockTelemetryOptions, modules: ModulesContainer): OnModuleInit & OnApplicationShutdown {
-  const stops = [observeLocks(options)];
+/**
+ * Starts observing locks, and returns a provider whose lifecycle hooks stop that when the application has shut down.
+ */
+function createLifecycleHooks(
+  options: LockTelemetryOptions,
+  modules: ModulesContainer,
+): OnModuleInit & OnApplicationShutdown {
+  const stopCallbacks = [observeLocks(options)];
   return {
-    onModuleInit: () => stops.push(observeContendedHolds(lockServicesOf(modules))),
-    onApplicationShutdown: () => stops.forEach((stop) => stop()),
+    onModuleInit: () => stopCallbacks.push(observeContendedHolds(getLockServices(modules))),
+    onApplicationShutdown: () => stopCallbacks.forEach((stop) => stop()),
   };
 }
 
 /**
  * Reports metrics and traces of all locks to OpenTelemetry: how long callers wait, how long locks are held, and which
- * are lost. Import it once, beside LockModule, and start the OpenTelemetry SDK before the application is created:
+ * locks are lost. Import it once, next to LockModule, and start the OpenTelemetry SDK before you create the
+ * application:
  *
  * ```ts
  * imports: [LockModule.forRoot({ backend }), LockTelemetryModule.forRoot()]
  * ```
  *
- * Keys are not reported, because there may be any number of them. Locks are told apart by `lock.service` (the name of
- * the LockModule), `lock.system` (such as `redis`) and `lock.operation` (the locked method, such as `Orders.ship`). The
- * option `keyTemplate` adds `lock.key.template`.
+ * Keys are not reported, because their number is unbounded. Instead, a lock has the attributes `lock.service` (the name
+ * of the LockModule), `lock.system` (such as `redis`) and `lock.operation` (the locked method, such as `Orders.ship`).
+ * The option `keyTemplate` adds `lock.key.template`.
  */
 @Module({})
 export class LockTelemetryModule {
   /**
-   * Observes the locks of all LockModules, and those of every other lock manager of this process.
+   * Observes the locks of all LockModules and of all other lock managers in this process.
    *
-   * @throws LockConfigError, at start-up, if `keyTemplate` is not a function, or if locks are already observed with
-   * another one.
+   * @throws LockConfigError at startup if `keyTemplate` is not a function, or if locks are already observed with a
+   * different `keyTemplate`.
    */
   static forRoot(options: LockTelemetryOptions = {}): DynamicModule {
-    const useFactory = (modules: ModulesContainer) => observation(options, modules);
+    const useFactory = (modules: ModulesContainer) => createLifecycleHooks(options, modules);
     return {
       module: LockTelemetryModule,
       // Nest shuts global modules down last, so the locks that end during the shutdown are counted.

@@ -2,9 +2,10 @@ import type { Channel } from 'node:diagnostics_channel';
 import { diag } from '@opentelemetry/api';
 
 /**
- * Runs a listener and reports its error to `diag`, because a subscriber of a channel that throws would end the process.
+ * Runs a listener, and logs its error to the `diag` logger instead of throwing it. An error thrown by a subscriber of a
+ * diagnostics channel would crash the process.
  */
-export function safely<T>(listener: () => T): T | undefined {
+export function runSafely<T>(listener: () => T): T | undefined {
   try {
     return listener();
   } catch (error) {
@@ -13,13 +14,13 @@ export function safely<T>(listener: () => T): T | undefined {
   }
 }
 
-/** Calls the listener safely with all messages of the channel, until `stopped` aborts. */
-export function listen<Message>(
-  source: Pick<Channel, 'subscribe' | 'unsubscribe'>,
+/** Subscribes the listener to a diagnostics channel until `stopSignal` aborts. Errors of the listener are logged. */
+export function safeSubscribe<Message>(
+  channel: Pick<Channel, 'subscribe' | 'unsubscribe'>,
   listener: (message: Message) => void,
-  stopped: AbortSignal,
+  stopSignal: AbortSignal,
 ): void {
-  const onMessage = (message: unknown): void => safely(() => listener(message as Message));
-  source.subscribe(onMessage);
-  stopped.addEventListener('abort', () => source.unsubscribe(onMessage));
+  const onMessage = (message: unknown): void => runSafely(() => listener(message as Message));
+  channel.subscribe(onMessage);
+  stopSignal.addEventListener('abort', () => channel.unsubscribe(onMessage));
 }

@@ -2,64 +2,67 @@ import type { LockBackend } from '../../core/lock-backend.interface.js';
 import type { Clock } from '../../core/clock.js';
 
 /**
- * Describes a backend to the conformance suite. Only `name` and `connect` are required. The defaults of the other
- * properties demand more of the backend, not less.
+ * Describes a backend to the conformance suite. Only `name` and `connect` are required. The other properties have
+ * strict defaults, so omitting one never exempts the backend from a case.
  */
 export interface BackendFixture {
-  /** Name of the suite in the report. */
+  /** The name of the backend, which appears in the title of the suite in the test report. */
   readonly name: string;
 
   /**
-   * Returns a new client, as independent of the others as another process would be. All clients share one store, and
-   * nothing else may use it: give the suite a prefix or a database of its own. The suite closes the client.
+   * Creates a new client, which is an instance of the backend that is as independent of the other instances as a
+   * separate process would be. All clients must share one store that nothing else uses, so give the suite its own
+   * prefix or database. The suite closes the client.
    *
-   * `leaseMs` is the lease duration that the case needs from this client. It matters only if claims live as long as the
-   * session of their client. Then derive the session timeout from it, so that a session is short only if the case waits
-   * for its end.
+   * `leaseMs` is the lease duration that the case needs from this client, in milliseconds. It matters only for backends
+   * whose claims live as long as the client's session. For such a backend, derive the session timeout from `leaseMs`,
+   * so that a session is short only if the case waits for it to expire.
    */
   connect(client: { readonly leaseMs: number }): LockBackend | Promise<LockBackend>;
 
   /**
-   * Cuts the connection of a client without closing it, as if its process were stopped. The resolved function restores
-   * the connection.
+   * Cuts the connection of a client without closing the client, as if its process were stopped. Resolves to a function
+   * that restores the connection.
    *
-   * Needed only if claims live as long as the session of their client. Otherwise a claim expires when no attempt or
-   * renewal of that claim is sent, and the suite just sends none.
+   * Implement this method only if claims live as long as the client's session. With other backends, the suite lets a
+   * claim expire by sending no more attempts or renewals for it.
    */
   partition?(backend: LockBackend): Promise<() => Promise<void>>;
 
   /**
-   * Returns how many records, nodes, queues and subscriptions are left in the store, 0 when no claim is left. Do not
-   * count data that keeps fencing tokens rising. Default: the suite only inspects the keys that a case has used.
+   * Returns the number of records, nodes, queues and subscriptions that are left in the store. The number must be 0
+   * when no claim is left. Do not count data that the backend keeps so that fencing tokens continue to increase.
+   * Without this method, the suite only checks that the queues of the keys that a case has used are empty.
    */
   countLeftovers?(): number | Promise<number>;
 
   /**
-   * Lease duration in milliseconds of the claims that a case lets expire. It must be several times as long as a call to
-   * the store usually takes. Default: 500.
+   * The lease duration of the claims that a case lets expire, in milliseconds. It must be several times as long as a
+   * typical call to the store. Default: 500.
    */
   readonly leaseMs?: number;
 
   /**
-   * Whether calls may reject although the backend is correct. Then the suite repeats them, as the core does. Otherwise
-   * a rejection fails the case, unless a timeout or the end of a short session explains it. Default: false.
+   * Whether calls may reject even though the backend is correct. If true, the suite retries rejected calls, as a lock
+   * manager does. If false, a rejection fails the case, unless the call may have timed out or a short session may have
+   * expired. Default: false.
    */
   readonly mayReject?: boolean;
 
-  /** The clock of a simulated store. Default: the clock of the machine. */
+  /** The clock that the suite uses. Set it if the store runs on simulated time. Default: the system clock. */
   readonly clock?: Clock;
 
-  /** Cases that cannot apply to the backend, with the reason for each. The report lists them. Default: none. */
+  /** The cases that do not apply to this backend, each with a reason. The test report lists them. Default: none. */
   readonly skip?: readonly SkippedTest[];
 }
 
-/** Cases that are not run for a backend, and why. */
+/** Selects cases that are skipped for a backend, and gives the reason. */
 export interface SkippedTest {
   /**
-   * The name of one case, or an expression that is searched in `<part>: <title>` of each case, and must match one.
-   * Example: `/^claims: .*notif/`.
+   * The name of one case, or a regular expression that is matched against `<part>: <title>` of each case. The part is
+   * `claims` or `locks`. At least one case must match. Example: `/^claims: .*notif/`.
    */
   readonly test: string | RegExp;
-  /** Shown in the report. Must not be empty. */
+  /** The reason for skipping, which the test report shows. It must not be empty. */
   readonly reason: string;
 }

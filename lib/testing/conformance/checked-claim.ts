@@ -16,34 +16,36 @@ import type { BackendFixture } from './backend-fixture.interface.js';
 /** The members of the test context that a checked claim uses. */
 interface ClaimTestContext {
   readonly fixture: BackendFixture;
-  readonly leaseMs: number;
-  readonly patienceMs: number;
+  readonly shortLeaseMs: number;
+  readonly waitTimeoutMs: number;
   now(): number;
-  sleep(forMs: number): Promise<void>;
-  becomes<T>(expected: T, read: () => T | Promise<T>, what: string): Promise<void>;
-  bystanders(key: string): number;
-  untilAnswered<T>(
+  sleep(durationMs: number): Promise<void>;
+  waitForValue<T>(expected: T, read: () => T | Promise<T>, description: string): Promise<void>;
+  countBackgroundHolders(key: string): number;
+  callWithRetry<T>(
     call: () => MaybePromise<T>,
-    mayReject: boolean,
-  ): Promise<{ readonly answer: T; readonly repeated: boolean }>;
+    canReject: boolean,
+  ): Promise<{ readonly response: T; readonly wasRetried: boolean }>;
 }
 
 /**
- * A claim whose methods call the backend and assert the answer: `await second.waits(1)`.
+ * Wraps a claim of the backend under test. Most methods send a request and assert its response. For example,
+ * `attemptAndExpectWaiting(1)` sends an attempt and asserts that the claim waits behind one other claim. The `attempt`
+ * methods send `enqueue: true`, and the `try` methods send `enqueue: false`.
  *
- * If the fixture allows that calls reject, a rejected call is repeated until it is answered. The answer to a repeated
- * withdrawal or eviction is not checked, because the first call may have removed the claim.
+ * If calls are allowed to reject, a rejected call is retried. The response to a retried withdrawal or eviction is not
+ * checked, because the first call may already have removed the claim.
  */
 export class CheckedClaim {
-  /** When the latest attempt or successful renewal was sent. The lease cannot end earlier than `leaseMs` after it. */
+  /** When the latest attempt or successful renewal was sent. The lease must last at least `leaseMs` from this time. */
   private renewedAt = 0;
 
   constructor(
-    private readonly trial: ClaimTestContext,
+    private readonly context: ClaimTestContext,
     readonly request: ClaimRequest,
-    private readonly claim: BackendClaim,
-    /** Whether its calls may reject, whatever the fixture says. */
-    private readonly mayReject: boolean,
+    private readonly backendClaim: BackendClaim,
+    /** Whether the calls of this claim may reject even if the fixture does not set `canReject`. */
+    private readonly canReject: boolean,
   ) {}
 
   get id(): string {
@@ -54,96 +56,97 @@ export class CheckedClaim {
     return this.request.maxHolders;
   }
 
-  /** Joins the queue or repeats its attempt, and returns the status. Asserts nothing. */
-  async attempts(): Promise<ClaimStatus> {
-    return this.send({ enqueue: true });
+  /** Sends an attempt, which enqueues the claim if necessary. Returns the status, whether it is held or waiting. */
+  async attempt(): Promise<ClaimStatus> {
+    return this.sendAttempt({ enqueue: true });
   }
 
-  /** Attempts, and must be granted. */
-  async holds(): Promise<HeldStatus> {
-    return this.assertHeld(await this.attempts());
+  /** Sends an attempt, and asserts that the claim holds the key. */
+  async attemptAndExpectHeld(): Promise<HeldStatus> {
+    return this.assertHeld(await this.attempt());
   }
 
-  /** Attempts, and must wait behind this number of claims. Bystanders of the trial do not count. */
-  async waits(ahead: number): Promise<WaitingStatus> {
-    return this.assertWaiting(await this.attempts(), ahead);
+  /** Sends an attempt, and asserts that the claim waits behind `ahead` claims, not counting background holders. */
+  async attemptAndExpectWaiting(ahead: number): Promise<WaitingStatus> {
+    return this.assertWaiting(await this.attempt(), ahead);
   }
 
   /**
-   * Attempts until it waits behind this number of claims, and must not be granted. A claim with a short lease uses this
-   * and `acquires`, because it may have to wait for the end of its own earlier session.
+   * Repeats the attempt until the claim waits behind `ahead` claims, and fails if the claim is granted. Claims with a
+   * short lease use this method and `attemptUntilHeld`, because they may first have to wait until an earlier session of
+   * their own client has expired.
    */
-  async movesUpTo(ahead: number): Promise<void> {
+  async attemptUntilWaiting(ahead: number): Promise<void> {
     const countAhead = async (): Promise<number> => {
-      const status = await this.attempts();
+      const status = await this.attempt();
       if (status.held) assert.fail(`claim ${this.id} should wait behind ${ahead}, but holds the key`);
-      return status.ahead - this.trial.bystanders(this.request.key);
+      return status.ahead - this.context.countBackgroundHolders(this.request.key);
     };
-    await this.trial.becomes(ahead, countAhead, `number of claims ahead of claim ${this.id}`);
+    await this.context.waitForValue(ahead, countAhead, `number of claims ahead of claim ${this.id}`);
   }
 
-  /** Attempts with `enqueue: false`, and must be granted. */
-  async holdsWithoutWaiting(): Promise<HeldStatus> {
-    return this.assertHeld(await this.send({ enqueue: false }));
+  /** Sends an attempt with `enqueue: false`, and asserts that the claim holds the key. */
+  async tryAndExpectHeld(): Promise<HeldStatus> {
+    return this.assertHeld(await this.sendAttempt({ enqueue: false }));
   }
 
-  /** Attempts with `enqueue: false`, and must be refused. */
-  async isRefused(): Promise<void> {
-    assert.equal(await this.isGranted(), false, `claim ${this.id} was granted, and should have been refused`);
+  /** Sends an attempt with `enqueue: false`, and asserts that the claim is refused. */
+  async tryAndExpectRefused(): Promise<void> {
+    assert.equal(await this.tryAcquire(), false, `claim ${this.id} was granted, and should have been refused`);
   }
 
-  /** Attempts with `enqueue: false`. Returns whether it was granted. */
-  async isGranted(): Promise<boolean> {
-    return (await this.send({ enqueue: false })).held;
+  /** Sends an attempt with `enqueue: false`, and returns whether the claim holds the key. */
+  async tryAcquire(): Promise<boolean> {
+    return (await this.sendAttempt({ enqueue: false })).held;
   }
 
-  /** Attempts until it is granted, at least as often as the backend demands. */
-  async acquires(withinMs: number = this.trial.patienceMs): Promise<HeldStatus> {
-    const { trial } = this;
-    const deadline = trial.now() + withinMs;
+  /** Repeats the attempt until the claim holds the key, at least as often as the backend's `retryAfterMs` requires. */
+  async attemptUntilHeld(timeoutMs: number = this.context.waitTimeoutMs): Promise<HeldStatus> {
+    const { context } = this;
+    const deadline = context.now() + timeoutMs;
     for (;;) {
-      const status = await this.attempts();
+      const status = await this.attempt();
       if (status.held) return status;
-      assert.ok(trial.now() < deadline, `claim ${this.id} was not granted within ${withinMs} ms`);
-      await trial.sleep(Math.min(status.retryAfterMs, trial.leaseMs / 10));
+      assert.ok(context.now() < deadline, `claim ${this.id} was not granted within ${timeoutMs} ms`);
+      await context.sleep(Math.min(status.retryAfterMs, context.shortLeaseMs / 10));
     }
   }
 
-  /** Renews, and must still be held. */
-  async renews(): Promise<void> {
+  /** Renews the lease, and asserts that the claim is still held. */
+  async renewAndExpectHeld(): Promise<void> {
     assert.equal(await this.renew(), 'renewed', `the renewal of claim ${this.id}`);
   }
 
-  /** Renews, and must be lost. */
-  async cannotRenew(): Promise<void> {
+  /** Sends a renewal, and asserts that the backend reports the claim as lost. */
+  async renewAndExpectLost(): Promise<void> {
     assert.equal(await this.renew(), 'lost', `the renewal of claim ${this.id}, which is lost`);
   }
 
-  /** Withdraws, and must have been in the queue. */
-  async withdraws(): Promise<void> {
+  /** Withdraws the claim, and asserts that it was in the queue. */
+  async withdrawAndExpectRemoved(): Promise<void> {
     await this.withdraw({ wasQueued: true });
   }
 
-  /** Withdraws, and must not have been in the queue. */
-  async cannotWithdraw(): Promise<void> {
+  /** Sends a withdrawal, and asserts that the claim was not in the queue. */
+  async withdrawAndExpectAbsent(): Promise<void> {
     await this.withdraw({ wasQueued: false });
   }
 
-  /** Is evicted by the client, and must have been in the queue. */
-  async isEvictedBy(client: LockBackend): Promise<void> {
+  /** Evicts the claim through `client`, and asserts that it was in the queue. */
+  async evictAndExpectRemoved(client: LockBackend): Promise<void> {
     await this.evict(client, { wasQueued: true });
   }
 
-  /** Is evicted by the client, and must not have been in the queue. */
-  async cannotBeEvictedBy(client: LockBackend): Promise<void> {
+  /** Sends an eviction through `client`, and asserts that the claim was not in the queue. */
+  async evictAndExpectAbsent(client: LockBackend): Promise<void> {
     await this.evict(client, { wasQueued: false });
   }
 
-  /** Attempts with and without `enqueue`. Both attempts must report that the claim was evicted. */
-  async attemptsAfterEviction(): Promise<void> {
+  /** Sends one attempt with and one without `enqueue`, and asserts that both report that the claim was evicted. */
+  async attemptAndExpectEvicted(): Promise<void> {
     for (const enqueue of [true, false]) {
-      const error = await this.send({ enqueue }).then(
-        (answer) => assert.fail(`an attempt of the evicted claim ${this.id} returned ${format(answer)}`),
+      const error = await this.sendAttempt({ enqueue }).then(
+        (response) => assert.fail(`an attempt of the evicted claim ${this.id} returned ${format(response)}`),
         (reason: unknown) => reason,
       );
       const isForced = error instanceof LockLostError && error.reason === 'forced';
@@ -151,23 +154,24 @@ export class CheckedClaim {
     }
   }
 
-  /** Renews. The renewal must report that the claim was evicted. */
-  async renewsAfterEviction(): Promise<void> {
+  /** Sends a renewal, and asserts that the backend reports the claim as evicted. */
+  async renewAndExpectEvicted(): Promise<void> {
     assert.equal(await this.renew(), 'evicted', `the renewal of claim ${this.id}, which was evicted`);
   }
 
-  /** Renews for the last time, so that the claim ends after `afterMs`. */
-  async endsAfter(afterMs: number): Promise<void> {
+  /** Sends a final renewal with a shorter lease, so that the claim expires after `afterMs`. */
+  async shortenLease(afterMs: number): Promise<void> {
     assert.equal(await this.renew(afterMs), 'renewed', `the last renewal of claim ${this.id}`);
   }
 
-  /** Sends an attempt, and a withdrawal before the attempt is answered. */
-  async withdrawsDuringAttempt(): Promise<void> {
-    const attempt = Promise.allSettled([this.claim.attempt({ enqueue: true })]);
-    let sent: MaybePromise<boolean> | undefined = this.claim.withdraw();
-    await this.untilAnswered(() => {
-      const withdrawal = sent ?? this.claim.withdraw();
-      sent = undefined;
+  /** Sends an attempt, and then a withdrawal without waiting for the response to the attempt. */
+  async withdrawDuringAttempt(): Promise<void> {
+    const attempt = Promise.allSettled([this.backendClaim.attempt({ enqueue: true })]);
+    let firstWithdrawal: MaybePromise<boolean> | undefined = this.backendClaim.withdraw();
+    // Wait for the withdrawal that was just sent. Only a retry sends a new one.
+    await this.callWithRetry(() => {
+      const withdrawal = firstWithdrawal ?? this.backendClaim.withdraw();
+      firstWithdrawal = undefined;
       return withdrawal;
     });
     await attempt;
@@ -175,56 +179,65 @@ export class CheckedClaim {
 
   /** Calls `notify` for each notification, until the returned function is called. */
   watch(notify: (status?: ClaimStatus) => void): () => void {
-    const { name } = this.trial.fixture;
-    if (this.claim.watch === undefined) {
+    const { name } = this.context.fixture;
+    if (this.backendClaim.watch === undefined) {
       assert.fail(`claims of ${name} have no method watch. Implement it, or skip the cases that match /notif/.`);
     }
-    return this.claim.watch(notify);
+    return this.backendClaim.watch(notify);
   }
 
   /**
-   * Asserts that the lease of this claim, which sends nothing more, has ended. Called when the next claim is granted.
+   * Asserts that at least `leaseMs` has passed since the last attempt or renewal of this claim. A case calls this
+   * method when the next claim is granted, to check that the backend did not expire this claim early.
    */
-  assertLeaseEnded(leaseMs: number): void {
-    // Two clocks may drift apart by 1 %.
+  assertLeaseExpired(leaseMs: number): void {
+    // Allow for 1 % of drift between the clocks of this process and of the store.
     const driftMs = leaseMs / 100 + 2;
-    const leftMs = this.renewedAt + leaseMs - driftMs - this.trial.now();
-    assert.ok(leftMs <= 0, `claim ${this.id} had ${Math.ceil(leftMs)} ms of its lease left when the next was granted`);
+    const remainingMs = this.renewedAt + leaseMs - driftMs - this.context.now();
+    assert.ok(
+      remainingMs <= 0,
+      `claim ${this.id} had ${Math.ceil(remainingMs)} ms of its lease left when the next was granted`,
+    );
   }
 
-  /** Withdraws, whether the claim is in the queue or not. */
+  /** Withdraws the claim, without asserting that it was in the queue. */
   async cleanUp(): Promise<void> {
-    await this.untilAnswered(() => this.claim.withdraw());
+    await this.callWithRetry(() => this.backendClaim.withdraw());
   }
 
-  private untilAnswered<T>(call: () => MaybePromise<T>): Promise<{ readonly answer: T; readonly repeated: boolean }> {
-    return this.trial.untilAnswered(call, this.mayReject);
+  private callWithRetry<T>(
+    call: () => MaybePromise<T>,
+  ): Promise<{ readonly response: T; readonly wasRetried: boolean }> {
+    return this.context.callWithRetry(call, this.canReject);
   }
 
-  private async send(options: { readonly enqueue: boolean }): Promise<ClaimStatus> {
-    this.renewedAt = this.trial.now();
-    const { answer } = await this.untilAnswered(() => this.claim.attempt(options));
-    // A wrong number would make a lease or a pause of any length.
-    assert.ok(isValid(answer), `an attempt of claim ${this.id} was answered with ${format(answer)}`);
-    return answer;
+  private async sendAttempt(options: { readonly enqueue: boolean }): Promise<ClaimStatus> {
+    this.renewedAt = this.context.now();
+    const { response } = await this.callWithRetry(() => this.backendClaim.attempt(options));
+    // Validate the status, because the core uses its numbers as the lease duration and as the retry delay.
+    assert.ok(
+      isValidStatus(response),
+      `an attempt of claim ${this.id} returned the invalid status ${format(response)}`,
+    );
+    return response;
   }
 
   private async renew(leaseMs = this.request.leaseMs): Promise<RenewResult> {
-    const sentAt = this.trial.now();
-    const { answer } = await this.untilAnswered(() => this.claim.renew(leaseMs));
-    if (answer === 'renewed') this.renewedAt = sentAt;
-    return answer;
+    const sentAt = this.context.now();
+    const { response } = await this.callWithRetry(() => this.backendClaim.renew(leaseMs));
+    if (response === 'renewed') this.renewedAt = sentAt;
+    return response;
   }
 
   private async withdraw({ wasQueued }: { readonly wasQueued: boolean }): Promise<void> {
-    const { answer, repeated } = await this.untilAnswered(() => this.claim.withdraw());
-    if (!repeated) assert.equal(answer, wasQueued, `whether claim ${this.id} was in the queue when it withdrew`);
+    const { response, wasRetried } = await this.callWithRetry(() => this.backendClaim.withdraw());
+    if (!wasRetried) assert.equal(response, wasQueued, `whether claim ${this.id} was in the queue when it withdrew`);
   }
 
   private async evict(client: LockBackend, { wasQueued }: { readonly wasQueued: boolean }): Promise<void> {
     const { key, id } = this.request;
-    const { answer, repeated } = await this.untilAnswered(() => client.evict(key, id));
-    if (!repeated) assert.equal(answer, wasQueued, `whether claim ${id} was in the queue when it was evicted`);
+    const { response, wasRetried } = await this.callWithRetry(() => client.evict(key, id));
+    if (!wasRetried) assert.equal(response, wasQueued, `whether claim ${id} was in the queue when it was evicted`);
   }
 
   private assertHeld(status: ClaimStatus): HeldStatus {
@@ -234,13 +247,13 @@ export class CheckedClaim {
 
   private assertWaiting(status: ClaimStatus, ahead: number): WaitingStatus {
     if (status.held) assert.fail(`claim ${this.id} should wait behind ${ahead}, but holds the key`);
-    const counted = status.ahead - this.trial.bystanders(this.request.key);
-    assert.equal(counted, ahead, `number of claims ahead of claim ${this.id}`);
+    const actualAhead = status.ahead - this.context.countBackgroundHolders(this.request.key);
+    assert.equal(actualAhead, ahead, `number of claims ahead of claim ${this.id}`);
     return status;
   }
 }
 
-function isValid(status: ClaimStatus | undefined): boolean {
+function isValidStatus(status: ClaimStatus | undefined): boolean {
   if (status?.held) return typeof status.sequence === 'bigint' && status.leaseMs > 0;
   return status?.held === false && status.ahead >= 0 && status.retryAfterMs > 0 && status.retryAfterMs < Infinity;
 }

@@ -1,32 +1,37 @@
-import type { LockTrial } from './lock-test-context.js';
+import type { LockTestContext } from './lock-test-context.js';
 
-/** One promise that every backend must keep. */
+/** A test of one requirement that every backend must meet. */
 export interface ConformanceCase {
-  /** A sentence, unique in its part of the suite. */
+  /** A sentence that states the requirement. It must be unique within its part of the suite. */
   readonly name: string;
-  /** `'every mutex'`: the case runs once for each of `mutexModes`. `'own'`: it runs once and sets its modes itself. */
-  readonly modes: 'every mutex' | 'own';
-  /** Whether the case needs the machine to keep up with a short lease. See `timedCase`. */
+  /**
+   * With `'every mutex'`, the case runs once for each mode that behaves like a mutex (see `mutexModes`). With
+   * `'custom'`, it runs only once and chooses the lock modes itself.
+   */
+  readonly modes: 'every mutex' | 'custom';
+  /** Whether a slow machine can fail the case by letting a short lease expire. See `defineTimedCase`. */
   readonly isTimed?: boolean;
-  /** Rejects if the backend does not keep the promise. */
-  run(trial: LockTrial): Promise<void>;
+  /** Runs the case. Rejects if the backend does not meet the requirement. */
+  run(context: LockTestContext): Promise<void>;
 }
 
-/** Creates a case that must pass in every mode with one holder at a time. */
-export function mutexCase(name: string, run: ConformanceCase['run']): ConformanceCase {
+/** Defines a case that runs once for each mode that behaves like a mutex. */
+export function defineMutexCase(name: string, run: ConformanceCase['run']): ConformanceCase {
   return { name, modes: 'every mutex', run };
 }
 
 /**
- * Creates a case like `mutexCase` that waits for a part of a lease, and needs that lease not to end. No duration is both
- * short enough and safe for that, because a correct backend drops the claim of a process that pauses for too long. So
- * the suite measures all delays, and runs the case with a longer `trial.leaseMs` if they explain a failure.
+ * Defines a case like `defineMutexCase`, for cases that fail if a short lease expires unexpectedly.
+ *
+ * No fixed lease is both short enough for a fast test and safe on a busy machine, because a correct backend expires the
+ * claim of a process that pauses for too long. So the suite measures all delays during the case. If the case fails and
+ * a delay could be the cause, the suite retries the case with a longer `context.shortLeaseMs`.
  */
-export function timedCase(name: string, run: ConformanceCase['run']): ConformanceCase {
+export function defineTimedCase(name: string, run: ConformanceCase['run']): ConformanceCase {
   return { name, modes: 'every mutex', isTimed: true, run };
 }
 
-/** Creates a case that runs once. */
-export function singleCase(name: string, run: ConformanceCase['run']): ConformanceCase {
-  return { name, modes: 'own', run };
+/** Defines a case that runs only once, and that chooses its lock modes itself. */
+export function defineSingleCase(name: string, run: ConformanceCase['run']): ConformanceCase {
+  return { name, modes: 'custom', run };
 }

@@ -1,11 +1,14 @@
 import type { TimerHandle, Clock } from '../../core/clock.js';
 
-const CHECK_EVERY_MS = 25;
+const CHECK_INTERVAL_MS = 25;
 
-/** Finds the longest delay during a trial: a pause of this process, or the duration of a call to the backend. */
+/**
+ * Measures the longest delay during a case. A delay is either a pause of this process or the duration of a call to the
+ * backend.
+ */
 export class DelayMeter {
   longestMs = 0;
-  private alarm: TimerHandle | undefined;
+  private timer: TimerHandle | undefined;
 
   constructor(private readonly clock: Clock) {}
 
@@ -14,21 +17,21 @@ export class DelayMeter {
     this.longestMs = Math.max(this.longestMs, this.clock.now() - startedAt);
   }
 
-  /** Records how late the timers of this process are while `work` runs. */
+  /** Runs `work`, and meanwhile detects pauses of this process by measuring how late a periodic timer fires. */
   async recordPausesDuring(work: () => Promise<void>): Promise<void> {
     let dueAt = 0;
     const scheduleCheck = (): void => {
-      dueAt = this.clock.now() + CHECK_EVERY_MS;
-      this.alarm = this.clock.setTimeout(() => {
+      dueAt = this.clock.now() + CHECK_INTERVAL_MS;
+      this.timer = this.clock.setTimeout(() => {
         this.recordSince(dueAt);
         scheduleCheck();
-      }, CHECK_EVERY_MS);
+      }, CHECK_INTERVAL_MS);
     };
     scheduleCheck();
     try {
       await work();
     } finally {
-      this.alarm?.cancel();
+      this.timer?.cancel();
       this.recordSince(dueAt);
     }
   }

@@ -1,12 +1,15 @@
 import { systemClock } from '../../core/clock.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
-import { caseTimes } from './timeouts.js';
-import { type CaseInMode, conformanceCases } from './cases/index.js';
-import { LockTrial } from './lock-test-context.js';
-import type { Trial } from './test-context.js';
+import { getTimeouts } from './timeouts.js';
+import { type CaseVariant, conformanceCases } from './cases/index.js';
+import { LockTestContext } from './lock-test-context.js';
+import type { TestContext } from './test-context.js';
 
-/** A delay of this part of `trial.leaseMs` may fail a timed case, because several delays add up within one lease. */
-const HARMFUL_DELAY = 1 / 10;
+/**
+ * A delay of at least this fraction of `context.shortLeaseMs` can explain the failure of a timed case. The
+ * fraction is small, because several delays can add up within one lease.
+ */
+const SIGNIFICANT_DELAY_RATIO = 1 / 10;
 /** The longest lease of a timed case, as a multiple of the lease of the fixture. */
 const MAX_LEASE_FACTOR = 8;
 
@@ -19,19 +22,20 @@ export interface TestRunner {
 /** Selects the cases to run. */
 export interface ConformanceSelection {
   /**
-   * The name of one case, for all its modes, or an expression that is searched in `<part>: <title>`. Default: all
-   * cases.
+   * The name of one case, which selects it in all its modes, or a regular expression that is matched against
+   * `<part>: <title>` of each case. The part is `claims` or `locks`. Default: all cases.
    */
   readonly only?: string | RegExp | undefined;
 }
 
 /**
- * Registers the conformance suite of a backend with a test runner. Default: the global functions `describe` and `it`.
+ * Registers the conformance suite for a backend with a test runner. It uses the global functions `describe` and `it`,
+ * unless `options` provides others.
  *
- * A skipped case is registered as a test that passes. Its name begins with `NOT RUN` and has the reason. So every
- * runner shows it, and it does not fail a build that allows no skipped tests.
+ * A skipped case is registered as a passing test whose name starts with `NOT RUN` and includes the reason. As a result,
+ * every runner shows the case, and a build that forbids skipped tests does not fail.
  *
- * @throws Error if a skip has no reason, or if a skip or `only` matches no case.
+ * @throws Error if an entry of `fixture.skip` has no reason, or if such an entry or `options.only` matches no case.
  */
 export function describeBackendConformance(
   fixture: BackendFixture,
@@ -43,71 +47,84 @@ export function describeBackendConformance(
   for (const { test, reason } of skips) {
     if (typeof reason !== 'string' || reason.trim() === '')
       throw new Error(`The fixture ${backend} skips ${test} without a reason. Add one.`);
-    if (!conformanceCases.some((each) => matches(each, test))) {
+    if (!conformanceCases.some((variant) => isMatch(variant, test))) {
       throw new Error(`The fixture ${backend} skips ${test}, but no case matches it. Was the case renamed?`);
     }
   }
-  const selected = conformanceCases.filter((each) => matches(each, only));
+  const selected = conformanceCases.filter((variant) => isMatch(variant, only));
   if (selected.length === 0) throw new Error(`No conformance case matches ${only}.`);
-  // The case, its clean-up and the earlier runs of a timed case may take `limitMs` each. The rest is a margin.
-  const limitMs = 3.5 * caseTimes(fixture).limitMs;
-  const running = new Set<Trial>();
+  // The case, its teardown, and the earlier runs of a timed case may each take `caseTimeoutMs`. The factor of
+  // 3.5 instead of 3 adds a safety margin.
+  const testTimeoutMs = 3.5 * getTimeouts(fixture).caseTimeoutMs;
+  const activeContexts = new Set<TestContext>();
 
-  const register = (each: CaseInMode): void => {
-    const skip = skips.find(({ test }) => matches(each, test));
-    if (skip !== undefined) return void it(`NOT RUN (${skip.reason}): ${each.title}`, async () => undefined);
+  const register = (variant: CaseVariant): void => {
+    const skip = skips.find(({ test }) => isMatch(variant, test));
+    if (skip !== undefined) return void it(`NOT RUN (${skip.reason}): ${variant.title}`, async () => undefined);
     const body = function (this: { timeout?: unknown } | undefined): Promise<void> {
       // Mocha ignores the third argument of `it`.
-      if (typeof this?.timeout === 'function') this.timeout(limitMs);
-      if (each.isTimed) return runTimedCase(fixture, each, running);
-      return runCase(new LockTrial(fixture, each.mode, running), each);
+      if (typeof this?.timeout === 'function') this.timeout(testTimeoutMs);
+      if (variant.isTimed) return runTimedCase(fixture, variant, activeContexts);
+      return runCase(new LockTestContext(fixture, variant.mode, activeContexts), variant);
     };
-    it(each.title, body, limitMs);
+    it(variant.title, body, testTimeoutMs);
   };
   describe(`conformance of ${backend}`, () => {
-    for (const part of new Set(selected.map((each) => each.part))) {
-      describe(part, () => selected.filter((each) => each.part === part).forEach(register));
+    for (const part of new Set(selected.map((variant) => variant.part))) {
+      describe(part, () => selected.filter((variant) => variant.part === part).forEach(register));
     }
   });
 }
 
-function matches({ part, name, title }: CaseInMode, test: string | RegExp): boolean {
+function isMatch({ part, name, title }: CaseVariant, test: string | RegExp): boolean {
   return typeof test === 'string' ? test === name : `${part}: ${title}`.search(test) >= 0;
 }
 
 /**
- * Runs a timed case. If it fails after a measured delay that was too long for its lease, the failure says nothing about
- * the backend, so the case runs with twice the lease. A wrong backend fails with every lease.
+ * Runs a timed case. If the case fails after a measured delay that was too long for its lease, the backend may not be
+ * at fault, so the case is retried with twice the lease. An incorrect backend fails with every lease.
  */
-async function runTimedCase(fixture: BackendFixture, each: CaseInMode, running: Set<Trial>): Promise<void> {
+async function runTimedCase(
+  fixture: BackendFixture,
+  variant: CaseVariant,
+  activeContexts: Set<TestContext>,
+): Promise<void> {
   const { clock = systemClock } = fixture;
   const startedAt = clock.now();
   for (let leaseFactor = 1; ; leaseFactor *= 2) {
-    const trial = new LockTrial(fixture, each.mode, running, leaseFactor);
+    const context = new LockTestContext(fixture, variant.mode, activeContexts, leaseFactor);
     try {
-      return await trial.delays.recordPausesDuring(() => runCase(trial, each));
+      return await context.delayMeter.recordPausesDuring(() => runCase(context, variant));
     } catch (error) {
-      const wasDelayed = trial.delays.longestMs >= HARMFUL_DELAY * trial.leaseMs;
-      if (!wasDelayed || leaseFactor === MAX_LEASE_FACTOR || clock.now() - startedAt >= trial.limitMs) throw error;
+      const wasDelayed = context.delayMeter.longestMs >= SIGNIFICANT_DELAY_RATIO * context.shortLeaseMs;
+      if (!wasDelayed || leaseFactor === MAX_LEASE_FACTOR || clock.now() - startedAt >= context.caseTimeoutMs)
+        throw error;
     }
   }
 }
 
-/** Runs the case and its clean-up. If both fail, the error of the case is reported, because it says more. */
-async function runCase(trial: LockTrial, { run }: CaseInMode): Promise<void> {
+/**
+ * Runs the case and its teardown. If both fail, the error of the case is thrown, because it is the more informative
+ * one.
+ */
+async function runCase(context: LockTestContext, { run }: CaseVariant): Promise<void> {
   try {
-    await withinLimit(trial, run(trial));
+    await withCaseTimeout(context, run(context));
   } catch (error) {
-    await withinLimit(trial, trial.end()).catch(() => undefined);
+    await withCaseTimeout(context, context.tearDown()).catch(() => undefined);
     throw error;
   }
-  await withinLimit(trial, trial.end());
+  await withCaseTimeout(context, context.tearDown());
 }
 
-async function withinLimit({ fixture, limitMs }: LockTrial, work: Promise<void>): Promise<void> {
+/** Waits for `work`, and rejects if that takes longer than `caseTimeoutMs`. */
+async function withCaseTimeout({ fixture, caseTimeoutMs }: LockTestContext, work: Promise<void>): Promise<void> {
   const { clock = systemClock } = fixture;
   await new Promise<void>((resolve, reject) => {
-    const alarm = clock.setTimeout(() => reject(new Error(`the case did not end within ${limitMs} ms`)), limitMs);
-    void work.then(resolve, reject).finally(() => alarm.cancel());
+    const timer = clock.setTimeout(
+      () => reject(new Error(`the case did not end within ${caseTimeoutMs} ms`)),
+      caseTimeoutMs,
+    );
+    void work.then(resolve, reject).finally(() => timer.cancel());
   });
 }

@@ -1,8 +1,8 @@
-const LONG = 'long'.repeat(255);
+const LONG_PREFIX = 'long'.repeat(255);
 
-/** Different keys that some stores interpret, or confuse with each other. */
-export const hostileKeys: readonly string[] = [
-  // Properties that every object inherits, and values that look like others.
+/** Distinct keys that some stores treat as special, or confuse with each other. */
+export const edgeCaseKeys: readonly string[] = [
+  // Properties that every object inherits, and strings that look like values of other types.
   ...['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'null', 'undefined', 'NaN', '0', '-1', '00'],
   // NUL, which ends a string in C, and its escapes.
   ...['\0', 'a\0', 'a\0b', '\\0', '%00', '\\u0000', '\u2400', 'a', 'ab'],
@@ -13,7 +13,7 @@ export const hostileKeys: readonly string[] = [
   // Paths, and escapes of their separator.
   ...['/', '//', '.', '..', './a', '../a', '/a', 'a/', 'a//b', 'a/b', 'a/./b', 'a%2Fb', 'a%2fb', 'a%252Fb', 'a\\/b'],
   ...['a\u2044b', '\\', '\\\\', 'C:\\a', '~', 'zookeeper', 'a:b', 'a::b', ':', '#a', 'a?b=c&d', 'a+b', 'a%20b', 'a b'],
-  // Hash tags of Redis Cluster, and characters of patterns.
+  // Hash tags of Redis Cluster, and special characters of glob, regular expression and LIKE patterns.
   ...[
     '{',
     '}',
@@ -37,7 +37,7 @@ export const hostileKeys: readonly string[] = [
   ],
   // Characters that SQL, shells and HTML interpret.
   ...['"', "'", '`', "a'b", "a''b", '";--', "';DROP TABLE a;--", '/* a */', '${a}', '$1', '<a>', '&amp;', '()', ','],
-  // Pairs with the same hash: Java, CRC-32, FNV-1a, FNV-1, and two by Bernstein.
+  // Pairs of keys whose hashes collide in Java's hashCode, CRC-32, FNV-1a, FNV-1, and two of Bernstein's hashes.
   ...['Aa', 'BB', 'plumless', 'buckeroo', 'costarring', 'liquid', 'creamwove', 'quists', 'hetairas', 'mentioner'],
   ...['haggadot', 'loathsomenesses'],
   // Letters that differ only in case or in their normal form, and letters that look the same.
@@ -56,6 +56,14 @@ export const hostileKeys: readonly string[] = [
   // The first and last code points around the surrogates, and the last of a plane.
   ...['\uffff', '\u{10ffff}', '\ud7ff', '\ue000'],
   // The longest keys, with 1024 bytes, and keys that differ only at the end.
-  ...[`${LONG}abcd`, `${LONG}abce`, `${LONG}abcD`, `${LONG}abc`, `${LONG}abc `, `${LONG}\u{1f512}`, `${LONG}\u{1f513}`],
+  ...[
+    `${LONG_PREFIX}abcd`,
+    `${LONG_PREFIX}abce`,
+    `${LONG_PREFIX}abcD`,
+    `${LONG_PREFIX}abc`,
+    `${LONG_PREFIX}abc `,
+    `${LONG_PREFIX}\u{1f512}`,
+    `${LONG_PREFIX}\u{1f513}`,
+  ],
   ...['\u{1f512}'.repeat(256), `${'\u{1f512}'.repeat(255)}\u{1f513}`, '\0'.repeat(1024), '/'.repeat(1024)],
 ];

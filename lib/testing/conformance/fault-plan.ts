@@ -1,26 +1,26 @@
-/** A call that a fault can affect. `'notify'` is a notification, which the backend sends to a claim. */
+/** A backend method that a fault can affect. `'notify'` stands for a notification from the backend to a claim. */
 export type FaultyMethod = 'attempt' | 'renew' | 'withdraw' | 'inspect' | 'evict' | 'notify';
 
 /** One call through a {@link FaultyBackend}. */
 export interface FaultyCall {
   readonly method: FaultyMethod;
   readonly key: string;
-  /** The id of the claim; empty for `inspect`. */
+  /** The ID of the claim. It is empty for `inspect`, which has no claim. */
   readonly id: string;
 }
 
 /**
- * What happens to a call.
+ * A fault that can be injected into a call.
  *
- * - `'fail'`: it is not executed, and rejects.
- * - `'lose-reply'`: it is executed, and rejects.
- * - `'no-reply'`: it is executed, and never settles.
- * - `'hang'`: it is not executed, and never settles.
- * - `'duplicate'`: it is executed twice, and returns the first answer.
- * - `{ delayMs }`: it is executed after this delay.
- * - `{ replyDelayMs }`: it is executed at once, and its answer comes after this delay.
+ * - `'fail'`: The call is not executed, and rejects.
+ * - `'lose-reply'`: The call is executed, but rejects.
+ * - `'no-reply'`: The call is executed, but never settles.
+ * - `'hang'`: The call is not executed, and never settles.
+ * - `'duplicate'`: The call is executed twice, and returns the first response.
+ * - `{ delayMs }`: The call is executed after this delay.
+ * - `{ replyDelayMs }`: The call is executed immediately, and its response arrives after this delay.
  *
- * A notification can be delayed or duplicated, too. Every other fault drops it.
+ * A notification can also be delayed or duplicated. All other faults drop the notification.
  */
 export type Fault =
   | 'fail'
@@ -31,25 +31,27 @@ export type Fault =
   | { readonly delayMs: number }
   | { readonly replyDelayMs: number };
 
-/** Returns the fault for a call, or undefined for none. Called once for each call, in the order of the calls. */
+/**
+ * Returns the fault to inject into a call, or undefined to inject none. A plan is invoked once for each call, in order.
+ */
 export type FaultPlan = (call: FaultyCall) => Fault | undefined;
 
-/** Lets every call pass. */
+/** A plan that injects no faults. */
 export const noFaults: FaultPlan = () => undefined;
 
-/** Returns a plan with the fault for every call of the given methods. */
-export function always(methods: FaultyMethod | readonly FaultyMethod[], fault: Fault): FaultPlan {
+/** Returns a plan that injects the fault into every call of the given methods. */
+export function injectAlways(methods: FaultyMethod | readonly FaultyMethod[], fault: Fault): FaultPlan {
   const affected = new Set([methods].flat());
   return ({ method }) => (affected.has(method) ? fault : undefined);
 }
 
-/** Returns a plan with the fault for the first `count` calls of the method. */
-export function first(count: number, method: FaultyMethod, fault: Fault): FaultPlan {
-  let left = count;
-  return (call) => (call.method === method && --left >= 0 ? fault : undefined);
+/** Returns a plan that injects the fault into the first `count` calls of the method. */
+export function injectFirst(count: number, method: FaultyMethod, fault: Fault): FaultPlan {
+  let remaining = count;
+  return (call) => (call.method === method && --remaining >= 0 ? fault : undefined);
 }
 
-/** The probability of each fault for one call, from 0 to 1. Default for each: 0. */
+/** The probability of each fault per call, from 0 to 1. Each probability defaults to 0. */
 export interface FaultRates {
   readonly fail?: number | undefined;
   readonly loseReply?: number | undefined;
@@ -61,25 +63,26 @@ export interface FaultRates {
   readonly drop?: number | undefined;
 }
 
-/** Returns a plan with random faults, which are the same for the same seed and the same calls. */
-export function randomFaults(seed: number, rates: FaultRates): FaultPlan {
+/** Returns a plan that injects random faults. The same seed and the same calls produce the same faults. */
+export function injectRandomly(seed: number, rates: FaultRates): FaultPlan {
   const { fail = 0, loseReply = 0, duplicate = 0, delay = 0, maxDelayMs = 20, drop = 0 } = rates;
-  const chance = seededChance(seed);
+  const random = createRandomGenerator(seed);
   return ({ method }) => {
-    let drawn = chance();
-    const delayMs = Math.ceil(chance() * maxDelayMs);
-    if (method === 'notify') return drawn < drop ? 'fail' : undefined;
-    if ((drawn -= fail) < 0) return 'fail';
-    if ((drawn -= loseReply) < 0) return 'lose-reply';
-    if ((drawn -= duplicate) < 0) return 'duplicate';
-    return drawn < delay ? { delayMs } : undefined;
+    let roll = random();
+    const delayMs = Math.ceil(random() * maxDelayMs);
+    if (method === 'notify') return roll < drop ? 'fail' : undefined;
+    if ((roll -= fail) < 0) return 'fail';
+    if ((roll -= loseReply) < 0) return 'lose-reply';
+    if ((roll -= duplicate) < 0) return 'duplicate';
+    return roll < delay ? { delayMs } : undefined;
   };
 }
 
 /**
- * Returns a generator of random numbers from 0 to less than 1. The numbers are the same for the same seed (mulberry32).
+ * Returns a seeded generator (mulberry32) of random numbers from 0 (inclusive) to 1 (exclusive). The same seed produces
+ * the same numbers.
  */
-export function seededChance(seed: number): () => number {
+export function createRandomGenerator(seed: number): () => number {
   let state = seed | 0;
   return () => {
     state = (state + 0x6d2b79f5) | 0;

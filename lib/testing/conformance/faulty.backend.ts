@@ -10,10 +10,10 @@ import { type Clock, systemClock } from '../../core/clock.js';
 import type { DelayMeter } from './delay-meter.js';
 import { type FaultPlan, type FaultyCall, noFaults } from './fault-plan.js';
 
-/** Rejects a call whose outcome a {@link FaultyBackend} hides from the caller. */
+/** The error with which a {@link FaultyBackend} rejects a call. It does not reveal whether the call was executed. */
 export class InjectedFaultError extends Error {
   constructor({ method, key }: FaultyCall) {
-    super(`injected fault: ${method} of key ${JSON.stringify(key)} was not answered`);
+    super(`injected fault: ${method} of key ${JSON.stringify(key)} got no response`);
     this.name = 'InjectedFaultError';
   }
 }
@@ -21,72 +21,73 @@ export class InjectedFaultError extends Error {
 interface FaultyBackendOptions {
   readonly plan?: FaultPlan;
   readonly clock?: Clock;
-  /** Records how long the wrapped backend takes to answer. Injected delays do not count. */
-  readonly delays?: DelayMeter;
+  /** Records the response times of the wrapped backend. Injected delays are not included. */
+  readonly delayMeter?: DelayMeter;
 }
 
 /**
- * Wraps a backend and injects faults into its calls and notifications, as `plan` says.
+ * Wraps a backend and injects the faults of `plan` into its calls and notifications.
  *
- * Calls on one claim still take effect in the order in which they were sent, even if the first is delayed, because the
- * contract of `LockBackend` demands it.
+ * The calls of one claim still take effect in the order in which they were sent, even if the first is delayed, because
+ * the contract of `LockBackend` requires that.
  */
 export class FaultyBackend implements LockBackend {
   readonly name: string;
-  /** Decides the faults of the next calls. May be changed at any time. Default: `noFaults`. */
+  /** Selects the fault for each call. A test may replace the plan at any time. Default: `noFaults`. */
   plan: FaultPlan;
-  /** All calls and notifications so far, with and without a fault. */
+  /** The log of all calls and notifications, including those without a fault. */
   readonly calls: FaultyCall[] = [];
   private readonly clock: Clock;
-  private readonly delays: DelayMeter | undefined;
+  private readonly delayMeter: DelayMeter | undefined;
 
   constructor(
     private readonly backend: LockBackend,
-    { plan = noFaults, clock = systemClock, delays }: FaultyBackendOptions = {},
+    { plan = noFaults, clock = systemClock, delayMeter }: FaultyBackendOptions = {},
   ) {
     this.name = backend.name;
     this.plan = plan;
     this.clock = clock;
-    this.delays = delays;
+    this.delayMeter = delayMeter;
   }
 
-  /** Returns how many calls of the method there were. */
-  count(method: FaultyCall['method']): number {
+  /** Returns how often the method has been called. */
+  countCalls(method: FaultyCall['method']): number {
     return this.calls.filter((call) => call.method === method).length;
   }
 
   claim(request: ClaimRequest): BackendClaim {
     const claim = this.backend.claim(request);
     const { key, id } = request;
-    let turn = Promise.resolve();
-    // A delayed call delays the next ones until it is sent, and not until it is answered.
-    const inTurn = <T>(method: FaultyCall['method'], execute: () => MaybePromise<T>): Promise<T> => {
-      const before = turn;
-      let sent!: () => void;
-      turn = new Promise((resolve) => (sent = resolve));
-      return this.call({ method, key, id }, execute, before, sent);
+    let lastCallSent = Promise.resolve();
+    // To keep the order, each call waits until the previous call of the claim has been forwarded to the wrapped
+    // backend. It does not wait for the response to that call.
+    const callInOrder = <T>(method: FaultyCall['method'], execute: () => MaybePromise<T>): Promise<T> => {
+      const previousCallSent = lastCallSent;
+      let onSent!: () => void;
+      lastCallSent = new Promise((resolve) => (onSent = resolve));
+      return this.forwardCall({ method, key, id }, execute, previousCallSent, onSent);
     };
-    const faulty: BackendClaim = {
-      attempt: (options) => inTurn('attempt', () => claim.attempt(options)),
-      renew: (leaseMs) => inTurn('renew', () => claim.renew(leaseMs)),
-      withdraw: () => inTurn('withdraw', () => claim.withdraw()),
+    const faultyClaim: BackendClaim = {
+      attempt: (options) => callInOrder('attempt', () => claim.attempt(options)),
+      renew: (leaseMs) => callInOrder('renew', () => claim.renew(leaseMs)),
+      withdraw: () => callInOrder('withdraw', () => claim.withdraw()),
     };
     if (claim.watch !== undefined) {
-      faulty.watch = (notify) => {
-        let watching = true;
-        const pass = (status?: ClaimStatus): void => void (watching && notify(status));
-        const stop = claim.watch!((status) => this.notify({ method: 'notify', key, id }, pass, status));
+      faultyClaim.watch = (notify) => {
+        let isWatching = true;
+        const deliver = (status?: ClaimStatus): void => void (isWatching && notify(status));
+        const stop = claim.watch!((status) => this.forwardNotification({ method: 'notify', key, id }, deliver, status));
         return () => {
-          watching = false;
+          isWatching = false;
           stop();
         };
       };
     }
-    return faulty;
+    return faultyClaim;
   }
 
   inspect(key: string): Promise<readonly QueueEntry[]> {
-    return this.call({ method: 'inspect', key, id: '' }, () => this.backend.inspect(key));
+    return this.forwardCall({ method: 'inspect', key, id: '' }, () => this.backend.inspect(key));
   }
 
   list(options?: { readonly prefix?: string }): AsyncIterable<string> {
@@ -94,62 +95,73 @@ export class FaultyBackend implements LockBackend {
   }
 
   evict(key: string, id: string): Promise<boolean> {
-    return this.call({ method: 'evict', key, id }, () => this.backend.evict(key, id));
+    return this.forwardCall({ method: 'evict', key, id }, () => this.backend.evict(key, id));
   }
 
   async close(): Promise<void> {
     await this.backend.close?.();
   }
 
-  private async call<T>(
+  /**
+   * Forwards a call to the wrapped backend, and applies the fault that the plan selects for it.
+   *
+   * @param previousCallSent Resolves when the previous call of the same claim has been forwarded or dropped.
+   * @param onSent Called when this call has been forwarded or dropped.
+   */
+  private async forwardCall<T>(
     call: FaultyCall,
     execute: () => MaybePromise<T>,
-    before?: Promise<void>,
-    sent: () => void = () => undefined,
+    previousCallSent?: Promise<void>,
+    onSent: () => void = () => undefined,
   ): Promise<T> {
-    const fault = this.decide(call);
-    await before;
+    const fault = this.selectFault(call);
+    await previousCallSent;
     if (typeof fault === 'object' && 'delayMs' in fault) await this.sleep(fault.delayMs);
     if (fault === 'fail' || fault === 'hang') {
-      sent();
-      return fault === 'hang' ? never<T>() : Promise.reject(new InjectedFaultError(call));
+      onSent();
+      return fault === 'hang' ? hangForever<T>() : Promise.reject(new InjectedFaultError(call));
     }
     const sentAt = this.clock.now();
-    let answers: MaybePromise<T>[];
+    let responses: MaybePromise<T>[];
     try {
-      answers = fault === 'duplicate' ? [execute(), execute()] : [execute()];
+      responses = fault === 'duplicate' ? [execute(), execute()] : [execute()];
     } finally {
-      sent();
+      onSent();
     }
-    const [answer] = await Promise.allSettled(answers);
-    this.delays?.recordSince(sentAt);
+    const [response] = await Promise.allSettled(responses);
+    this.delayMeter?.recordSince(sentAt);
     if (typeof fault === 'object' && 'replyDelayMs' in fault) await this.sleep(fault.replyDelayMs);
-    if (fault === 'no-reply') return never<T>();
+    if (fault === 'no-reply') return hangForever<T>();
     if (fault === 'lose-reply') throw new InjectedFaultError(call);
-    if (answer!.status === 'rejected') throw answer!.reason;
-    return answer!.value;
+    if (response!.status === 'rejected') throw response!.reason;
+    return response!.value;
   }
 
-  private notify(call: FaultyCall, notify: (status?: ClaimStatus) => void, status: ClaimStatus | undefined): void {
-    const fault = this.decide(call);
+  private forwardNotification(
+    call: FaultyCall,
+    notify: (status?: ClaimStatus) => void,
+    status: ClaimStatus | undefined,
+  ): void {
+    const fault = this.selectFault(call);
     if (typeof fault === 'object') {
-      const lateMs = 'delayMs' in fault ? fault.delayMs : fault.replyDelayMs;
-      void this.sleep(lateMs).then(() => notify(status));
+      const delayMs = 'delayMs' in fault ? fault.delayMs : fault.replyDelayMs;
+      void this.sleep(delayMs).then(() => notify(status));
     }
     if (fault === undefined || fault === 'duplicate') notify(status);
     if (fault === 'duplicate') notify(status);
   }
 
-  private decide(call: FaultyCall): ReturnType<FaultPlan> {
+  /** Logs the call, and returns the fault that the plan selects for it. */
+  private selectFault(call: FaultyCall): ReturnType<FaultPlan> {
     this.calls.push(call);
     return this.plan(call);
   }
 
-  private sleep(forMs: number): Promise<void> {
-    return new Promise((resolve) => void this.clock.setTimeout(resolve, forMs));
+  private sleep(durationMs: number): Promise<void> {
+    return new Promise((resolve) => void this.clock.setTimeout(resolve, durationMs));
   }
 }
 
-function never<T>(): Promise<T> {
+function hangForever<T>(): Promise<T> {
   return new Promise<T>(() => undefined);
 }

@@ -5,47 +5,55 @@ import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import type { Lock } from '../../core/lock.interface.js';
 import type { AcquireOptions, LockKeys, LockManagerOptions } from '../../core/lock-options.interface.js';
 import { LockManager } from '../../core/lock-manager.js';
-import { type FaultPlan, noFaults, seededChance } from './fault-plan.js';
+import { type FaultPlan, noFaults, createRandomGenerator } from './fault-plan.js';
 import { FaultyBackend } from './faulty.backend.js';
-import { Trial } from './test-context.js';
+import { TestContext } from './test-context.js';
 
-/** A lock manager whose calls to the backend can fail. */
-export interface FaultyNode {
+/** A simulated replica: a lock manager whose calls to the backend can be made to fail. */
+export interface FaultyReplica {
   readonly manager: LockManager;
-  /** Injects the faults between the manager and `backend`. */
+  /** The wrapper between the manager and `backend` that injects the faults. */
   readonly faults: FaultyBackend;
+  /** The unwrapped client. Calls that are sent directly to it get no faults. */
   readonly backend: LockBackend;
-  /** Fails all calls of the manager, until the resolved function is called. */
+  /** Makes all calls of the manager fail. Resolves to a function that restores the connection. */
   disconnect(): Promise<() => Promise<void>>;
 }
 
-/** A trial with lock managers. Each has a client of its own, as a process has. */
-export class LockTrial extends Trial {
+/** A test context that also creates lock managers. Each manager has its own client, like a separate process. */
+export class LockTestContext extends TestContext {
   private readonly managers: LockManager[] = [];
 
-  /** Returns a new lock manager. Default: with a new client, and a lease that outlasts a pause of the process. */
-  async manager(options: Partial<LockManagerOptions> = {}): Promise<LockManager> {
-    const { leaseMs = this.steadyMs } = options;
-    const backend = options.backend ?? (await this.open(leaseMs));
-    const random = { id: () => this.newName('manager'), fraction: seededChance(this.managers.length) };
-    const { patienceMs } = this;
-    const defaults = { leaseMs, waitMs: this.limitMs, drainMs: patienceMs };
+  /** Creates a lock manager. By default, it gets a new client and a lease that outlasts a pause of the process. */
+  async createManager(options: Partial<LockManagerOptions> = {}): Promise<LockManager> {
+    const { leaseMs = this.stableLeaseMs } = options;
+    const backend = options.backend ?? (await this.openClient(leaseMs));
+    const random = {
+      id: () => this.createUniqueName('manager'),
+      fraction: createRandomGenerator(this.managers.length),
+    };
+    const { waitTimeoutMs } = this;
+    const defaults = { leaseMs, waitMs: this.caseTimeoutMs, drainMs: waitTimeoutMs };
     const manager = new LockManager({ ...defaults, ...options, backend }, { clock: this.clock, random });
     this.managers.push(manager);
     return manager;
   }
 
-  async faultyNode(options: Partial<LockManagerOptions> = {}, plan: FaultPlan = noFaults): Promise<FaultyNode> {
-    const backend = await this.open(options.leaseMs ?? this.steadyMs);
-    const faults = new FaultyBackend(backend, { plan, clock: this.clock, delays: this.delays });
-    const manager = await this.manager({ ...options, backend: faults });
+  /** Creates a lock manager whose calls to the backend get the faults of `plan`. */
+  async createFaultyReplica(
+    options: Partial<LockManagerOptions> = {},
+    plan: FaultPlan = noFaults,
+  ): Promise<FaultyReplica> {
+    const backend = await this.openClient(options.leaseMs ?? this.stableLeaseMs);
+    const faults = new FaultyBackend(backend, { plan, clock: this.clock, delayMeter: this.delayMeter });
+    const manager = await this.createManager({ ...options, backend: faults });
     const disconnect = async (): Promise<() => Promise<void>> => {
-      const before = faults.plan;
+      const previousPlan = faults.plan;
       faults.plan = () => 'fail';
-      const reconnect = await this.silence(backend);
+      const reconnect = await this.disconnect(backend);
       return async () => {
         await reconnect();
-        faults.plan = before;
+        faults.plan = previousPlan;
       };
     };
     return { manager, faults, backend, disconnect };
@@ -53,17 +61,17 @@ export class LockTrial extends Trial {
 
   /** Calls `tryAcquire` in the mode of this run. Returns null if a key is held. */
   async tryAcquire(manager: LockManager, keys: LockKeys, options: AcquireOptions = {}): Promise<Lock | null> {
-    const defaults = { mode: this.mutex.mode, backendTimeoutMs: this.patienceMs };
-    const { answer } = await this.untilAnswered(() => manager.tryAcquire(keys, { ...defaults, ...options }));
-    return answer;
+    const defaults = { mode: this.mutex.mode, backendTimeoutMs: this.waitTimeoutMs };
+    const { response } = await this.callWithRetry(() => manager.tryAcquire(keys, { ...defaults, ...options }));
+    return response;
   }
 
   /**
-   * Acquires keys that must be free, in the mode of this run. Only if the fixture allows that calls reject, a key may
-   * become free a little later.
+   * Acquires keys in the mode of this run, and fails if they are not free. If the fixture sets `mayReject`, this method
+   * retries for a while, because a rejected withdrawal can delay an earlier release.
    */
   async acquireFree(manager: LockManager, keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
-    const deadline = this.now() + (this.fixture.mayReject === true ? this.patienceMs : 0);
+    const deadline = this.now() + (this.fixture.mayReject === true ? this.waitTimeoutMs : 0);
     for (;;) {
       const lock = await this.tryAcquire(manager, keys, options);
       if (lock !== null) return lock;
@@ -79,13 +87,13 @@ export class LockTrial extends Trial {
   }
 
   /**
-   * Asserts that the call rejects with LockNotAcquiredError. It gets options that end the wait after `waitMs`, but give
-   * the backend time for its last answer.
+   * Asserts that `acquire` rejects with LockNotAcquiredError. The callback receives options that end the wait after
+   * `waitMs`, but that give the backend enough time to respond to the final attempt.
    */
-  async assertUnavailable(waitMs: number, acquire: (options: AcquireOptions) => Promise<unknown>): Promise<void> {
-    const options = { mode: this.mutex.mode, waitMs, backendTimeoutMs: this.patienceMs };
+  async assertNotAcquired(waitMs: number, acquire: (options: AcquireOptions) => Promise<unknown>): Promise<void> {
+    const options = { mode: this.mutex.mode, waitMs, backendTimeoutMs: this.waitTimeoutMs };
     for (;;) {
-      const error = await rejectionOf(acquire(options));
+      const error = await captureRejection(acquire(options));
       if (this.fixture.mayReject === true && error instanceof LockBackendError) continue;
       return assertInstance(error, LockNotAcquiredError);
     }
@@ -93,14 +101,14 @@ export class LockTrial extends Trial {
 
   /** Asserts that the call rejects with LockBackendError. */
   async assertBackendError(acquiring: Promise<unknown>): Promise<void> {
-    assertInstance(await rejectionOf(acquiring), LockBackendError);
+    assertInstance(await captureRejection(acquiring), LockBackendError);
   }
 
-  /** Releases a lock, which must have been held until now. */
+  /** Releases a lock, and asserts that it was still held. */
   async release(lock: Lock): Promise<void> {
-    const held = await lock.release();
-    // A release whose call was rejected returns false.
-    if (this.fixture.mayReject !== true) assert.equal(held, true, `whether ${lock.key} was held until its release`);
+    const wasHeld = await lock.release();
+    // `release()` also returns false if its call to the backend rejects, so skip the check if calls may reject.
+    if (this.fixture.mayReject !== true) assert.equal(wasHeld, true, `whether ${lock.key} was held until its release`);
   }
 
   protected override async cleanUp(): Promise<void> {
@@ -114,7 +122,7 @@ export class LockTrial extends Trial {
 }
 
 /** Returns the reason with which the promise rejects. Fails if it resolves. */
-export async function rejectionOf(promise: Promise<unknown>): Promise<unknown> {
+export async function captureRejection(promise: Promise<unknown>): Promise<unknown> {
   return promise.then(
     () => assert.fail('the call should have been rejected'),
     (error: unknown) => error,

@@ -1,22 +1,22 @@
 import type { LockMode } from '../../core/lock-mode.js';
 
-/** A lock mode in which a key has room for one more holder, and so behaves like a mutex. */
+/** A setup in which a key has room for exactly one more holder, and therefore behaves like a mutex. */
 export interface MutexMode {
   readonly name: string;
   readonly mode: LockMode;
   readonly maxHolders: number;
-  /** How many claims hold the key from the beginning to the end of the case. */
-  readonly taken: number;
+  /** The number of background holders. These claims hold the key during the whole case, and fill all slots but one. */
+  readonly backgroundHolderCount: number;
 }
 
 /** All modes that behave like a mutex. */
 export const mutexModes: readonly [MutexMode, ...MutexMode[]] = [
-  { name: 'exclusive', mode: 'exclusive', maxHolders: 1, taken: 0 },
-  { name: 'limit 1', mode: { limit: 1 }, maxHolders: 1, taken: 0 },
-  { name: 'limit 5, 4 taken', mode: { limit: 5 }, maxHolders: 5, taken: 4 },
+  { name: 'exclusive', mode: 'exclusive', maxHolders: 1, backgroundHolderCount: 0 },
+  { name: 'limit 1', mode: { limit: 1 }, maxHolders: 1, backgroundHolderCount: 0 },
+  { name: 'limit 5, 4 taken', mode: { limit: 5 }, maxHolders: 5, backgroundHolderCount: 4 },
 ];
 
-/** The modes that differ for a claim. To a backend, exclusive mode and a limit of 1 are the same. */
-export const mutexClaims: readonly MutexMode[] = mutexModes.filter(
+/** The modes that a backend can distinguish. To a backend, exclusive mode and a limit of 1 are the same. */
+export const distinctMutexModes: readonly MutexMode[] = mutexModes.filter(
   ({ maxHolders }, n) => mutexModes.findIndex((mode) => mode.maxHolders === maxHolders) === n,
 );

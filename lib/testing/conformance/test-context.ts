@@ -5,60 +5,69 @@ import type { MaybePromise, ClaimRequest, LockBackend, QueueEntry } from '../../
 import { type Clock, systemClock } from '../../core/clock.js';
 import { isForcedRelease } from '../../errors/lock-lost.error.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
-import { type CaseTimes, caseTimes } from './timeouts.js';
+import { type Timeouts, getTimeouts } from './timeouts.js';
 import { CheckedClaim } from './checked-claim.js';
 import type { MutexMode } from './mutex-modes.js';
 import { DelayMeter } from './delay-meter.js';
 
-/** Makes the keys and ids of this process different from those of others that run the suite on the same store. */
-const PROCESS = randomUUID().slice(0, 8);
-let trials = 0;
-/** A call that rejects after so many milliseconds may have timed out, which the contract of `LockBackend` allows. */
-const TIMED_OUT_MS = 990;
+/** A random prefix for keys and IDs, so that they differ from those of other processes that use the same store. */
+const PROCESS_ID = randomUUID().slice(0, 8);
+let contextCount = 0;
+/** A call that rejects after at least this time may have timed out, which the contract of `LockBackend` allows. */
+const MIN_CALL_TIMEOUT_MS = 990;
 
 /**
- * One run of one case. Gives the case its keys, clients and claims. At the end, it cleans up and asserts that nothing
- * is left in the store.
+ * The context of one run of one conformance case. It creates the keys, clients and claims that the case uses. After the
+ * case, `tearDown` removes them and asserts that nothing is left in the store.
+ *
+ * A client is one instance of the backend under test. Each client stands for a separate process.
  */
-export class Trial implements CaseTimes {
-  readonly leaseMs: number;
-  readonly steadyMs: number;
-  readonly patienceMs: number;
-  readonly limitMs: number;
-  readonly longMs: number;
-  readonly delays: DelayMeter;
+export class TestContext implements Timeouts {
+  readonly shortLeaseMs: number;
+  readonly stableLeaseMs: number;
+  readonly waitTimeoutMs: number;
+  readonly caseTimeoutMs: number;
+  readonly longLeaseMs: number;
+  readonly delayMeter: DelayMeter;
   protected readonly clock: Clock;
-  private readonly name = `${PROCESS}-${(trials += 1)}`;
-  private names = 0;
-  private over = false;
-  /** The keys of the case, with the ids of their bystanders. */
+  private readonly namePrefix = `${PROCESS_ID}-${(contextCount += 1)}`;
+  private nameCount = 0;
+  private isTornDown = false;
+  /** Maps each key of the case to the IDs of its background holders (see `MutexMode`). */
   private readonly keys = new Map<string, ReadonlySet<string>>();
-  private readonly backends = new Set<LockBackend>();
-  /** Clients with a short session. Their calls reject if a pause of the process ends it. */
-  private readonly shortSessions = new Set<LockBackend>();
+  private readonly clients = new Set<LockBackend>();
+  /**
+   * The clients that have a short session. Their calls may reject, because a pause of the process can expire the
+   * session.
+   */
+  private readonly shortSessionClients = new Set<LockBackend>();
   private readonly claims: CheckedClaim[] = [];
-  /** Functions that restore the connections of silent clients. */
-  private readonly silent = new Set<() => Promise<void>>();
+  /** One function for each disconnected client, which restores its connection. */
+  private readonly pendingReconnects = new Set<() => Promise<void>>();
+  /** The client that `readQueue` uses. It has no claims, and is connected on first use. */
   private observer: Promise<LockBackend> | undefined;
 
   constructor(
     readonly fixture: BackendFixture,
-    /** The mode of this run, for cases that run in every mode that behaves like a mutex. */
+    /** The mode of this run, for cases that run once in each mode that behaves like a mutex. */
     readonly mutex: MutexMode,
-    /** All trials that use the store now. A test runner may run cases concurrently. */
-    private readonly running: Set<Trial>,
-    /** Makes `leaseMs` so many times as long as the lease of the fixture. */
+    /**
+     * All contexts that currently use the store. There can be several, because a test runner may run cases
+     * concurrently.
+     */
+    private readonly activeContexts: Set<TestContext>,
+    /** The factor by which the lease of the fixture is multiplied to get `shortLeaseMs`. */
     leaseFactor = 1,
   ) {
-    running.add(this);
-    const { leaseMs, steadyMs, patienceMs, limitMs, longMs } = caseTimes(fixture);
-    this.leaseMs = leaseFactor * leaseMs;
-    this.steadyMs = steadyMs;
-    this.patienceMs = patienceMs;
-    this.limitMs = limitMs;
-    this.longMs = longMs;
+    activeContexts.add(this);
+    const { shortLeaseMs, stableLeaseMs, waitTimeoutMs, caseTimeoutMs, longLeaseMs } = getTimeouts(fixture);
+    this.shortLeaseMs = leaseFactor * shortLeaseMs;
+    this.stableLeaseMs = stableLeaseMs;
+    this.waitTimeoutMs = waitTimeoutMs;
+    this.caseTimeoutMs = caseTimeoutMs;
+    this.longLeaseMs = longLeaseMs;
     this.clock = fixture.clock ?? systemClock;
-    this.delays = new DelayMeter(this.clock);
+    this.delayMeter = new DelayMeter(this.clock);
   }
 
   // Time
@@ -67,75 +76,95 @@ export class Trial implements CaseTimes {
     return this.clock.now();
   }
 
-  /** Rejects after the end of the trial, so that a case that has timed out does not go on. */
-  async sleep(forMs: number): Promise<void> {
-    await new Promise<void>((resolve) => void this.clock.setTimeout(resolve, forMs));
-    if (this.over) throw new Error('the case is over');
-  }
-
-  /** Repeats `read` until it returns the expected value. Fails if that takes longer than `withinMs`. */
-  async becomes<T>(expected: T, read: () => T | Promise<T>, what: string, withinMs = this.patienceMs): Promise<void> {
-    const deadline = this.now() + withinMs;
-    let pauseMs = 5;
-    for (let actual = await read(); !isDeepStrictEqual(actual, expected); actual = await read()) {
-      if (this.now() >= deadline) assert.deepEqual(actual, expected, `${what}, after ${withinMs} ms`);
-      await this.sleep(pauseMs);
-      pauseMs = Math.min(100, pauseMs * 1.5);
-    }
-  }
-
-  async becomesTrue(what: string, read: () => boolean | Promise<boolean>, withinMs?: number): Promise<void> {
-    await this.becomes(true, read, what, withinMs);
+  /**
+   * Waits for the given time. Rejects if the context was torn down meanwhile, which stops a case that has timed out.
+   */
+  async sleep(durationMs: number): Promise<void> {
+    await new Promise<void>((resolve) => void this.clock.setTimeout(resolve, durationMs));
+    if (this.isTornDown) throw new Error('the case has already ended');
   }
 
   /**
-   * Returns the promise, to be awaited later. If the case fails before that, a rejection is not reported as unhandled.
+   * Polls `read` until it returns the expected value, and fails if that takes longer than `timeoutMs`.
+   *
+   * @param description Describes the value in the failure message.
    */
-  inBackground<T>(promise: Promise<T>): Promise<T> {
+  async waitForValue<T>(
+    expected: T,
+    read: () => T | Promise<T>,
+    description: string,
+    timeoutMs = this.waitTimeoutMs,
+  ): Promise<void> {
+    const deadline = this.now() + timeoutMs;
+    let intervalMs = 5;
+    for (let actual = await read(); !isDeepStrictEqual(actual, expected); actual = await read()) {
+      if (this.now() >= deadline) assert.deepEqual(actual, expected, `${description}, after ${timeoutMs} ms`);
+      await this.sleep(intervalMs);
+      intervalMs = Math.min(100, intervalMs * 1.5);
+    }
+  }
+
+  /** Polls `read` until it returns true, and fails if that takes longer than `timeoutMs`. */
+  async waitUntil(description: string, read: () => boolean | Promise<boolean>, timeoutMs?: number): Promise<void> {
+    await this.waitForValue(true, read, description, timeoutMs);
+  }
+
+  /**
+   * Attaches an empty error handler to a promise that the case awaits later, and returns the promise. This prevents an
+   * unhandled rejection if the promise rejects before it is awaited, or if the case fails first.
+   */
+  awaitLater<T>(promise: Promise<T>): Promise<T> {
     promise.catch(() => undefined);
     return promise;
   }
 
   // Keys
 
-  /** Returns a new key. No other trial uses it. */
-  key(): string {
-    return this.exactKey(this.newName('key'));
+  /** Returns a new key that no other context uses. */
+  createKey(): string {
+    return this.registerKey(this.createUniqueName('key'));
   }
 
-  /** Returns the given key unchanged. The trial checks at its end that the queue of the key is empty. */
-  exactKey(key: string): string {
+  /** Registers a key, so that `tearDown` checks that its queue is empty. Returns the key unchanged. */
+  registerKey(key: string): string {
     if (!this.keys.has(key)) this.keys.set(key, new Set());
     return key;
   }
 
-  /** Returns a new key that has room for one more holder in the mode of this run. */
-  async mutexKey(): Promise<string> {
-    const key = this.key();
-    if (this.mutex.taken === 0) return key;
+  /**
+   * Returns a new key that has room for exactly one more holder. Adds the background holders that the mode of this run
+   * needs.
+   */
+  async createMutexKey(): Promise<string> {
+    const key = this.createKey();
+    if (this.mutex.backgroundHolderCount === 0) return key;
     const backend = await this.connect();
     const ids = new Set<string>();
     this.keys.set(key, ids);
-    for (let taken = 0; taken < this.mutex.taken; taken += 1) {
-      const bystander = this.claim(backend, key);
-      await bystander.holds();
-      ids.add(bystander.id);
+    for (let n = 0; n < this.mutex.backgroundHolderCount; n += 1) {
+      const holder = this.createClaim(backend, key);
+      await holder.attemptAndExpectHeld();
+      ids.add(holder.id);
     }
     return key;
   }
 
-  /** Returns how many bystanders the key has. A bystander is a claim that holds the key during the whole case. */
-  bystanders(key: string): number {
+  /** Returns the number of background holders of the key, which are the claims that hold it during the whole case. */
+  countBackgroundHolders(key: string): number {
     return this.keys.get(key)?.size ?? 0;
   }
 
   // Clients and claims
 
-  /** Returns a new client for claims with this lease. Default: for claims that do not expire during the case. */
-  async connect(leaseMs = this.longMs): Promise<LockBackend> {
-    const backend = await this.open(leaseMs);
-    this.backends.add(backend);
-    if (this.fixture.partition !== undefined && leaseMs < this.steadyMs) this.shortSessions.add(backend);
+  /**
+   * Connects a new client, which `tearDown` closes.
+   *
+   * @param leaseMs The lease that the claims of the client will use. The default does not expire during the case.
+   */
+  async connect(leaseMs = this.longLeaseMs): Promise<LockBackend> {
+    const backend = await this.openClient(leaseMs);
+    this.clients.add(backend);
+    if (this.fixture.partition !== undefined && leaseMs < this.stableLeaseMs) this.shortSessionClients.add(backend);
     return backend;
   }
 
@@ -143,63 +172,73 @@ export class Trial implements CaseTimes {
     return [await this.connect(), await this.connect()];
   }
 
-  /** Returns a client that has already held the key, so that no lease has to last while it connects. */
-  async connectTo(key: string, leaseMs?: number): Promise<LockBackend> {
+  /**
+   * Connects a new client, and acquires and releases the key once with it. The time to set up the connection then does
+   * not count against the lease of a later claim.
+   */
+  async connectAndWarmUp(key: string, leaseMs?: number): Promise<LockBackend> {
     const client = await this.connect(leaseMs);
-    const claim = this.claim(client, key);
-    await claim.holds();
-    await claim.withdraws();
+    const claim = this.createClaim(client, key);
+    await claim.attemptAndExpectHeld();
+    await claim.withdrawAndExpectRemoved();
     return client;
   }
 
-  /** Creates a claim. Default: in the mode of this run, with a lease that does not end during the case. */
-  claim(
+  /**
+   * Creates a claim without sending a request. By default, the claim uses the mode of this run and a lease that does
+   * not expire during the case.
+   */
+  createClaim(
     backend: LockBackend,
     key: string,
     {
       maxHolders = this.mutex.maxHolders,
-      leaseMs = this.longMs,
-      id = this.newName('claim'),
+      leaseMs = this.longLeaseMs,
+      id = this.createUniqueName('claim'),
       ...options
     }: Partial<ClaimRequest> = {},
   ): CheckedClaim {
     const request = { ...options, key, id, maxHolders, leaseMs };
-    const claim = new CheckedClaim(this, request, backend.claim(request), this.shortSessions.has(backend));
+    const claim = new CheckedClaim(this, request, backend.claim(request), this.shortSessionClients.has(backend));
     this.claims.push(claim);
     return claim;
   }
 
   /**
-   * Cuts the connection of a client, as if its process were stopped. The resolved function restores it. Until then, the
-   * case must not use the claims of this client.
+   * Cuts the connection of a client, as if its process were stopped. Resolves to a function that restores the
+   * connection. The case must not use the claims of the client while it is disconnected.
+   *
+   * If the fixture has no `partition` method, the connection stays open, and the claims expire only because the case
+   * sends no more requests for them.
    */
-  async silence(backend: LockBackend): Promise<() => Promise<void>> {
+  async disconnect(backend: LockBackend): Promise<() => Promise<void>> {
     const reconnect = await this.fixture.partition?.(backend);
     const reconnectOnce = async (): Promise<void> => {
-      if (this.silent.delete(reconnectOnce)) await reconnect?.();
+      if (this.pendingReconnects.delete(reconnectOnce)) await reconnect?.();
     };
-    this.silent.add(reconnectOnce);
+    this.pendingReconnects.add(reconnectOnce);
     return reconnectOnce;
   }
 
   /**
-   * Returns the answer of a call to the backend. A rejection fails the case, unless `mayReject` or the fixture
-   * allows it, or the call may have timed out. Then the call is repeated.
+   * Calls the backend and returns its response. A rejected call is retried up to 100 times if `canReject` is true, if
+   * the fixture sets `mayReject`, or if the call may have timed out. Any other rejection is rethrown, and so is the
+   * error that reports an eviction.
    */
-  async untilAnswered<T>(
+  async callWithRetry<T>(
     call: () => MaybePromise<T>,
-    mayReject = false,
-  ): Promise<{ readonly answer: T; readonly repeated: boolean }> {
-    let isRepeatable = mayReject || this.fixture.mayReject === true;
+    canReject = false,
+  ): Promise<{ readonly response: T; readonly wasRetried: boolean }> {
+    let canRetry = canReject || this.fixture.mayReject === true;
     for (let failures = 0; ; failures += 1) {
       const sentAt = this.now();
       try {
-        return { answer: await call(), repeated: failures > 0 };
+        return { response: await call(), wasRetried: failures > 0 };
       } catch (error) {
-        isRepeatable ||= this.now() - sentAt >= TIMED_OUT_MS;
-        if (!isRepeatable || failures === 100 || isForcedRelease(error)) throw error;
+        canRetry ||= this.now() - sentAt >= MIN_CALL_TIMEOUT_MS;
+        if (!canRetry || failures === 100 || isForcedRelease(error)) throw error;
       } finally {
-        this.delays.recordSince(sentAt);
+        this.delayMeter.recordSince(sentAt);
       }
       await this.sleep(5);
     }
@@ -207,76 +246,86 @@ export class Trial implements CaseTimes {
 
   // Queues
 
-  /** Returns the queue of a key without its bystanders. Reads it with a client that has no claims. */
-  async queue(key: string): Promise<readonly QueueEntry[]> {
+  /** Returns the queue of a key without its background holders. The queue is read by a client that has no claims. */
+  async readQueue(key: string): Promise<readonly QueueEntry[]> {
     this.observer ??= this.connect();
     const observer = await this.observer;
-    const { answer } = await this.untilAnswered(() => observer.inspect(key));
-    return answer.filter(({ id }) => this.keys.get(key)?.has(id) !== true);
+    const { response } = await this.callWithRetry(() => observer.inspect(key));
+    return response.filter(({ id }) => this.keys.get(key)?.has(id) !== true);
   }
 
-  /** Returns the keys that have a queue now. */
-  async list(client: LockBackend, prefix?: string): Promise<ReadonlySet<string>> {
-    const { answer } = await this.untilAnswered(async () => {
+  /** Returns the keys that currently have a queue. */
+  async listKeys(client: LockBackend, prefix?: string): Promise<ReadonlySet<string>> {
+    const { response } = await this.callWithRetry(async () => {
       const keys = new Set<string>();
       for await (const key of client.list(prefix === undefined ? {} : { prefix })) keys.add(key);
       return keys;
     });
-    return answer;
+    return response;
   }
 
   /** Waits until the queue has exactly these claims, in this order. */
-  async queueIs(key: string, ...claims: readonly CheckedClaim[]): Promise<void> {
+  async waitForQueue(key: string, ...claims: readonly CheckedClaim[]): Promise<void> {
     const expected = claims.map(({ id }) => id);
-    await this.becomes(expected, async () => (await this.queue(key)).map(({ id }) => id), 'the claims in the queue');
+    await this.waitForValue(
+      expected,
+      async () => (await this.readQueue(key)).map(({ id }) => id),
+      'the claims in the queue',
+    );
   }
 
   /** Waits until the queue has this number of holders and waiters. */
-  async queueHas(key: string, expected: { readonly holders: number; readonly waiters: number }): Promise<void> {
-    const count = async (): Promise<typeof expected> => {
-      const queue = await this.queue(key);
+  async waitForQueueCounts(
+    key: string,
+    expected: { readonly holders: number; readonly waiters: number },
+  ): Promise<void> {
+    const readCounts = async (): Promise<typeof expected> => {
+      const queue = await this.readQueue(key);
       const holders = queue.filter(({ held }) => held).length;
       return { holders, waiters: queue.length - holders };
     };
-    await this.becomes(expected, count, `the queue of key ${JSON.stringify(key)}`);
+    await this.waitForValue(expected, readCounts, `the queue of key ${JSON.stringify(key)}`);
   }
 
-  // The end of the trial
+  // Teardown
 
   /** Withdraws all claims and closes all clients. Asserts that nothing is left in the store. */
-  async end(): Promise<void> {
+  async tearDown(): Promise<void> {
     try {
       await this.cleanUp();
       for (const key of this.keys.keys()) {
         this.keys.set(key, new Set());
-        await this.queueHas(key, { holders: 0, waiters: 0 });
+        await this.waitForQueueCounts(key, { holders: 0, waiters: 0 });
       }
-      this.running.delete(this);
-      await this.becomes(0, () => this.residue(), 'number of records left in the store');
+      this.activeContexts.delete(this);
+      await this.waitForValue(0, () => this.countLeftovers(), 'number of records left in the store');
     } finally {
-      this.running.delete(this);
-      this.over = true;
-      await Promise.allSettled([...this.backends].map(async (backend) => backend.close?.()));
+      this.activeContexts.delete(this);
+      this.isTornDown = true;
+      await Promise.allSettled([...this.clients].map(async (backend) => backend.close?.()));
     }
   }
 
-  /** Returns 0 while other trials run, because their records are no residue. The last trial counts for all. */
-  private async residue(): Promise<number> {
-    return this.running.size === 0 ? ((await this.fixture.countLeftovers?.()) ?? 0) : 0;
+  /**
+   * Returns the number of records that are left in the store. Returns 0 while other contexts are active, because their
+   * records are still in use. The last context to finish checks the store for all of them.
+   */
+  private async countLeftovers(): Promise<number> {
+    return this.activeContexts.size === 0 ? ((await this.fixture.countLeftovers?.()) ?? 0) : 0;
   }
 
   protected async cleanUp(): Promise<void> {
-    for (const reconnect of [...this.silent]) await reconnect();
+    for (const reconnect of [...this.pendingReconnects]) await reconnect();
     for (const claim of this.claims) await claim.cleanUp();
   }
 
-  /** Returns a new client that the caller closes. */
-  protected async open(leaseMs: number): Promise<LockBackend> {
+  /** Connects a new client that `tearDown` does not track, so the caller must close it. */
+  protected async openClient(leaseMs: number): Promise<LockBackend> {
     return this.fixture.connect({ leaseMs });
   }
 
   /** Returns a name that no other key, claim or manager has, in any process. */
-  protected newName(kind: string): string {
-    return `${this.name}-${kind}-${(this.names += 1)}`;
+  protected createUniqueName(kind: string): string {
+    return `${this.namePrefix}-${kind}-${(this.nameCount += 1)}`;
   }
 }

@@ -1,27 +1,29 @@
 import type { BackendFixture } from './backend-fixture.interface.js';
 
 /**
- * Durations for the cases of one fixture, in milliseconds. Upper limits are generous, because a machine may be busy.
+ * The lease durations and timeouts that the cases of one fixture use, in milliseconds. The timeouts are generous,
+ * because the machine that runs the tests may be busy.
  */
-export interface CaseTimes {
-  /** Lease duration of claims that are to expire. */
-  readonly leaseMs: number;
+export interface Timeouts {
+  /** The lease of claims that a case lets expire. */
+  readonly shortLeaseMs: number;
   /**
-   * Lease duration of locks that must not be lost. It outlasts a pause of the process, and still lets a waiter ask again
-   * within the case if it gets no notification.
+   * The lease of locks that must not be lost. It is long enough to outlast a pause of the process, and short enough
+   * that a waiter which gets no notification retries before the case times out.
    */
-  readonly steadyMs: number;
-  /** How long a case waits for an event that should come soon. */
-  readonly patienceMs: number;
-  /** How long a case may take. */
-  readonly limitMs: number;
-  /** Lease duration of claims that must not expire during the case, even without a renewal. */
-  readonly longMs: number;
+  readonly stableLeaseMs: number;
+  /** The longest time that a case waits for a single expected event. */
+  readonly waitTimeoutMs: number;
+  /** The longest time that a whole case may take. */
+  readonly caseTimeoutMs: number;
+  /** The lease of claims that must not expire during the case, even if they are never renewed. */
+  readonly longLeaseMs: number;
 }
 
-export function caseTimes({ leaseMs = 500 }: BackendFixture): CaseTimes {
-  const steadyMs = 6_000 + 8 * leaseMs;
-  const patienceMs = 2 * steadyMs;
-  const limitMs = 5 * patienceMs;
-  return { leaseMs, steadyMs, patienceMs, limitMs, longMs: 3 * limitMs };
+/** Derives all durations from the `leaseMs` of the fixture. */
+export function getTimeouts({ leaseMs = 500 }: BackendFixture): Timeouts {
+  const stableLeaseMs = 6_000 + 8 * leaseMs;
+  const waitTimeoutMs = 2 * stableLeaseMs;
+  const caseTimeoutMs = 5 * waitTimeoutMs;
+  return { shortLeaseMs: leaseMs, stableLeaseMs, waitTimeoutMs, caseTimeoutMs, longLeaseMs: 3 * caseTimeoutMs };
 }

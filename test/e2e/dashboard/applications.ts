@@ -3,18 +3,18 @@ import type { INestApplication, ModuleMetadata } from '@nestjs/common';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { Test } from '@nestjs/testing';
-import { close, Log } from '../../support/apps.js';
+import { closeApp, LogCollector } from '../../support/apps.js';
 
-const open = new Set<INestApplication>();
+const openApps = new Set<INestApplication>();
 
 afterEach(closeAll);
 // Jest runs no afterEach for concurrent tests.
 afterAll(closeAll);
 
 async function closeAll(): Promise<void> {
-  const all = [...open];
-  open.clear();
-  await Promise.all(all.map(close));
+  const all = [...openApps];
+  openApps.clear();
+  await Promise.all(all.map(closeApp));
 }
 
 export const PLATFORMS = {
@@ -22,25 +22,25 @@ export const PLATFORMS = {
   Fastify: (forceCloseConnections: boolean) => new FastifyAdapter({ forceCloseConnections }),
 };
 
-export interface Running {
+export interface RunningApp {
   readonly app: INestApplication;
   readonly url: string;
 }
 
-interface RunOptions {
+interface StartOptions {
   readonly platform?: keyof typeof PLATFORMS;
   readonly prepare?: (app: INestApplication) => unknown;
 }
 
 /** Starts an application on the loopback interface. It is closed after the test. */
-export async function run(
+export async function startApp(
   metadata: ModuleMetadata,
-  { platform = 'Express', prepare }: RunOptions = {},
-): Promise<Running> {
-  const module = await Test.createTestingModule(metadata).setLogger(new Log()).compile();
+  { platform = 'Express', prepare }: StartOptions = {},
+): Promise<RunningApp> {
+  const module = await Test.createTestingModule(metadata).setLogger(new LogCollector()).compile();
   const app = module.createNestApplication(PLATFORMS[platform](true), { forceCloseConnections: true });
   prepare?.(app);
   await app.listen(0, '127.0.0.1');
-  open.add(app);
+  openApps.add(app);
   return { app, url: await app.getUrl() };
 }

@@ -1,15 +1,15 @@
 import { describe, expect, it } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
 import { OperatedModule } from '../../../docs/snippets/dashboard.js';
-import { run } from './applications.js';
+import { startApp } from './applications.js';
 
 describe('docs/dashboard.md', () => {
   it('shows an application that reads its password at start-up, and not when it is imported', async () => {
     delete process.env['LOCKS_PASSWORD'];
     const { AppModule } = await import('../../../docs/snippets/dashboard-password.js');
-    await expect(run({ imports: [AppModule] })).rejects.toThrow(/"LOCKS_PASSWORD" does not exist/);
+    await expect(startApp({ imports: [AppModule] })).rejects.toThrow(/"LOCKS_PASSWORD" does not exist/);
     process.env['LOCKS_PASSWORD'] = 'sesame';
-    const { url } = await run({ imports: [AppModule] });
+    const { url } = await startApp({ imports: [AppModule] });
     const authorization = `Basic ${Buffer.from('ops:sesame').toString('base64')}`;
     expect((await fetch(`${url}/locks`)).status).toBe(401);
     expect((await fetch(`${url}/locks`, { headers: { authorization } })).status).toBe(200);
@@ -22,7 +22,7 @@ describe('docs/dashboard.md', () => {
         request.user = user;
         next();
       });
-    const { url } = await run({ imports: [OperatedModule] }, { prepare });
+    const { url } = await startApp({ imports: [OperatedModule] }, { prepare });
     const statusFor = async (visitor?: object): Promise<number> => {
       user = visitor;
       return (await fetch(`${url}/locks`)).status;

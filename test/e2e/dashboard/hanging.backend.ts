@@ -2,7 +2,7 @@ import type { QueueEntry } from 'nestjs-locked/backend';
 import { MemoryBackend } from 'nestjs-locked/memory';
 
 /**
- * A backend in memory that does not answer `inspect` and `list` from `hang` until `goOn`. Counts the calls of both.
+ * A backend in memory that does not answer `inspect` and `list` from `hang` until `resume`. Counts the calls of both.
  */
 export class HangingBackend extends MemoryBackend {
   calls = { inspect: 0, list: 0 };
@@ -14,7 +14,7 @@ export class HangingBackend extends MemoryBackend {
   }
 
   /** Answers the pending requests, or rejects them with the error. */
-  goOn(error?: Error): void {
+  resume(error?: Error): void {
     this.hanging = undefined;
     this.end(error);
   }

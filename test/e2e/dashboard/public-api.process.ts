@@ -33,12 +33,12 @@ const { paths } = SwaggerModule.createDocument(app, new DocumentBuilder().build(
 await app.listen(0, '127.0.0.1');
 const url = await app.getUrl();
 
-async function statusesOf(path: string): Promise<number[]> {
+async function fetchStatuses(path: string): Promise<number[]> {
   const statuses: number[] = [];
   while (statuses.length < 3) statuses.push((await fetch(`${url}/${path}`)).status);
   return statuses;
 }
 
-const statuses = { orders: await statusesOf('orders'), locks: await statusesOf('locks') };
+const statuses = { orders: await fetchStatuses('orders'), locks: await fetchStatuses('locks') };
 console.log(JSON.stringify({ documented: Object.keys(paths), statuses }));
 await app.close();

@@ -3,14 +3,14 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it } from '@jest/globals';
-import { Compiled } from '../../support/compiled.js';
+import { CompiledSources } from '../../support/compiled-sources.js';
 import { ROOT } from '../../support/source.js';
 
 it('the page is no part of the OpenAPI document of the application, and has none of its rate limits', async () => {
   // The process starts faster without the hooks of typescript.mjs, which see every import of Nest and Swagger.
-  using compiled = new Compiled('lib', 'test/e2e/dashboard');
-  cpSync(join(ROOT, 'lib/dashboard/public'), compiled.pathOf('lib/dashboard/public'), { recursive: true });
-  const program = compiled.pathOf('test/e2e/dashboard/public-api.process.ts');
+  using compiled = new CompiledSources('lib', 'test/e2e/dashboard');
+  cpSync(join(ROOT, 'lib/dashboard/public'), compiled.getOutputPath('lib/dashboard/public'), { recursive: true });
+  const program = compiled.getOutputPath('test/e2e/dashboard/public-api.process.ts');
   const { stdout } = await promisify(execFile)(process.execPath, [program]);
   expect(JSON.parse(stdout)).toEqual({
     documented: ['/orders'],

@@ -15,9 +15,9 @@ import { Test } from '@nestjs/testing';
 import { LockConfigError, LockModule, LockService } from 'nestjs-locked';
 import { basicAuth, type BasicAuthOptions, LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { close, Log, pass, stopTime } from '../../support/apps.js';
+import { closeApp, LogCollector, advanceSeconds, freezeTime } from '../../support/apps.js';
 import { until } from '../../support/until.js';
-import { PLATFORMS, run } from './applications.js';
+import { PLATFORMS, startApp } from './applications.js';
 import { HangingBackend } from './hanging.backend.js';
 
 @Injectable()
@@ -67,7 +67,7 @@ async function get(url: string, headers: OutgoingHttpHeaders): Promise<[status: 
 
 describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on %s', (platform) => {
   it('loads all files from below its path, and blocks others with its content security policy', async () => {
-    const { url } = await run({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] }, { platform });
+    const { url } = await startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] }, { platform });
     const addresses = await addressesOf(`${url}/locks`);
     expect(addresses.length).toBe(4);
     for (const address of addresses) {
@@ -86,7 +86,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
   });
 
   it('works with a global prefix, a custom path and API versioning', async () => {
-    const { url } = await run(
+    const { url } = await startApp(
       { imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ path: 'ops/locks' })] },
       {
         platform,
@@ -105,7 +105,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
 
   it('applies the guard to all its routes', async () => {
     const dashboard = LockDashboardModule.forRoot({ guard: SecretGuard, imports: [WordsModule] });
-    const { app, url } = await run({ imports: [LockModule.forRoot(), dashboard] }, { platform });
+    const { app, url } = await startApp({ imports: [LockModule.forRoot(), dashboard] }, { platform });
     const lock = await app.get(LockService).acquire('a');
     for (const address of [...(await addressesOf(`${url}/locks`)), `${url}/locks/files/no-such-file.js`]) {
       expect([address, (await fetch(address)).status]).toEqual([address, 403]);
@@ -136,7 +136,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
       }
     }
     const imports = [LockModule.forRoot(), LockDashboardModule.forRoot({ guard: ScopedGuard, imports: [WordsModule] })];
-    const { url } = await run({ imports }, { platform });
+    const { url } = await startApp({ imports }, { platform });
     expect((await fetch(`${url}/locks`)).status).toBe(403);
     expect((await fetch(`${url}/locks`, { headers: { 'x-secret': 'sesame' } })).status).toBe(200);
 
@@ -147,11 +147,11 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     const app = module.createNestApplication(PLATFORMS[platform](true));
     await app.listen(0, '127.0.0.1');
     expect((await fetch(`${await app.getUrl()}/locks`)).status).toBe(200);
-    await close(app);
+    await closeApp(app);
   });
 
   it('accepts an instance as its guard', async () => {
-    const { url } = await run(
+    const { url } = await startApp(
       { imports: [LockModule.forRoot(), LockDashboardModule.forRoot({ guard: denyAll })] },
       { platform },
     );
@@ -159,9 +159,9 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
   });
 
   it('asks for the password of basicAuth, and checks one a second after a wrong one', async () => {
-    const log = new Log();
+    const log = new LogCollector();
     const dashboard = LockDashboardModule.forRoot({ guard: basicAuth({ user: 'ops', password: 'pässword:1' }) });
-    const { url } = await run(
+    const { url } = await startApp(
       { imports: [LockModule.forRoot(), dashboard] },
       { platform, prepare: (application) => application.useLogger(log) },
     );
@@ -169,7 +169,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
       const authorization = `Basic ${Buffer.from(credentials ?? '').toString('base64')}`;
       return fetch(`${url}/locks`, { headers: credentials === undefined ? {} : { authorization } });
     };
-    stopTime();
+    freezeTime();
     const anonymous = await open();
     expect([anonymous.status, anonymous.headers.get('www-authenticate')]).toEqual([
       401,
@@ -178,10 +178,10 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     expect((await open('ops:pässword:1')).status).toBe(200);
     for (const wrong of ['ops:', 'ops:pässword', 'root:pässword:1']) {
       expect([wrong, (await open(wrong)).status]).toEqual([wrong, 401]);
-      await pass(0.9);
+      await advanceSeconds(0.9);
       // Not even the right one, because an attacker could send thousands at once.
       expect((await open('ops:pässword:1')).status).toBe(429);
-      await pass(0.1);
+      await advanceSeconds(0.1);
     }
     expect((await open('ops:pässword:1')).status).toBe(200);
     const warning = expect.stringContaining('Wrong user name or password for the lock dashboard from ');
@@ -190,7 +190,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
 
   it('rejects a host name that it does not know, and says what to set', async () => {
     const dashboard = LockDashboardModule.forRoot({ hosts: ['Shop.example.com'] });
-    const { url } = await run({ imports: [LockModule.forRoot(), dashboard] }, { platform });
+    const { url } = await startApp({ imports: [LockModule.forRoot(), dashboard] }, { platform });
     const answerFor = (host: string): Promise<[number, string]> => get(`${url}/locks`, { host });
     for (const host of ['localhost:1', 'shop.localhost', '127.0.0.1', '[::1]:3000', 'shop.example.com:8443']) {
       expect([host, (await answerFor(host))[0]]).toEqual([host, 200]);
@@ -207,16 +207,16 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
   });
 
   it('reads no queue without a viewer', async () => {
-    stopTime();
+    freezeTime();
     const backend = new HangingBackend();
-    const { url } = await run(
+    const { url } = await startApp(
       { imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot()] },
       { platform },
     );
     expect((await fetch(`${url}/locks`, { method: 'HEAD' })).status).toBe(200);
     await Promise.all(Array.from({ length: 40 }, () => post(`${url}/locks/state`, {})));
     expect(backend.calls.list).toBe(1);
-    await pass(60);
+    await advanceSeconds(60);
     expect(backend.calls.list).toBe(1);
   });
 
@@ -230,7 +230,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     ['from a form', { 'content-type': 'application/x-www-form-urlencoded' }],
     ['from a form that sends plain text', { 'content-type': 'text/plain; a=application/json' }],
   ])('shows and frees nothing for a request %s, even if the application allows all origins', async (_name, headers) => {
-    const { app, url } = await run(
+    const { app, url } = await startApp(
       { imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] },
       { platform, prepare: (application) => application.enableCors({ origin: true, credentials: true }) },
     );
@@ -248,7 +248,10 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
   });
 
   it('accepts a release from its own origin, without sec-fetch-site', async () => {
-    const { app, url } = await run({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] }, { platform });
+    const { app, url } = await startApp(
+      { imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] },
+      { platform },
+    );
     await app.get(LockService).acquire('a');
     const { holders } = await app.get(LockService).inspect('a');
     const headers = { 'sec-fetch-site': undefined, origin: url };
@@ -257,12 +260,12 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
   });
 
   it('logs who has freed a key, and who held it', async () => {
-    const log = new Log();
+    const log = new LogCollector();
     const guard: CanActivate = {
       canActivate: (context) =>
         Object.assign(context.switchToHttp().getRequest(), { user: { email: 'ann@shop.test' } }),
     };
-    const { app, url } = await run(
+    const { app, url } = await startApp(
       { imports: [LockModule.forRoot({ owner: { application: 'shop' } }), LockDashboardModule.forRoot({ guard })] },
       { platform, prepare: (application) => application.useLogger(log) },
     );
@@ -277,7 +280,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
   });
 
   it('reports a release without effect, and explains an invalid one', async () => {
-    const { url } = await run({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] }, { platform });
+    const { url } = await startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] }, { platform });
     const answers = async (body: unknown): Promise<unknown[]> => {
       const answer = await post(`${url}/locks/release`, body);
       return [answer.status, await answer.json()];
@@ -299,7 +302,7 @@ describe('LockDashboardModule', () => {
     process.env['NODE_ENV'] = 'production';
     const backend = new MemoryBackend();
     const started = (options: Parameters<typeof LockDashboardModule.forRoot>[0]): Promise<unknown> =>
-      run({ imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot(options)] });
+      startApp({ imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot(options)] });
     await expect(started({})).rejects.toThrow(LockConfigError);
     await expect(started({})).rejects.toThrow(/set guard to a guard .* basicAuth.* insecure: true/);
     await expect(started({ guard: denyAll })).resolves.toBeDefined();
@@ -307,7 +310,7 @@ describe('LockDashboardModule', () => {
   });
 
   it('gets the options of forRootAsync from a factory, and its path from next to it', async () => {
-    const { url } = await run({
+    const { url } = await startApp({
       imports: [
         LockModule.forRoot(),
         LockDashboardModule.forRootAsync({
@@ -339,7 +342,7 @@ describe('LockDashboardModule', () => {
     ['sesame', 'must return an options object, not string'],
   ])('rejects the options %j of a factory', async (options, message) => {
     const useFactory = (): object => options as object;
-    const started = run({ imports: [LockModule.forRoot(), LockDashboardModule.forRootAsync({ useFactory })] });
+    const started = startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRootAsync({ useFactory })] });
     await expect(started).rejects.toThrow(LockConfigError);
     await expect(started).rejects.toThrow(new RegExp(message));
   });
@@ -354,7 +357,7 @@ describe('LockDashboardModule', () => {
 
   it('rejects a wrong path, and an application without LockModule', async () => {
     expect(() => LockDashboardModule.forRoot({ path: 1 as unknown as string })).toThrow(LockConfigError);
-    await expect(run({ imports: [LockDashboardModule.forRoot()] })).rejects.toThrow(
+    await expect(startApp({ imports: [LockDashboardModule.forRoot()] })).rejects.toThrow(
       /found no LockModule. Import LockModule/,
     );
   });

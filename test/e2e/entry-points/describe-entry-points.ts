@@ -1,9 +1,9 @@
 import { inspect } from 'node:util';
 import { beforeAll, describe, expect, it } from '@jest/globals';
 import { type ContextId, ContextIdFactory, type HostComponentInfo } from '@nestjs/core';
-import { Cell, type EntryPoint, type ScopeName } from './cell.js';
+import { Variant, type EntryPoint, type ScopeName } from './variant.js';
 import { observe, type Observation } from './observe.js';
-import { KEY } from './workshop.js';
+import { KEY } from './workload.js';
 
 /** How many instances of the class two calls use. */
 const WORKERS: Record<ScopeName, number> = { singleton: 1, REQUEST: 2, TRANSIENT: 2, durable: 1 };
@@ -34,25 +34,25 @@ export function describeEntryPoints(
         let without: Observation;
 
         beforeAll(async () => {
-          without = await observe(entryPoint, new Cell(scope, undefined), getRedisUrl());
+          without = await observe(entryPoint, new Variant(scope, undefined), getRedisUrl());
         });
 
         it('runs two calls at once without @Locked', () => {
-          expect(without.most).toBeGreaterThan(1);
-          expect(without.sights).toEqual([undefined, undefined]);
+          expect(without.maxConcurrent).toBeGreaterThan(1);
+          expect(without.snapshots).toEqual([undefined, undefined]);
           expect(without.workers).toBe(workers?.[scope] ?? WORKERS[scope]);
           expect(without.tag).toBe('kept');
-          expect(inspect([without.answers, without.errors], { depth: 9 })).toContain(shows);
+          expect(inspect([without.responses, without.errors], { depth: 9 })).toContain(shows);
         });
 
         // The order of decorators does not depend on the scope.
         it.each(scope === 'singleton' ? (['above', 'below'] as const) : (['below'] as const))(
           'runs one call at a time with @Locked %s the other decorators, and changes nothing else',
           async (order) => {
-            const locked = await observe(entryPoint, new Cell(scope, order), getRedisUrl());
-            const sight = { key: KEY, fencingToken: expect.any(BigInt) as unknown, held: true, aborted: false };
-            expect(locked).toEqual({ ...without, most: 1, sights: [sight, sight] });
-            expect(locked.sights[1]!.fencingToken).toBeGreaterThan(locked.sights[0]!.fencingToken);
+            const locked = await observe(entryPoint, new Variant(scope, order), getRedisUrl());
+            const snapshot = { key: KEY, fencingToken: expect.any(BigInt) as unknown, held: true, aborted: false };
+            expect(locked).toEqual({ ...without, maxConcurrent: 1, snapshots: [snapshot, snapshot] });
+            expect(locked.snapshots[1]!.fencingToken).toBeGreaterThan(locked.snapshots[0]!.fencingToken);
           },
         );
       });

@@ -4,9 +4,9 @@ import { Controller, Get, UseFilters } from '@nestjs/common';
 import { ClientTCP, MessagePattern, Transport } from '@nestjs/microservices';
 import { lastValueFrom, timeout } from 'rxjs';
 import { Locked, LockErrorFilter, LockModule, LockService } from 'nestjs-locked';
-import { serve } from '../../support/apps.js';
+import { startHttpApp } from '../../support/apps.js';
 import { describeEntryPoints } from './describe-entry-points.js';
-import { outcome } from './entries/application.js';
+import { captureOutcome } from './entries/application.js';
 import { entriesWithoutServer } from './entries/without-server.js';
 
 // The entry points that need Redis are in test/integration/redis/entry-points.spec.ts.
@@ -37,13 +37,13 @@ it.each([
 ])(
   'an HTTP application with a microservice $how reports a locked key in the format of each transport',
   async ({ controller, inheritAppConfig }) => {
-    const get = await serve({ imports: [LockModule.forRoot()], controllers: [controller] });
+    const get = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [controller] });
     const options = { transport: Transport.TCP, options: { host: '127.0.0.1', port: 0 } } as const;
     const service = get.app.connectMicroservice(options, { inheritAppConfig });
     await get.app.startAllMicroservices();
     await get.app.get(LockService).acquire('key');
-    const answer = await get('/');
-    expect([answer.status, await answer.json()]).toEqual([
+    const response = await get('/');
+    expect([response.status, await response.json()]).toEqual([
       423,
       { statusCode: 423, message, code: 'LOCK_NOT_ACQUIRED' },
     ]);
@@ -51,7 +51,7 @@ it.each([
     const { port } = service.unwrap<Server>().address() as AddressInfo;
     const client = new ClientTCP({ host: '127.0.0.1', port });
     const error = { status: 'error', code: 'LOCK_NOT_ACQUIRED', message, retryAfterSeconds: 1 };
-    expect(await outcome(() => lastValueFrom(client.send<unknown>('work', {}).pipe(timeout(20_000))))).toEqual({
+    expect(await captureOutcome(() => lastValueFrom(client.send<unknown>('work', {}).pipe(timeout(20_000))))).toEqual({
       error,
     });
     client.close();

@@ -1,19 +1,19 @@
 import { isDeepStrictEqual } from 'node:util';
 import { LockService } from 'nestjs-locked';
-import { queueOf, Log, emptyQueue, until } from '../../support/apps.js';
-import { type Cell, type EntryPoint } from './cell.js';
-import { KEY, type Sight, Workshop } from './workshop.js';
+import { getQueueCounts, LogCollector, emptyQueue, until } from '../../support/apps.js';
+import { type Variant, type EntryPoint } from './variant.js';
+import { KEY, type LockSnapshot, Workload } from './workload.js';
 
 /** Results of two calls at once, and of one that the guard rejects. */
 export interface Observation {
   /** How many calls ran at once, at most. */
-  readonly most: number;
+  readonly maxConcurrent: number;
   /** The current lock in each call. */
-  readonly sights: readonly (Sight | undefined)[];
+  readonly snapshots: readonly (LockSnapshot | undefined)[];
   /** How many instances of the class the two calls used. */
   readonly workers: number;
   /** Answers to the two calls, in no order: a result and a failure. */
-  readonly answers: readonly unknown[];
+  readonly responses: readonly unknown[];
   /** Whether a caller or the log got the thrown error object itself. */
   readonly same: boolean;
   /** Errors in the log. */
@@ -25,40 +25,42 @@ export interface Observation {
 }
 
 /** Sends two calls at once, and returns their results. */
-export async function observe(entryPoint: EntryPoint, cell: Cell, redis: string): Promise<Observation> {
-  const site = { workshop: new Workshop(entryPoint.failure?.()), log: new Log(), redis };
-  const { workshop, log } = site;
-  const door = await entryPoint.open(cell, site);
+export async function observe(entryPoint: EntryPoint, variant: Variant, redis: string): Promise<Observation> {
+  const appContext = { workload: new Workload(entryPoint.failure?.()), log: new LogCollector(), redis };
+  const { workload, log } = appContext;
+  const running = await entryPoint.open(variant, appContext);
   let refusal: unknown;
-  let answers: unknown[];
+  let responses: unknown[];
   try {
-    refusal = await door.callAsStranger?.();
-    if (workshop.visits > 0) throw new Error('the guard did not reject the call');
+    refusal = await running.callUnauthorized?.();
+    if (workload.entryCount > 0) throw new Error('the guard did not reject the call');
 
-    const calls = [door.call(), door.call()];
-    await until(() => workshop.inside > 0);
-    await until(async () => workshop.inside > 1 || (await queueOf(door.app.get(LockService), KEY)).waiters > 0);
-    workshop.open();
-    answers = await Promise.all(calls);
-    await until(() => workshop.ended > 1);
-    await until(async () => isDeepStrictEqual(await queueOf(door.app.get(LockService), KEY), emptyQueue));
+    const calls = [running.call(), running.call()];
+    await until(() => workload.activeCount > 0);
+    await until(
+      async () => workload.activeCount > 1 || (await getQueueCounts(running.app.get(LockService), KEY)).waiters > 0,
+    );
+    workload.open();
+    responses = await Promise.all(calls);
+    await until(() => workload.ended > 1);
+    await until(async () => isDeepStrictEqual(await getQueueCounts(running.app.get(LockService), KEY), emptyQueue));
   } finally {
-    await door.close();
+    await running.close();
   }
 
-  const [type, method] = door.handler;
+  const [type, method] = running.handler;
   return {
-    most: workshop.most,
-    sights: workshop.sights.slice(0, 2),
-    workers: workshop.workers.size,
-    answers: answers.toSorted((a, b) => JSON.stringify(a).localeCompare(JSON.stringify(b))),
-    same: [...answers, ...log.errors].some((got) => got === workshop.failure || errorIn(got) === workshop.failure),
+    maxConcurrent: workload.maxConcurrent,
+    snapshots: workload.snapshots.slice(0, 2),
+    workers: workload.workers.size,
+    responses: responses.toSorted((a, b) => JSON.stringify(a).localeCompare(JSON.stringify(b))),
+    same: [...responses, ...log.errors].some((got) => got === workload.failure || findError(got) === workload.failure),
     errors: log.errors,
     refusal,
     tag: Reflect.getMetadata('tag', Reflect.get(type.prototype, method) as object),
   };
 }
 
-function errorIn(answer: unknown): unknown {
-  return (answer as { error?: unknown } | undefined)?.error;
+function findError(response: unknown): unknown {
+  return (response as { error?: unknown } | undefined)?.error;
 }

@@ -1,12 +1,12 @@
 import { type LockError, LockManager } from '../../../lib/index.js';
-import { type Address, openBackend } from '../../support/backend-address.js';
+import { type BackendAddress, openBackend } from '../../support/backend-address.js';
 import { until } from '../../support/until.js';
 
 /** What the process tells its parent: how its lock went, and what keeps it alive although it has no work. */
 export type Report = 'was held' | LockError['code'] | readonly string[];
 
 export interface Arguments {
-  readonly address: Address;
+  readonly address: BackendAddress;
   readonly waitMs: number;
 }
 

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
 import { LockBackendError, LockManager } from '../../../lib/core/index.js';
-import { type Address, openBackend } from '../../support/backend-address.js';
+import { type BackendAddress, openBackend } from '../../support/backend-address.js';
 import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
-import { freePort } from '../../support/free-port.js';
+import { findFreePort } from '../../support/free-port.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
@@ -27,9 +27,13 @@ it('a manager that closes in the minHoldMs of a key frees it when that is over, 
 });
 
 describe.each([
-  { name: 'PostgreSQL', start: startPostgres, addressOf: (port: number): Address => ({ kind: 'postgres', port }) },
-  { name: 'MariaDB', start: startMariaDb, addressOf: (port: number): Address => ({ kind: 'mysql', port }) },
-  { name: 'etcd', start: startEtcd, addressOf: (port: number): Address => ({ kind: 'etcd', ports: [port] }) },
+  {
+    name: 'PostgreSQL',
+    start: startPostgres,
+    addressOf: (port: number): BackendAddress => ({ kind: 'postgres', port }),
+  },
+  { name: 'MariaDB', start: startMariaDb, addressOf: (port: number): BackendAddress => ({ kind: 'mysql', port }) },
+  { name: 'etcd', start: startEtcd, addressOf: (port: number): BackendAddress => ({ kind: 'etcd', ports: [port] }) },
 ])('on $name', ({ start, addressOf }) => {
   let server: PostgresServer | MariaDbServer | EtcdServer;
   beforeAll(async () => {
@@ -38,7 +42,7 @@ describe.each([
   afterAll(() => server.stop());
 
   it('a manager closes at once if its requests were never sent, because no server listens', async () => {
-    const locks = new LockManager({ backend: await openBackend(addressOf(await freePort()), 30_000) });
+    const locks = new LockManager({ backend: await openBackend(addressOf(await findFreePort()), 30_000) });
     await expect(locks.acquire('a', { waitMs: 0 })).rejects.toThrow(/ECONNREFUSED/);
     const startedAt = performance.now();
     await locks.close();
@@ -46,7 +50,7 @@ describe.each([
   });
 
   it('a manager closes without an error while its first request still connects, and no server listens', async () => {
-    const locks = new LockManager({ backend: await openBackend(addressOf(await freePort())) });
+    const locks = new LockManager({ backend: await openBackend(addressOf(await findFreePort())) });
     const asked = expect(locks.inspect('a')).rejects.toBeInstanceOf(LockBackendError);
     await locks.close();
     await asked;
@@ -63,7 +67,7 @@ describe.each([
   });
 
   it('a process ends although its manager is open and no server listens', async () => {
-    const ended = run({ address: addressOf(await freePort()), waitMs: 0 });
+    const ended = run({ address: addressOf(await findFreePort()), waitMs: 0 });
     expect(await ended).toEqual({ code: 0, reports: ['LOCK_BACKEND'] });
   });
 

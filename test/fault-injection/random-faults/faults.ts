@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type TcpProxy } from '../../support/tcp-proxy.js';
 import { until } from '../../support/until.js';
-import { type Run } from './run.js';
+import { type FaultRun } from './fault-run.js';
 
 /** A fault. `inject` resolves when the fault has lasted for a while and is repaired. */
 export interface Fault {
   readonly name: string;
-  readonly inject: (run: Run) => Promise<unknown>;
+  readonly inject: (run: FaultRun) => Promise<unknown>;
 }
 
 const HOUR_S = 3_600;
@@ -17,7 +17,7 @@ export const holderStopped: Fault = {
   inject: async (run) => {
     const holder = await until('a process is stopped while it holds a lock', async () => {
       const [worker] = run.counters.visitors;
-      if (worker === undefined || !worker.alive) return undefined;
+      if (worker === undefined || !worker.isAlive) return undefined;
       worker.pause();
       // Accesses that the process sent before have arrived by now.
       await sleep(50);
@@ -34,45 +34,45 @@ export const holderStopped: Fault = {
 export const processFaults: readonly Fault[] = [
   holderStopped,
   { name: 'a process is killed', inject: (run) => run.replace(run.randomWorker) },
-  { name: 'a process is stopped for less than a lease', inject: (run) => stopped(run, 0.2, 0.8) },
-  { name: 'a process is stopped for more than a lease', inject: (run) => stopped(run, 1.2, 3) },
+  { name: 'a process is stopped for less than a lease', inject: (run) => pauseProcess(run, 0.2, 0.8) },
+  { name: 'a process is stopped for more than a lease', inject: (run) => pauseProcess(run, 1.2, 3) },
   {
     name: 'an event loop is blocked for more than a lease',
     inject: async (run) => {
-      run.randomWorker.order({ type: 'block', forMs: run.leases(1.2, 1.6) });
+      run.randomWorker.sendCommand({ type: 'block', forMs: run.leases(1.2, 1.6) });
       await run.waitLeases(1.6);
     },
   },
-  { name: 'the wall clock of a process is set forward and back', inject: (run) => clockSet(run, HOUR_S) },
-  { name: 'the wall clock of a process is set back and forward', inject: (run) => clockSet(run, -HOUR_S) },
+  { name: 'the wall clock of a process is set forward and back', inject: (run) => shiftClock(run, HOUR_S) },
+  { name: 'the wall clock of a process is set back and forward', inject: (run) => shiftClock(run, -HOUR_S) },
 ];
 
 /** Faults of the connections of a process to all servers. */
 export const connectionFaults: readonly Fault[] = [
-  onConnections('cut', 0, 0.1, (proxy) => proxy.cut()),
-  onConnections('cut, and refused for a while', 0.3, 1.5, (proxy) => {
+  createConnectionFault('cut', 0, 0.1, (proxy) => proxy.resetConnections()),
+  createConnectionFault('cut, and refused for a while', 0.3, 1.5, (proxy) => {
     proxy.refuse();
-    proxy.cut();
+    proxy.resetConnections();
   }),
-  onConnections('half open: nothing reaches the servers', 0.3, 2, ({ toServer }) => toServer.blackHole()),
-  onConnections('half open: nothing comes back', 0.3, 2, ({ toClient }) => toClient.blackHole()),
-  onConnections('silent for longer than a session', 2.5, 3, ({ toServer, toClient }) => {
+  createConnectionFault('half open: nothing reaches the servers', 0.3, 2, ({ toServer }) => toServer.blackHole()),
+  createConnectionFault('half open: nothing comes back', 0.3, 2, ({ toClient }) => toClient.blackHole()),
+  createConnectionFault('silent for longer than a session', 2.5, 3, ({ toServer, toClient }) => {
     toServer.blackHole();
     toClient.blackHole();
   }),
-  onConnections('slower than a lease', 1.5, 2.5, ({ toClient }, run) => toClient.delay(run.leases(1.1, 1.3))),
-  onConnections('overtaken by new ones', 0.5, 1.5, ({ toServer }) => toServer.holdUpOpenStreams()),
-  onConnections('reset instead of a reply', 0.3, 0.6, (proxy) => proxy.dropRepliesThenReset(() => true, 3)),
+  createConnectionFault('slower than a lease', 1.5, 2.5, ({ toClient }, run) => toClient.delay(run.leases(1.1, 1.3))),
+  createConnectionFault('overtaken by new ones', 0.5, 1.5, ({ toServer }) => toServer.holdUpOpenStreams()),
+  createConnectionFault('reset instead of a reply', 0.3, 0.6, (proxy) => proxy.dropRepliesThenReset(() => true, 3)),
 ];
 
-async function stopped(run: Run, from: number, to: number): Promise<void> {
+async function pauseProcess(run: FaultRun, from: number, to: number): Promise<void> {
   const worker = run.randomWorker;
   worker.pause();
   await run.waitLeases(from, to);
   worker.resume();
 }
 
-async function clockSet(run: Run, offset: number): Promise<void> {
+async function shiftClock(run: FaultRun, offset: number): Promise<void> {
   const { clock } = run.randomWorker;
   clock.move(offset);
   await run.waitLeases(0.5, 1.5);
@@ -80,19 +80,24 @@ async function clockSet(run: Run, offset: number): Promise<void> {
 }
 
 /** Returns a fault that lasts for a random number of leases in this range. */
-function onConnections(how: string, from: number, to: number, turn: (proxy: TcpProxy, run: Run) => void): Fault {
+function createConnectionFault(
+  how: string,
+  from: number,
+  to: number,
+  setMode: (proxy: TcpProxy, run: FaultRun) => void,
+): Fault {
   return {
     name: `connections are ${how}`,
     inject: async (run) => {
       const worker = run.randomWorker;
-      for (const proxy of worker.proxies) turn(proxy, run);
+      for (const proxy of worker.proxies) setMode(proxy, run);
       await run.waitLeases(from, to);
       for (const proxy of worker.proxies) {
-        proxy.toServer.pass();
-        proxy.toClient.pass();
+        proxy.toServer.forward();
+        proxy.toClient.forward();
         await proxy.accept();
         // The process may have been killed meanwhile.
-        if (!worker.alive) proxy.close();
+        if (!worker.isAlive) proxy.close();
       }
     },
   };

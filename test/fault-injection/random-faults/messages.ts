@@ -1,9 +1,9 @@
-import { type Address } from '../../support/backend-address.js';
+import { type BackendAddress } from '../../support/backend-address.js';
 
 /** The task of a process. */
-export interface Work {
+export interface WorkerOptions {
   readonly name: string;
-  readonly address: Address;
+  readonly address: BackendAddress;
   readonly keys: readonly string[];
   readonly leaseMs: number;
   /** Average pause of a caller between two locks, in milliseconds. */
@@ -16,7 +16,7 @@ export interface Work {
 }
 
 /** What a process is told. `settle`: acquires each key once more, and ends. `block`: blocks the event loop. */
-export type Order =
+export type Command =
   | { readonly type: 'settle' }
   | { readonly type: 'block'; readonly forMs: number }
   | { readonly type: 'answer'; readonly to: number; readonly value: number | null };
@@ -30,7 +30,7 @@ export interface Hold {
   readonly key: string;
   /** Fencing token. */
   readonly token: string;
-  readonly askedAt: number;
+  readonly requestedAt: number;
   readonly from: number;
   /** The end of the lease, or of the hold. It is `from` if the lock was lost before its caller got it. */
   readonly to: number;

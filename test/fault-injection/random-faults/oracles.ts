@@ -1,27 +1,27 @@
 import { type Entry } from '../../simulation/history.js';
 import { tokenOrder } from '../../simulation/oracles/token-order.js';
 import { writeOrder } from '../../simulation/oracles/write-order.js';
-import { type Write } from './counters.js';
+import { type Write } from './fenced-counters.js';
 import { type Hold } from './messages.js';
-import { type Run } from './run.js';
+import { type FaultRun } from './fault-run.js';
 
 /**
  * Returns a sentence for each promise that a run has broken. The order of tokens and writes is checked by the same
  * oracles as in the simulation.
  */
-export function violationsOf({ site, holds, counters, forgotten }: Run): string[] {
+export function findViolations({ deployment, holds, counters, forgotten }: FaultRun): string[] {
   const all = [...holds.values()];
-  const history = historyOf(all, counters.writes, forgotten);
+  const history = toHistory(all, counters.writes, forgotten);
   return [
-    ...(site.exclusion ? overlaps(all) : []),
-    ...tokenOrder.judge(history),
-    ...writeOrder.judge(history),
-    ...lostUpdates(counters.writes),
+    ...(deployment.exclusion ? findOverlaps(all) : []),
+    ...tokenOrder.check(history),
+    ...writeOrder.check(history),
+    ...findLostUpdates(counters.writes),
   ];
 }
 
 /** P1: two callers never count on one key at the same time. */
-export function overlaps(holds: readonly Hold[]): string[] {
+export function findOverlaps(holds: readonly Hold[]): string[] {
   const latest = new Map<string, Hold>();
   return holds
     .filter(({ from, to }) => from < to)
@@ -35,7 +35,7 @@ export function overlaps(holds: readonly Hold[]): string[] {
 }
 
 /** A counter has as many writes as it counts. */
-function lostUpdates(writes: readonly Write[]): string[] {
+function findLostUpdates(writes: readonly Write[]): string[] {
   const counts = new Map<string, number>();
   return writes.flatMap(({ key, hold, value }) => {
     const count = (counts.get(key) ?? 0) + 1;
@@ -45,11 +45,11 @@ function lostUpdates(writes: readonly Write[]): string[] {
 }
 
 /** Returns the entries that the oracles of the simulation need, with the facts that they read. */
-function historyOf(holds: readonly Hold[], writes: readonly Write[], forgotten: readonly number[]): readonly Entry[] {
+function toHistory(holds: readonly Hold[], writes: readonly Write[], forgotten: readonly number[]): readonly Entry[] {
   const entries = [
-    ...holds.flatMap(({ id: caller, key, token, askedAt, from, to }) => [
-      { event: 'asked', at: askedAt, caller },
-      { event: 'given', at: from, caller, key, token: BigInt(token), maxHolders: 1, held: from < to },
+    ...holds.flatMap(({ id: caller, key, token, requestedAt, from, to }) => [
+      { event: 'requested', at: requestedAt, caller },
+      { event: 'acquired', at: from, caller, key, token: BigInt(token), maxHolders: 1, held: from < to },
     ]),
     ...writes.map(({ at, hold: caller, key }) => ({ event: 'written', at, caller, key, accepted: true })),
     ...forgotten.map((at) => ({ event: 'fault', at, fault: 'failover' })),

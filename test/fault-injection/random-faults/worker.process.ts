@@ -1,18 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { seededChance } from '../../../lib/testing/conformance/fault-plan.js';
+import { createRandomGenerator } from '../../../lib/testing/conformance/fault-plan.js';
 import { type Lock, LockManager } from '../../../lib/core/index.js';
 import { openBackend } from '../../support/backend-address.js';
-import { type Access, type Hold, monotonicMs, type Order, type Report, type Work } from './messages.js';
+import { type Access, type Hold, monotonicMs, type Command, type Report, type WorkerOptions } from './messages.js';
 
 /** A process whose callers acquire a few keys again and again, and write to the counters that the keys guard. */
-const work = JSON.parse(process.argv[2]!) as Work;
+const work = JSON.parse(process.argv[2]!) as WorkerOptions;
 const { name, keys, leaseMs } = work;
 const CALLERS = 3;
-const chance = seededChance(work.seed);
+const chance = createRandomGenerator(work.seed);
 const manager = new LockManager({ backend: await openBackend(work.address), leaseMs, drainMs: 1_000 });
 /** Called with the key of a lock that was renewed. */
 const renewed = new Map<string, () => void>();
-const answers = new Map<number, (value: number | null) => void>();
+const pendingResponses = new Map<number, (value: number | null) => void>();
 const settling = new AbortController();
 let holds = 0;
 let accesses = 0;
@@ -20,7 +20,7 @@ let accesses = 0;
 manager.subscribe(({ type, key }) => {
   if (type === 'renewed') renewed.get(key)?.();
 });
-process.on('message', (order) => execute(order as Order));
+process.on('message', (command) => execute(command as Command));
 report({ type: 'ready' });
 
 const useKey = work.locks ? useLocked : useUnlocked;
@@ -28,10 +28,10 @@ await Promise.all(Array.from({ length: CALLERS }, () => useKeysRepeatedly()));
 await manager.close();
 report({ type: 'settled' });
 
-function execute(order: Order): void {
-  if (order.type === 'settle') settling.abort();
-  if (order.type === 'block') for (const until = monotonicMs() + order.forMs; monotonicMs() < until;);
-  if (order.type === 'answer') answers.get(order.to)!(order.value);
+function execute(command: Command): void {
+  if (command.type === 'settle') settling.abort();
+  if (command.type === 'block') for (const until = monotonicMs() + command.forMs; monotonicMs() < until;);
+  if (command.type === 'answer') pendingResponses.get(command.to)!(command.value);
 }
 
 async function useKeysRepeatedly(): Promise<void> {
@@ -43,7 +43,7 @@ async function useKeysRepeatedly(): Promise<void> {
 }
 
 async function useLocked(key: string, waitMs: number): Promise<boolean> {
-  const askedAt = monotonicMs();
+  const requestedAt = monotonicMs();
   let lock: Lock;
   try {
     lock = await manager.acquire(key, { waitMs });
@@ -54,7 +54,7 @@ async function useLocked(key: string, waitMs: number): Promise<boolean> {
   const from = monotonicMs();
   const { fencingToken, signal } = lock;
   const id = `${name}/${(holds += 1)}`;
-  let hold: Hold = { id, key, token: String(fencingToken), askedAt, from, to: from, lost: signal.aborted };
+  let hold: Hold = { id, key, token: String(fencingToken), requestedAt, from, to: from, lost: signal.aborted };
   const change = (changes: Partial<Hold>): void => report({ type: 'hold', hold: (hold = { ...hold, ...changes }) });
   const extend = (): void => change({ to: Math.max(hold.to, trustedUntil(lock)) });
   const end = (lost: boolean): void => change({ to: Math.min(hold.to, monotonicMs()), lost });
@@ -82,11 +82,11 @@ async function useUnlocked(key: string): Promise<boolean> {
  */
 async function addOne(key: string, hold: string, lock: Pick<Lock, 'held' | 'fencingToken'>): Promise<void> {
   const access = { hold, key, token: String(lock.fencingToken) };
-  const value = await ask({ ...access, kind: 'read', value: 0 });
+  const value = await requestAccess({ ...access, kind: 'read', value: 0 });
   if (value === null) return;
   await sleep(workMs());
   if (work.checksLock && chance() < 0.5 && !lock.held) return;
-  await ask({ ...access, kind: 'write', value: value + 1 });
+  await requestAccess({ ...access, kind: 'write', value: value + 1 });
 }
 
 /**
@@ -107,10 +107,10 @@ function trustedUntil(lock: Lock): number {
 }
 
 /** Resolves to the value of the counter, or to null if it refused the access. */
-function ask(access: Access): Promise<number | null> {
+function requestAccess(access: Access): Promise<number | null> {
   const id = (accesses += 1);
   report({ type: 'access', id, access });
-  return new Promise((resolve) => answers.set(id, resolve));
+  return new Promise((resolve) => pendingResponses.set(id, resolve));
 }
 
 function report(message: Report): void {

@@ -1,18 +1,18 @@
 import { requireNodeWithSqlite } from '../../../tools/requirements.mjs';
 import { MovableClock } from '../../support/movable-clock.js';
-import { OwnProcess } from '../../support/own-process.js';
+import { TestProcess } from '../../support/test-process.js';
 import { type TcpProxy } from '../../support/tcp-proxy.js';
 import { until } from '../../support/until.js';
-import { type Order, type Report, type Work } from './messages.js';
+import { type Command, type Report, type WorkerOptions } from './messages.js';
 
 /** A child process with a clock of its own, and a proxy of its own to each server. */
-export class Worker extends OwnProcess {
+export class Worker extends TestProcess {
   private readonly phases = new Set<Report['type']>();
   private killed = false;
 
   private constructor(
     program: string,
-    work: Work,
+    work: WorkerOptions,
     readonly proxies: readonly TcpProxy[],
     readonly clock: MovableClock,
   ) {
@@ -23,41 +23,41 @@ export class Worker extends OwnProcess {
   /** Starts a process. `program` is the path of the compiled worker.process.ts. */
   static async start(
     program: string,
-    work: Work,
+    work: WorkerOptions,
     proxies: readonly TcpProxy[],
-    hear: (report: Report, worker: Worker) => void,
+    onReport: (report: Report, worker: Worker) => void,
   ): Promise<Worker> {
     const worker = new Worker(program, work, proxies, new MovableClock());
     worker.onMessage((message) => {
       const report = message as Report;
       worker.phases.add(report.type);
-      hear(report, worker);
+      onReport(report, worker);
     });
-    await until(`${work.name} is ready`, () => worker.phases.has('ready') || !worker.alive);
+    await until(`${work.name} is ready`, () => worker.phases.has('ready') || !worker.isAlive);
     return worker;
   }
 
   /** Whether it has ended by itself. */
-  get crashed(): boolean {
-    return !this.alive && !this.killed;
+  get hasCrashed(): boolean {
+    return !this.isAlive && !this.killed;
   }
 
-  order(order: Order): void {
+  sendCommand(order: Command): void {
     this.send(order);
   }
 
   /** Resolves when it has acquired every key once more, or has ended. */
-  async settles(): Promise<void> {
-    this.order({ type: 'settle' });
+  async settle(): Promise<void> {
+    this.sendCommand({ type: 'settle' });
     await until(
       'a process acquires every key after the faults',
-      () => this.phases.has('settled') || !this.alive,
+      () => this.phases.has('settled') || !this.isAlive,
       60_000,
     );
   }
 
   async kill(): Promise<void> {
-    this.killed ||= this.alive;
+    this.killed ||= this.isAlive;
     await this.stop();
     for (const proxy of this.proxies) proxy.close();
     this.clock.remove();

@@ -6,7 +6,7 @@ import { LockConfigError } from '../../../lib/core/index.js';
 import type { RedisConnection } from '../../../lib/backends/redis/index.js';
 import { type RedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
-import { it, oneNodeCluster, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+import { it, startSingleNodeCluster, type TestRedis, untilWaiting } from '../../support/test-redis.js';
 
 const username = 'locks';
 
@@ -108,10 +108,10 @@ describe('after the password of Redis has changed, the locks log in with the new
   afterAll(() => closes.forEach((close) => close()));
   for (const [name, connect] of ON_A_SERVER) it(name, (redis) => changeTwice(redis, redis.server, connect));
   for (const [name, connect] of ON_A_CLUSTER) {
-    it(name, async (redis) => changeTwice(redis, await oneNodeCluster(redis), connect));
+    it(name, async (redis) => changeTwice(redis, await startSingleNodeCluster(redis), connect));
   }
 
-  async function changeTwice(redis: OwnRedis, server: RedisServer, connect: Connect): Promise<void> {
+  async function changeTwice(redis: TestRedis, server: RedisServer, connect: Connect): Promise<void> {
     const setUser = (...rules: string[]) => server.admin.call('ACL', 'SETUSER', username, ...rules);
     const killClients = () => server.admin.call('CLIENT', 'KILL', 'USER', username);
     await setUser('reset', 'on', '>first', '+@all', '~*', '&*');

@@ -26,7 +26,7 @@ const STEP_MS = 100;
 const { state, graceMs = 1_000, connection } = JSON.parse(process.argv[2]!) as Scenario;
 const borrowed = 'nodes' in connection ? new Cluster(connection.nodes) : undefined;
 borrowed?.on('error', () => undefined);
-const backend = new RedisBackend({ ...connectionOf(), onWarning: () => undefined });
+const backend = new RedisBackend({ ...createConnection(), onWarning: () => undefined });
 const manager = new LockManager({ backend, leaseMs: 1_500, drainMs: DRAIN_MS });
 
 if (state === 'unclosed') await manager.run('a', { waitMs: 0 }, () => undefined).catch(() => undefined);
@@ -56,7 +56,7 @@ setInterval(() => {
   process.exit(1);
 }, STEP_MS).unref();
 
-function connectionOf(): RedisConnection {
+function createConnection(): RedisConnection {
   if ('nodeRedis' in connection) return { client: createClient({ url: connection.nodeRedis }) };
   return 'nodes' in connection ? { client: borrowed! } : connection;
 }

@@ -2,13 +2,13 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { Cluster } from 'ioredis';
 import { createCluster } from 'redis';
 import { type LockManager } from '../../../lib/core/index.js';
-import { clusterBucketOf } from '../../../lib/backends/redis/cluster-buckets.js';
+import { getClusterBucketIndex } from '../../../lib/backends/redis/cluster-buckets.js';
 import { type RedisConnection } from '../../../lib/backends/redis/index.js';
-import { type ClusterSetUp, startRedisCluster } from '../../support/redis-cluster.js';
-import { asks, startRedisProxy } from '../../support/redis-proxy.js';
+import { type RedisCluster, startRedisCluster } from '../../support/redis-cluster.js';
+import { matchCalls, startRedisProxy } from '../../support/redis-proxy.js';
 import { type RedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
-import { clusterNode, OwnRedis, untilWaiting } from '../../support/own-redis.js';
+import { startClusterNode, TestRedis, untilWaiting } from '../../support/test-redis.js';
 
 const CLIENTS = ['ioredis', 'node-redis'];
 const LEASE = 20_000;
@@ -17,12 +17,12 @@ const LONG_LEASE = 120_000;
 /** The timeout of steps that must succeed. */
 const PATIENT_MS = 30_000;
 /** The tests of a Cluster run one after the other, because they move its hash slots. */
-let setUp: ClusterSetUp;
-let redis: OwnRedis;
+let setUp: RedisCluster;
+let redis: TestRedis;
 
 async function start(): Promise<void> {
   setUp = await startRedisCluster();
-  redis = new OwnRedis(setUp.nodes[0]!);
+  redis = new TestRedis(setUp.nodes[0]!);
 }
 
 describe('clients of a Cluster', () => {
@@ -37,7 +37,7 @@ describe('clients of a Cluster', () => {
     const client = new Cluster(addresses, { lazyConnect: true, natMap });
     const locks = redis.manager({ via: { client } });
     await locks.run('a', () => 'connected');
-    for (const proxy of proxies) proxy.dropRepliesThenReset(asks('w'));
+    for (const proxy of proxies) proxy.dropRepliesThenReset(matchCalls('w'));
     expect(await locks.run('a', () => 'done')).toBe('done');
     // The call does not wait for the reply.
     await locks.close();
@@ -147,7 +147,7 @@ async function handOver(
 /** Begins to move the hash slot of a key that was locked to another node. `end` moves what is in it. */
 async function beginMove(key: string): Promise<{ end: () => Promise<void> }> {
   const { nodes } = setUp;
-  const last = `lock:{${clusterBucketOf(key)}}:last`;
+  const last = `lock:{${getClusterBucketIndex(key)}}:last`;
   const owners = await Promise.all(nodes.map(({ admin }) => admin.exists(last).catch(() => 0)));
   const [from, to] = [nodes[owners.indexOf(1)]!, nodes[owners.indexOf(0)]!];
   const slot = Number(await from.admin.cluster('KEYSLOT', last));
@@ -165,12 +165,12 @@ async function beginMove(key: string): Promise<{ end: () => Promise<void> }> {
 /** Returns another key of the same bucket. */
 function inBucketOf(key: string): string {
   let number = 0;
-  while (clusterBucketOf(`during ${number}`) !== clusterBucketOf(key)) number += 1;
+  while (getClusterBucketIndex(`during ${number}`) !== getClusterBucketIndex(key)) number += 1;
   return `during ${number}`;
 }
 
 async function startReplica(primary: RedisServer): Promise<RedisServer> {
-  const replica = await clusterNode(redis, { 'repl-diskless-sync': 'no' });
+  const replica = await startClusterNode(redis, { 'repl-diskless-sync': 'no' });
   const nodes = String(await primary.admin.call('CLUSTER', 'NODES'));
   const [, id, busPort] = /^(\w+) \S+@(\d+)\S* myself/m.exec(nodes)!;
   await replica.admin.call('CLUSTER', 'MEET', '127.0.0.1', primary.port, busPort!);

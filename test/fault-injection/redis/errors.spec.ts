@@ -8,11 +8,17 @@ import { Cluster, Redis } from 'ioredis';
 import { createClientPool } from 'redis';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/index.js';
 import { RedisBackend, type RedisBackendOptions } from '../../../lib/backends/redis/index.js';
-import { classified } from '../../../lib/backends/redis/redis.errors.js';
-import { freePort } from '../../support/free-port.js';
+import { classifyError } from '../../../lib/backends/redis/redis.errors.js';
+import { findFreePort } from '../../support/free-port.js';
 import { type RedisConfig, type RedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
-import { clusterNode, it, oneNodeCluster, type OwnRedis, untilClusterIsUp } from '../../support/own-redis.js';
+import {
+  startClusterNode,
+  it,
+  startSingleNodeCluster,
+  type TestRedis,
+  untilClusterIsUp,
+} from '../../support/test-redis.js';
 
 const PASSWORD = 'hush-hush-4711';
 const DEBUGGABLE = { 'enable-debug-command': 'yes' };
@@ -40,7 +46,7 @@ afterAll(() => {
   for (const secret of secrets) expect(output.includes(secret)).toBe(false);
 });
 
-function managerOf(redis: OwnRedis, connection: RedisBackendOptions = { url: redis.server.url }): LockManager {
+function managerOf(redis: TestRedis, connection: RedisBackendOptions = { url: redis.server.url }): LockManager {
   const backend = redis.backend({ ...connection, onWarning: (text) => void seen.push(text) });
   const claim = backend.claim.bind(backend);
   jest.spyOn(backend, 'claim').mockImplementation((request) => {
@@ -49,7 +55,7 @@ function managerOf(redis: OwnRedis, connection: RedisBackendOptions = { url: red
   });
   const manager = new LockManager({ backend, leaseMs: 10_000, drainMs: 100 });
   manager.subscribe((event) => void seen.push(event));
-  redis.stops.push(() => manager.close());
+  redis.cleanups.push(() => manager.close());
   return manager;
 }
 
@@ -80,7 +86,7 @@ const TEMPORARY: readonly Trouble[] = [
   {
     name: 'READONLY: the primary was demoted',
     pattern: /READONLY/,
-    begins: async ({ admin }) => admin.replicaof('127.0.0.1', await freePort()),
+    begins: async ({ admin }) => admin.replicaof('127.0.0.1', await findFreePort()),
     ends: ({ admin }) => admin.replicaof('NO', 'ONE'),
   },
   {
@@ -88,7 +94,7 @@ const TEMPORARY: readonly Trouble[] = [
     pattern: /MASTERDOWN|READONLY/,
     begins: async ({ admin }) => {
       await admin.config('SET', 'replica-serve-stale-data', 'no');
-      await admin.replicaof('127.0.0.1', await freePort());
+      await admin.replicaof('127.0.0.1', await findFreePort());
     },
     ends: ({ admin }) => admin.replicaof('NO', 'ONE'),
   },
@@ -165,7 +171,8 @@ const TEMPORARY: readonly Trouble[] = [
 describe('the Redis backend, during a temporary error', () => {
   for (const { name, pattern, begins, ends } of TEMPORARY) {
     it(`rejects when waitMs is over, and acquires the lock when the error is over: ${name}`, async (redis) => {
-      const server = name === 'CLUSTERDOWN' ? await oneNodeCluster(redis) : await redis.other(DEBUGGABLE);
+      const server =
+        name === 'CLUSTERDOWN' ? await startSingleNodeCluster(redis) : await redis.startOtherServer(DEBUGGABLE);
       const manager = managerOf(redis, { url: server.url });
       await (await manager.acquire('warm-up')).release();
 
@@ -206,7 +213,7 @@ describe('the Redis backend, after a permanent error', () => {
   ];
   for (const [name, config, userInfo, pattern] of refusals) {
     it(`rejects with LockConfigError for ${name}`, async (redis) => {
-      const server = await redis.other(config);
+      const server = await redis.startOtherServer(config);
       const manager = managerOf(redis, { url: `redis://${userInfo}127.0.0.1:${server.port}` });
       const { error, afterMs } = await failure(manager, 60_000);
       expect(error).toBeInstanceOf(LockConfigError);
@@ -216,7 +223,7 @@ describe('the Redis backend, after a permanent error', () => {
   }
 
   it('warns of missing channels before the first lock', async (redis) => {
-    const server = await redis.other(user('+@all', '~*'));
+    const server = await redis.startOtherServer(user('+@all', '~*'));
     const manager = managerOf(redis, { url: `redis://locks:${PASSWORD}@127.0.0.1:${server.port}` });
     await until('the backend has connected', () => manager.inspect('a'));
     const warning = /every lock that may wait fails.*permission denied.*NOPERM/;
@@ -224,12 +231,12 @@ describe('the Redis backend, after a permanent error', () => {
   });
 
   it('rejects with LockConfigError for WRONGPASS from all nodes of a Cluster', async (redis) => {
-    const server = await clusterNode(redis, LOCKED);
+    const server = await startClusterNode(redis, LOCKED);
     const client = new Cluster([{ host: '127.0.0.1', port: server.port }], {
       redisOptions: { password: `${PASSWORD}x` },
     });
     client.on('error', () => undefined);
-    redis.stops.push(() => client.disconnect());
+    redis.cleanups.push(() => client.disconnect());
     const { error } = await failure(managerOf(redis, { client }), 60_000);
     expect(error).toBeInstanceOf(LockConfigError);
   });
@@ -242,8 +249,8 @@ describe('the Redis backend, after a permanent error', () => {
   });
 
   it('rejects with LockConfigError for MOVED if the client does not support a Cluster', async (redis) => {
-    const server = await clusterNode(redis);
-    const other = await oneNodeCluster(redis);
+    const server = await startClusterNode(redis);
+    const other = await startSingleNodeCluster(redis);
     await server.admin.call('CLUSTER', 'MEET', '127.0.0.1', other.port, await busPort(other));
     await untilClusterIsUp(server);
     const { error } = await failure(managerOf(redis, { url: server.url }), 60_000);
@@ -262,7 +269,7 @@ describe('the Redis backend, after a permanent error', () => {
     );
     await once(webServer.listen(0, '127.0.0.1'), 'listening');
     const { port } = webServer.address() as AddressInfo;
-    redis.stops.push(() => webServer.close());
+    redis.cleanups.push(() => webServer.close());
     const { error } = await failure(managerOf(redis, { url: `redis://:${PASSWORD}@127.0.0.1:${port}` }), 2_000);
     expect(error).toBeInstanceOf(LockBackendError);
   });
@@ -301,7 +308,7 @@ describe('invalid options of the Redis backend', () => {
 
 describe('the classification of a failed command', () => {
   const nameOf = (message: string, cluster = false): string =>
-    classified(Object.assign(new Error(message), { command: { args: [PASSWORD] } }), cluster).name;
+    classifyError(Object.assign(new Error(message), { command: { args: [PASSWORD] } }), cluster).name;
 
   test('recognizes the messages of other servers', () => {
     const inOldScript = (error: string): string => `ERR Error running script (call to f_0a): @user_script:1: ${error}`;
@@ -317,7 +324,7 @@ describe('the classification of a failed command', () => {
 
   test('names no option of ioredis', () => {
     const error = new Error('All sentinels are unreachable and retry is disabled. Last error: connect ETIMEDOUT');
-    expect(classified(error, false).message).toBe('no sentinel can be reached. Last error: connect ETIMEDOUT');
+    expect(classifyError(error, false).message).toBe('no sentinel can be reached. Last error: connect ETIMEDOUT');
   });
 
   test('treats a redirection as final only without a Cluster client', () => {

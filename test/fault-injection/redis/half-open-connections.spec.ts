@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect } from '@jest/globals';
 import { type Lock, type LockManager } from '../../../lib/core/index.js';
 import { until } from '../../support/until.js';
-import { it } from '../../support/own-redis.js';
+import { it } from '../../support/test-redis.js';
 
 describe('a half-open connection to Redis, which loses messages without an error', () => {
   for (const direction of ['toServer', 'toClient'] as const) {
@@ -31,7 +31,7 @@ describe('a half-open connection to Redis, which loses messages without an error
       expect(order).toEqual(['lease-expired', 'next, the first is not held']);
       expect(performance.now() - cutAt).toBeLessThan(60_000);
       expect(next.fencingToken > lock.fencingToken).toBe(true);
-      proxy[direction].pass();
+      proxy[direction].forward();
       expect(await lock.release()).toBe(false);
       expect(next.held).toBe(true);
       expect(await next.release()).toBe(true);

@@ -2,7 +2,7 @@ import { describe, expect } from '@jest/globals';
 import { LockBackendError } from '../../../lib/core/index.js';
 import { LockOwner } from '../../support/lock-owner.js';
 import { until } from '../../support/until.js';
-import { it } from '../../support/own-redis.js';
+import { it } from '../../support/test-redis.js';
 
 const LEASE_MS = 2_000;
 
@@ -40,10 +40,10 @@ describe('locks when a process is stopped (SIGSTOP)', () => {
       key: 'a',
       leaseMs: LEASE_MS,
     });
-    redis.stops.push(() => owner.stop());
-    const token = await owner.acquires();
-    await until('the owner looks at its lock', () => owner.looks.length > 0);
-    expect(owner.looks.every(({ held }) => held)).toBe(true);
+    redis.cleanups.push(() => owner.stop());
+    const token = await owner.acquire();
+    await until('the owner looks at its lock', () => owner.observations.length > 0);
+    expect(owner.observations.every(({ held }) => held)).toBe(true);
 
     const manager = redis.manager();
     owner.pause();
@@ -56,7 +56,7 @@ describe('locks when a process is stopped (SIGSTOP)', () => {
     expect(looks.filter(({ held, aborted }) => held || !aborted)).toEqual([]);
     expect(owner.events).toContain('lost');
     // The release of the first holder must not affect the lock of the second.
-    expect(await owner.releases()).toBe(false);
+    expect(await owner.release()).toBe(false);
     expect(lock.held).toBe(true);
     expect(await lock.release()).toBe(true);
   });

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Page } from 'playwright-core';
-import type { Compiled } from '../../support/compiled.js';
-import { lanes } from '../../support/lanes.js';
+import type { CompiledSources } from '../../support/compiled-sources.js';
+import { limitConcurrency } from '../../support/limit-concurrency.js';
 import { startRedisProxy } from '../../support/redis-proxy.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { type OpenPage, withBrowser } from '../../integration/dashboard/browser.js';
-import { compileReplica, Replica } from '../../integration/dashboard/replicas.js';
+import { type OpenPage, useBrowser } from '../../integration/dashboard/browser.js';
+import { compileReplica, Replica } from '../../integration/dashboard/replica.js';
 import { until } from '../../support/until.js';
 
 /** 10 seconds are wanted. On a quiet machine, the page needs 3 to 9. */
@@ -28,10 +28,10 @@ interface Shop {
 }
 
 describe('the page of one of three replicas', () => {
-  const browser = withBrowser();
+  const browser = useBrowser();
   /** An incident waits most of the time. */
-  const inLane = lanes(2);
-  let program: Compiled;
+  const inLane = limitConcurrency(2);
+  let program: CompiledSources;
   beforeAll(() => void (program = compileReplica()));
   afterAll(() => program[Symbol.dispose]());
 
@@ -47,14 +47,14 @@ describe('the page of one of three replicas', () => {
     try {
       replicas.push(...(await Promise.all([0, 1, 2].map(() => Replica.start(program, (proxy ?? server).port)))));
       for (const [index, replica] of replicas.entries()) {
-        replica.does({ type: 'nest', operation: 'Jobs.work', keys: [`job:${index}`] });
+        replica.execute({ type: 'nest', operation: 'Jobs.work', keys: [`job:${index}`] });
       }
-      const { page, complaints } = (open = await browser.open(`${replicas[0]!.url}/locks`));
+      const { page, consoleProblems } = (open = await browser.open(`${replicas[0]!.url}/locks`));
       await page.getByText(/^Nothing is wrong\. 3 keys locked\./).waitFor();
       // A process writes its first report three seconds after its first lock.
       await page.locator('#processes tbody tr').nth(2).waitFor();
       await test({ server, proxy, replicas, page, says: (...parts) => expectFirstFinding(page, parts) });
-      expect(complaints).toEqual([]);
+      expect(consoleProblems).toEqual([]);
     } finally {
       await open?.close();
       await Promise.all(replicas.map((replica) => replica.stop()));
@@ -64,34 +64,34 @@ describe('the page of one of three replicas', () => {
   }
 
   incident('names a holder that hangs', async ({ replicas, says, server }) => {
-    replicas[1]!.does({ type: 'nest', operation: 'Payments.capture', keys: ['payment:1'] });
+    replicas[1]!.execute({ type: 'nest', operation: 'Payments.capture', keys: ['payment:1'] });
     await untilLocked(server, 'payment:1');
-    replicas[2]!.does({ type: 'nest', operation: 'Orders.cancel', keys: ['payment:1'] });
+    replicas[2]!.execute({ type: 'nest', operation: 'Orders.cancel', keys: ['payment:1'] });
     await says('`Payments.capture` on', replicas[1]!.name, 'has held payment:1 for', 'while 1 caller waits');
   });
 
   incident('names a lock that is never released', async ({ replicas, says, server }) => {
-    replicas[1]!.does({ type: 'leak', operation: 'Payments.capture', keys: ['payment:1'] });
+    replicas[1]!.execute({ type: 'leak', operation: 'Payments.capture', keys: ['payment:1'] });
     await untilLocked(server, 'payment:1');
-    replicas[2]!.does({ type: 'nest', operation: 'Orders.cancel', keys: ['payment:1'] });
+    replicas[2]!.execute({ type: 'nest', operation: 'Orders.cancel', keys: ['payment:1'] });
     await says('has not released it', '`Payments.capture` on', replicas[1]!.name, 'acquired payment:1');
   });
 
   incident('names a deadlock between two processes', async ({ replicas, says }) => {
-    replicas[1]!.does({ type: 'nest', operation: 'Orders.ship', keys: ['order:7', 'stock:3'] });
-    replicas[2]!.does({ type: 'nest', operation: 'Stock.move', keys: ['stock:3', 'order:7'] });
+    replicas[1]!.execute({ type: 'nest', operation: 'Orders.ship', keys: ['order:7', 'stock:3'] });
+    replicas[2]!.execute({ type: 'nest', operation: 'Stock.move', keys: ['stock:3', 'order:7'] });
     await says('Deadlock: ', `${replicas[1]!.name} holds order:7 and waits for stock:3`, '`Stock.move` on');
   });
 
   incident('names a deadlock among three processes', async ({ replicas, says }) => {
     for (const [index, replica] of replicas.entries()) {
-      replica.does({ type: 'nest', operation: 'Rooms.swap', keys: [`room:${index}`, `room:${(index + 1) % 3}`] });
+      replica.execute({ type: 'nest', operation: 'Rooms.swap', keys: [`room:${index}`, `room:${(index + 1) % 3}`] });
     }
     await says('Deadlock: `Rooms.swap`', 'waits for room:0', 'waits for room:1', 'waits for room:2');
   });
 
   incident('names a blocked event loop', async ({ replicas, says }) => {
-    replicas[1]!.does({ type: 'block', forMs: 6_000 });
+    replicas[1]!.execute({ type: 'block', forMs: 6_000 });
     await says('did not run for', replicas[1]!.name);
   });
 
@@ -106,7 +106,7 @@ describe('the page of one of three replicas', () => {
   });
 
   incident('names a queue of 2,000 callers, and says when it will be empty', async ({ page, replicas, says }) => {
-    replicas[1]!.does({ type: 'crowd', operation: 'Rooms.book', key: 'room:4', callers: 2_000 });
+    replicas[1]!.execute({ type: 'crowd', operation: 'Rooms.book', key: 'room:4', callers: 2_000 });
     await says('callers wait for room:4.');
     await page
       .getByText(/^[\d,]+ callers wait for room:4\. At this pace, its queue will be empty in \d+ s\.$/)
@@ -116,14 +116,14 @@ describe('the page of one of three replicas', () => {
   incident('names a replica with another prefix', async ({ replicas, says, server }) => {
     const other = await Replica.start(program, server.port, 'other');
     replicas.push(other);
-    other.does({ type: 'nest', operation: 'Jobs.work', keys: ['job:1'] });
+    other.execute({ type: 'nest', operation: 'Jobs.work', keys: ['job:1'] });
     await says('keeps its locks elsewhere (prefix other)', other.name);
   });
 
   incident('shows a job that runs, and names the replica with which it has died', async ({ page, replicas, says }) => {
-    replicas[1]!.does({ type: 'job' });
+    replicas[1]!.execute({ type: 'job' });
     await page.locator('#jobs').getByRole('cell', { name: 'running' }).waitFor();
-    replicas[2]!.does({ type: 'job' });
+    replicas[2]!.execute({ type: 'job' });
     await replicas[1]!.stop();
     await page.locator('#jobs').getByText('crashed with its replica').waitFor();
     await says('`Reports.sendDaily` of 00:00 UTC died with', replicas[1]!.name);
@@ -143,9 +143,9 @@ describe('the page of one of three replicas', () => {
   );
 
   async function staysCalm({ page, replicas }: Shop): Promise<void> {
-    for (const replica of replicas) replica.does({ type: 'lead', key: 'mail' });
+    for (const replica of replicas) replica.execute({ type: 'lead', key: 'mail' });
     const keys = Array.from({ length: 20_000 }, (_, number) => `seat:${number}`);
-    replicas[1]!.does({ type: 'leak', operation: 'Seats.keep', keys });
+    replicas[1]!.execute({ type: 'leak', operation: 'Seats.keep', keys });
     await page.getByText('mail', { exact: true }).waitFor();
     await page.getByText('(leader)').first().waitFor();
     const endsAt = performance.now() + CALM_MS;
@@ -186,15 +186,15 @@ async function expectCheapViewers(replica: Replica, endsAt: number): Promise<voi
       await sleep(Math.max(0, dueAt - performance.now()));
       const answer = await fetch(`${replica.url}/locks/state`, { method: 'POST', headers, body });
       expect(answer.status).toBe(200);
-      dueAt = performance.now() + ((await answer.json()) as { againMs: number }).againMs;
+      dueAt = performance.now() + ((await answer.json()) as { pollDelayMs: number }).pollDelayMs;
     }
   };
   const measure = async (): Promise<void> => {
     // Until then, viewers arrive, and V8 compiles the code that answers them.
     await sleep(20_000);
-    const [before, from] = [await replica.costs(), performance.now()];
+    const [before, from] = [await replica.measureUsage(), performance.now()];
     await sleep(endsAt - from);
-    const { cpuMs, lost } = await replica.costs();
+    const { cpuMs, lost } = await replica.measureUsage();
     const percent = (100 * (cpuMs - before.cpuMs)) / (performance.now() - from);
     console.log(`200 viewers cost their process ${percent.toFixed(1)} % of a core`);
     expect(lost).toBe(0);

@@ -5,10 +5,10 @@ import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule, Timeout } from '@nestjs/schedule';
 import { LockModule, LockService, OnOneInstance } from 'nestjs-locked';
-import { type Address, openBackend } from '../../support/backend-address.js';
+import { type BackendAddress, openBackend } from '../../support/backend-address.js';
 
 export interface Settings {
-  readonly address: Address;
+  readonly address: BackendAddress;
   /** How many jobs run each second. */
   readonly jobs: number;
   /** For how long this replica computes without a pause at its start, in milliseconds. */
@@ -19,7 +19,7 @@ export interface Settings {
 export type Message = 'ready' | readonly [key: string, what: string];
 
 const { address, jobs, busyMs } = JSON.parse(process.argv[2]!) as Settings;
-const tell = (message: Message): void => void process.send!(message);
+const send = (message: Message): void => void process.send!(message);
 
 function compute(ms: number): void {
   for (const end = Date.now() + ms; Date.now() < end;);
@@ -28,9 +28,9 @@ function compute(ms: number): void {
 /** Each seventh run is long enough to have a heartbeat. */
 async function work(): Promise<void> {
   const { key } = LockService.current()!;
-  tell([key, 'began']);
+  send([key, 'began']);
   await sleep(Math.random() < 1 / 7 ? 3_000 : 100);
-  tell([key, 'ended']);
+  send([key, 'ended']);
 }
 
 const eachSecond = Array.from({ length: jobs }, (_, number) => {
@@ -66,7 +66,7 @@ class Start {
 class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
-app.get(LockService).subscribe((event) => event.type === 'tick' && tell([event.key, event.outcome]));
+app.get(LockService).subscribe((event) => event.type === 'tick' && send([event.key, event.outcome]));
 process.on('message', (ms) => compute(ms as number));
 process.once('SIGTERM', () => void app.close().then(() => process.disconnect()));
-tell('ready');
+send('ready');

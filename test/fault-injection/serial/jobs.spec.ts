@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
-import { Dice } from '../../simulation/kernel/dice.js';
+import { SeededRandom } from '../../simulation/kernel/seeded-random.js';
 import { MovableClock } from '../../support/movable-clock.js';
-import { OwnProcess } from '../../support/own-process.js';
+import { TestProcess } from '../../support/test-process.js';
 import { startPostgres } from '../../support/postgres-server.js';
 import { startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
@@ -24,7 +24,7 @@ const servers = {
 /** Replicas of `jobs.process.ts`, and what they have told of each run. */
 class Replicas {
   readonly told = new Map<string, string[]>();
-  readonly running: OwnProcess[] = [];
+  readonly running: TestProcess[] = [];
 
   constructor(
     private readonly settings: Settings,
@@ -36,7 +36,7 @@ class Replicas {
     const replace = async ({ env }: Pick<MovableClock, 'env'>, at: number): Promise<void> => {
       if (only !== undefined && only !== at) return;
       await this.running[at]?.stop(signal);
-      const replica = new OwnProcess(join(import.meta.dirname, 'jobs.process.ts'), [JSON.stringify(this.settings)], {
+      const replica = new TestProcess(join(import.meta.dirname, 'jobs.process.ts'), [JSON.stringify(this.settings)], {
         env,
       });
       let isReady = false;
@@ -71,7 +71,7 @@ it.concurrent.each(['redis', 'postgres'] as const)(
   'each of 1,000 ticks runs once on %s, or is reported, while replicas and the server crash, pause and restart',
   async (kind) => {
     const seed = Number(process.env['SEED'] ?? 1);
-    const dice = new Dice(seed);
+    const dice = new SeededRandom(seed);
     const clocks = CLOCKS.map(() => new MovableClock());
     clocks.forEach((clock, at) => clock.move(CLOCKS[at]!));
     const server = await servers[kind]();

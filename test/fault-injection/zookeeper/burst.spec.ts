@@ -1,12 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
 import { LockNotAcquiredError } from '../../../lib/core/index.js';
-import { OwnZooKeeper } from '../../support/own-zookeeper.js';
+import { TestZooKeeper } from '../../support/test-zookeeper.js';
 
 const CALLS = 4_000;
 const WAITING = 2_000;
 
 describe('thousands of calls for different keys at once', () => {
-  const zooKeeper = new OwnZooKeeper({ tickMs: 2_000 });
+  const zooKeeper = new TestZooKeeper({ tickMs: 2_000 });
 
   it(`run if the keys are free: ${CALLS} calls delay neither the renewal nor the release of a lock held before`, async () => {
     const locks = zooKeeper.manager({ sessionTimeoutMs: 20_000, waitMs: 100_000 });

@@ -53,13 +53,13 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const keys = ['e', 'f', 'g'];
     await holder.acquire(keys);
     const through = await startProxy(server);
-    const backend = new ZooKeeperBackend({ connect: addressOf(through), sessionTimeoutMs: 3_000 });
+    const backend = new ZooKeeperBackend({ connect: getAddress(through), sessionTimeoutMs: 3_000 });
     for (const key of keys) {
       const claim = backend.claim({ key, id: `of ${key}`, maxHolders: 1, leaseMs: 1_000 });
       claim.watch!(() => void backend.close());
       await claim.attempt({ enqueue: true });
     }
-    through.cut();
+    through.resetConnections();
     await sleep(500);
     through.close();
     await backend.close();
@@ -73,7 +73,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const others: ZooKeeperBackend[] = [];
     for (let n = 0; n < 5; n += 1) {
       const through = await startProxy(server);
-      const backend = new ZooKeeperBackend({ connect: addressOf(through), sessionTimeoutMs: 3_000 });
+      const backend = new ZooKeeperBackend({ connect: getAddress(through), sessionTimeoutMs: 3_000 });
       await backend.inspect('before');
       through.toServer.blackHole();
       const claim = backend.claim({ key: 'lost', id: `of ${n}`, maxHolders: 1, leaseMs: 1_000 });
@@ -95,7 +95,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     // The driver closes its socket while it sends, but the event loop still watches the file descriptor. It connects
     // again after a third of the session timeout, and a lease is half of it.
     const through = await startProxy(server);
-    const manager = open(addressOf(through), 10_000);
+    const manager = open(getAddress(through), 10_000);
     const { backend } = manager;
     const lock = await manager.acquire('reset');
     const watching = open(server, 10_000);
@@ -106,7 +106,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
       // No lease outlasts a reset that comes just before its renewal.
       while (lock.held && lock.remainingMs < 4_700) await sleep(20);
       await backend.inspect('reset');
-      through.cut();
+      through.resetConnections();
       await manager.acquire(`reset ${n}`);
     }
     await awaited.release();
@@ -122,13 +122,13 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
   async 'lost connections while child processes run that have closed inherited files'(server) {
     // If the children kept the inherited files, the session would not come back, and the process would spin.
     const through = await startProxy(server);
-    const manager = open(addressOf(through));
+    const manager = open(getAddress(through));
     await manager.run('child', () => undefined);
     const children = [];
     for (let n = 0; n < 3; n += 1) {
       children.push(spawn('bash', ['-c', `${CLOSE_INHERITED} exec sleep 60`], { stdio: 'ignore' }));
       await sleep(200);
-      through.cut();
+      through.resetConnections();
       await manager.run(`child ${n}`, () => undefined);
     }
     const before = process.cpuUsage();
@@ -162,7 +162,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
       },
     );
     await backend.inspect('before');
-    await proxies.turn(proxy, 'blackHole');
+    await proxies.setMode(proxy, 'blackHole');
     for (let tries = 0; others.length === 0 && tries < 500; tries += 1) await sleep(20);
     const answered = await countEchoing(others.slice(0, 3), 40);
     others.forEach((other) => other.destroy());
@@ -193,7 +193,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
 
   async 'an address that cannot be reached, beside a server that answers'(server) {
     const managers = Array.from({ length: 8 }, () => open(`255.255.255.255:2181,${server}`));
-    const codes = await Promise.all(managers.map((manager, n) => codeOf(manager.acquire(`beside ${n}`))));
+    const codes = await Promise.all(managers.map((manager, n) => getErrorCode(manager.acquire(`beside ${n}`))));
     await Promise.all(managers.map((manager) => manager.close()));
     return codes.filter((code) => code === 'acquired').length;
   },
@@ -202,8 +202,8 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const through = await startProxy(server);
     // Enough for a warning of Node if the listeners of each connection stay.
     through.dropRepliesThenReset(() => true, 15);
-    const manager = open(addressOf(through));
-    const code = await codeOf(manager.acquire('j'));
+    const manager = open(getAddress(through));
+    const code = await getErrorCode(manager.acquire('j'));
     await manager.close();
     through.close();
     return code;
@@ -222,7 +222,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
 
   async 'a long answer in small pieces'(server) {
     const through = await startSlowProxy(server);
-    const [crowd, manager] = [new ZooKeeperBackend({ connect: server }), open(addressOf(through), 20_000)];
+    const [crowd, manager] = [new ZooKeeperBackend({ connect: server }), open(getAddress(through), 20_000)];
     const lock = await manager.acquire('long');
     const join = (n: number) =>
       crowd.claim({ key: 'long', id: `claim-${n}`, maxHolders: 1, leaseMs: 1_000 }).attempt({ enqueue: true });
@@ -238,14 +238,14 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
 
   async 'a host name without an address, and a port without a server'() {
     const managers = ['nowhere.invalid:2181', '127.0.0.1:1'].map((server) => open(server));
-    const codes = await Promise.all(managers.map((manager) => codeOf(manager.acquire('a', { waitMs: 300 }))));
+    const codes = await Promise.all(managers.map((manager) => getErrorCode(manager.acquire('a', { waitMs: 300 }))));
     await Promise.all(managers.map((manager) => manager.close()));
     return codes;
   },
 
   async 'a server that does not answer when the session is closed'(server) {
     const through = await startProxy(server);
-    const manager = open(addressOf(through));
+    const manager = open(getAddress(through));
     await manager.acquire('i');
     through.toServer.blackHole();
     await manager.close();
@@ -261,7 +261,7 @@ if (isMainThread) {
   process.disconnect();
 } else {
   const manager = open(workerData as string);
-  const code = await codeOf(manager.acquire('b'));
+  const code = await getErrorCode(manager.acquire('b'));
   // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a port, not a window
   parentPort!.postMessage(code);
   await manager.close();
@@ -275,7 +275,7 @@ function open(server: string, sessionTimeoutMs = 3_000): LockManager {
   });
 }
 
-async function codeOf(acquiring: Promise<unknown>): Promise<string> {
+async function getErrorCode(acquiring: Promise<unknown>): Promise<string> {
   return acquiring.then(
     () => 'acquired',
     (error: unknown) => (isLockError(error) ? error.code : String(error)),
@@ -321,6 +321,6 @@ async function* inPieces(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
   }
 }
 
-function addressOf({ port }: { readonly port: number }): string {
+function getAddress({ port }: { readonly port: number }): string {
   return `127.0.0.1:${port}`;
 }

@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
 import { loadDriver } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
-import { lanes } from '../../support/lanes.js';
-import { OwnZooKeeper } from '../../support/own-zookeeper.js';
+import { limitConcurrency } from '../../support/limit-concurrency.js';
+import { TestZooKeeper } from '../../support/test-zookeeper.js';
 
 describe('a process with the ZooKeeper driver', () => {
-  const zooKeeper = new OwnZooKeeper({ tickMs: 500 });
-  const inLane = lanes(3);
+  const zooKeeper = new TestZooKeeper({ tickMs: 500 });
+  const inLane = limitConcurrency(3);
 
   // Three at a time: they mostly wait, but more processes that start together would starve the sessions of others.
   it.concurrent.each<[string, unknown]>([

@@ -4,7 +4,7 @@ import { type LockManager } from '../../../lib/core/index.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { until } from '../../support/until.js';
 import { startZooKeeperEnsemble } from '../../support/zookeeper-ensemble.js';
-import { openManager } from '../../support/own-zookeeper.js';
+import { openManager } from '../../support/test-zookeeper.js';
 
 const SESSION_MS = 3_000;
 

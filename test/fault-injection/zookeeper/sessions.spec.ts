@@ -6,13 +6,13 @@ import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { type DriverHandle, openDriver } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { until } from '../../support/until.js';
 import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
-import { OwnZooKeeper } from '../../support/own-zookeeper.js';
+import { TestZooKeeper } from '../../support/test-zookeeper.js';
 
 /** A single attempt may have to connect first, which takes long on a busy machine. */
 const PATIENT = { backendTimeoutMs: 60_000 };
 
 describe('sessions on ZooKeeper with many paths', () => {
-  const zooKeeper = new OwnZooKeeper();
+  const zooKeeper = new TestZooKeeper();
 
   it('are as many as the nodes need, because the end of one with too many nodes is too large a transaction', async () => {
     const manager = zooKeeper.manager({ sessionTimeoutMs: 10_000, leaseMs: 60_000 });
@@ -38,7 +38,7 @@ describe('sessions on ZooKeeper with many paths', () => {
       const keys = Array.from({ length: 1_500 }, (_, n) => `${'x'.repeat(950)}${n}`);
       await inBatches(keys, (key) => holder.acquire(key));
       await inBatches(keys, (key) => manager.acquire(key, { waitMs: 100 }).catch(() => undefined));
-      await proxies.turn(port, 'cut');
+      await proxies.setMode(port, 'resetConnections');
       // The first one may have been answered before the cut.
       let renewals = 0;
       manager.subscribe(({ type }) => void (renewals += Number(type === 'renewed')));
@@ -53,13 +53,13 @@ describe('sessions on ZooKeeper with many paths', () => {
 
   /** Returns the number of open sessions, without the connection of this request. */
   async function sessions(): Promise<number> {
-    return (await zooKeeper.server.fact('zk_num_alive_connections')) - 1;
+    return (await zooKeeper.server.readMetric('zk_num_alive_connections')) - 1;
   }
 });
 
 describe('sessions on ZooKeeper', () => {
   // The server grants sessions of 20 ticks at most: 4 s.
-  const zooKeeper = new OwnZooKeeper({ tickMs: 200 });
+  const zooKeeper = new TestZooKeeper({ tickMs: 200 });
 
   it.concurrent('are kept alive if the server grants a shorter timeout than requested', async () => {
     const manager = zooKeeper.manager({ sessionTimeoutMs: 60_000 });
@@ -131,7 +131,7 @@ describe('sessions on ZooKeeper', () => {
   it.concurrent('work below a chroot that does not exist yet', async () => {
     const manager = zooKeeper.manager({ connect: `${zooKeeper.server.connect}/some/where`, root: '/locks' });
     const lock = await manager.acquire('a');
-    expect(await zooKeeper.server.ask('dump')).toContain('/some/where/locks/a/');
+    expect(await zooKeeper.server.sendCommand('dump')).toContain('/some/where/locks/a/');
     expect(await lock.release()).toBe(true);
   });
 

@@ -9,12 +9,12 @@ const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.mi
 /** A page of a browser, with the errors and warnings of its console. Tests expect none. */
 export interface OpenPage {
   readonly page: Page;
-  readonly complaints: readonly string[];
+  readonly consoleProblems: readonly string[];
   close(): Promise<void>;
 }
 
 /** Starts one browser for the tests of a file. */
-export function withBrowser(): { open(url: string, options?: BrowserContextOptions): Promise<OpenPage> } {
+export function useBrowser(): { open(url: string, options?: BrowserContextOptions): Promise<OpenPage> } {
   let browser: Browser;
   beforeAll(async () => {
     // Chromium does not start as root with its sandbox.
@@ -27,13 +27,13 @@ export function withBrowser(): { open(url: string, options?: BrowserContextOptio
       const page = await context.newPage();
       // Ends a test that hangs, and not one that shares a busy machine with other pages.
       page.setDefaultTimeout(100_000);
-      const complaints: string[] = [];
+      const consoleProblems: string[] = [];
       page.on('console', (message) => {
-        if (['error', 'warning'].includes(message.type())) complaints.push(message.text());
+        if (['error', 'warning'].includes(message.type())) consoleProblems.push(message.text());
       });
-      page.on('pageerror', (error) => complaints.push(error.message));
+      page.on('pageerror', (error) => consoleProblems.push(error.message));
       await page.goto(url);
-      return { page, complaints, close: () => context.close() };
+      return { page, consoleProblems, close: () => context.close() };
     },
   };
 }

@@ -5,8 +5,8 @@ import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import type { Page } from 'playwright-core';
 import { until } from '../../support/until.js';
-import { run } from '../../e2e/dashboard/applications.js';
-import { expectAccessible, withBrowser } from './browser.js';
+import { startApp } from '../../e2e/dashboard/applications.js';
+import { expectAccessible, useBrowser } from './browser.js';
 import { HangingBackend } from '../../e2e/dashboard/hanging.backend.js';
 
 const HOSTILE = `<img src=x onerror="document.title='taken'">\u202e&amp;<script>document.title='taken'</script>`;
@@ -19,16 +19,16 @@ async function hang(locks: LockService, key: string, page: Page): Promise<void> 
 }
 
 describe('the page', () => {
-  const browser = withBrowser();
+  const browser = useBrowser();
 
   it.concurrent.each(['light', 'dark'] as const)(
     'is accessible with the %s colour scheme, and frees a key',
     async (colorScheme) => {
-      const { app, url } = await run({
+      const { app, url } = await startApp({
         imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()],
       });
       const locks = app.get(LockService);
-      const { page, complaints, close } = await browser.open(`${url}/locks`, { colorScheme });
+      const { page, consoleProblems, close } = await browser.open(`${url}/locks`, { colorScheme });
       await page.getByText('Nothing is wrong. 0 keys locked.').waitFor();
       await expectAccessible(page);
       await locks.acquire('order:2');
@@ -48,45 +48,51 @@ describe('the page', () => {
       await page.locator('#queue').getByText('Orders.look').waitFor();
       await page.locator('.finding').filter({ hasText: 'order:1' }).waitFor({ state: 'detached' });
       expect((await locks.inspect('order:1')).waiters).toEqual([]);
-      expect(complaints).toEqual([]);
+      expect(consoleProblems).toEqual([]);
       await close();
     },
   );
 
   it.concurrent('needs five requests, and shows a key of 500 letters in one line', async () => {
-    const { app, url } = await run({ imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()] });
+    const { app, url } = await startApp({
+      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()],
+    });
     const key = 'x'.repeat(500);
     await app.get(LockService).acquire(key);
     await app.get(LockService).acquire('a');
-    const { page, complaints, close } = await browser.open(`${url}/locks`, { viewport: { width: 390, height: 800 } });
+    const { page, consoleProblems, close } = await browser.open(`${url}/locks`, {
+      viewport: { width: 390, height: 800 },
+    });
     const link = page.locator('#keys').getByRole('link', { name: key });
     expect((await link.boundingBox())!.height).toBeLessThan(30);
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
     // Counts each URL once, because the page asks for its state again and again.
     const urls = await page.evaluate<string[]>("performance.getEntriesByType('resource').map(({ name }) => name)");
     expect(new Set(urls).size).toBeLessThanOrEqual(5);
-    expect(complaints).toEqual([]);
+    expect(consoleProblems).toEqual([]);
     await close();
   });
 
   it.concurrent('opens a link to one key', async () => {
     const key = 'order:47/11 50% #1&2';
-    const { app, url } = await run({ imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()] });
+    const { app, url } = await startApp({
+      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()],
+    });
     await app.get(LockService).acquire(key, { operation: 'Orders.pack' });
-    const { page, complaints, close } = await browser.open(`${url}/locks`);
+    const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
     await page.locator('#keys').getByRole('link', { name: key }).click();
     await page.locator('#queue').getByText('Orders.pack').waitFor();
     await page.reload();
     await page.locator('#queue').getByText('Orders.pack').waitFor();
     expect(await page.locator('#queue h2').textContent()).toBe(key);
-    expect(complaints).toEqual([]);
+    expect(consoleProblems).toEqual([]);
     await close();
   });
 
   it.concurrent('shows a hostile key, owner and service as plain text', async () => {
     const backend = new MemoryBackend();
     const owner = { application: '<b>x' };
-    const { app, url } = await run({
+    const { app, url } = await startApp({
       imports: [
         LockModule.forRoot({ name: HOSTILE, backend, owner, drainMs: 100 }),
         LockModule.forRoot({ drainMs: 100 }),
@@ -96,35 +102,35 @@ describe('the page', () => {
     const locks = app.get<LockService>(getLockServiceToken(HOSTILE));
     void locks.run(HOSTILE, { operation: HOSTILE }, () => new Promise(() => undefined)).catch(() => undefined);
     void locks.acquire(HOSTILE, { waitMs: 600_000 }).catch(() => undefined);
-    const { page, complaints, close } = await browser.open(`${url}/locks`);
+    const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
     await page.locator('.finding').getByRole('link').click();
     await page.getByRole('button', { name: 'Free the key…' }).click();
     await page.getByRole('dialog').waitFor();
     expect(await page.locator('#queue h2').textContent()).toBe(HOSTILE.replaceAll('\u202e', '\\u{202e}'));
     expect(await page.title()).toBe('(1) Locks');
     expect(await page.locator('img, main script, main b').count()).toBe(0);
-    expect(complaints).toEqual([]);
+    expect(consoleProblems).toEqual([]);
     await close();
   });
 
   it.concurrent('says that a backend does not answer, and then what has become of the locks', async () => {
     const backend = new HangingBackend();
-    const { app, url } = await run({ imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot()] });
+    const { app, url } = await startApp({ imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot()] });
     await app.get(LockService).acquire('order:1');
-    const { page, complaints, close } = await browser.open(`${url}/locks`);
+    const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
     await page.getByText('Nothing is wrong. 1 key locked.').waitFor();
     backend.hang();
     await page.getByText('Memory does not answer: no answer within 2000 ms.').waitFor();
-    backend.goOn();
+    backend.resume();
     await page.getByText('Nothing is wrong. 1 key locked.').waitFor();
-    expect(complaints).toEqual([]);
+    expect(consoleProblems).toEqual([]);
     await close();
   });
 
   it.concurrent('goes blank after a logout', async () => {
     let isAllowed = true;
     const guard: CanActivate = { canActivate: () => isAllowed };
-    const { app, url } = await run({
+    const { app, url } = await startApp({
       imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot({ guard })],
     });
     await app.get(LockService).acquire('secret:1');
@@ -137,7 +143,9 @@ describe('the page', () => {
   });
 
   it.concurrent('marks its data as outdated when the application does not answer', async () => {
-    const { app, url } = await run({ imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()] });
+    const { app, url } = await startApp({
+      imports: [LockModule.forRoot({ drainMs: 100 }), LockDashboardModule.forRoot()],
+    });
     const { page, close } = await browser.open(`${url}/locks`);
     await hang(app.get(LockService), 'a', page);
     await page.locator('#diagnosis').getByRole('link', { name: 'a' }).click();

@@ -10,7 +10,7 @@ import { LockDashboardModule } from '../../../lib/dashboard/index.js';
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 
 /** An order to a replica. All work goes on until the process ends. */
-export type Order =
+export type Command =
   /** Locks the keys one inside the other. Asks for an inner key when another replica holds it, to cause a deadlock. */
   | { readonly type: 'nest'; readonly operation: string; readonly keys: readonly string[] }
   /** Locks the keys and never releases them. */
@@ -55,28 +55,28 @@ const app = await NestFactory.create(AppModule, { logger: ['error'] });
 (app.getHttpServer() as Server).keepAliveTimeout = 0;
 await app.listen(0, '127.0.0.1');
 const locks = app.get(LockService);
-process.on('message', (order) => void obey(order as Order));
+process.on('message', (command) => void execute(command as Command));
 process.on('disconnect', () => process.exit());
 let lost = 0;
 locks.subscribe(({ type }) => void (type === 'lost' && (lost += 1)));
 process.send!({ url: await app.getUrl(), name: `(pid ${process.pid})` });
 
-async function obey(order: Order): Promise<void> {
-  if (order.type === 'nest') await nest(order.operation, order.keys);
-  else if (order.type === 'leak') await leak(order.operation, order.keys);
-  else if (order.type === 'lead')
-    await locks.runAsLeader(order.key, () => sleep(3_600_000), { operation: 'Mail.send' });
-  else if (order.type === 'job') await app.get(Reports).sendDaily();
-  else if (order.type === 'costs') {
+async function execute(command: Command): Promise<void> {
+  if (command.type === 'nest') await nest(command.operation, command.keys);
+  else if (command.type === 'leak') await leak(command.operation, command.keys);
+  else if (command.type === 'lead')
+    await locks.runAsLeader(command.key, () => sleep(3_600_000), { operation: 'Mail.send' });
+  else if (command.type === 'job') await app.get(Reports).sendDaily();
+  else if (command.type === 'costs') {
     const { system, user } = process.cpuUsage();
     process.send!({ cpuMs: (system + user) / 1_000, lost });
-  } else if (order.type === 'crowd') {
-    const { callers, key, operation } = order;
+  } else if (command.type === 'crowd') {
+    const { callers, key, operation } = command;
     const call = (): Promise<void> => locks.run(key, { operation }, () => sleep(20));
     await Promise.all(Array.from({ length: callers }, call));
   } else {
     for (;;) {
-      const end = performance.now() + order.forMs;
+      const end = performance.now() + command.forMs;
       while (performance.now() < end);
       await sleep(1_000);
     }

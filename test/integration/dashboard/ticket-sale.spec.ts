@@ -1,22 +1,22 @@
 import { expect, it } from '@jest/globals';
 import type { Page } from 'playwright-core';
 import { until } from '../../support/until.js';
-import { expectAccessible, withBrowser } from './browser.js';
+import { expectAccessible, useBrowser } from './browser.js';
 import { TicketSale } from './ticket-sale.js';
 
-const browser = withBrowser();
+const browser = useBrowser();
 
 it('the page of npm start -- --serve shows how holders and waiters change', async () => {
   const sale = await TicketSale.start();
   let code: number | null = null;
   try {
-    const { page, complaints, close } = await browser.open(sale.url!);
+    const { page, consoleProblems, close } = await browser.open(sale.url!);
     await page.getByText('Live', { exact: true }).waitFor();
     await changesUnderLoad(page);
     await page.getByLabel('Keys that begin with').fill('event:gala:');
     await page.getByText(/^\d+ of \d+ keys?$/).waitFor();
     await expectAccessible(page);
-    expect(complaints).toEqual([]);
+    expect(consoleProblems).toEqual([]);
     await close();
   } finally {
     code = await sale.interrupt();

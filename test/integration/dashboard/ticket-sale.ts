@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { Hopeless, until } from '../../support/until.js';
+import { NonRetryableError, until } from '../../support/until.js';
 
 const ROOT = join(import.meta.dirname, '../../..');
 
@@ -25,7 +25,7 @@ export class TicketSale {
   static async start(): Promise<TicketSale> {
     const sale = new TicketSale();
     const isUp = (): boolean => {
-      if (sale.child.exitCode !== null) throw new Hopeless(`the ticket sale ended:\n${sale.lines.join('\n')}`);
+      if (sale.child.exitCode !== null) throw new NonRetryableError(`the ticket sale ended:\n${sale.lines.join('\n')}`);
       return sale.url !== undefined;
     };
     try {

@@ -17,7 +17,7 @@ describe('etcd', () => {
       connect: () => new EtcdBackend({ url: server.url }),
       countLeftovers: async () => {
         const everything = { key: 'AA==', range_end: 'AA==', count_only: true };
-        const { count = 0 } = await server.ask<{ count?: string }>('/v3/kv/range', everything);
+        const { count = 0 } = await server.request<{ count?: string }>('/v3/kv/range', everything);
         return Number(count);
       },
     },

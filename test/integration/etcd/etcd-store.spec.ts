@@ -10,23 +10,23 @@ import { isLockError, LockConfigError } from '../../../lib/core/index.js';
 import { EtcdGateway } from '../../../lib/backends/etcd/etcd-gateway.js';
 import { EtcdLeases } from '../../../lib/backends/etcd/etcd-leases.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
-import { makeCertificates } from '../../support/certificates.js';
+import { createCertificates } from '../../support/certificates.js';
 import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
 import { until } from '../../support/until.js';
 import type { TcpProxy } from '../../support/tcp-proxy.js';
-import { settledCalls, testChanges, testValues } from '../../support/suites/every-store.js';
+import { waitForStableCallCount, testChanges, testValues } from '../../support/suites/store-contract.js';
 import {
   A,
   afterTest,
   B,
   expectAdvice,
-  listed,
-  opened,
-  proxied,
-  rejection,
-  silence,
-  watched,
-} from '../../support/store-set-up.js';
+  listKeys,
+  closeAfterTest,
+  startProxy,
+  captureError,
+  stallConnections,
+  watchKey,
+} from '../../support/store-setup.js';
 
 let server: EtcdServer;
 let prefixes = 0;
@@ -37,7 +37,7 @@ beforeAll(async () => {
 afterAll(() => server.stop());
 
 function open(options: Partial<EtcdBackendOptions> = {}): EtcdStore {
-  return opened(new EtcdStore({ url: server.url, commandTimeoutMs: 30_000, ...options }));
+  return closeAfterTest(new EtcdStore({ url: server.url, commandTimeoutMs: 30_000, ...options }));
 }
 
 function newPrefix(): string {
@@ -48,7 +48,7 @@ describe('a value in etcd', () => {
   it('may have no prefix', async () => {
     const store = open({ prefix: '' });
     await store.write('without/a', A, null);
-    expect(await listed(store, '')).toContain('without/a');
+    expect(await listKeys(store, '')).toContain('without/a');
   });
 
   testValues(() => {
@@ -78,7 +78,7 @@ describe('a value in etcd', () => {
       }
     };
     const deletion = until('etcd has deleted the queue and its mark', async () => {
-      const { count } = await server.ask<{ count?: string }>('/v3/kv/range', { key, range_end, count_only: true });
+      const { count } = await server.request<{ count?: string }>('/v3/kv/range', { key, range_end, count_only: true });
       return (isDeleted = count === '1');
     });
     await Promise.all([deletion, keepRenewing()]);
@@ -92,14 +92,14 @@ describe('a value in etcd', () => {
       tls: undefined,
       timeoutMs: 30_000,
     });
-    opened(gateway);
+    closeAfterTest(gateway);
     const clock = new VirtualClock();
     const leases = new EtcdLeases(gateway, clock);
-    const ids = [await leases.idFor(10_000), await leases.idFor(10_000)];
-    await clock.pass(8_000);
-    ids.push(await leases.idFor(10_000));
-    clock.sleep(8_000);
-    ids.push(await leases.idFor(10_000));
+    const ids = [await leases.getLeaseId(10_000), await leases.getLeaseId(10_000)];
+    await clock.advance(8_000);
+    ids.push(await leases.getLeaseId(10_000));
+    clock.suspend(8_000);
+    ids.push(await leases.getLeaseId(10_000));
     expect(ids[1]).toBe(ids[0]);
     expect(new Set(ids).size).toBe(3);
   });
@@ -107,10 +107,10 @@ describe('a value in etcd', () => {
   it('is written with another lease if etcd has lost the lease of the earlier writes', async () => {
     const store = open();
     const first = await store.write('leased', A, null, true, 60_000);
-    const { leases } = await server.ask<{ leases: { ID: string }[] }>('/v3/lease/leases', {});
-    for (const { ID } of leases) await server.ask('/v3/lease/revoke', { ID });
+    const { leases } = await server.request<{ leases: { ID: string }[] }>('/v3/lease/leases', {});
+    for (const { ID } of leases) await server.request('/v3/lease/revoke', { ID });
     expect(first.ok).toBe(true);
-    expect((await rejection(store.write('leased', B, null, true, 60_000))).name).toBe('NotSentError');
+    expect((await captureError(store.write('leased', B, null, true, 60_000))).name).toBe('NotSentError');
     expect(await store.write('leased', B, null, true, 60_000)).toMatchObject({ ok: true });
   });
 });
@@ -131,25 +131,25 @@ describe('invalid options of EtcdStore', () => {
 
 describe('a connection to etcd', () => {
   it('is reused', async () => {
-    const proxy = await proxied(server.port);
+    const proxy = await startProxy(server.port);
     const store = open({ url: `http://127.0.0.1:${proxy.port}` });
     for (let round = 0; round < 20; round += 1) await store.read('key');
     expect(proxy.accepted).toBe(1);
   });
 
   it('costs one call if it dies in silence, together with all others', async () => {
-    const proxy = await proxied(server.port);
+    const proxy = await startProxy(server.port);
     const store = open({ url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 1_000 });
     await until('the store has connected', () => Promise.all(Array.from({ length: 5 }, () => store.read('key'))));
-    silence(proxy);
-    const error = await rejection(store.read('key'));
+    stallConnections(proxy);
+    const error = await captureError(store.read('key'));
     expect(error.message).toBe('etcd did not answer within 1000 ms');
     expect(isLockError(error)).toBe(false);
     expect(await store.read('never written')).toBeNull();
   });
 
   it('goes to another member at the next call if it is cut, and at once if a member refuses it', async () => {
-    const members = [await proxied(server.port), await proxied(server.port)];
+    const members = [await startProxy(server.port), await startProxy(server.port)];
     const store = open({ url: members.map(({ port }) => `http://127.0.0.1:${port}`) });
     await store.read('key');
     // The store begins with any of the members.
@@ -157,21 +157,21 @@ describe('a connection to etcd', () => {
     expect([first.accepted, second.accepted]).toEqual([1, 0]);
 
     first.dropRepliesThenReset(() => true);
-    expect((await rejection(store.read('key'))).message).toMatch(/ECONNRESET|socket hang up/);
+    expect((await captureError(store.read('key'))).message).toMatch(/ECONNRESET|socket hang up/);
     expect(second.accepted).toBe(0);
     await store.read('key');
     expect(second.accepted).toBe(1);
 
     first.refuse();
     second.dropRepliesThenReset(() => true);
-    await rejection(store.read('key'));
+    await captureError(store.read('key'));
     // This call is for the first member again.
     await store.read('key');
     expect([first.accepted, second.accepted]).toEqual([1, 2]);
   });
 
   it('fails with an error that is worth a retry if no server listens', async () => {
-    const error = await rejection(open({ url: 'http://127.0.0.1:1' }).read('key'));
+    const error = await captureError(open({ url: 'http://127.0.0.1:1' }).read('key'));
     expect(isLockError(error)).toBe(false);
     expect(error.message).toContain('ECONNREFUSED');
   });
@@ -185,43 +185,43 @@ describe('a connection to etcd', () => {
 
   it('is not used after the store is closed', async () => {
     const store = open();
-    const reading = rejection(store.read('key'));
+    const reading = captureError(store.read('key'));
     store.watch('key', () => undefined);
     await store.close();
     await reading;
-    expect((await rejection(store.read('key'))).message).toBe('the store is closed');
+    expect((await captureError(store.read('key'))).message).toBe('the store is closed');
   });
 });
 
 describe('changes in etcd', () => {
   testChanges(async () => {
-    const [proxy, prefix] = [await proxied(server.port), newPrefix()];
+    const [proxy, prefix] = [await startProxy(server.port), newPrefix()];
     const cut = (): void => {
       expect(proxy.connections).toBe(1);
-      proxy.cut();
+      proxy.resetConnections();
     };
     return { store: open({ prefix, url: `http://127.0.0.1:${proxy.port}` }), writer: open({ prefix }), cut };
   });
 
   it('are noticed even if their event is lost, and later ones are reported again', async () => {
-    const proxy = await proxied(server.port);
+    const proxy = await startProxy(server.port);
     const store = open({ prefix: newPrefix(), url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 1_000 });
-    const seen = watched(store, 'key');
-    const before = await settledCalls(seen);
+    const seen = watchKey(store, 'key');
+    const before = await waitForStableCallCount(seen);
     proxy.toClient.drop((message) => message.includes('"events"'));
     const written = await store.write('key', A, null);
     expect(written.ok).toBe(true);
     await until('the watcher is called without the event', () => seen.calls > before);
-    expect(proxy.toClient.swallowed).toBe(1);
-    proxy.toClient.pass();
-    const calls = await settledCalls(seen);
+    expect(proxy.toClient.droppedCount).toBe(1);
+    proxy.toClient.forward();
+    const calls = await waitForStableCallCount(seen);
     await store.write('key', null, written.ok ? written.version : null);
     await until('the watcher is called', () => seen.calls > calls);
   });
 });
 
 describe('etcd behind TLS', () => {
-  const files = makeCertificates();
+  const files = createCertificates();
   const [ca, cert, key] = [files.ca, files.cert, files.key].map((path) => readFileSync(path));
   let secured: EtcdServer;
   beforeAll(async () => {
@@ -257,28 +257,28 @@ describe('etcd with users', () => {
       { name: 'root', password: root.password },
       { name: 'locker', password: 'swordfish' },
     ];
-    for (const user of users) await guarded.ask('/v3/auth/user/add', user);
-    for (const name of ['root', 'locks']) await guarded.ask('/v3/auth/role/add', { name });
+    for (const user of users) await guarded.request('/v3/auth/user/add', user);
+    for (const name of ['root', 'locks']) await guarded.request('/v3/auth/role/add', { name });
     const range = { key: Buffer.from('lock/').toString('base64'), range_end: Buffer.from('lock0').toString('base64') };
-    await guarded.ask('/v3/auth/role/grant', { name: 'locks', perm: { permType: 'READWRITE', ...range } });
-    await guarded.ask('/v3/auth/user/grant', { user: 'root', role: 'root' });
-    await guarded.ask('/v3/auth/user/grant', { user: 'locker', role: 'locks' });
+    await guarded.request('/v3/auth/role/grant', { name: 'locks', perm: { permType: 'READWRITE', ...range } });
+    await guarded.request('/v3/auth/user/grant', { user: 'root', role: 'root' });
+    await guarded.request('/v3/auth/user/grant', { user: 'locker', role: 'locks' });
   });
   afterAll(() => guarded.stop());
 
   it('accepts a user before and after authentication is enabled, and again when its token is lost', async () => {
     const store = open({ url: guarded.url, username: 'locker', password: 'swordfish' });
-    const seen = watched(store, 'key');
+    const seen = watchKey(store, 'key');
     const first = await store.write('key', A, null);
     expect(first.ok).toBe(true);
-    await guarded.ask('/v3/auth/enable', {});
+    await guarded.request('/v3/auth/enable', {});
     expect(await store.read('key')).toMatchObject({ value: A });
     await guarded.restart();
     const second = await until('the store can write again', () =>
       store.write('key', B, first.ok ? first.version : null),
     );
     expect(second.ok).toBe(true);
-    const before = await settledCalls(seen);
+    const before = await waitForStableCallCount(seen);
     await store.write('key', null, second.ok ? second.version : null);
     await until('the watcher is called', () => seen.calls > before);
   });

@@ -2,8 +2,8 @@ import type { Socket } from 'node:net';
 import { it } from '@jest/globals';
 import { type Connection, createServer } from 'mysql2';
 import { MysqlStore } from '../../../lib/backends/mysql/mysql.store.js';
-import { freePort } from '../../support/free-port.js';
-import { afterTest, expectAdvice, opened } from '../../support/store-set-up.js';
+import { findFreePort } from '../../support/free-port.js';
+import { afterTest, expectAdvice, closeAfterTest } from '../../support/store-setup.js';
 
 /** Starts a server that answers each login with the demand to use this authentication plugin. Returns its URL. */
 async function startServer(plugin: string): Promise<{ readonly url: string; stop(): void }> {
@@ -16,7 +16,7 @@ async function startServer(plugin: string): Promise<{ readonly url: string; stop
     };
     connection.serverHandshake({ serverVersion: '8.4.0', characterSet: 8, capabilityFlags: 0xffffff, authCallback });
   });
-  const port = await freePort();
+  const port = await findFreePort();
   server.listen(port);
   return { url: `mysql://locks:swordfish@127.0.0.1:${port}/shop`, stop: () => server.close(() => undefined) };
 }
@@ -28,6 +28,6 @@ it.each([
 ])('if the server wants a login with %s, the error names the option of a pool', async (plugin, option) => {
   const server = await startServer(plugin);
   afterTest(server.stop);
-  const reading = opened(new MysqlStore({ url: server.url, commandTimeoutMs: 30_000 })).read('a');
+  const reading = closeAfterTest(new MysqlStore({ url: server.url, commandTimeoutMs: 30_000 })).read('a');
   for (const part of ['mysql: login refused. Set a pool of yours', option, plugin]) await expectAdvice(reading, part);
 });

@@ -8,20 +8,20 @@ import { MysqlStore } from '../../../lib/backends/mysql/mysql.store.js';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
-import { testValues } from '../../support/suites/every-store.js';
+import { testValues } from '../../support/suites/store-contract.js';
 import {
   A,
   afterTest,
   ageMs,
   B,
   expectAdvice,
-  newTable,
-  opened,
-  proxied,
-  rejection,
-  silence,
-  versionOf,
-} from '../../support/store-set-up.js';
+  createTableName,
+  closeAfterTest,
+  startProxy,
+  captureError,
+  stallConnections,
+  getWrittenVersion,
+} from '../../support/store-setup.js';
 import { until } from '../../support/until.js';
 
 let server: MariaDbServer;
@@ -38,7 +38,7 @@ afterAll(async () => {
 
 function open(options: Partial<MysqlBackendOptions> = {}): MysqlStore {
   const connection = options.pool ? {} : { url: server.url };
-  return opened(new MysqlStore({ ...connection, createTable: true, commandTimeoutMs: 30_000, ...options }));
+  return closeAfterTest(new MysqlStore({ ...connection, createTable: true, commandTimeoutMs: 30_000, ...options }));
 }
 
 /** Returns a pool of the application. */
@@ -55,12 +55,12 @@ async function rowsIn(table: string): Promise<number> {
 
 describe('a value in MariaDB', () => {
   testValues(() => {
-    const table = newTable();
+    const table = createTableName();
     return [open({ table }), open({ table })];
   });
 
   it('is written in one request with the others of the same time, and has its own result', async () => {
-    const table = newTable();
+    const table = createTableName();
     const store = open({ table });
     const taken = await store.write('taken', A, null);
     const keys = Array.from({ length: 3 }, (_, index) => `key ${index}`);
@@ -85,7 +85,7 @@ describe('a value in MariaDB', () => {
   });
 
   it('is written in time with the others of its turn, although the server takes 150 ms for each', async () => {
-    const table = newTable();
+    const table = createTableName();
     // The default timeout is shorter than the time that the server takes for all writes.
     const store = open({ table, commandTimeoutMs: undefined });
     await until('the table is created', () => store.read('a'));
@@ -96,7 +96,7 @@ describe('a value in MariaDB', () => {
   });
 
   it('has versions that rise in the order of the writes, while rows of deleted keys are removed', async () => {
-    const table = newTable();
+    const table = createTableName();
     const stores = Array.from({ length: 4 }, () => open({ table }));
     let highest = 0n;
     const turns = stores.flatMap((store) =>
@@ -120,7 +120,7 @@ describe('a value in MariaDB', () => {
 
 describe('the table in MariaDB', () => {
   it('is empty after more locks than one statement removes, also of a process that has crashed', async () => {
-    const table = newTable();
+    const table = createTableName();
     await admin.query(mysqlTableSql(table));
     await admin.query(`INSERT INTO ${table} (lock_key, version) VALUES ('deleted by a process that crashed', 5)`);
     const store = open({ table });
@@ -135,7 +135,7 @@ describe('the table in MariaDB', () => {
   });
 
   it('can be created by a migration, and then needs only the rights to read and write', async () => {
-    const table = newTable();
+    const table = createTableName();
     await admin.query(mysqlTableSql(table));
     await admin.query(mysqlTableSql(table));
     await admin.query(`CREATE USER app@'127.0.0.1' IDENTIFIED BY 'swordfish'`);
@@ -151,7 +151,7 @@ describe('the table in MariaDB', () => {
 
 describe('the connections of MariaDB', () => {
   it('may be killed, and tables flushed: writes are not lost, and the store works again', async () => {
-    const store = open({ table: newTable() });
+    const store = open({ table: createTableName() });
     const locks = new LockManager({ backend: new CasBackend({ store }), waitMs: 20_000 });
     let sum = 0;
     const adding = Promise.all(
@@ -179,7 +179,7 @@ describe('the connections of MariaDB', () => {
   it('are probed by TCP after ten idle seconds', async () => {
     const setKeepAlive = jest.spyOn(Socket.prototype, 'setKeepAlive');
     afterTest(() => setKeepAlive.mockRestore());
-    await open({ table: newTable() }).read('key');
+    await open({ table: createTableName() }).read('key');
     expect(setKeepAlive.mock.calls).toEqual([[true, 10_000]]);
   });
 
@@ -187,13 +187,13 @@ describe('the connections of MariaDB', () => {
     ['of the store', () => ({})],
     ['of the application', () => ({ pool: newPool() })],
   ])('%s wait for the locks of other transactions for a second, and have no effect after that', async (_whose, on) => {
-    const table = newTable();
+    const table = createTableName();
     const store = open({ table, ...on() });
-    const first = await versionOf(store.write('held', A, null));
+    const first = await getWrittenVersion(store.write('held', A, null));
     const other = await createConnection(server.url);
     await other.query('START TRANSACTION');
     await other.query(`SELECT * FROM ${table} WHERE lock_key = 'held' FOR UPDATE`);
-    const error = await rejection(store.write('held', B, first));
+    const error = await captureError(store.write('held', B, first));
     expect(error.message).toMatch(/lock wait timeout/i);
     await other.query('COMMIT');
     await other.end();
@@ -201,7 +201,7 @@ describe('the connections of MariaDB', () => {
   });
 
   it('work again after the table was emptied', async () => {
-    const table = newTable();
+    const table = createTableName();
     const store = open({ table });
     await store.write('before', A, null);
     await admin.query(`TRUNCATE ${table}`);
@@ -221,20 +221,20 @@ describe('the connections of MariaDB', () => {
     ['the disk is full', 1114, LockBackendError, 'the disk is full'],
     ['its binary log repeats statements', 1665, LockConfigError, 'Set its binlog_format'],
   ])('cause an error at once if the server refuses a write, because %s', async (_name, code, type, reason) => {
-    const table = newTable();
+    const table = createTableName();
     const store = open({ table });
     await store.read('key');
     await admin.query(
       `CREATE TRIGGER refuse_${table} BEFORE INSERT ON ${table} FOR EACH ROW
        SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = ${code}, MESSAGE_TEXT = 'as the server reports it'`,
     );
-    const error = await rejection(store.write('key', A, null));
+    const error = await captureError(store.write('key', A, null));
     expect(error).toBeInstanceOf(type);
     expect(error.message).toContain(reason);
   });
 
   it('cause an error that is asked again if the server is a replica that only reads', async () => {
-    const table = newTable();
+    const table = createTableName();
     const store = open({ table });
     await store.write('key', A, null);
     const url = server.url.replace('root@', 'reader:swordfish@');
@@ -243,7 +243,7 @@ describe('the connections of MariaDB', () => {
     );
     await admin.query('SET GLOBAL read_only = 1');
     try {
-      const error = await rejection(open({ url, table, createTable: false }).write('other', A, null));
+      const error = await captureError(open({ url, table, createTable: false }).write('other', A, null));
       expect(error).not.toBeInstanceOf(LockConfigError);
       expect(error.message).toMatch(/read.only/i);
     } finally {
@@ -293,7 +293,7 @@ describe('a pool of mysql2', () => {
   });
 
   it('loses no write and reads no old value if a connection was returned to it in the middle of a transaction', async () => {
-    const table = newTable();
+    const table = createTableName();
     const pool = newPool({ connectionLimit: 1 });
     const store = open({ pool, table });
     const others = open({ table });
@@ -313,9 +313,9 @@ describe('a pool of mysql2', () => {
 
   it('causes an error after commandTimeoutMs if it has no free connection, and works again when it has one', async () => {
     const pool = newPool({ connectionLimit: 1 });
-    const store = open({ pool, table: newTable(), commandTimeoutMs: 1_000 });
+    const store = open({ pool, table: createTableName(), commandTimeoutMs: 1_000 });
     const busy = await pool.promise().getConnection();
-    const errors = await Promise.all([rejection(store.read('key')), rejection(store.write('key', A, null))]);
+    const errors = await Promise.all([captureError(store.read('key')), captureError(store.write('key', A, null))]);
     for (const error of errors) {
       expect(error).toBeInstanceOf(NotSentError);
       expect(error.message).toContain('the pool provided no free or new connection');
@@ -329,20 +329,20 @@ describe('a pool of mysql2', () => {
   });
 
   it('costs one call if all its connections die in silence, whoever has used them', async () => {
-    const proxy = await proxied(server.port);
+    const proxy = await startProxy(server.port);
     const pool = newPool({ uri: server.url.replace(String(server.port), String(proxy.port)) });
     await Promise.all(Array.from({ length: 5 }, () => pool.promise().query('SELECT SLEEP(0.1)')));
-    const store = open({ pool, table: newTable(), createTable: false, commandTimeoutMs: 1_000 });
-    silence(proxy);
-    expect((await rejection(store.read('key'))).message).toContain('the server did not answer');
-    expect((await rejection(store.read('key'))).message).toContain('the table does not exist');
+    const store = open({ pool, table: createTableName(), createTable: false, commandTimeoutMs: 1_000 });
+    stallConnections(proxy);
+    expect((await captureError(store.read('key'))).message).toContain('the server did not answer');
+    expect((await captureError(store.read('key'))).message).toContain('the table does not exist');
   });
 
   it('may change results and count rows in other ways', async () => {
     const typeCast = (): string => 'changed';
     const flags = ['-FOUND_ROWS'];
     const pool = newPool({ typeCast, rowsAsArray: true, nestTables: true, namedPlaceholders: true, flags });
-    const store = open({ pool, table: newTable() });
+    const store = open({ pool, table: createTableName() });
     const written = await store.write('key', A, null);
     const current = { version: written.ok && written.version, value: A, ageMs };
     expect(await store.read('key')).toEqual(current);
@@ -360,7 +360,7 @@ describe('a pool of mysql2', () => {
     ['was ended', 'End it after the application has closed its locks', (pool: mysql.Pool) => pool.promise().end()],
   ])('causes a LockConfigError if it %s', async (_name, advice, spoil) => {
     const pool = mysql.createPool(server.url);
-    const store = open({ pool, table: newTable() });
+    const store = open({ pool, table: createTableName() });
     await spoil(pool);
     await expectAdvice(store.read('key'), advice);
     await store.close();
@@ -370,7 +370,7 @@ describe('a pool of mysql2', () => {
 
 describe('the age of a value in MariaDB', () => {
   it('does not depend on the time zone of the connection', async () => {
-    const table = newTable();
+    const table = createTableName();
     await open({ table }).write('key', A, null);
     await admin.query(`SET GLOBAL time_zone = '-07:00'`);
     try {

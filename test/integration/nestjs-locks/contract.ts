@@ -4,8 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
-import { type Address, openBackend } from '../../support/backend-address.js';
-import { OwnProcess } from '../../support/own-process.js';
+import { type BackendAddress, openBackend } from '../../support/backend-address.js';
+import { TestProcess } from '../../support/test-process.js';
 import { until } from '../../support/until.js';
 
 type Store = Pick<NestLocksStore, 'acquire' | 'renew' | 'release'>;
@@ -14,7 +14,7 @@ const SHORT = 3_000;
 const LONG = 600_000;
 const REFUSED = { acquired: false };
 
-async function tokenOf(acquiring: ReturnType<Store['acquire']>): Promise<number> {
+async function getToken(acquiring: ReturnType<Store['acquire']>): Promise<number> {
   const result = await acquiring;
   if (!result.acquired) throw new Error(`not acquired: ${JSON.stringify(result)}`);
   return result.fencingToken;
@@ -38,14 +38,14 @@ const RULES: Readonly<Record<string, (one: Store, other: Store, key: string) => 
   async 'tokens are safe integers that rise, also after a release'(one, other, key) {
     let last = 0;
     for (const store of [one, other, other, one]) {
-      const token = await tokenOf(store.acquire(key, 'a', LONG));
+      const token = await getToken(store.acquire(key, 'a', LONG));
       expect([Number.isSafeInteger(token), token > last, await store.release(key, 'a')]).toEqual([true, true, true]);
       last = token;
     }
   },
 
   async 'only the owner renews and releases, and not after its release'(one, other, key) {
-    await tokenOf(one.acquire(key, 'a', LONG));
+    await getToken(one.acquire(key, 'a', LONG));
     const ofOthers = [await one.renew(key, 'b', LONG), await one.release(key, 'b'), await other.release(key, 'b')];
     expect([ofOthers, await other.acquire(key, 'b', LONG)]).toEqual([[false, false, false], REFUSED]);
     const ofOwner = [await one.renew(key, 'a', LONG), await one.release(key, 'a')];
@@ -58,32 +58,32 @@ const RULES: Readonly<Record<string, (one: Store, other: Store, key: string) => 
   },
 
   async 'an expired lock does not exist for any method'(one, other, key) {
-    const first = await tokenOf(one.acquire(key, 'a', 1));
+    const first = await getToken(one.acquire(key, 'a', 1));
     await sleep(SHORT);
     expect([await one.renew(key, 'a', LONG), await one.release(key, 'a')]).toEqual([false, false]);
-    expect(await tokenOf(other.acquire(key, 'b', LONG))).toBeGreaterThan(first);
+    expect(await getToken(other.acquire(key, 'b', LONG))).toBeGreaterThan(first);
   },
 
   async 'a renewal may make the lock last longer, or shorter'(one, other, key) {
-    await tokenOf(one.acquire(key, 'a', SHORT));
+    await getToken(one.acquire(key, 'a', SHORT));
     expect([await one.renew(key, 'a', 4 * 604_800_000), await other.acquire(key, 'b', LONG)]).toEqual([true, REFUSED]);
     await sleep(2.5 * SHORT);
     expect([await other.acquire(key, 'b', LONG), await one.renew(key, 'a', 100)]).toEqual([REFUSED, true]);
     await sleep(SHORT);
-    await tokenOf(other.acquire(key, 'b', LONG));
+    await getToken(other.acquire(key, 'b', LONG));
   },
 
   async 'keys of any Unicode are kept apart'(one, other, key) {
     const long = '界'.repeat(450);
     for (const end of ['a', 'A', 'a ', '\u00e9', 'e\u0301', '\0', '\ud800', '\ud801', '🔒', `${long}1`, `${long}2`]) {
-      await tokenOf(one.acquire(key + end, 'a', LONG));
+      await getToken(one.acquire(key + end, 'a', LONG));
       expect(await other.acquire(key + end, 'b', LONG)).toEqual(REFUSED);
     }
   },
 };
 
 /** Describes the store on the server with this address, which is known when the tests run. */
-export function describeStore(address: () => Address): void {
+export function describeStore(address: () => BackendAddress): void {
   const ends: (() => Promise<unknown>)[] = [];
   afterAll(() => Promise.all(ends.map((end) => end())));
 
@@ -94,7 +94,7 @@ export function describeStore(address: () => Address): void {
   }
 
   async function elsewhere(): Promise<Store & { kill(): Promise<void> }> {
-    const child = new OwnProcess(join(import.meta.dirname, 'store.process.ts'), [JSON.stringify(address())]);
+    const child = new TestProcess(join(import.meta.dirname, 'store.process.ts'), [JSON.stringify(address())]);
     ends.push(() => child.stop());
     await until('the process is ready', () => child.lines.includes('ready'));
     const call =
@@ -124,13 +124,13 @@ export function describeStore(address: () => Address): void {
     async () => {
       const [killed, before, after] = await Promise.all([elsewhere(), here(), here()]);
       const [short, long] = [randomUUID(), randomUUID()];
-      await tokenOf(killed.acquire(long, 'a', LONG));
-      const token = await tokenOf(killed.acquire(short, 'a', SHORT));
+      await getToken(killed.acquire(long, 'a', LONG));
+      const token = await getToken(killed.acquire(short, 'a', SHORT));
       await killed.kill();
       expect(await before.acquire(long, 'b', LONG)).toEqual(REFUSED);
       // etcd deletes the key after twice the time, and looks for such keys twice a second.
       await sleep(address().kind === 'etcd' ? 2 * SHORT + 3_000 : 1.02 * SHORT);
-      expect(await tokenOf(after.acquire(short, 'b', LONG))).toBeGreaterThan(token);
+      expect(await getToken(after.acquire(short, 'b', LONG))).toBeGreaterThan(token);
     },
   );
 
@@ -140,7 +140,7 @@ export function describeStore(address: () => Address): void {
       const [store, key] = [await here(), randomUUID()];
       const locks = new LockManager({ backend: await openBackend(address(), 5_000) });
       ends.push(() => locks.close());
-      const token = await tokenOf(store.acquire(key, 'a', LONG));
+      const token = await getToken(store.acquire(key, 'a', LONG));
       expect(await locks.tryAcquire(key, { backendTimeoutMs: 60_000 })).toBeNull();
       const [holder] = (await locks.inspect(key)).holders;
       expect(holder).toMatchObject({
@@ -152,7 +152,7 @@ export function describeStore(address: () => Address): void {
       const lock = await waiting;
       expect([lock.fencingToken > BigInt(token) << 10n, await store.acquire(key, 'b', LONG)]).toEqual([true, REFUSED]);
       await lock.release();
-      expect(BigInt(await tokenOf(store.acquire(key, 'b', LONG))) << 10n).toBeGreaterThan(lock.fencingToken);
+      expect(BigInt(await getToken(store.acquire(key, 'b', LONG))) << 10n).toBeGreaterThan(lock.fencingToken);
     },
   );
 }

@@ -6,14 +6,14 @@ import { LockManager } from '../../../lib/core/index.js';
 import { breakTheLock } from '../../../sample/09-transactions/break-the-lock.js';
 import { openDatabase } from '../../../sample/09-transactions/open-database.js';
 import { startPgbouncer } from '../../support/pgbouncer.js';
-import { open, server } from '../../support/postgres-set-up.js';
-import { A, afterTest, newTable, opened } from '../../support/store-set-up.js';
+import { openStore, server } from '../../support/postgres-setup.js';
+import { A, afterTest, createTableName, closeAfterTest } from '../../support/store-setup.js';
 
 describe('a connection of PostgreSQL that belongs to the store', () => {
   it('is left as it is if it belongs to a pooler', async () => {
     const pooler = await startPgbouncer(server, 3);
     afterTest(() => pooler.stop());
-    const store = open({ url: pooler.url, table: newTable(), listen: false });
+    const store = openStore({ url: pooler.url, table: createTableName(), listen: false });
     for (let round = 0; round < 20; round += 1) {
       // One call after the other, so that each is a statement of its own, and several at the same time.
       const keys = Array.from({ length: 6 }, (_, index) => `key ${index}`);
@@ -40,8 +40,8 @@ describe('callers behind a pooler in transaction mode', () => {
     const pooler = await startPgbouncer(server, 3);
     afterTest(() => pooler.stop());
     const processes = Array.from({ length: 2 }, () => {
-      const backend = new CasBackend({ store: open({ url: pooler.url }) });
-      return opened(new LockManager({ backend, maxLocalHandOffs: 0, leaseMs: 60_000, waitMs: 120_000 }));
+      const backend = new CasBackend({ store: openStore({ url: pooler.url }) });
+      return closeAfterTest(new LockManager({ backend, maxLocalHandOffs: 0, leaseMs: 60_000, waitMs: 120_000 }));
     });
     let sum = 0;
     const add = async (): Promise<void> => {
@@ -62,7 +62,7 @@ describe('a fenced transaction on PostgreSQL', () => {
   it('loses no update behind PgBouncer in transaction mode', async () => {
     const pooler = await startPgbouncer(server, 3);
     afterTest(() => pooler.stop());
-    const database = opened(openDatabase(pooler.url));
+    const database = closeAfterTest(openDatabase(pooler.url));
     const { lost, committed } = await breakTheLock(database, 'READ COMMITTED', 'fence', 60);
     expect(lost).toBe(0);
     expect(committed).toBeGreaterThan(0);

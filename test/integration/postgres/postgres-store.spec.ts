@@ -8,28 +8,37 @@ import { postgresTableSql } from '../../../lib/backends/postgres/index.js';
 import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { until } from '../../support/until.js';
-import { testValues } from '../../support/suites/every-store.js';
+import { testValues } from '../../support/suites/store-contract.js';
 import {
   countBlocked,
   inOpenTransaction,
-  open,
-  pool,
+  openStore,
+  createPool,
   server,
   stopTimers,
   waitForBlocked,
-} from '../../support/postgres-set-up.js';
-import { A, ageMs, B, expectAdvice, listed, newTable, opened, versionOf } from '../../support/store-set-up.js';
+} from '../../support/postgres-setup.js';
+import {
+  A,
+  ageMs,
+  B,
+  expectAdvice,
+  listKeys,
+  createTableName,
+  closeAfterTest,
+  getWrittenVersion,
+} from '../../support/store-setup.js';
 
 describe('a value in PostgreSQL', () => {
   testValues(() => {
-    const table = newTable();
-    return [open({ table }), open({ table })];
+    const table = createTableName();
+    return [openStore({ table }), openStore({ table })];
   });
 
   it('is returned in its latest version if the write had to wait for another transaction', async () => {
-    const table = newTable();
-    const store = open({ table });
-    const first = await versionOf(store.write('there', A, null));
+    const table = createTableName();
+    const store = openStore({ table });
+    const first = await getWrittenVersion(store.write('there', A, null));
     const other = await inOpenTransaction(`UPDATE ${table} SET value = 'b', version = 100`);
     await other.query(`INSERT INTO ${table} VALUES ('new', 'b', 200)`);
     const writes = [store.write('there', A, first), store.write('there', null, first), store.write('new', A, null)];
@@ -44,7 +53,7 @@ describe('a value in PostgreSQL', () => {
     await server.admin.query(`ALTER DATABASE postgres SET bytea_output = 'escape'`);
     try {
       for (const config of [{ types }, { binary: true }] as pg.PoolConfig[]) {
-        const store = open({ pool: pool(config), table: newTable() });
+        const store = openStore({ pool: createPool(config), table: createTableName() });
         const written = await store.write('key', Buffer.from([0, 255, 92]), null);
         expect(written).toEqual({ ok: true, version: 1n });
         expect(await store.read('key')).toEqual({ version: 1n, value: Buffer.from([0, 255, 92]), ageMs });
@@ -59,7 +68,7 @@ describe('a value in PostgreSQL', () => {
     async (isolation) => {
       await server.admin.query(`ALTER DATABASE postgres SET default_transaction_isolation = '${isolation}'`);
       try {
-        const stores = Array.from({ length: 4 }, () => open({ pool: pool({ max: 2 }) }));
+        const stores = Array.from({ length: 4 }, () => openStore({ pool: createPool({ max: 2 }) }));
         const key = `swaps under ${isolation}`;
         let added = 0;
         const add = async (store: PostgresStore): Promise<void> => {
@@ -81,8 +90,8 @@ describe('a value in PostgreSQL', () => {
 
 describe('writes that PostgreSQL gets at the same time', () => {
   it('are one transaction, in which each has its own result', async () => {
-    const table = newTable();
-    const store = open({ table });
+    const table = createTableName();
+    const store = openStore({ table });
     const taken = await store.write('taken', A, null);
     const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
     const write = (key: string) => store.write(key, A, null, false);
@@ -105,19 +114,19 @@ describe('writes that PostgreSQL gets at the same time', () => {
   it('wait for a row that someone has locked by hand only for commandTimeoutMs', async () => {
     // Only the server ends the wait, after half of commandTimeoutMs.
     stopTimers();
-    const table = newTable();
-    const store = open({ table, commandTimeoutMs: 1_000 });
+    const table = createTableName();
+    const store = openStore({ table, commandTimeoutMs: 1_000 });
     const keys = ['by hand', 'b', 'c'];
-    const versions = await Promise.all(keys.map((key) => versionOf(store.write(key, A, null))));
+    const versions = await Promise.all(keys.map((key) => getWrittenVersion(store.write(key, A, null))));
     await inOpenTransaction(`SELECT FROM ${table} WHERE key = 'by hand' FOR UPDATE`);
     const deleted = await Promise.allSettled(keys.map((key, index) => store.write(key, null, versions[index]!)));
     expect(deleted.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled']);
-    expect(await listed(store, '')).toEqual(['by hand']);
+    expect(await listKeys(store, '')).toEqual(['by hand']);
   });
 
   it('never wait for each other in a circle', async () => {
-    const table = newTable();
-    const stores = Array.from({ length: 4 }, () => open({ table, pool: pool({ max: 3 }) }));
+    const table = createTableName();
+    const stores = Array.from({ length: 4 }, () => openStore({ table, pool: createPool({ max: 3 }) }));
     const keys = Array.from({ length: 10 }, (_, index) => `key ${index}`);
     const use = async (store: PostgresStore, key: string): Promise<void> => {
       const written = await store.write(key, A, null, false);
@@ -138,10 +147,10 @@ describe('writes that PostgreSQL gets at the same time', () => {
 
 describe('a connection of PostgreSQL that belongs to the store', () => {
   it('finds keys by the index, also if the table was empty when its statements were planned', async () => {
-    const table = newTable();
+    const table = createTableName();
     await server.admin.query(`${postgresTableSql(table)}; ALTER TABLE ${table} SET (autovacuum_enabled = off)`);
     await server.admin.query(`VACUUM ${table}`);
-    const store = open({ url: server.url, table, listen: false });
+    const store = openStore({ url: server.url, table, listen: false });
     const use = async (): Promise<void> => {
       const written = await store.write('key', A, null, false);
       if (written.ok) await store.write('key', null, written.version, false);
@@ -162,7 +171,9 @@ describe('a connection of PostgreSQL that belongs to the store', () => {
 describe('a lock whose release has resolved', () => {
   it('is seen by no other connection, even if another caller gives up waiting for it meanwhile', async () => {
     const [holder, waiter, observer] = Array.from({ length: 3 }, () => {
-      return opened(new LockManager({ backend: new CasBackend({ store: open() }), leaseMs: 60_000, waitMs: 120_000 }));
+      return closeAfterTest(
+        new LockManager({ backend: new CasBackend({ store: openStore() }), leaseMs: 60_000, waitMs: 120_000 }),
+      );
     }) as [LockManager, LockManager, LockManager];
     for (let round = 0; round < 8 * 5; round += 1) {
       const lock = await holder.acquire(`key ${round}`);
@@ -181,8 +192,8 @@ describe('the versions of a key', () => {
     ['does not exist', false],
     ['exists, and is deleted meanwhile', true],
   ])('rise in the order of the writes if an insertion is delayed and its key %s', async (_name, there) => {
-    const table = newTable();
-    const store = open({ table });
+    const table = createTableName();
+    const store = openStore({ table });
     await store.read('key');
     const current = there ? await store.write('key', A, null) : undefined;
     await server.admin.query(`
@@ -227,9 +238,10 @@ describe('the versions of a key', () => {
   });
 
   it('rise over a table that is dropped and made anew, and over a restart of the server', async () => {
-    const table = newTable();
+    const table = createTableName();
     const versions: bigint[] = [];
-    const write = async (): Promise<unknown> => versions.push(await versionOf(open({ table }).write('key', A, null)));
+    const write = async (): Promise<unknown> =>
+      versions.push(await getWrittenVersion(openStore({ table }).write('key', A, null)));
     await write();
     await server.admin.query(`DROP TABLE ${table}`);
     await write();
@@ -244,8 +256,8 @@ describe('a sequence that starts again at 1, as on a logical replica,', () => {
   it('goes on behind all tokens when it is set as the page says, however often', async () => {
     const page = readFileSync(join(import.meta.dirname, '../../../docs/backends/postgres.md'), 'utf8');
     const [setOn] = /SELECT setval.*;/.exec(page)!;
-    const store = open();
-    const version = (): Promise<bigint> => versionOf(store.write(`version ${(keys += 1)}`, A, null));
+    const store = openStore();
+    const version = (): Promise<bigint> => getWrittenVersion(store.write(`version ${(keys += 1)}`, A, null));
     let keys = 0;
     for (let last = await version(), round = 0; round < 2; round += 1) {
       await server.admin.query('ALTER SEQUENCE nestjs_locks_version RESTART');
@@ -263,29 +275,29 @@ describe('an insertion that has to wait for another transaction for longer than 
   it('writes nothing', async () => {
     // Only the server ends the wait, after half of commandTimeoutMs.
     stopTimers();
-    const table = newTable();
-    const store = open({ table, commandTimeoutMs: 200 });
+    const table = createTableName();
+    const store = openStore({ table, commandTimeoutMs: 200 });
     await store.read('key');
     const blocker = await inOpenTransaction(`INSERT INTO ${table} VALUES ('key', 'b', 1)`);
     await expect(store.write('key', A, null)).rejects.toThrow('lock timeout');
     await blocker.query('ROLLBACK');
     expect(await store.read('key')).toBeNull();
-    expect(await open({ table }).write('key', A, null)).toMatchObject({ ok: true });
+    expect(await openStore({ table }).write('key', A, null)).toMatchObject({ ok: true });
   });
 });
 
 describe('the table', () => {
   it('is created once if many stores need it at the same time', async () => {
-    const table = newTable();
-    const stores = Array.from({ length: 12 }, () => open({ table, pool: pool({ max: 2 }) }));
+    const table = createTableName();
+    const stores = Array.from({ length: 12 }, () => openStore({ table, pool: createPool({ max: 2 }) }));
     const written = await Promise.all(stores.map((store) => store.write('key', A, null)));
     expect(written.filter(({ ok }) => ok)).toHaveLength(1);
   });
 
   it('is created by the SQL for migrations, also in a schema, and is not changed by running it twice', async () => {
     await server.admin.query('CREATE SCHEMA IF NOT EXISTS locks');
-    const table = `locks.${newTable()}`;
-    const store = open({ table, createTable: false });
+    const table = `locks.${createTableName()}`;
+    const store = openStore({ table, createTable: false });
     await expectAdvice(store.read('key'), 'Set createTable: true, or run postgresTableSql()');
     await server.admin.query(postgresTableSql(table));
     const written = await store.write('key', A, null);
@@ -295,20 +307,20 @@ describe('the table', () => {
 
   it('is in the schema public if no schema is given, whatever the search_path of the connection', async () => {
     await server.admin.query('CREATE SCHEMA elsewhere');
-    const table = newTable();
-    const elsewhere = { pool: pool({ options: '-c search_path=elsewhere' }), table };
-    const written = await open(elsewhere).write('key', A, null);
-    expect(await open({ table }).read('key')).toEqual({ version: written.ok && written.version, value: A, ageMs });
-    expect(await open({ table: `public.${table}` }).write('key', B, null)).toMatchObject({ ok: false });
+    const table = createTableName();
+    const elsewhere = { pool: createPool({ options: '-c search_path=elsewhere' }), table };
+    const written = await openStore(elsewhere).write('key', A, null);
+    expect(await openStore({ table }).read('key')).toEqual({ version: written.ok && written.version, value: A, ageMs });
+    expect(await openStore({ table: `public.${table}` }).write('key', B, null)).toMatchObject({ ok: false });
     const { rows } = await server.admin.query('SELECT schemaname FROM pg_tables WHERE tablename = $1', [table]);
     expect(rows).toEqual([{ schemaname: 'public' }]);
   });
 
   it('can be used by a role with no more rights than the page demands', async () => {
-    const [table, role] = [newTable(), 'may little'];
-    await open({ table }).read('key');
+    const [table, role] = [createTableName(), 'may little'];
+    await openStore({ table }).read('key');
     await server.admin.query(`CREATE ROLE "${role}" LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
-    const store = open({ table, pool: pool({ user: role }) });
+    const store = openStore({ table, pool: createPool({ user: role }) });
     await expectAdvice(store.write('key', A, null), 'grant the rights in docs/backends/postgres.md');
     await server.admin.query(`
       GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO "${role}";
@@ -316,7 +328,7 @@ describe('the table', () => {
     const written = await store.write('key', A, null);
     expect(written.ok && (await store.write('key', B, written.version))).toMatchObject({ ok: true });
     await expectAdvice(
-      open({ table: newTable(), pool: pool({ user: role }) }).read('key'),
+      openStore({ table: createTableName(), pool: createPool({ user: role }) }).read('key'),
       'Create the table in a migration',
     );
   });
@@ -326,8 +338,8 @@ describe('the table', () => {
   });
 
   it('is rejected if it is not a table of locks', async () => {
-    const table = newTable();
+    const table = createTableName();
     await server.admin.query(`CREATE TABLE ${table} (id serial)`);
-    await expectAdvice(open({ table }).read('key'), 'the table was not made for locks');
+    await expectAdvice(openStore({ table }).read('key'), 'the table was not made for locks');
   });
 });

@@ -11,7 +11,7 @@ import {
   Transactional,
 } from 'typeorm-transactional';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { Log, serve, start } from '../../support/apps.js';
+import { LogCollector, startHttpApp, startApp } from '../../support/apps.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 
 const Wallet = new EntitySchema<{ id: number; balance: number }>({
@@ -123,7 +123,7 @@ class WalletController {
 
 it('a locked service is refused if its controller has opened a transaction that isActive sees', async () => {
   const imports = [LockModule.forRoot({ backend: new MemoryBackend(), transactions })];
-  const client = await serve({ imports, controllers: [WalletController], providers: [Wallets] });
+  const client = await startHttpApp({ imports, controllers: [WalletController], providers: [Wallets] });
   for (const path of ['/decorator', '/interceptor']) {
     expect(await (await client(path)).json()).toMatchObject({ code: 'LOCK_CONFIG' });
   }
@@ -137,7 +137,7 @@ it('a warning at start-up names a lock inside of @Transactional if LockModule ha
     @Locked('above')
     async pay(): Promise<void> {}
   }
-  const log = new Log();
-  await start({ imports: [LockModule.forRoot()], providers: [Mistakes] }, log);
+  const log = new LogCollector();
+  await startApp({ imports: [LockModule.forRoot()], providers: [Mistakes] }, log);
   expect(log.warnings).toEqual([expect.stringMatching(/Mistakes\.pay: .* seems to open a transaction/)]);
 });

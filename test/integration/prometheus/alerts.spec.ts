@@ -10,8 +10,8 @@ import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { start } from '../../support/apps.js';
-import { freePort } from '../../support/free-port.js';
+import { startApp } from '../../support/apps.js';
+import { findFreePort } from '../../support/free-port.js';
 import { type PrometheusServer, startPrometheus } from '../../support/prometheus-server.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
@@ -39,7 +39,7 @@ describe('the alert rules', () => {
 
   beforeAll(async () => {
     redis = await startRedisServer();
-    const port = await freePort();
+    const port = await findFreePort();
     exporter = new PrometheusExporter({ port, host: '127.0.0.1' });
     metrics.setGlobalMeterProvider(new MeterProvider({ readers: [exporter] }));
     prometheus = await startPrometheus(`http://127.0.0.1:${port}`, RULES);
@@ -58,7 +58,7 @@ describe('the alert rules', () => {
       providers: [Jobs],
     })
     class AppModule {}
-    app = await start({ imports: [AppModule] });
+    app = await startApp({ imports: [AppModule] });
     locks = app.get(LockService);
     await locks.run('a', { operation: 'Orders.ship' }, () => sleep(3_000));
     expect(await prometheus.alerts()).toEqual([]);

@@ -1,16 +1,16 @@
 import { Cluster } from 'ioredis';
 import { startRedisCluster } from '../../support/redis-cluster.js';
 import {
-  conformanceOnRedis,
-  leastPermissions,
-  clusterPermissions,
-  type Started,
+  describeRedisConformance,
+  readMinimalPermissions,
+  readClusterPermissions,
+  type RedisTopology,
 } from '../../support/suites/redis-conformance.js';
 
-const start = async (): Promise<Started> => {
+const start = async (): Promise<RedisTopology> => {
   const cluster = await startRedisCluster();
   await Promise.all(
-    cluster.nodes.map(({ admin }) => admin.call('ACL', ...leastPermissions(), ...clusterPermissions())),
+    cluster.nodes.map(({ admin }) => admin.call('ACL', ...readMinimalPermissions(), ...readClusterPermissions())),
   );
   const redisOptions = { username: 'locks', password: 'password' };
   const client = new Cluster([...cluster.startupNodes], { redisOptions });
@@ -25,4 +25,4 @@ const start = async (): Promise<Started> => {
 const only = /^claims: (?!.*\[limit)|^locks: .*(reply|fails|killed)(?!.*\[limit)/;
 
 // Each client connects to all nodes, so ten concurrent cases would time out.
-conformanceOnRedis('Cluster, with the least permissions', start, { atOnce: 3, only });
+describeRedisConformance('Cluster, with the least permissions', start, { atOnce: 3, only });

@@ -4,24 +4,28 @@ import { createClient, createCluster, createSentinel } from 'redis';
 import { startRedisCluster } from '../../support/redis-cluster.js';
 import { startRedisSentinel } from '../../support/redis-sentinel.js';
 import { startRedisServer } from '../../support/redis-server.js';
-import { clusterPermissions, conformanceOnRedis, leastPermissions } from '../../support/suites/redis-conformance.js';
+import {
+  readClusterPermissions,
+  describeRedisConformance,
+  readMinimalPermissions,
+} from '../../support/suites/redis-conformance.js';
 
 /** The cases that concern connections and messages. The others send the same commands on each kind of connection. */
 const only = /^(?!.*\[limit).*(notified|reply|fails|killed|is granted at once)/;
 
 // Together with redis/conformance.spec.ts, this runs the scripts of all modes in the Lua of Redis itself.
-conformanceOnRedis(
+describeRedisConformance(
   'one server, in the modes with a limit and with the least permissions',
   async () => {
     const server = await startRedisServer();
-    await server.admin.call('ACL', ...leastPermissions());
+    await server.admin.call('ACL', ...readMinimalPermissions());
     const url = `redis://locks:password@127.0.0.1:${server.port}`;
     return { connection: () => ({ url }), primaries: () => [server.admin], stop: () => server.stop() };
   },
   { only: /\[limit/ },
 );
 
-conformanceOnRedis(
+describeRedisConformance(
   'one server, with a given client of ioredis 5',
   async () => {
     const server = await startRedisServer();
@@ -35,18 +39,18 @@ conformanceOnRedis(
   { only },
 );
 
-conformanceOnRedis(
+describeRedisConformance(
   'one server, with a client of node-redis and the least permissions',
   async () => {
     const server = await startRedisServer();
-    await server.admin.call('ACL', ...leastPermissions());
+    await server.admin.call('ACL', ...readMinimalPermissions());
     const client = createClient({ url: `redis://locks:password@127.0.0.1:${server.port}` });
     return { connection: () => ({ client }), primaries: () => [server.admin], stop: () => server.stop() };
   },
   { only },
 );
 
-conformanceOnRedis(
+describeRedisConformance(
   'Sentinel',
   async () => {
     const sentinel = await startRedisSentinel();
@@ -56,7 +60,7 @@ conformanceOnRedis(
   { only },
 );
 
-conformanceOnRedis(
+describeRedisConformance(
   'Sentinel, with a client of node-redis',
   async () => {
     const sentinel = await startRedisSentinel();
@@ -73,11 +77,13 @@ conformanceOnRedis(
   { only },
 );
 
-conformanceOnRedis(
+describeRedisConformance(
   'Cluster, with a client of node-redis and the least permissions',
   async () => {
     const { nodes, startupNodes, stop } = await startRedisCluster();
-    await Promise.all(nodes.map(({ admin }) => admin.call('ACL', ...leastPermissions(), ...clusterPermissions())));
+    await Promise.all(
+      nodes.map(({ admin }) => admin.call('ACL', ...readMinimalPermissions(), ...readClusterPermissions())),
+    );
     const client = createCluster({
       rootNodes: startupNodes.map((socket) => ({ socket })),
       defaults: { username: 'locks', password: 'password' },

@@ -5,9 +5,9 @@ import { RedisBackend } from 'nestjs-locked/redis';
 import { Test } from '@nestjs/testing';
 import * as nodeRedis from '../../../docs/snippets/node-redis.js';
 import * as ioredis from '../../../docs/snippets/redis-servers.js';
-import { clusterPermissions, leastPermissions } from '../../support/suites/redis-conformance.js';
-import { makeCertificates } from '../../support/certificates.js';
-import { freePort } from '../../support/free-port.js';
+import { readClusterPermissions, readMinimalPermissions } from '../../support/suites/redis-conformance.js';
+import { createCertificates } from '../../support/certificates.js';
+import { findFreePort } from '../../support/free-port.js';
 import { startRedisCluster } from '../../support/redis-cluster.js';
 import { startRedisSentinel } from '../../support/redis-sentinel.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
@@ -22,9 +22,9 @@ afterEach(async () => {
 
 describe('the code of docs/backends/redis.md', () => {
   it('locks on a single server, also with TLS', async () => {
-    const { ca, cert, key, remove } = makeCertificates();
+    const { ca, cert, key, remove } = createCertificates();
     stops.push(remove);
-    const tlsPort = await freePort();
+    const tlsPort = await findFreePort();
     const server = await startRedisServer({
       config: { 'tls-port': tlsPort, 'tls-cert-file': cert, 'tls-key-file': key, 'tls-auth-clients': 'no' },
     });
@@ -47,14 +47,14 @@ describe('the code of docs/backends/redis.md', () => {
   it('locks on a Cluster', async () => {
     const { nodes, startupNodes, stop } = await startRedisCluster();
     stops.push(stop);
-    await permit(nodes, clusterPermissions());
+    await permit(nodes, readClusterPermissions());
     await expectExclusion(ioredis.withCluster(startupNodes, login), nodeRedis.withCluster(startupNodes, login));
   });
 });
 
 /** Creates the user `locks`, as the page says. */
 async function permit(servers: readonly RedisServer[], more: readonly string[] = []): Promise<void> {
-  await Promise.all(servers.map(({ admin }) => admin.call('ACL', ...leastPermissions(), ...more)));
+  await Promise.all(servers.map(({ admin }) => admin.call('ACL', ...readMinimalPermissions(), ...more)));
 }
 
 /** Expects two applications to exclude each other, as two replicas do. */

@@ -3,16 +3,16 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect } from '@jest/globals';
 import { Redis } from 'ioredis';
-import { CLOSED_PORT, it } from '../../support/own-redis.js';
+import { CLOSED_PORT, it } from '../../support/test-redis.js';
 import { until } from '../../support/until.js';
 
 describe('a lock manager on Redis', () => {
   it('closes at once if its requests were never sent, because no server listens', async (redis) => {
     const { time } = redis;
     const locks = redis.manager({ via: { port: CLOSED_PORT }, drainMs: 10_000, virtual: true });
-    await expect(time.passUntil(locks.acquire('a', { waitMs: 0 }))).rejects.toThrow(/ECONNREFUSED/);
+    await expect(time.advanceUntil(locks.acquire('a', { waitMs: 0 }))).rejects.toThrow(/ECONNREFUSED/);
     const startedAt = time.clock.now();
-    await time.passUntil(locks.close());
+    await time.advanceUntil(locks.close());
     // It waits for 2.5 s if a request may have been sent.
     expect(time.clock.now() - startedAt).toBe(0);
   });

@@ -1,8 +1,8 @@
 import { setMaxListeners } from 'node:events';
 import { describe, expect } from '@jest/globals';
 import { type LockManager } from '../../../lib/index.js';
-import { type SeenCommand } from '../../support/redis-commands.js';
-import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+import { type RecordedCommand } from '../../support/command-recorder.js';
+import { it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
 
 /** No renewal is due while a test runs on the real clock. */
 const LEASE_MS = 600_000;
@@ -62,7 +62,7 @@ describe('a lock manager on Redis', () => {
     const joined = await watch.take();
     expect(joined.sent.flatMap(callsOf).filter((verb) => verb === 'attempt')).toHaveLength(2);
 
-    await redis.time.pass(2 * VIRTUAL.leaseMs);
+    await redis.time.advance(2 * VIRTUAL.leaseMs);
     const idle = await watch.take();
     const calls = idle.sent.flatMap(callsOf);
     const count = (verb: string): number => calls.filter((call) => call === verb).length;
@@ -83,7 +83,7 @@ describe('a lock manager on Redis', () => {
     await Promise.all(before.map((lock) => lock.release()));
     await waiting;
     const watch = await redis.watch();
-    await redis.time.pass(VIRTUAL.leaseMs / 2);
+    await redis.time.advance(VIRTUAL.leaseMs / 2);
     const { sent } = await watch.take();
     expect(new Set(sent.flatMap(callsOf))).toEqual(new Set(['renew']));
   });
@@ -92,7 +92,7 @@ describe('a lock manager on Redis', () => {
     const manager = await connected(redis, VIRTUAL);
     const locks = await Promise.all(Array.from({ length: 1_000 }, (_, index) => manager.acquire(`held ${index}`)));
     const watch = await redis.watch();
-    await redis.time.pass(VIRTUAL.leaseMs);
+    await redis.time.advance(VIRTUAL.leaseMs);
     const { sent } = await watch.take();
     const calls = sent.flatMap(callsOf);
     expect(new Set(calls)).toEqual(new Set(['renew']));
@@ -104,7 +104,7 @@ describe('a lock manager on Redis', () => {
 });
 
 /** Resolves when a new manager is connected and the server has the script. It has no owner, so it writes no reports. */
-async function connected(redis: OwnRedis, options: Parameters<OwnRedis['manager']>[0] = {}): Promise<LockManager> {
+async function connected(redis: TestRedis, options: Parameters<TestRedis['manager']>[0] = {}): Promise<LockManager> {
   const manager = redis.manager({ leaseMs: LEASE_MS, owner: false, drainMs: 0, ...options });
   // An attempt that may wait also opens the connection for notifications.
   await (await manager.acquire('warm-up')).release();
@@ -117,7 +117,7 @@ const CALLS: Readonly<Record<string, string>> = { r: 'renew', w: 'withdraw', i: 
  * Returns the calls on claims that one command makes. The verbs of an attempt count as one. An `eval` counts as none: it
  * repeats an `evalsha` whose script the server did not know yet.
  */
-function callsOf({ name, args }: SeenCommand): string[] {
+function callsOf({ name, args }: RecordedCommand): string[] {
   if (name === 'eval') return [];
   if (name !== 'evalsha') return [name];
   const verbs = args[3 + Number(args[1])]!;

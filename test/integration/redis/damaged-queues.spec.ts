@@ -1,6 +1,6 @@
 import { describe, expect } from '@jest/globals';
-import { asks } from '../../support/redis-proxy.js';
-import { it, untilWaiting } from '../../support/own-redis.js';
+import { matchCalls } from '../../support/redis-proxy.js';
+import { it, untilWaiting } from '../../support/test-redis.js';
 
 describe('the Redis backend', () => {
   it('serves the waiters soon after Redis was restarted without its data', async (redis) => {
@@ -21,9 +21,9 @@ describe('the Redis backend', () => {
     const proxy = await redis.proxy();
     const locks = redis.manager({ via: proxy, leaseMs: 600_000, virtual: true });
     await locks.run('a', () => 'connected');
-    proxy.dropRepliesThenReset(asks('jtJT'), 1_000);
+    proxy.dropRepliesThenReset(matchCalls('jtJT'), 1_000);
     // The message names no option of the driver, which users of this package cannot set.
-    await expect(redis.time.passUntil(locks.tryAcquire('a'))).rejects.toThrow(
+    await expect(redis.time.advanceUntil(locks.tryAcquire('a'))).rejects.toThrow(
       /failed: (read ECONNRESET|the connection was closed) \(see /,
     );
     expect(proxy.repliesLost).toBeGreaterThan(1);

@@ -3,10 +3,10 @@ import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 import { AppModule } from '../../../docs/snippets/redis.js';
-import { within } from '../../support/documentation.js';
+import { withApplication } from '../../support/documentation.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
-import { outcome } from '../../support/world.js';
+import { trackPromise } from '../../support/test-cluster.js';
 
 const KEY = 'order:7';
 
@@ -29,8 +29,8 @@ afterAll(async () => {
 
 describe('the code of the documentation', () => {
   it('Redis: a request waits for the lock of another application, and gets 423 after waitMs', async () => {
-    await within(AppModule, (app) =>
-      within(AppModule, async (other) => {
+    await withApplication(AppModule, (app) =>
+      withApplication(AppModule, async (other) => {
         const url = `${await app.getUrl()}/orders/7/ship`;
         const locks = other.get(LockService);
         await until('both applications are connected', () => askRedis([app, other]));
@@ -63,7 +63,7 @@ function startTicker(): void {
  * steps, so that no command times out, however slow the machine is.
  */
 async function fastForward<T>(promise: Promise<T>, apps: readonly INestApplication[]): Promise<T> {
-  const result = outcome(promise);
+  const result = trackPromise(promise);
   while (result.state === 'pending') {
     await askRedis(apps);
     await jest.advanceTimersByTimeAsync(50);

@@ -1,5 +1,5 @@
 import { describe, expect } from '@jest/globals';
-import { CLOSED_PORT, it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+import { CLOSED_PORT, it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
 
 describe('a claim on Redis when a server becomes the primary', () => {
   it('gets a new sequence, above all that were given before, because those may have been granted', async (redis) => {
@@ -61,14 +61,14 @@ describe('a claim on Redis when a server becomes the primary', () => {
     // Simulates a grant by another server, after which this one took over with an older copy of the queue.
     await redis.admin.set(queue, [BigInt(sequence!) - 1n, ...claim].join(' '), 'KEEPTTL');
     // The holder learns of its loss from its next renewal.
-    await redis.time.pass(30_000);
+    await redis.time.advance(30_000);
     expect(lock.signal.reason).toMatchObject({ code: 'LOCK_LOST', reason: 'not-found' });
     expect(await redis.backend().inspect('d')).toEqual([]);
     expect(await lock.release()).toBe(false);
   });
 });
 
-async function beginEpoch({ admin }: OwnRedis): Promise<void> {
+async function beginEpoch({ admin }: TestRedis): Promise<void> {
   await admin.replicaof('127.0.0.1', CLOSED_PORT);
   await admin.replicaof('NO', 'ONE');
 }

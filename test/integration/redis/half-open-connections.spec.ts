@@ -1,6 +1,6 @@
 import { describe, expect, jest } from '@jest/globals';
 import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
-import { itWithFakeTimeouts as it } from '../../support/own-redis.js';
+import { itWithFakeTimeouts as it } from '../../support/test-redis.js';
 import { until } from '../../support/until.js';
 
 // The tests in which a holder loses its connection are in test/fault-injection/redis.
@@ -16,9 +16,9 @@ describe('a half-open connection to Redis, which loses messages without an error
     const { accepted } = proxy;
     proxy.toClient.blackHole();
     await first.release();
-    await until('the notification is lost', () => proxy.toClient.swallowed > 0);
-    proxy.toClient.pass();
-    await (await redis.time.passUntil(waiting)).release();
+    await until('the notification is lost', () => proxy.toClient.droppedCount > 0);
+    proxy.toClient.forward();
+    await (await redis.time.advanceUntil(waiting)).release();
     jest.advanceTimersByTime(COMMAND_TIMEOUT_MS);
     await until('the client has a new connection', () => proxy.accepted > accepted);
     expect(proxy.accepted).toBe(accepted + 1);

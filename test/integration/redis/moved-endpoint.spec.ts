@@ -2,14 +2,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect } from '@jest/globals';
 import { type RedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
-import { it, untilWaiting } from '../../support/own-redis.js';
+import { it, untilWaiting } from '../../support/test-redis.js';
 
 // The proxy is like a virtual address: new connections lead to the new primary, and open ones stay with the old one.
 describe('a primary that is replaced behind its address', () => {
   it('grants the lock to one client at a time, in order, even if one still listens to the old primary', async (redis) => {
     const before = redis.server;
     await before.admin.config('SET', 'repl-diskless-sync', 'no');
-    const after = await redis.other({ 'repl-diskless-sync': 'no', replicaof: `127.0.0.1 ${before.port}` });
+    const after = await redis.startOtherServer({ 'repl-diskless-sync': 'no', replicaof: `127.0.0.1 ${before.port}` });
     const address = await redis.proxy();
     const options = { maxLocalHandOffs: 0 };
     const mover = redis.manager({ via: address, ...options });

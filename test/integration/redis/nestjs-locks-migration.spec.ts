@@ -6,8 +6,8 @@ import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { converted, LocksStorage, lockStoreAt, Stock } from '../../../docs/snippets/nestjs-locks.js';
-import { Network } from '../../support/world.js';
-import { errorOf, pass, queueOf, serve, stopTime } from '../../support/apps.js';
+import { FaultyNetwork } from '../../support/test-cluster.js';
+import { captureError, advanceSeconds, getQueueCounts, startHttpApp, freezeTime } from '../../support/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
 
@@ -17,21 +17,21 @@ afterAll(() => redis.stop());
 
 it('the store of docs/moving/nestjs-locks.md registers itself, shows on the dashboard, and keeps a moved method waiting', async () => {
   // The method waits for two seconds, and the dashboard as long. Neither may run out because Redis is slow.
-  stopTime();
+  freezeTime();
   const imports = [
     LockModule.forRoot({ backend: new RedisBackend({ url: redis.url }) }),
     LockDashboardModule.forRoot(),
   ];
-  const request = await serve({ imports, providers: [LocksStorage, lockStoreAt(redis.url), Stock] });
+  const request = await startHttpApp({ imports, providers: [LocksStorage, lockStoreAt(redis.url), Stock] });
   const store = request.app.get(LocksStorage).source!;
   const { fencingToken } = (await store.acquire('stock:7', 'a', 60_000)) as { fencingToken: number };
   const locks = request.app.get(LockService);
   const queued = new Promise<void>((resolve) => locks.subscribe(({ type }) => type === 'queued' && resolve()));
-  const refused = errorOf(request.app.get(Stock).count('7'));
+  const refused = captureError(request.app.get(Stock).count('7'));
   await Promise.race([queued, refused]);
-  await pass(2);
+  await advanceSeconds(2);
   expect(await refused).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
-  await until('the method has left the queue', async () => (await queueOf(locks, 'stock:7')).waiters === 0);
+  await until('the method has left the queue', async () => (await getQueueCounts(locks, 'stock:7')).waiters === 0);
   const headers = { 'content-type': 'application/json', 'sec-fetch-site': 'same-origin' };
   const page = await request('/locks/state', { method: 'POST', headers, body: '{"prefix":"","key":"stock:7"}' });
   expect(await page.json()).toMatchObject({ state: { queue: { holder: { operation: '@nestjs/locks' } } } });
@@ -55,13 +55,13 @@ it('tokens rise after Redis has lost its data', async () => {
 });
 
 it('a lock whose release has failed is withdrawn soon', async () => {
-  stopTime();
-  const network = new Network(new MemoryBackend());
+  freezeTime();
+  const network = new FaultyNetwork(new MemoryBackend());
   const store = new NestLocksStore(network);
   await store.acquire('k', 'a', 600_000);
-  network.fate = () => (network.count('withdraw') < 3 ? 'not sent' : 'answered');
+  network.fault = () => (network.count('withdraw') < 3 ? 'not sent' : 'none');
   await expect(store.release('k', 'a')).rejects.toMatchObject({ code: 'LOCK_BACKEND' });
-  await pass(5);
+  await advanceSeconds(5);
   expect(await network.inspect('k')).toEqual([]);
 });
 

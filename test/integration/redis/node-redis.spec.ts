@@ -2,9 +2,9 @@ import { describe, expect, jest } from '@jest/globals';
 import { createClient, createSentinel } from 'redis';
 import { LockBackendError } from '../../../lib/core/index.js';
 import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
-import { killSubscribers } from '../../support/redis-commands.js';
+import { killSubscribers } from '../../support/command-recorder.js';
 import { until } from '../../support/until.js';
-import { itWithFakeTimeouts as it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+import { itWithFakeTimeouts as it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
 
 describe('a lock manager with a client of node-redis', () => {
   it('connects again, and is notified again, after its connections were cut', async (redis) => {
@@ -14,7 +14,7 @@ describe('a lock manager with a client of node-redis', () => {
       const waiting = far.acquire('a');
       await untilWaiting(near);
       if (cut === 1) await killSubscribers(redis.server);
-      else proxy.cut();
+      else proxy.resetConnections();
       await until('the channel is subscribed again', async () => {
         const channels = (await redis.admin.pubsub('CHANNELS', 'lock:*')) as string[];
         return channels.length === 2;
@@ -28,7 +28,7 @@ describe('a lock manager with a client of node-redis', () => {
     const { proxy, far } = await connect(redis, { virtual: true });
     const watch = await redis.watch();
     proxy.refuse();
-    await expect(redis.time.passUntil(far.tryAcquire('a'))).rejects.toBeInstanceOf(LockBackendError);
+    await expect(redis.time.advanceUntil(far.tryAcquire('a'))).rejects.toBeInstanceOf(LockBackendError);
     await proxy.accept();
     await until('the client connects again', () => far.inspect('b'));
     await (await far.acquire('b')).release();
@@ -46,7 +46,7 @@ describe('a lock manager with a client of node-redis', () => {
     jest.advanceTimersByTime(COMMAND_TIMEOUT_MS);
     await until('the client has a new connection', () => proxy.accepted > accepted);
     const other = await near.acquire('a');
-    proxy.toServer.pass();
+    proxy.toServer.forward();
     await untilWaiting(near);
     await other.release();
     const lock = await acquiring;
@@ -62,11 +62,11 @@ describe('a lock manager with a client of node-redis', () => {
       sentinelRootNodes: [{ host: '127.0.0.1', port: redis.server.port }],
     });
     const locks = redis.manager({ via: { client }, virtual: true });
-    await expect(redis.time.passUntil(locks.tryAcquire('a'))).rejects.toThrow(/Call its connect\(\) first/);
+    await expect(redis.time.advanceUntil(locks.tryAcquire('a'))).rejects.toThrow(/Call its connect\(\) first/);
   });
 });
 
-async function connect(redis: OwnRedis, { virtual = false } = {}) {
+async function connect(redis: TestRedis, { virtual = false } = {}) {
   const proxy = await redis.proxy();
   const client = createClient({ url: `redis://127.0.0.1:${proxy.port}` });
   const far = redis.manager({ via: { client }, owner: false, virtual });

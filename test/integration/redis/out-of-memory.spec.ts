@@ -1,6 +1,6 @@
 import { describe, expect } from '@jest/globals';
 import { LockBackendError } from '../../../lib/core/index.js';
-import { it, type OwnRedis, untilWaiting } from '../../support/own-redis.js';
+import { it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
 
 describe('Redis that is out of memory, and must not evict keys,', () => {
   it('refuses to grant a held lock, which is still renewed and released', async (redis) => {
@@ -8,7 +8,7 @@ describe('Redis that is out of memory, and must not evict keys,', () => {
     const lock = await first.acquire('a');
     await runOutOfMemory(redis);
     expect(await second.tryAcquire('a')).toBeNull();
-    await redis.time.pass(90_000);
+    await redis.time.advance(90_000);
     expect(lock.held).toBe(true);
     expect(await lock.release()).toBe(true);
   });
@@ -51,7 +51,7 @@ describe('Redis that is out of memory, and must not evict keys,', () => {
     await runOutOfMemory(redis);
     for (const acquire of [() => first.acquire('a'), () => first.tryAcquire('a')]) {
       const startedAt = time.clock.now();
-      const error = await time.passUntil(acquire()).catch((error: unknown) => error);
+      const error = await time.advanceUntil(acquire()).catch((error: unknown) => error);
       expect(error).toBeInstanceOf(LockBackendError);
       expect((error as Error).message).toMatch(/"a": .*out of memory/);
       // It would repeat an attempt that may succeed.
@@ -62,7 +62,7 @@ describe('Redis that is out of memory, and must not evict keys,', () => {
   });
 });
 
-async function runOutOfMemory({ admin }: OwnRedis): Promise<void> {
+async function runOutOfMemory({ admin }: TestRedis): Promise<void> {
   await admin.config('SET', 'maxmemory', 1);
   await expect(admin.set('more', 'than there is')).rejects.toThrow('OOM');
 }

@@ -3,7 +3,7 @@ import { describe, expect } from '@jest/globals';
 import { type BackendClaim, type ClaimRequest, type ClaimStatus } from '../../../lib/backends/index.js';
 import { type RedisBackend } from '../../../lib/backends/redis/index.js';
 import { until } from '../../support/until.js';
-import { it } from '../../support/own-redis.js';
+import { it } from '../../support/test-redis.js';
 
 const QUEUE = 'lock:{0}:queue:a';
 

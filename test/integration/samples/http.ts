@@ -1,4 +1,4 @@
-export interface Answer {
+export interface HttpResponse {
   readonly status: number;
   readonly body: unknown;
   readonly headers: Headers;
@@ -20,7 +20,7 @@ export async function send(
   url: string,
   content?: object,
   headers: Readonly<Record<string, string>> = {},
-): Promise<Answer> {
+): Promise<HttpResponse> {
   const json = content && {
     body: JSON.stringify(content),
     headers: { 'content-type': 'application/json', ...headers },

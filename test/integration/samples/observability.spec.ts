@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
-import { type Answer, fetchOnce, send } from './http.js';
+import { type HttpResponse, fetchOnce, send } from './http.js';
 import { SampleProcess } from './sample-process.js';
 
 const DASHBOARD = join(import.meta.dirname, '../../../sample/08-observability/grafana-dashboard.json');
@@ -64,7 +64,7 @@ describe('sample 08-observability', () => {
   });
 
   it('is healthy only while Redis is', async () => {
-    const health = (): Promise<Answer> => send('GET', `${sample.url}/health`);
+    const health = (): Promise<HttpResponse> => send('GET', `${sample.url}/health`);
     await until('the sample is healthy', async () => (await health()).status === 200);
     await redis.kill();
     const { status, body } = await health();
@@ -92,7 +92,7 @@ describe('sample 08-observability', () => {
   }
 
   /** Starts a shipment, and resolves when it holds its lock. */
-  async function slowShipment(id: string, ms: number): Promise<{ readonly answer: Promise<Answer> }> {
+  async function slowShipment(id: string, ms: number): Promise<{ readonly answer: Promise<HttpResponse> }> {
     const answer = send('POST', `${sample.url}/orders/${id}/shipment?ms=${ms}`);
     await until('the lock is held', async () => (await happened('lock_held')) === 1);
     return { answer };

@@ -9,9 +9,9 @@ import { LocalServer } from './local-server.js';
 export class PaymentProvider extends LocalServer {
   /** The booking of each charge. */
   readonly charged: string[] = [];
-  private readonly answers = new Map<unknown, number>();
+  private readonly responses = new Map<unknown, number>();
   private readonly running = new Set<unknown>();
-  private readonly held = new Map<string, (answer: () => void) => void>();
+  private readonly held = new Map<string, (result: () => void) => void>();
 
   protected async handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { booking, amount } = (await json(request)) as { booking: string; amount: number };
@@ -22,15 +22,15 @@ export class PaymentProvider extends LocalServer {
     }
     this.running.add(key);
     response.on('close', () => this.running.delete(key));
-    if (!this.answers.has(key)) {
-      this.answers.set(key, amount < 1000 ? 201 : 402);
+    if (!this.responses.has(key)) {
+      this.responses.set(key, amount < 1000 ? 201 : 402);
       if (amount < 1000) this.charged.push(booking);
     }
-    const answer = (): void => void response.writeHead(this.answers.get(key)!).end();
+    const result = (): void => void response.writeHead(this.responses.get(key)!).end();
     const hold = this.held.get(booking);
     this.held.delete(booking);
-    if (hold) hold(answer);
-    else setTimeout(answer, 20);
+    if (hold) hold(result);
+    else setTimeout(result, 20);
   }
 
   /** Holds the next answer for a booking back. Resolves after the charge, to the function that sends the answer. */
@@ -40,6 +40,6 @@ export class PaymentProvider extends LocalServer {
 
   /** Providers keep keys for a day or so. */
   forgetKeys(): void {
-    this.answers.clear();
+    this.responses.clear();
   }
 }

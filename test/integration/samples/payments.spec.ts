@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { type Answer, send } from './http.js';
+import { type HttpResponse, send } from './http.js';
 import { PaymentProvider } from './payment-provider.js';
 import { SampleProcess } from './sample-process.js';
 
@@ -89,12 +89,12 @@ describe('sample 03-payments with three replicas', () => {
     return SampleProcess.start('03-payments', { DATABASE_URL: postgres.url, PROVIDER_URL: provider.url });
   }
 
-  function pay(replica: number, booking: string, key: string, amount = 10): Promise<Answer> {
+  function pay(replica: number, booking: string, key: string, amount = 10): Promise<HttpResponse> {
     const url = `${replicas[replica]!.url}/bookings/${booking}/pay`;
     return send('POST', url, { amount }, key === '' ? {} : { 'idempotency-key': key });
   }
 
-  function paid(booking: string, key: string): Partial<Answer> {
+  function paid(booking: string, key: string): Partial<HttpResponse> {
     return { status: 201, body: { booking, key, amount: 10, status: 'paid' } };
   }
 

@@ -3,8 +3,8 @@ import { LockManager } from '../../../lib/core/index.js';
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
-import { HeldServer } from './held-server.js';
-import { type Answer, send } from './http.js';
+import { ManualServer } from './manual-server.js';
+import { type HttpResponse, send } from './http.js';
 import { SampleProcess } from './sample-process.js';
 
 const LIMIT = 3;
@@ -12,12 +12,12 @@ const LIMIT = 3;
 describe('sample 07-rate-limited-api with two replicas', () => {
   const replicas: SampleProcess[] = [];
   let redis: RedisServer;
-  let partner: HeldServer;
+  let partner: ManualServer;
   let locks: LockManager;
 
   beforeAll(async () => {
     redis = await startRedisServer();
-    partner = await new HeldServer().start();
+    partner = await new ManualServer().start();
     locks = new LockManager({ backend: new RedisBackend({ url: redis.url }) });
     const env = { REDIS_URL: redis.url, PARTNER_URL: partner.url };
     const started = ['one', 'other'].map(() => SampleProcess.start('07-rate-limited-api', env));
@@ -36,11 +36,11 @@ describe('sample 07-rate-limited-api with two replicas', () => {
       const { waiters } = await locks.inspect('partner');
       return partner.pending === LIMIT && waiters.length >= replicas.length;
     });
-    for (const price of requests.keys()) await partner.answer(String(price));
+    for (const price of requests.keys()) await partner.respond(String(price));
 
     const answers = await Promise.all(requests);
     expect(answers.map(({ status }) => status)).toEqual(requests.map(() => 200));
-    expect(partner.most).toBe(LIMIT);
+    expect(partner.maxConcurrent).toBe(LIMIT);
   });
 
   it('answers 423 with Retry-After to a client whose waitMs is over', async () => {
@@ -51,11 +51,11 @@ describe('sample 07-rate-limited-api with two replicas', () => {
     expect(Number(headers.get('retry-after'))).toBeGreaterThanOrEqual(5);
     expect(partner.pending).toBe(LIMIT);
 
-    for (const _ of requests) await partner.answer('1');
+    for (const _ of requests) await partner.respond('1');
     expect((await Promise.all(requests)).map(({ status }) => status)).toEqual([200, 200, 200]);
   });
 
-  function requestQuote(n: number): Promise<Answer> {
+  function requestQuote(n: number): Promise<HttpResponse> {
     return send('GET', `${replicas[n % replicas.length]!.url}/quotes/${n}`);
   }
 });

@@ -4,8 +4,8 @@ import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { startMariaDb } from '../../support/mariadb-server.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { type Answer, send } from './http.js';
-import { type SampleProcess, twoReplicas } from './sample-process.js';
+import { type HttpResponse, send } from './http.js';
+import { type SampleProcess, useTwoReplicas } from './sample-process.js';
 
 const CLIENTS = 40;
 
@@ -20,19 +20,19 @@ const onPostgres = () => ({ DATABASE_URL: postgres.url });
 /** Returns a function that sends a request to the replicas in turns. */
 function inTurns(replicas: readonly SampleProcess[]) {
   let sent = 0;
-  return (path: string, key: string | undefined, content: object = {}): Promise<Answer> => {
+  return (path: string, key: string | undefined, content: object = {}): Promise<HttpResponse> => {
     const headers = key === undefined ? {} : { 'idempotency-key': key };
     return send('POST', `${replicas[(sent += 1) % 2]!.url}/${path}`, content, headers);
   };
 }
 
-function statuses(answers: readonly Answer[]): number[] {
+function statuses(answers: readonly HttpResponse[]): number[] {
   return answers.map(({ status }) => status).toSorted((a, b) => a - b);
 }
 
 describe('sample 11-book-a-room with two replicas', () => {
-  const post = inTurns(twoReplicas('11-book-a-room', onPostgres));
-  const book = (room: string, from: string, to: string, key?: string): Promise<Answer> =>
+  const post = inTurns(useTwoReplicas('11-book-a-room', onPostgres));
+  const book = (room: string, from: string, to: string, key?: string): Promise<HttpResponse> =>
     post(`rooms/${room}/bookings`, key, { from: `2030-01-01T${from}Z`, to: `2030-01-01T${to}Z` });
 
   it('books a room for one of many clients whose times overlap', async () => {
@@ -68,7 +68,7 @@ describe('sample 11-book-a-room with two replicas', () => {
 });
 
 describe('sample 12-last-seat with two replicas', () => {
-  const post = inTurns(twoReplicas('12-last-seat', onPostgres));
+  const post = inTurns(useTwoReplicas('12-last-seat', onPostgres));
   const open = (concert: string, seats: number): Promise<unknown> =>
     postgres.admin.query('INSERT INTO concert (id, seats_left) VALUES ($1, $2)', [concert, seats]);
   const sold = async (concert: string): Promise<unknown> => {

@@ -5,7 +5,7 @@ import { lastValueFrom, timeout } from 'rxjs';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
 import { send } from './http.js';
-import { SampleProcess, twoReplicas } from './sample-process.js';
+import { SampleProcess, useTwoReplicas } from './sample-process.js';
 
 let redis: RedisServer;
 const onRedis = () => ({ REDIS_URL: redis.url });
@@ -49,7 +49,7 @@ describe('sample 04-graphql', () => {
 describe('sample 05-microservice with two replicas', () => {
   const clients: ClientProxy[] = [];
   afterAll(() => clients.forEach((client) => client.close()));
-  const replicas = twoReplicas('05-microservice', onRedis);
+  const replicas = useTwoReplicas('05-microservice', onRedis);
   beforeAll(() => {
     for (const { url } of replicas) {
       const { hostname: host, port } = new URL(url);
@@ -77,7 +77,7 @@ describe('sample 05-microservice with two replicas', () => {
 describe('sample 06-bullmq with two workers of four jobs at a time', () => {
   const CUSTOMERS = ['ann', 'ben', 'cid'];
   const EACH = 12;
-  const workers = twoReplicas('06-bullmq', onRedis);
+  const workers = useTwoReplicas('06-bullmq', onRedis);
   let queue: Queue;
 
   beforeAll(() => {
@@ -113,7 +113,7 @@ describe('sample 06-bullmq with two workers of four jobs at a time', () => {
 });
 
 describe('sample 10-leader with two replicas', () => {
-  const replicas = twoReplicas('10-leader', onRedis);
+  const replicas = useTwoReplicas('10-leader', onRedis);
 
   it('sends invoices from one replica, and from the other one when the first has stopped', async () => {
     const sends = (replica: SampleProcess): boolean => replica.lines.some((line) => line.startsWith('sent an invoice'));

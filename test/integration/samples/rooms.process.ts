@@ -35,12 +35,16 @@ const book = (minute: number, key: string): Promise<string> =>
       (error: Error) => error.message,
     );
 
-const answers = await Promise.all(Array.from({ length: 20 }, (_, n) => book(n, `client ${n}`)));
-const booked = answers.find((answer) => answer.startsWith('client'))!;
+const responses = await Promise.all(Array.from({ length: 20 }, (_, n) => book(n, `client ${n}`)));
+const booked = responses.find((response) => response.startsWith('client'))!;
 const repeated = await book(Number(booked.replace('client ', '')), booked);
 const bookings = await database.getRepository(Booking).count();
 await app.close();
 await database.destroy();
 console.log(
-  JSON.stringify({ refused: answers.filter((answer) => answer !== booked), repeated: repeated === booked, bookings }),
+  JSON.stringify({
+    refused: responses.filter((response) => response !== booked),
+    repeated: repeated === booked,
+    bookings,
+  }),
 );

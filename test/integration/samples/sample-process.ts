@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll } from '@jest/globals';
-import { OwnProcess } from '../../support/own-process.js';
-import { Hopeless, until } from '../../support/until.js';
+import { TestProcess } from '../../support/test-process.js';
+import { NonRetryableError, until } from '../../support/until.js';
 
 /** A sample in a process of its own, which gets the URLs of its servers as variables. */
-export class SampleProcess extends OwnProcess {
+export class SampleProcess extends TestProcess {
   private constructor(
     readonly name: string,
     env: NodeJS.ProcessEnv,
@@ -24,7 +24,7 @@ export class SampleProcess extends OwnProcess {
     const sample = new SampleProcess(name, env, imports);
     try {
       const isReady = (): boolean => {
-        if (!sample.alive) throw new Hopeless(`${name} ended`);
+        if (!sample.isAlive) throw new NonRetryableError(`${name} ended`);
         return sample.lines.some((line) => line.startsWith('ready'));
       };
       await until(`${name} is ready`, isReady);
@@ -52,9 +52,9 @@ export class SampleProcess extends OwnProcess {
 }
 
 /** Runs two replicas of a sample during the tests of a `describe`. Returns a list that has them by then. */
-export function twoReplicas(name: string, envOf: () => NodeJS.ProcessEnv): SampleProcess[] {
+export function useTwoReplicas(name: string, getEnv: () => NodeJS.ProcessEnv): SampleProcess[] {
   const replicas: SampleProcess[] = [];
-  beforeAll(() => Promise.all([1, 2].map(async () => replicas.push(await SampleProcess.start(name, envOf())))));
+  beforeAll(() => Promise.all([1, 2].map(async () => replicas.push(await SampleProcess.start(name, getEnv())))));
   afterAll(() => Promise.all(replicas.map((replica) => replica.stop())));
   return replicas;
 }

@@ -5,16 +5,16 @@ import { type BackendClaim, CasBackend } from '../../../lib/backends/index.js';
 import { SharedMemoryBackend } from '../../../lib/backends/shared-memory/index.js';
 import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-memory.store.js';
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
-import { Compiled } from '../../support/compiled.js';
-import { type Plan, rush, type Rush } from './threads/rush.js';
+import { CompiledSources } from '../../support/compiled-sources.js';
+import { type ContentionPlan, runContention, type ContentionResult } from './threads/run-contention.js';
 
 const THREADS = 8;
 
 describe('worker threads', () => {
-  let compiled: Compiled;
+  let compiled: CompiledSources;
   beforeAll(
     () =>
-      void (compiled = new Compiled(
+      void (compiled = new CompiledSources(
         'lib/core',
         'lib/errors',
         'lib/diagnostics',
@@ -25,8 +25,8 @@ describe('worker threads', () => {
   );
   afterAll(() => compiled[Symbol.dispose]());
 
-  async function run(plan: Omit<Plan, 'threads'>): Promise<Rush> {
-    const result = await rush(compiled.pathOf('test/integration/shared-memory/threads/worker.ts'), {
+  async function run(plan: Omit<ContentionPlan, 'threads'>): Promise<ContentionResult> {
+    const result = await runContention(compiled.getOutputPath('test/integration/shared-memory/threads/worker.ts'), {
       threads: THREADS,
       ...plan,
     });
@@ -52,7 +52,7 @@ describe('worker threads', () => {
 
   it('never read a value that is half written', async () => {
     const buffer = SharedMemoryBackend.allocate({ keys: 1 });
-    const script = compiled.pathOf('test/integration/shared-memory/threads/hammer.ts');
+    const script = compiled.getOutputPath('test/integration/shared-memory/threads/hammer.ts');
     const reports = await Promise.all(
       [1, 2, 3].map(async () => {
         const worker = new Worker(script, { workerData: { buffer, forMs: 2_000 } });

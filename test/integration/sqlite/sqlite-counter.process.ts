@@ -4,7 +4,7 @@ import { SqliteBackend } from '../../../lib/backends/sqlite/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 
 /** Adds 1 to the number in a file, as often as told, each time under a lock. Reports each addition. */
-export interface Counting {
+export interface CounterOptions {
   /** File of the locks. */
   readonly file: string;
   /** File of the number. */
@@ -13,7 +13,7 @@ export interface Counting {
   readonly leaseMs: number;
 }
 
-const { file, counter, times, leaseMs } = JSON.parse(process.argv[2]!) as Counting;
+const { file, counter, times, leaseMs } = JSON.parse(process.argv[2]!) as CounterOptions;
 const backend = new SqliteBackend({ file });
 const manager = new LockManager({ backend, waitMs: 120_000, leaseMs, maxLocalHandOffs: 0 });
 

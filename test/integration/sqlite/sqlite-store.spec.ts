@@ -17,12 +17,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, describe, expect, it } from '@jest/globals';
 import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
-import { isOnNetwork, SqliteFile } from '../../../lib/backends/sqlite/sqlite-file.js';
+import { isOnNetworkFileSystem, SqliteFile } from '../../../lib/backends/sqlite/sqlite-file.js';
 import { describeWithSqlite } from '../../support/sqlite-node.js';
 import { until } from '../../support/until.js';
-import type { Counting } from './sqlite-counter.process.js';
-import { testValues } from '../../support/suites/every-store.js';
-import { A, ageMs, B, opened, rejection, versionOf } from '../../support/store-set-up.js';
+import type { CounterOptions } from './sqlite-counter.process.js';
+import { testValues } from '../../support/suites/store-contract.js';
+import { A, ageMs, B, closeAfterTest, captureError, getWrittenVersion } from '../../support/store-setup.js';
 
 describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-sqlite-'));
@@ -30,9 +30,9 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
   afterAll(() => rmSync(folder, { recursive: true }));
 
   const newFile = (): string => join(folder, `locks-${(files += 1)}.sqlite`);
-  const open = (file = newFile()): SqliteStore => opened(new SqliteStore({ file }));
+  const open = (file = newFile()): SqliteStore => closeAfterTest(new SqliteStore({ file }));
   /** Opens the file as another program does. */
-  const openDatabase = async (file: string): Promise<SqliteDatabase> => opened((await loadSqlite())(file));
+  const openDatabase = async (file: string): Promise<SqliteDatabase> => closeAfterTest((await loadSqlite())(file));
 
   describe('a value', () => {
     testValues(() => {
@@ -43,7 +43,7 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
 
   describe('the versions', () => {
     const write = async (store: SqliteStore): Promise<bigint> => {
-      const version = await versionOf(store.write('key', A, null));
+      const version = await getWrittenVersion(store.write('key', A, null));
       await store.write('key', null, version);
       return version;
     };
@@ -93,7 +93,7 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
       for (let round = 0, version: bigint | null = null; round < 20; round += 1) {
         await writer.write(`other ${round}`, A, null);
         const writtenAt = performance.now();
-        version = await versionOf(writer.write('key', A, version));
+        version = await getWrittenVersion(writer.write('key', A, version));
         await until('the change is reported', () => heard.length > round);
         delays.push(heard.at(-1)! - writtenAt);
       }
@@ -112,7 +112,7 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
       const [file, counter] = [newFile(), join(folder, 'counter')];
       writeFileSync(counter, '0');
       const start = (times: number, leaseMs = 30_000): ChildProcess => {
-        const counting: Counting = { file, counter, times, leaseMs };
+        const counting: CounterOptions = { file, counter, times, leaseMs };
         const execArgv = ['--import', join(import.meta.dirname, '../../support/typescript.mjs')];
         return fork(join(import.meta.dirname, 'sqlite-counter.process.ts'), [JSON.stringify(counting)], { execArgv });
       };
@@ -140,7 +140,7 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
     it('that write only delay a write, while the event loop runs. After a second, nothing was sent', async () => {
       const file = newFile();
       const store = open(file);
-      const version = await versionOf(store.write('key', A, null));
+      const version = await getWrittenVersion(store.write('key', A, null));
       const database = await openDatabase(file);
       database.exec('BEGIN IMMEDIATE');
       let ticks = 0;
@@ -176,9 +176,9 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
     it('that was deleted or replaced is left for the new one, so that all processes use the same', async () => {
       const file = newFile();
       const store = open(file);
-      const version = await versionOf(store.write('key', A, null));
+      const version = await getWrittenVersion(store.write('key', A, null));
       for (const end of ['', '-wal', '-shm']) rmSync(file + end);
-      const other = await versionOf(open(file).write('key', B, null));
+      const other = await getWrittenVersion(open(file).write('key', B, null));
       expect(await store.write('key', A, version)).toEqual({ ok: false, current: { version: other, value: B, ageMs } });
     });
 
@@ -210,9 +210,9 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
 
     it('is refused on a network file system, which Linux tells by its number', () => {
       const type = (number: number) => ({ ...statfsSync(folder), type: number });
-      expect(isOnNetwork(folder)).toBe(false);
-      expect(isOnNetwork(folder, type(0x6969))).toBe(true);
-      expect(isOnNetwork(folder, type(0xff534d42))).toBe(true);
+      expect(isOnNetworkFileSystem(folder)).toBe(false);
+      expect(isOnNetworkFileSystem(folder, type(0x6969))).toBe(true);
+      expect(isOnNetworkFileSystem(folder, type(0xff534d42))).toBe(true);
     });
 
     it('that is damaged is a LockBackendError', async () => {
@@ -243,28 +243,28 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
     it('needs no more space for renewals and releases, so that a full disk ends no lock', async () => {
       const file = newFile();
       const store = open(file);
-      let version = await versionOf(store.write('key', A, null));
+      let version = await getWrittenVersion(store.write('key', A, null));
       const sizes = (): number[] => ['', '-wal', '-shm'].map((end) => statSync(file + end).size);
       const before = sizes();
       for (let renewals = 0; renewals < 2_000; renewals += 1) {
-        version = await versionOf(store.write('key', B, version));
+        version = await getWrittenVersion(store.write('key', B, version));
       }
-      await versionOf(store.write('key', null, version));
+      await getWrittenVersion(store.write('key', null, version));
       expect(sizes()).toEqual(before);
     });
 
     it('on a disk with little space refuses claims that join with a LockBackendError, and no others', async () => {
       const path = newFile();
       const store = open(path);
-      const first = await versionOf(store.write('key', A, null));
+      const first = await getWrittenVersion(store.write('key', A, null));
       // As if the disk had less space than the store leaves to renewals.
       Object.assign(store, { file: new SqliteFile(await loadSqlite(), path, Infinity) });
       await expect(store.write('other', A, null)).rejects.toMatchObject({
         code: 'LOCK_BACKEND',
         message: expect.stringContaining('the disk is full. New locks are refused until space is freed'),
       });
-      const second = await versionOf(store.write('key', B, first));
-      await versionOf(store.write('key', null, second));
+      const second = await getWrittenVersion(store.write('key', B, first));
+      await getWrittenVersion(store.write('key', null, second));
     });
 
     it('is not used after the store was closed', async () => {
@@ -275,7 +275,7 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
   });
 
   async function fails(file: string, code: string, message: RegExp): Promise<void> {
-    const error = await rejection(open(file).write('key', A, null));
+    const error = await captureError(open(file).write('key', A, null));
     expect(error).toMatchObject({ code, message: expect.stringMatching(message) });
   }
 });

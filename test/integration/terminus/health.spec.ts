@@ -6,9 +6,9 @@ import { LockConfigError, LockModule, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { LockHealthIndicator } from 'nestjs-locked/terminus';
-import { always } from '../../../lib/testing/conformance/fault-plan.js';
+import { injectAlways } from '../../../lib/testing/conformance/fault-plan.js';
 import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
-import { Log, serve, start } from '../../support/apps.js';
+import { LogCollector, startHttpApp, startApp } from '../../support/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
 
@@ -38,30 +38,30 @@ const application = (backend: LockBackend) => ({
 describe('LockHealthIndicator', () => {
   it('reports up with the latency of a lock, and leaves no claim in the queue', async () => {
     const backend = new FaultyBackend(new MemoryBackend());
-    const get = await serve(application(backend));
+    const get = await startHttpApp(application(backend));
     const response = await get('/health');
     const up = { status: 'up', backend: 'memory', latencyMs: expect.any(Number) };
     expect([response.status, await response.json()]).toEqual([
       200,
       { status: 'ok', info: { locks: up }, error: {}, details: { locks: up } },
     ]);
-    expect([backend.count('attempt'), backend.count('withdraw')]).toEqual([1, 1]);
+    expect([backend.countCalls('attempt'), backend.countCalls('withdraw')]).toEqual([1, 1]);
     expect(await backend.inspect(KEY)).toEqual([]);
   });
 
   it('sends a request to the backend each time, even while other probes hold the key', async () => {
     const backend = new FaultyBackend(new MemoryBackend());
-    const app = await start(application(backend));
+    const app = await startApp(application(backend));
     const probe = await app.get(LockService).acquire(KEY, { mode: { limit: 2 ** 31 - 1 } });
     const pings = await Promise.all([1, 2, 3].map(() => app.get(LockHealthIndicator).pingCheck('locks')));
     expect(pings.map(({ locks }) => locks.status)).toEqual(['up', 'up', 'up']);
-    expect(backend.count('attempt')).toBe(4);
+    expect(backend.countCalls('attempt')).toBe(4);
     await probe.release();
   });
 
   it('reports up if another process holds the key exclusively, because the backend answered', async () => {
     const backend = new MemoryBackend();
-    const [app, other] = [await start(application(backend)), await start(application(backend))];
+    const [app, other] = [await startApp(application(backend)), await startApp(application(backend))];
     const lock = await other.get(LockService).acquire(KEY);
     expect(await app.get(LockHealthIndicator).pingCheck('locks')).toMatchObject({ locks: { status: 'up' } });
     await lock.release();
@@ -70,9 +70,9 @@ describe('LockHealthIndicator', () => {
   it.each(['attempt', 'withdraw'] as const)(
     'reports down after timeoutMs if %s hangs, and up again afterwards',
     async (method) => {
-      const backend = new FaultyBackend(new MemoryBackend(), { plan: always(method, 'hang') });
-      const log = new Log();
-      const app = await start(application(backend), log);
+      const backend = new FaultyBackend(new MemoryBackend(), { plan: injectAlways(method, 'hang') });
+      const log = new LogCollector();
+      const app = await startApp(application(backend), log);
       const sentAt = performance.now();
       const { locks } = await app.get(LockHealthIndicator).pingCheck('locks', { timeoutMs: TIMEOUT_MS });
       const tookMs = performance.now() - sentAt;
@@ -92,14 +92,14 @@ describe('LockHealthIndicator', () => {
   );
 
   it('reports down after the lock service has closed', async () => {
-    const app = await start(application(new MemoryBackend()));
+    const app = await startApp(application(new MemoryBackend()));
     const indicator = app.get(LockHealthIndicator);
     await app.get(LockService).close();
     expect(await indicator.pingCheck('locks')).toMatchObject({ locks: { status: 'down' } });
   });
 
   it('reports down as soon as the application begins to close, although it still grants locks', async () => {
-    const app = await start(application(new MemoryBackend()));
+    const app = await startApp(application(new MemoryBackend()));
     const [indicator, locks] = [app.get(LockHealthIndicator), app.get(LockService)];
     let end = (): void => undefined;
     const running = locks.run('a', () => new Promise<void>((resolve) => (end = resolve)));
@@ -115,7 +115,7 @@ describe('LockHealthIndicator', () => {
 
   it('checks the named service, even if that service is not global', async () => {
     const named = new FaultyBackend(new MemoryBackend());
-    const app = await start({
+    const app = await startApp({
       ...application(new MemoryBackend()),
       imports: [
         ...application(new MemoryBackend()).imports,
@@ -124,14 +124,14 @@ describe('LockHealthIndicator', () => {
     });
     const indicator = app.get(LockHealthIndicator);
     await indicator.pingCheck('locks', { service: 'reports' });
-    expect(named.count('attempt')).toBe(1);
+    expect(named.countCalls('attempt')).toBe(1);
     await expect(indicator.pingCheck('locks', { service: 'stock' })).rejects.toThrow(
       "no lock service 'stock'. Import LockModule.forRoot({ name: 'stock', … })",
     );
   });
 
   it.each([0, -1, Infinity, NaN, '1000' as never])('rejects %p as timeoutMs', async (timeoutMs) => {
-    const app = await start(application(new MemoryBackend()));
+    const app = await startApp(application(new MemoryBackend()));
     await expect(app.get(LockHealthIndicator).pingCheck('locks', { timeoutMs })).rejects.toThrow(LockConfigError);
   });
 });
@@ -142,8 +142,8 @@ describe('LockHealthIndicator on Redis', () => {
 
   it('reports down while Redis is paused or stopped, without naming the server, and up again afterwards', async () => {
     redis = await startRedisServer();
-    const log = new Log();
-    const get = await serve(application(new RedisBackend({ url: redis.url })), log);
+    const log = new LogCollector();
+    const get = await startHttpApp(application(new RedisBackend({ url: redis.url })), log);
     const health = async () => {
       const sentAt = performance.now();
       const response = await get('/health');
@@ -172,7 +172,7 @@ describe('LockHealthIndicator on Redis', () => {
 
   it('reports down if Redis answers reads and rejects writes', async () => {
     redis = await startRedisServer();
-    const app = await start(application(new RedisBackend({ url: redis.url, commandTimeoutMs: 30_000 })));
+    const app = await startApp(application(new RedisBackend({ url: redis.url, commandTimeoutMs: 30_000 })));
     const { locks: up } = await app.get(LockHealthIndicator).pingCheck('locks', { timeoutMs: 60_000 });
     expect(up.status).toBe('up');
     await redis.admin.config('SET', 'maxmemory', '1');
@@ -186,7 +186,7 @@ describe('LockHealthIndicator on Redis', () => {
     redis = await startRedisServer({ config: { maxmemory: '100mb', 'maxmemory-policy': 'allkeys-lru' } });
     const warned: string[] = [];
     const backend = new RedisBackend({ url: redis.url, onWarning: (warning) => warned.push(warning) });
-    const app = await start(application(backend));
+    const app = await startApp(application(backend));
     const { locks } = await until('the backend has warned', async () => {
       const result = await app.get(LockHealthIndicator).pingCheck('locks');
       return warned.length > 0 && result.locks.status === 'up' && result;

@@ -34,7 +34,7 @@ const update = (balance) => `UPDATE wallet SET balance = ${balance}`;
 const ORMS = {
   async prisma() {
     const { default: client } = await import(`./generated-${common.dialect}/index.js`);
-    const prisma = new client.PrismaClient({ adapter: await driverOfPrisma() });
+    const prisma = new client.PrismaClient({ adapter: await createPrismaDriver() });
     const adapter = new TransactionalAdapterPrisma({ prismaInjectionToken: DATABASE });
     return {
       ...withHost('prisma', prisma, adapter),
@@ -73,7 +73,7 @@ const ORMS = {
       ...withHost(
         'knex',
         database,
-        adapterOf(database, (body) => database.transaction(body)),
+        createAdapter(database, (body) => database.transaction(body)),
       ),
       read: async (tx) => (await tx('wallet').first('balance')).balance,
       write: (tx, balance) => tx('wallet').update({ balance }),
@@ -89,7 +89,7 @@ const ORMS = {
       ...withHost(
         'kysely',
         database,
-        adapterOf(database, (body) => database.transaction().execute(body)),
+        createAdapter(database, (body) => database.transaction().execute(body)),
       ),
       read: async (tx) => (await tx.selectFrom('wallet').select('balance').executeTakeFirst()).balance,
       write: (tx, balance) => tx.updateTable('wallet').set({ balance }).execute(),
@@ -106,7 +106,7 @@ const ORMS = {
       lockModule: LockModule.forRoot({ transactions: new FencedTransactions(options) }),
       // The decorator of MikroORM throws if it stands above @Locked, when the class is loaded.
       transactional: () => around((body) => orm.em.transactional(body)),
-      optionsOf: () => options,
+      getOptions: () => options,
       read: async () => (await orm.em.execute(SELECT))[0].balance,
       write: (_tx, balance) => orm.em.execute(update(balance)),
       close: () => orm.close(),
@@ -118,7 +118,7 @@ const report = {};
 for (const [name, open] of Object.entries(ORMS)) report[name] = await check(await open());
 console.log(JSON.stringify(report));
 
-async function driverOfPrisma() {
+async function createPrismaDriver() {
   if (!isMySql) return new (await import('@prisma/adapter-pg')).PrismaPg({ connectionString: url });
   const { hostname, port } = new URL(url);
   const { PrismaMariaDb } = await import('@prisma/adapter-mariadb');
@@ -126,7 +126,7 @@ async function driverOfPrisma() {
 }
 
 /** Returns an adapter that does the same as those of nestjs-cls, for ORMs whose adapter is not installed. */
-function adapterOf(database, begin) {
+function createAdapter(database, begin) {
   const wrapWithTransaction = (_options, body, setTx) =>
     begin((tx) => {
       setTx(tx);
@@ -144,7 +144,7 @@ function withHost(name, database, adapter) {
   Module({ providers: [{ provide: DATABASE, useValue: database }], exports: [DATABASE] })(DatabaseModule);
   Global()(DatabaseModule);
   const plugins = [new ClsPluginTransactional({ imports: [DatabaseModule], adapter })];
-  const optionsOf = (host) => ({
+  const getOptions = (host) => ({
     ...common,
     run: (body) => host.withTransaction(body),
     query: queriesOf(host)[name],
@@ -154,14 +154,14 @@ function withHost(name, database, adapter) {
     imports: [DatabaseModule, ClsModule.forRoot({ global: true, plugins })],
     lockModule: LockModule.forRootAsync({
       inject: [TransactionHost],
-      useFactory: (host) => ({ transactions: new FencedTransactions(optionsOf(host)) }),
+      useFactory: (host) => ({ transactions: new FencedTransactions(getOptions(host)) }),
     }),
     transactional: Transactional,
-    optionsOf,
+    getOptions,
   };
 }
 
-async function check({ imports, lockModule, transactional, optionsOf, read, write, close }) {
+async function check({ imports, lockModule, transactional, getOptions, read, write, close }) {
   class Mistakes {
     async transactionAboveLock() {}
     async locked() {}
@@ -184,12 +184,12 @@ async function check({ imports, lockModule, transactional, optionsOf, read, writ
   const deposit = async () => write(host?.tx, (await read(host?.tx)) + 1);
 
   const before = await read(host?.tx);
-  const { query } = optionsOf(host);
+  const { query } = getOptions(host);
   // Each has its own error for a missing table.
   await query('DROP TABLE IF EXISTS nestjs_locked_fences', []);
   const withLock = await deposits([app.get(LockService)], deposit);
   // Its first statement conflicts with those of others, because all of them hold the lock.
-  const transactions = new FencedTransactions({ ...optionsOf(host), retries: DEPOSITS });
+  const transactions = new FencedTransactions({ ...getOptions(host), retries: DEPOSITS });
   const backend = new BrokenBackend();
   const replicas = Array.from({ length: REPLICAS }, () => new LockManager({ backend, transactions }));
   const withBrokenLock = await deposits(replicas, deposit);

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { transformFileSync } from '@swc/core';
 import { createConnection } from 'mysql2/promise';
 import { Installation, pack } from '../../package/installation.js';
-import { packageJson } from '../../support/source.js';
+import { readPackageJson } from '../../support/source.js';
 import { startMariaDb } from '../../support/mariadb-server.js';
 import { startPostgres } from '../../support/postgres-server.js';
 
@@ -70,7 +70,7 @@ const undone = expect.stringMatching(/^LockConfigError: The transaction of lock 
 const installed = new Installation();
 
 beforeAll(() => {
-  const { devDependencies } = packageJson();
+  const { devDependencies } = readPackageJson();
   installed.install({
     ...Object.fromEntries(SHARED.map((name) => [name, devDependencies[name]!])),
     ...OTHERS,

@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
-import { transactionsOf } from '../../../sample/09-transactions/break-the-lock.js';
+import { createTransactions } from '../../../sample/09-transactions/break-the-lock.js';
 import { openDatabase } from '../../../sample/09-transactions/open-database.js';
 import { startMariaDb } from '../../support/mariadb-server.js';
 import { startPostgres } from '../../support/postgres-server.js';
@@ -21,7 +21,7 @@ it.concurrent.each([
     // Grants the lock to the next caller, as if the lease of the silent one were over.
     const backend = new BrokenBackend();
     const replica = (): LockManager =>
-      new LockManager({ backend, transactions: transactionsOf(database, 'READ COMMITTED', 'fence') });
+      new LockManager({ backend, transactions: createTransactions(database, 'READ COMMITTED', 'fence') });
     let begun: () => void;
     const hasBegun = new Promise<void>((resolve) => (begun = resolve));
     let wake: () => void;

@@ -3,12 +3,12 @@ import { Controller, Sse } from '@nestjs/common';
 import { Observable, of } from 'rxjs';
 import { type LockErrorResponse, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { Locked, LockModule, LockNotAcquiredError } from 'nestjs-locked';
-import { type Client, Log, serve, until } from '../../support/apps.js';
+import { type HttpClient, LogCollector, startHttpApp, until } from '../../support/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { Cell } from '../../e2e/entry-points/cell.js';
+import { Variant } from '../../e2e/entry-points/variant.js';
 import { entriesWithRedis } from '../../e2e/entry-points/entries/with-redis.js';
 import { entriesWithoutServer } from '../../e2e/entry-points/entries/without-server.js';
-import { KEY, Workshop } from '../../e2e/entry-points/workshop.js';
+import { KEY, Workload } from '../../e2e/entry-points/workload.js';
 
 const entries = { ...entriesWithoutServer, ...entriesWithRedis };
 type EntryPointName = keyof typeof entries;
@@ -108,21 +108,26 @@ for (const name of entryPoints.filter((each) => answers[each] !== 'an event in a
 /** Calls the method while another caller holds its lock. */
 async function expectAnswer(name: EntryPointName, locks: LockModuleOptions, answer: LockErrorResponse): Promise<void> {
   const entryPoint = entries[name];
-  const [workshop, log] = [new Workshop(entryPoint.failure?.()), new Log()];
+  const [workload, log] = [new Workload(entryPoint.failure?.()), new LogCollector()];
   const hasLogged = (): boolean => String([...log.errors, ...log.warnings]).includes(LOGGED);
   // A scheduled job may have its first run before this test acquires the lock. That run must end.
-  workshop.open();
-  const door = await entryPoint.open(new Cell('singleton', 'above'), { workshop, log, redis: redis?.url ?? '', locks });
+  workload.open();
+  const door = await entryPoint.open(new Variant('singleton', 'above'), {
+    workload,
+    log,
+    redis: redis?.url ?? '',
+    locks,
+  });
   try {
     await door.app.get(LockService).acquire(KEY, { waitMs: 120_000 });
-    const visits = workshop.visits;
+    const visits = workload.entryCount;
     const got = await door.call();
     const expected = answers[name];
     if (typeof expected === 'function') expect(got).toEqual(expected(answer));
     else if (expected === 'the error itself') expect(got).toEqual({ error: expect.any(LockNotAcquiredError) });
     // Without a caller to answer, the error is logged.
     else await until(hasLogged);
-    expect(workshop.visits).toBe(visits);
+    expect(workload.entryCount).toBe(visits);
   } finally {
     await door.close();
   }
@@ -144,21 +149,21 @@ describe('server-sent events', () => {
     }
   }
 
-  async function busyFeeds(log: Log): Promise<Client> {
-    const send = await serve({ imports: [LockModule.forRoot({ waitMs: 100 })], controllers: [Feeds] }, log);
+  async function busyFeeds(log: LogCollector): Promise<HttpClient> {
+    const send = await startHttpApp({ imports: [LockModule.forRoot({ waitMs: 100 })], controllers: [Feeds] }, log);
     await send.app.get(LockService).acquire(KEY);
     return send;
   }
 
   it('are answered with 423 if the key is locked and the method returns a promise', async () => {
-    const send = await busyFeeds(new Log());
+    const send = await busyFeeds(new LogCollector());
     const answer = await send('/promise');
     // Retry-After is the time that the request has waited, which may be several seconds on a busy machine.
     expect([answer.status, answer.headers.get('retry-after')]).toEqual([423, expect.stringMatching(/^[1-9]\d?$/)]);
   });
 
   it('start before the grant if the method returns an Observable, and report the error as an event', async () => {
-    const log = new Log();
+    const log = new LogCollector();
     const send = await busyFeeds(log);
     const answer = await send('/observable');
     expect(answer.status).toBe(200);

@@ -1,11 +1,11 @@
 import { afterEach, describe, expect, it } from '@jest/globals';
 import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
-import { type SessionClock, systemTime } from '../../../lib/backends/zookeeper/session-dependencies.js';
+import { type SessionClock, systemDependencies } from '../../../lib/backends/zookeeper/session-dependencies.js';
 import { until } from '../../support/until.js';
 import { type TcpProxy } from '../../support/tcp-proxy.js';
-import { OPERATION, operationOf, startZooKeeperProxy } from '../../support/zookeeper-proxy.js';
-import { OwnZooKeeper } from '../../support/own-zookeeper.js';
+import { OPERATION, readOperation, startZooKeeperProxy } from '../../support/zookeeper-proxy.js';
+import { TestZooKeeper } from '../../support/test-zookeeper.js';
 
 /** Long, so that there are few heartbeats. */
 const SESSION_MS = 600_000;
@@ -15,10 +15,10 @@ const SLOWDOWN = 100;
  * connection. Both would send requests that the test counts.
  */
 const clock: SessionClock = {
-  ...systemTime.clock,
-  now: () => systemTime.clock.now() / SLOWDOWN,
-  uptime: () => systemTime.clock.uptime() / SLOWDOWN,
-  setTimeout: (ring, delayMs) => systemTime.clock.setTimeout(ring, SLOWDOWN * delayMs),
+  ...systemDependencies.clock,
+  now: () => systemDependencies.clock.now() / SLOWDOWN,
+  uptime: () => systemDependencies.clock.uptime() / SLOWDOWN,
+  setTimeout: (ring, delayMs) => systemDependencies.clock.setTimeout(ring, SLOWDOWN * delayMs),
 };
 
 /** A client whose requests are counted. */
@@ -32,7 +32,7 @@ interface Counted {
 
 describe('the ZooKeeper backend', () => {
   const clients: Counted[] = [];
-  const zooKeeper = new OwnZooKeeper({
+  const zooKeeper = new TestZooKeeper({
     config: { maxSessionTimeout: SESSION_MS },
     // The server must not delete an empty queue that a test has prepared.
     properties: { 'znode.container.checkIntervalMs': 3_600_000 },
@@ -50,7 +50,7 @@ describe('the ZooKeeper backend', () => {
     const attempt = claim.attempt({ enqueue: true });
     await until('all requests are sent before the first answer', () => requests.length === 3);
     expect(requests).toEqual(['getData', 'create', 'getChildren2']);
-    proxy.toClient.pass();
+    proxy.toClient.forward();
     expect(await attempt).toMatchObject({ held: true });
     expect(await claim.withdraw()).toBe(true);
     expect(requests).toEqual(['getData', 'create', 'getChildren2', 'delete']);
@@ -134,7 +134,7 @@ describe('the ZooKeeper backend', () => {
     const counted: Counted = { backend, proxy, requests: [], events: 0 };
     const names = new Map(Object.entries(OPERATION).map(([name, operation]) => [operation, name]));
     proxy.dropRepliesThenReset((request) => {
-      const operation = operationOf(request);
+      const operation = readOperation(request);
       const name = operation === undefined ? 'connect' : (names.get(operation) ?? String(operation));
       if (name !== 'ping' && name !== 'connect') counted.requests.push(name);
       return false;

@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { Hopeless, until } from '../../support/until.js';
+import { NonRetryableError, until } from '../../support/until.js';
 
 /** How many deposits each replica makes beside those of the next version. */
 const SIDE_BY_SIDE = 30;
@@ -68,7 +68,8 @@ class Replica {
 
   /** @throws Hopeless if the process has ended. */
   hasMade(deposits: number): boolean {
-    if (!this.running) throw new Hopeless(`a replica ended with ${this.child.exitCode ?? this.child.signalCode}`);
+    if (!this.running)
+      throw new NonRetryableError(`a replica ended with ${this.child.exitCode ?? this.child.signalCode}`);
     return this.deposits >= deposits;
   }
 

@@ -8,10 +8,10 @@ import {
 } from '../../../lib/core/lock-backend.interface.js';
 import { type BackendFixture } from '../../../lib/testing/conformance/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
-import { keysOf } from '../../support/memory.fixture.js';
+import { countKeys } from '../../support/memory.fixture.js';
 
 /** The parts of a correct backend that a mistake replaces. The other parts stay as they are. */
-export interface Changes extends Partial<Pick<LockBackend, 'list' | 'evict' | 'writeReport'>> {
+export interface BackendOverrides extends Partial<Pick<LockBackend, 'list' | 'evict' | 'writeReport'>> {
   /** Changes the request that the store gets. */
   request?(request: ClaimRequest): ClaimRequest;
   /** Replaces methods of a claim. `claim` is the claim of the store. */
@@ -22,19 +22,19 @@ export interface Changes extends Partial<Pick<LockBackend, 'list' | 'evict' | 'w
 }
 
 /** Makes a mistake in a correct store, which all clients share. */
-export type Mistake = (store: MemoryBackend, clock: IdleClock) => Changes;
+export type BackendBug = (store: MemoryBackend, clock: IdleClock) => BackendOverrides;
 
 /** Creates a correct backend with one mistake, in virtual time. */
-export function brokenFixture(name: string, mistake: Mistake, clock = new IdleClock()): BackendFixture {
+export function createBrokenFixture(name: string, bug: BackendBug, clock = new IdleClock()): BackendFixture {
   const store = new MemoryBackend({ clock, expires: true });
-  const { request = (same) => same, claim, status, inspect, ...methods } = mistake(store, clock);
-  const keyOf = (key: string): string => request({ key, id: '', maxHolders: 1, leaseMs: 1 }).key;
+  const { request = (same) => same, claim, status, inspect, ...methods } = bug(store, clock);
+  const getKey = (key: string): string => request({ key, id: '', maxHolders: 1, leaseMs: 1 }).key;
   const backend: LockBackend = {
     name: 'broken',
-    claim: (asked) => {
-      const sound = store.claim(request(asked));
-      const broken = { ...sound, ...claim?.(sound, asked) };
-      const report = (real: ClaimStatus): ClaimStatus => status?.(real, asked) ?? real;
+    claim: (original) => {
+      const sound = store.claim(request(original));
+      const broken = { ...sound, ...claim?.(sound, original) };
+      const report = (real: ClaimStatus): ClaimStatus => status?.(real, original) ?? real;
       return {
         ...broken,
         attempt: async (options) => report(await broken.attempt(options)),
@@ -42,14 +42,14 @@ export function brokenFixture(name: string, mistake: Mistake, clock = new IdleCl
       };
     },
     inspect: async (key) => {
-      const queue = await store.inspect(keyOf(key));
+      const queue = await store.inspect(getKey(key));
       return inspect?.(queue) ?? queue;
     },
     list: (options) => store.list(options),
-    evict: (key, id) => store.evict(keyOf(key), id),
+    evict: (key, id) => store.evict(getKey(key), id),
     writeReport: (id, report) => store.writeReport(id, report),
     readReports: () => store.readReports(),
     ...methods,
   };
-  return { name, connect: () => backend, countLeftovers: () => keysOf(store), clock };
+  return { name, connect: () => backend, countLeftovers: () => countKeys(store), clock };
 }

@@ -1,13 +1,13 @@
 import { posix } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
 import { type BackendClaim, type HeldStatus } from '../../../lib/backends/index.js';
-import { brokenFixture, type Changes, type Mistake } from './broken-backend.js';
-import { casesOf } from '../../support/suites/cases-of.js';
+import { createBrokenFixture, type BackendOverrides, type BackendBug } from './broken-backend.js';
+import { collectCases } from '../../support/suites/collect-cases.js';
 
 const FOR_EVER = 2 ** 31 - 1;
 
 /** Mistakes that a backend could have. At least one case of the suite must notice each. */
-const MISTAKES: Readonly<Record<string, Mistake>> = {
+const MISTAKES: Readonly<Record<string, BackendBug>> = {
   // How claims join and leave the queue
   'a refused attempt stays in the queue': () => ({
     claim: (claim) => ({ attempt: () => claim.attempt({ enqueue: true }) }),
@@ -221,39 +221,39 @@ const MISTAKES: Readonly<Record<string, Mistake>> = {
 /** The grant of a claim that holds nothing. Its sequence is plausible, so that only the grant itself is wrong. */
 const falselyHeld: HeldStatus = { held: true, sequence: 1_900_000_000_000_000n, leaseMs: 10_000 };
 
-function withMaxHolders(change: (maxHolders: number) => number): Changes {
+function withMaxHolders(change: (maxHolders: number) => number): BackendOverrides {
   return { request: (request) => ({ ...request, maxHolders: change(request.maxHolders) }) };
 }
 
-function withSequences(change: (sequence: bigint) => bigint): Changes {
+function withSequences(change: (sequence: bigint) => bigint): BackendOverrides {
   return {
     status: (status) => (status.sequence === undefined ? status : { ...status, sequence: change(status.sequence) }),
   };
 }
 
-function withLease(change: (leaseMs: number) => number): Changes {
+function withLease(change: (leaseMs: number) => number): BackendOverrides {
   return {
     request: (request) => ({ ...request, leaseMs: change(request.leaseMs) }),
     status: (status, { leaseMs }) => (status.held ? { ...status, leaseMs } : status),
   };
 }
 
-function withKeys(change: (key: string) => string): Changes {
+function withKeys(change: (key: string) => string): BackendOverrides {
   return { request: (request) => ({ ...request, key: `key:${change(request.key)}` }) };
 }
 
 describe('the cases of claims in the conformance suite', () => {
   const only = /^claims: /;
   const unfailed = new Set(
-    casesOf(
-      brokenFixture('correct', () => ({})),
+    collectCases(
+      createBrokenFixture('correct', () => ({})),
       { only },
     ).map(({ name }) => name),
   );
 
   it.each(Object.entries(MISTAKES))('notice that %s', async (mistake, make) => {
     const failed: string[] = [];
-    for (const { name, run } of casesOf(brokenFixture(mistake, make), { only })) {
+    for (const { name, run } of collectCases(createBrokenFixture(mistake, make), { only })) {
       await run().catch(() => failed.push(name));
     }
     expect(failed).not.toEqual([]);
@@ -263,7 +263,7 @@ describe('the cases of claims in the conformance suite', () => {
   it('can each fail', () => expect([...unfailed]).toEqual([]));
 
   it('notice a record that is left behind', async () => {
-    const [first] = casesOf({ ...brokenFixture('correct', () => ({})), countLeftovers: () => 1 }, { only });
+    const [first] = collectCases({ ...createBrokenFixture('correct', () => ({})), countLeftovers: () => 1 }, { only });
     await expect(first!.run()).rejects.toThrow('records left in the store');
   });
 });

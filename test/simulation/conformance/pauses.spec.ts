@@ -1,14 +1,14 @@
 import { describe, expect, it } from '@jest/globals';
 import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
-import { seededChance } from '../../../lib/testing/conformance/fault-plan.js';
+import { createRandomGenerator } from '../../../lib/testing/conformance/fault-plan.js';
 import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
 import { type BackendFixture } from '../../../lib/testing/conformance/index.js';
 import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
-import { casesOf } from '../../support/suites/cases-of.js';
+import { collectCases } from '../../support/suites/collect-cases.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
-import { brokenFixture } from './broken-backend.js';
+import { createBrokenFixture } from './broken-backend.js';
 
 /** The duration of each pause, which is three times the lease of the fixtures. */
 const PAUSE_MS = 1_500;
@@ -22,10 +22,10 @@ class PausingClock extends IdleClock {
     super();
   }
 
-  override setTimeout(ring: () => void, delayMs: number): ReturnType<IdleClock['setTimeout']> {
+  override setTimeout(callback: () => void, delayMs: number): ReturnType<IdleClock['setTimeout']> {
     return super.setTimeout(() => {
       if (this.now() >= this.nextPauseAt && this.chance() < 0.1) this.pause();
-      ring();
+      callback();
     }, delayMs);
   }
 
@@ -49,14 +49,14 @@ const BACKENDS: Readonly<Record<string, (clock: IdleClock) => () => LockBackend>
 describe('the conformance suite in a process that pauses for longer than a lease', () => {
   describe.each(Object.entries(BACKENDS))('passes the correct backend %s', (name, createStore) => {
     it.each(SEEDS)('with seed %i', async (seed) => {
-      const chance = seededChance(seed);
+      const chance = createRandomGenerator(seed);
       const clock = new PausingClock(chance);
       const connect = createStore(clock);
       // Each call takes a millisecond, so that the process can pause before or after it takes effect.
       const plan = () => (chance() < 0.5 ? { delayMs: 1 } : { replyDelayMs: 1 });
       const fixture: BackendFixture = { name, clock, connect: () => new FaultyBackend(connect(), { plan, clock }) };
       const failures: string[] = [];
-      for (const { name: title, run } of casesOf(fixture, { only: ONE_MODE })) {
+      for (const { name: title, run } of collectCases(fixture, { only: ONE_MODE })) {
         await run().catch((error: unknown) => failures.push(`${title}: ${String(error)}`));
       }
       expect(failures).toEqual([]);
@@ -64,9 +64,9 @@ describe('the conformance suite in a process that pauses for longer than a lease
   });
 
   it('fails a backend whose renewals do not restart the lease', async () => {
-    const clock = new PausingClock(seededChance(1));
-    const fixture = brokenFixture('broken', () => ({ claim: () => ({ renew: () => 'renewed' }) }), clock);
-    const [renewals] = casesOf(fixture, { only: 'renewals keep a claim held for longer than its lease' });
+    const clock = new PausingClock(createRandomGenerator(1));
+    const fixture = createBrokenFixture('broken', () => ({ claim: () => ({ renew: () => 'renewed' }) }), clock);
+    const [renewals] = collectCases(fixture, { only: 'renewals keep a claim held for longer than its lease' });
     await expect(renewals!.run()).rejects.toThrow('was granted, and should have been refused');
   });
 });

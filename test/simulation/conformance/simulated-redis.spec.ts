@@ -1,7 +1,7 @@
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
-import { RedisConnections } from '../redis/redis-connection.js';
+import { RedisConnections } from '../redis/redis-connections.js';
 import { RedisServer } from '../redis/redis-server.js';
 import { IdleClock } from '../../support/idle-clock.js';
 
@@ -10,8 +10,8 @@ const clock = new IdleClock();
 const server = new RedisServer(() => clock.wall(), loadScript({ cluster: false }).text);
 const nearBy = {
   open: true,
-  ask: async <T>(execute: () => Promise<T>): Promise<T> => execute(),
-  tell: (deliver: () => void): void => queueMicrotask(deliver),
+  request: async <T>(execute: () => Promise<T>): Promise<T> => execute(),
+  deliver: (listener: () => void): void => queueMicrotask(listener),
 };
 
 describeBackendConformance({

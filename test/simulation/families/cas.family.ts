@@ -1,5 +1,5 @@
 import { CasBackend, type CasStore, MemoryStore, type VersionedValue } from '../../../lib/backends/index.js';
-import { type Nature } from '../world/nature.js';
+import { type SimulationContext } from '../world/simulation-context.js';
 import { type Network } from '../world/network.js';
 import { type Family, type Store } from './family.js';
 import { COMMON_FAULTS } from '../history.js';
@@ -15,7 +15,7 @@ export interface CasSettings {
 
 const DRIFT = 0.05;
 
-const GIVES_UP_MS = 1_000;
+const REQUEST_TIMEOUT_MS = 1_000;
 const LATE_WRITE_MS = 6_000;
 /** The clock of the store is set forward so often, by so much. Within any lease, that is less than the lease. */
 const SET_FORWARD = { everyMs: 1_200, byMs: 950 };
@@ -27,18 +27,18 @@ const DELETED_KEY = 'c';
  * Compare-and-swap: the real backend on one versioned store behind a slow network. Each process measures leases with
  * its own clock. The store has a clock, too, which may be set.
  */
-export function casFamily(settings: Partial<CasSettings> = {}): Family {
+export function createCasFamily(settings: Partial<CasSettings> = {}): Family {
   const { drift = DRIFT, driftRatio = drift, through = (store: CasStore) => store } = settings;
   return {
     name: 'cas',
     drift,
     faults: [...COMMON_FAULTS, 'executed late', 'server clock set'],
     latenciesMs: [0, 1, 5, 30, 100],
-    slower: 20,
+    slowdownFactor: 20,
     leasesMs: [1_000, 2_000, 4_000],
     pace: 4,
-    open(nature): Store {
-      const { history, simulation } = nature;
+    open(context): Store {
+      const { history, simulation } = context;
       let setBackMs = 0;
       const clock = (): number => {
         const { time } = simulation;
@@ -46,22 +46,22 @@ export function casFamily(settings: Partial<CasSettings> = {}): Family {
       };
       // By default, versions start at the time of day, and runs with the same seed would differ.
       const store = Object.assign(new MemoryStore(clock), { lastVersion: 0n });
-      const server = deletes(store, nature, drift);
+      const server = withExpiringKey(store, context, drift);
       return {
         connect: ({ machine: clock, network, random }) =>
-          new CasBackend({ store: through(farStore(server, network)), driftRatio }, { clock, random }),
+          new CasBackend({ store: through(createRemoteStore(server, network)), driftRatio }, { clock, random }),
         injectFault() {
           setBackMs += SET_BACK_MS;
           history.record('fault', { fault: 'server clock set' });
         },
-        residue: () => (store as unknown as { readonly values: ReadonlyMap<string, unknown> }).values.size,
+        countLeftovers: () => (store as unknown as { readonly values: ReadonlyMap<string, unknown> }).values.size,
       };
     },
   };
 }
 
 /** Returns the store with a special key. The clock that decides about its deletion is as fast as the drift allows. */
-function deletes(store: CasStore, { simulation }: Nature, drift: number): CasStore {
+function withExpiringKey(store: CasStore, { simulation }: SimulationContext, drift: number): CasStore {
   const withoutAge = (current: VersionedValue | null): VersionedValue | null =>
     current && { ...current, ageMs: undefined };
   const special: CasStore = Object.create(store);
@@ -78,12 +78,12 @@ function deletes(store: CasStore, { simulation }: Nature, drift: number): CasSto
   return special;
 }
 
-function farStore(store: CasStore, network: Network): CasStore {
-  const delivery = { silenceMs: GIVES_UP_MS, lateMs: LATE_WRITE_MS };
+function createRemoteStore(store: CasStore, network: Network): CasStore {
+  const delivery = { timeoutMs: REQUEST_TIMEOUT_MS, lateMs: LATE_WRITE_MS };
   return {
     name: 'far-store',
-    read: (key) => network.ask(() => store.read(key), delivery),
-    write: (...call) => network.ask(() => store.write(...call), delivery),
-    watch: (key, changed) => store.watch!(key, () => network.tell(changed)),
+    read: (key) => network.request(() => store.read(key), delivery),
+    write: (...call) => network.request(() => store.write(...call), delivery),
+    watch: (key, changed) => store.watch!(key, () => network.deliver(changed)),
   };
 }

@@ -1,7 +1,7 @@
 import { type LockBackend, type Random } from '../../../lib/backends/index.js';
 import { type Fault } from '../history.js';
 import { type Machine } from '../kernel/machine.js';
-import { type Nature } from '../world/nature.js';
+import { type SimulationContext } from '../world/simulation-context.js';
 import { type Network } from '../world/network.js';
 
 /** A kind of backend on a simulated store. */
@@ -14,12 +14,12 @@ export interface Family {
   /** Longest time of a message in one direction, in milliseconds. Each process gets one of these. */
   readonly latenciesMs: readonly number[];
   /** Factor by which a slow call takes longer. */
-  readonly slower: number;
+  readonly slowdownFactor: number;
   /** Lease durations in milliseconds, each longer than a request takes. */
   readonly leasesMs: readonly number[];
   /** Factor for all other durations. 1 fits leases of some hundred milliseconds. */
   readonly pace: number;
-  open(nature: Nature): Store;
+  open(context: SimulationContext): Store;
 }
 
 /** The store of one run. */
@@ -29,7 +29,7 @@ export interface Store {
   /** Injects one of the faults that can happen to this store. */
   injectFault?(): void;
   /** Returns how many entries are left in the store. */
-  residue(): number;
+  countLeftovers(): number;
 }
 
 export interface Client {

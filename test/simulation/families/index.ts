@@ -1,8 +1,13 @@
-import { casFamily } from './cas.family.js';
+import { createCasFamily } from './cas.family.js';
 import { type Family } from './family.js';
-import { memoryFamily } from './memory.family.js';
-import { redisFamily } from './redis.family.js';
-import { zooKeeperFamily } from './zookeeper.family.js';
+import { createMemoryFamily } from './memory.family.js';
+import { createRedisFamily } from './redis.family.js';
+import { createZooKeeperFamily } from './zookeeper.family.js';
 
 /** All families, without planted bugs. */
-export const families: readonly Family[] = [memoryFamily(), casFamily(), redisFamily(), zooKeeperFamily()];
+export const families: readonly Family[] = [
+  createMemoryFamily(),
+  createCasFamily(),
+  createRedisFamily(),
+  createZooKeeperFamily(),
+];

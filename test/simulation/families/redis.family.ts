@@ -1,29 +1,29 @@
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
-import { type Nature } from '../world/nature.js';
+import { type SimulationContext } from '../world/simulation-context.js';
 import { type Network } from '../world/network.js';
-import { RedisConnections, type Way } from '../redis/redis-connection.js';
+import { RedisConnections, type NetworkLink } from '../redis/redis-connections.js';
 import { RedisServer } from '../redis/redis-server.js';
 import { type Family, type Store } from './family.js';
 import { COMMON_FAULTS } from '../history.js';
 
 /** Faults of the server. A run has one kind only, because tokens rise over a failover only while the clocks agree. */
-const TROUBLES = ['none', 'epoch', 'failover', 'clock', 'scripts'] as const;
+const SERVER_FAULTS = ['none', 'epoch', 'failover', 'clock', 'scripts'] as const;
 
 /**
  * Redis: the real backend and the real scripts on a simulated server, which has a clock of its own, a replica and
  * messages.
  */
-export function redisFamily(script = loadScript({ cluster: false }).text): Family {
+export function createRedisFamily(script = loadScript({ cluster: false }).text): Family {
   return {
     name: 'redis',
     drift: 0.0099,
     faults: [...COMMON_FAULTS, 'failover', 'restarted empty', 'new epoch', 'server clock set', 'scripts flushed'],
     latenciesMs: [0, 1, 1, 5, 30],
-    slower: 20,
+    slowdownFactor: 20,
     leasesMs: [300, 500, 1_000, 5_000],
     pace: 1,
-    open: (nature) => new SimulatedRedis(nature, script),
+    open: (context) => new SimulatedRedis(context, script),
   };
 }
 
@@ -31,80 +31,82 @@ class SimulatedRedis implements Store {
   private readonly server: RedisServer;
   /** Functions that break the connections of each client, as soon as its process runs. */
   private readonly clients: (() => void)[] = [];
-  private readonly trouble: (typeof TROUBLES)[number];
+  private readonly serverFault: (typeof SERVER_FAULTS)[number];
   private clockIsAheadMs = 0;
   private downUntil = 0;
 
   constructor(
-    private readonly nature: Nature,
+    private readonly context: SimulationContext,
     script: string,
   ) {
-    this.trouble = nature.dice.oneOf(...TROUBLES);
-    const clock = (): number => 1_800_000_000_000 + nature.simulation.time + this.clockIsAheadMs;
+    this.serverFault = context.rng.oneOf(...SERVER_FAULTS);
+    const clock = (): number => 1_800_000_000_000 + context.simulation.time + this.clockIsAheadMs;
     // If a script fails, the client retries as if the server had a problem. Without this entry, a run in which hardly
     // any call works would pass.
-    this.server = new RedisServer(clock, script, (error) => nature.history.record('broke', { text: String(error) }));
+    this.server = new RedisServer(clock, script, (error) =>
+      context.history.record('unexpectedError', { text: String(error) }),
+    );
   }
 
   connect({ machine: clock, network, random }: Parameters<Store['connect']>[0]): RedisBackend {
-    const way = this.wayOf(network);
+    const link = this.createLink(network);
     const connection = (listeners: ConstructorParameters<typeof RedisConnections>[3]): RedisConnections => {
-      const connections = new RedisConnections(this.server, clock, way, listeners);
-      this.clients.push(() => clock.whenAwake(() => connections.breaks()));
+      const connections = new RedisConnections(this.server, clock, link, listeners);
+      this.clients.push(() => clock.whenAwake(() => connections.breakConnections()));
       return connections;
     };
     return new RedisBackend({ url: 'redis://simulated' }, { clock, random, connection });
   }
 
   injectFault(): void {
-    const { dice, history, simulation } = this.nature;
-    if (this.trouble === 'clock') {
-      this.clockIsAheadMs += dice.oneOf(-2_000, -200, 200, 2_000);
+    const { rng, history, simulation } = this.context;
+    if (this.serverFault === 'clock') {
+      this.clockIsAheadMs += rng.oneOf(-2_000, -200, 200, 2_000);
       history.record('fault', { fault: 'server clock set' });
     }
-    if (this.trouble === 'epoch') {
+    if (this.serverFault === 'epoch') {
       this.server.beginEpoch();
       history.record('fault', { fault: 'new epoch' });
     }
-    if (this.trouble === 'scripts') {
+    if (this.serverFault === 'scripts') {
       this.server.flushScripts();
       history.record('fault', { fault: 'scripts flushed' });
     }
-    if (this.trouble === 'failover') {
+    if (this.serverFault === 'failover') {
       this.server.replicate();
-      const takesOverAt = simulation.time + dice.oneOf(0, 10, 100);
-      if (!dice.chance(0.3)) {
+      const takesOverAt = simulation.time + rng.oneOf(0, 10, 100);
+      if (!rng.chance(0.3)) {
         simulation.at(takesOverAt, () => this.replaceServer('failover', () => this.server.failOver()));
         return;
       }
       // The server restarts before the replica notices. Later the replica takes over with the older data.
       simulation.at(takesOverAt, () => this.replaceServer('restarted empty', () => this.server.restartEmpty()));
-      const afterMs = dice.oneOf(100, 300, 1_000);
+      const afterMs = rng.oneOf(100, 300, 1_000);
       simulation.at(takesOverAt + afterMs, () => this.replaceServer('failover', () => this.server.failOver()));
     }
   }
 
-  residue(): number {
+  countLeftovers(): number {
     return this.server.keys().filter((key) => !key.endsWith('}:last')).length;
   }
 
   /** Applies a failover or a restart, which breaks all connections. For up to 300 ms, no server accepts new ones. */
   private replaceServer(fault: 'failover' | 'restarted empty', how: () => void): void {
-    const { dice, history, simulation } = this.nature;
+    const { rng, history, simulation } = this.context;
     how();
-    this.downUntil = simulation.time + dice.oneOf(0, 50, 300);
+    this.downUntil = simulation.time + rng.oneOf(0, 50, 300);
     history.record('fault', { fault });
     for (const breaks of this.clients) breaks();
   }
 
-  private wayOf(network: Network): Way {
-    const isUp = (): boolean => this.nature.simulation.time >= this.downUntil;
+  private createLink(network: Network): NetworkLink {
+    const isUp = (): boolean => this.context.simulation.time >= this.downUntil;
     return {
       get open() {
         return isUp() && !network.isCut;
       },
-      ask: (execute, delivery) => network.ask(execute, delivery),
-      tell: (hear) => network.tell(hear),
+      request: (execute, delivery) => network.request(execute, delivery),
+      deliver: (listener) => network.deliver(listener),
     };
   }
 }

@@ -1,6 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { CronTime } from 'cron';
-import { Dice } from '../kernel/dice.js';
+import { SeededRandom } from '../kernel/seeded-random.js';
 import { CLOCK_ERROR_MS, Cluster, type JobSettings } from './cluster.js';
 
 const SECOND = 1_000;
@@ -14,7 +14,9 @@ interface Scenario extends Omit<JobSettings, 'cronTime'> {
   readonly zone: string;
   readonly from: string;
   readonly days: number;
-  /** Returns the same text for all times that belong to one tick, from the local date and time. It does not use `cron`. */
+  /**
+   * Returns the same text for all times that belong to one tick, from the local date and time. It does not use `cron`.
+   */
   readonly slotOf: (local: string, time: number) => string;
   readonly slots: number;
   /** The longest time without a replica. */
@@ -43,7 +45,10 @@ const SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-/** `cron` needs a millisecond for a date. Its answer holds for all times from the question until that date, unless clocks change. */
+/**
+ * `cron` needs a millisecond for a date. Its answer holds for all times from the question until that date, unless
+ * clocks change.
+ */
 function remembering(cronTime: CronTime): CronTime {
   const answers: {
     readonly from: number;
@@ -64,18 +69,18 @@ function remembering(cronTime: CronTime): CronTime {
 }
 
 /** Lets a fault happen, and waits for its end. Returns whether no tick could run meanwhile. */
-async function disturb(cluster: Cluster, dice: Dice, gapMs: number): Promise<boolean> {
+async function disturb(cluster: Cluster, rng: SeededRandom, gapMs: number): Promise<boolean> {
   const { replicas } = cluster;
-  const pass = (ms: number): Promise<void> => cluster.passUntil(cluster.now + ms);
-  const at = dice.below(3);
-  const fault = dice.oneOf('crash', 'crash', 'all are busy', 'pause', 'deploy', 'outage', 'crash of all');
+  const pass = (ms: number): Promise<void> => cluster.advanceTo(cluster.now + ms);
+  const at = rng.below(3);
+  const fault = rng.oneOf('crash', 'crash', 'all are busy', 'pause', 'deploy', 'outage', 'crash of all');
   if (fault === 'all are busy')
-    for (const { machine } of replicas) machine.stall(dice.fraction() * dice.oneOf(5 * SECOND, 2 * MINUTE));
-  if (fault === 'pause') replicas[at]!.machine.stall(dice.fraction() * 3 * MINUTE);
+    for (const { machine } of replicas) machine.stall(rng.fraction() * rng.oneOf(5 * SECOND, 2 * MINUTE));
+  if (fault === 'pause') replicas[at]!.machine.stall(rng.fraction() * 3 * MINUTE);
   for (const each of fault === 'deploy' ? replicas.keys() : []) {
     const { locks, machine } = replicas[each]!;
     cluster.start(each);
-    await pass(dice.fraction() * 20 * SECOND);
+    await pass(rng.fraction() * 20 * SECOND);
     void locks.close().then(() => machine.crash());
   }
   if (fault === 'outage') cluster.isBackendUp = false;
@@ -83,7 +88,7 @@ async function disturb(cluster: Cluster, dice: Dice, gapMs: number): Promise<boo
   for (const each of crashed) replicas[each]!.machine.crash();
   const isGap = fault === 'outage' || fault === 'crash of all';
   // An outage is shorter, because each replica asks again each second.
-  await pass(isGap ? dice.fraction() ** 3 * (fault === 'outage' ? 5 * MINUTE : gapMs) : 3 * MINUTE);
+  await pass(isGap ? rng.fraction() ** 3 * (fault === 'outage' ? 5 * MINUTE : gapMs) : 3 * MINUTE);
   cluster.isBackendUp = true;
   for (const each of crashed) cluster.start(each);
   return isGap;
@@ -93,28 +98,28 @@ it.each(SCENARIOS)(
   'each tick of $cron in $zone runs once, or is reported, over $days days with faults',
   async (scenario) => {
     const { catchUpMs = 0, crashRetries = 0, cron, days, from, gapMs, slotOf, zone } = scenario;
-    const dice = new Dice(SEED);
+    const rng = new SeededRandom(SEED);
     const cronTime = remembering(new CronTime(cron, zone));
     const after = (time: number): number => cronTime.getNextDateFrom(new Date(time), zone).toMillis();
     const [start, end] = [Date.parse(from), Date.parse(from) + days * DAY];
     const ticks: number[] = [];
     for (let tick = after(start); tick < end; tick = after(tick)) ticks.push(tick);
-    const cluster = new Cluster({ ...scenario, cronTime }, dice, start);
+    const cluster = new Cluster({ ...scenario, cronTime }, rng, start);
     const gaps: { readonly from: number; readonly until: number }[] = [];
     for (const at of [0, 1, 2]) cluster.start(at);
-    await cluster.passUntil(start + MINUTE);
+    await cluster.advanceTo(start + MINUTE);
     // Near a tick, where a fault does harm, and in the hour after it, which may be a repeated one.
     for (const tick of ticks) {
       if (tick < cluster.now || tick >= end - HOUR) continue;
-      for (const offsetMs of [dice.oneOf(20 * SECOND, 3 * MINUTE) * (dice.fraction() * 2 - 1), 40 * MINUTE]) {
+      for (const offsetMs of [rng.oneOf(20 * SECOND, 3 * MINUTE) * (rng.fraction() * 2 - 1), 40 * MINUTE]) {
         if (tick + offsetMs < cluster.now || tick + offsetMs > after(tick)) continue;
-        await cluster.passUntil(tick + offsetMs);
-        const begunAt = cluster.now;
-        if (await disturb(cluster, dice, gapMs)) gaps.push({ from: begunAt, until: cluster.now });
-        await cluster.passUntil(cluster.now + MINUTE);
+        await cluster.advanceTo(tick + offsetMs);
+        const startedAt = cluster.now;
+        if (await disturb(cluster, rng, gapMs)) gaps.push({ from: startedAt, until: cluster.now });
+        await cluster.advanceTo(cluster.now + MINUTE);
       }
     }
-    await cluster.passUntil(end + 30 * MINUTE);
+    await cluster.advanceTo(end + 30 * MINUTE);
 
     const local = new Intl.DateTimeFormat('sv', { timeZone: zone, dateStyle: 'short', timeStyle: 'medium' });
     expect(new Set(ticks.map((tick) => slotOf(local.format(tick), tick))).size).toBe(scenario.slots);
@@ -146,7 +151,7 @@ it.each(SCENARIOS)(
         'is missing without a report':
           !own.some(({ hasEnded }) => hasEnded) && deaths === 0 && !outcomes.includes('missed') && !isInUnknownSpan,
         'was not repeated': deaths > 0 && deaths <= crashRetries && !own.some(({ hasEnded }) => hasEnded),
-        'ran too late': own[0]?.key.endsWith('Z') === true && own[0].begunAt > worthUntil + 3 * MINUTE,
+        'ran too late': own[0]?.key.endsWith('Z') === true && own[0].startedAt > worthUntil + 3 * MINUTE,
       };
       return Object.entries(problems).flatMap(([problem, holds]) =>
         holds ? `${new Date(tick).toISOString()} ${problem}: ${outcomes.join()}` : [],

@@ -1,12 +1,12 @@
 import { type TimerHandle, type Clock } from '../../../lib/backends/index.js';
-import { type Dice } from './dice.js';
+import { type SeededRandom } from './seeded-random.js';
 import { type Simulation } from './simulation.js';
 
 const { max } = Math;
 
-/** Alarms ring late, never early. The 2 ms in the margin of a lease allow for that. */
-const LEAST_LATE_MS = 0.001;
-export const MOST_LATE_MS = 1.9;
+/** Timers fire late, never early. The 2 ms in the margin of a lease allow for that. */
+const MIN_TIMER_LAG_MS = 0.001;
+export const MAX_TIMER_LAG_MS = 1.9;
 
 /**
  * The clocks and the event loop of one process. The clocks run too fast or too slow, and the wall clock may be set. The
@@ -14,18 +14,18 @@ export const MOST_LATE_MS = 1.9;
  */
 export class Machine implements Clock {
   /** Called when the machine runs again after it was blocked or suspended. */
-  woke: () => void = () => undefined;
+  onWake: () => void = () => undefined;
   /** True time at which its event loop began to run, or will run again. */
   private awakeSince = -1;
   /** Whether its monotonic clock and its wall clock were moved apart. */
-  private disturbed = false;
+  private isClockDisturbed = false;
   private sleptBefore = 0;
   private sleep = { from: 0, until: 0 };
   private jumped = 0;
 
   constructor(
     private readonly simulation: Simulation,
-    private readonly dice: Dice,
+    private readonly rng: SeededRandom,
     /** Speed of its clocks, relative to true time. */
     private readonly rate: number,
   ) {}
@@ -42,50 +42,50 @@ export class Machine implements Clock {
     return this.rate * this.simulation.time;
   }
 
-  setTimeout(ring: () => void, delayMs: number): TimerHandle {
+  setTimeout(callback: () => void, delayMs: number): TimerHandle {
     const due = this.now() + max(0, delayMs);
     let cancelled = false;
-    let callOff = (): void => undefined;
+    let cancelEvent = (): void => undefined;
     const wait = (lateMs: number): void => {
       const leftMs = (due - this.now()) / this.rate;
-      callOff = this.simulation.at(this.simulation.time + leftMs + lateMs, () => this.whenAwake(attend));
+      cancelEvent = this.simulation.at(this.simulation.time + leftMs + lateMs, () => this.whenAwake(attend));
     };
     const attend = (): void => {
       if (cancelled) return;
       // The machine may have been suspended meanwhile, while its monotonic clock stood still.
-      if (this.now() < due) wait(LEAST_LATE_MS);
-      else ring();
+      if (this.now() < due) wait(MIN_TIMER_LAG_MS);
+      else callback();
     };
-    if (delayMs < Infinity) wait(this.dice.chance(0.3) ? this.dice.fraction() * MOST_LATE_MS : LEAST_LATE_MS);
+    if (delayMs < Infinity) wait(this.rng.chance(0.3) ? this.rng.fraction() * MAX_TIMER_LAG_MS : MIN_TIMER_LAG_MS);
     const cancel = (): void => {
       cancelled = true;
-      callOff();
+      cancelEvent();
     };
     return { cancel, ref: () => undefined, unref: () => undefined };
   }
 
-  get awake(): boolean {
+  get isAwake(): boolean {
     return this.simulation.time >= this.awakeSince;
   }
 
   /** Whether it begins to run at this very moment, so that no code of it has run yet. */
-  get wakesUp(): boolean {
+  get isWakingUp(): boolean {
     return this.simulation.time === this.awakeSince;
   }
 
-  get dead(): boolean {
+  get isDead(): boolean {
     return this.awakeSince === Infinity;
   }
 
   /** Whether its two clocks have always run alike. */
-  get inOrder(): boolean {
-    return !this.disturbed;
+  get hasConsistentClocks(): boolean {
+    return !this.isClockDisturbed;
   }
 
   /** Runs `work` now, or when the event loop runs again. Then the order is random. */
   whenAwake(work: () => void): void {
-    if (this.awake) work();
-    else this.simulation.at(this.awakeSince + this.dice.fraction() / 1_000, () => this.whenAwake(work));
+    if (this.isAwake) work();
+    else this.simulation.at(this.awakeSince + this.rng.fraction() / 1_000, () => this.whenAwake(work));
   }
 
   /** Resolves after this many milliseconds of its own clock. */
@@ -100,18 +100,18 @@ export class Machine implements Clock {
 
   /** Suspends it: no code runs, and its monotonic clock stands still. */
   suspend(ms: number): void {
-    if (!this.awake) return;
+    if (!this.isAwake) return;
     const { time } = this.simulation;
     this.sleptBefore = this.sleptMs;
     this.sleep = { from: time, until: time + ms };
-    this.disturbed = true;
+    this.isClockDisturbed = true;
     this.freezeUntil(time + ms);
   }
 
   /** Sets its wall clock forward, or back if `byMs` is negative. */
-  setWall(byMs: number): void {
+  shiftWallClock(byMs: number): void {
     this.jumped += byMs;
-    this.disturbed = true;
+    this.isClockDisturbed = true;
   }
 
   /** Ends the process. No code of it runs again. */
@@ -122,7 +122,7 @@ export class Machine implements Clock {
   private freezeUntil(instant: number): void {
     this.awakeSince = max(this.awakeSince, instant);
     this.simulation.at(this.awakeSince, () => {
-      if (this.wakesUp) this.woke();
+      if (this.isWakingUp) this.onWake();
     });
   }
 

@@ -6,11 +6,11 @@
 const { _tickCallback: settle } = process as unknown as { readonly _tickCallback: () => void };
 
 /** A hundred times the steps of a usual run. */
-const MOST_STEPS = 400_000;
+const MAX_STEPS = 400_000;
 
-interface Scheduled {
+interface ScheduledEvent {
   readonly due: number;
-  readonly happen: () => void;
+  readonly callback: () => void;
 }
 
 /**
@@ -21,27 +21,27 @@ export class Simulation {
   time = 0;
   /** How many events have run. */
   step = 0;
-  private readonly agenda: Scheduled[] = [];
+  private readonly queue: ScheduledEvent[] = [];
 
   /** Schedules an event. Returns a function that cancels it. */
-  at(due: number, happen: () => void): () => void {
+  at(due: number, callback: () => void): () => void {
     // What a dead process would do never happens. It would make the agenda long, and so the simulation slow.
     if (due === Infinity) return () => undefined;
-    const event = { due: due > this.time ? due : this.time, happen };
-    this.agenda.splice(this.indexFor(event.due), 0, event);
+    const event = { due: due > this.time ? due : this.time, callback };
+    this.queue.splice(this.findInsertionIndex(event.due), 0, event);
     return () => {
-      const index = this.agenda.indexOf(event);
-      if (index >= 0) this.agenda.splice(index, 1);
+      const index = this.queue.indexOf(event);
+      if (index >= 0) this.queue.splice(index, 1);
     };
   }
 
-  /** Runs the events that are due until a time, or until `enough` returns true. */
-  run(until: number, afterEach: () => void, enough?: () => boolean): Promise<void> {
+  /** Runs the events that are due until a time, or until `shouldStop` returns true. */
+  run(until: number, afterEach: () => void, shouldStop?: () => boolean): Promise<void> {
     return new Promise((resolve, reject) => {
       // Promises settle only while no callback of a promise runs, so the run begins in a turn of its own.
       setImmediate(() => {
         try {
-          resolve(this.go(until, afterEach, enough));
+          resolve(this.runEvents(until, afterEach, shouldStop));
         } catch (error) {
           reject(error as Error);
         }
@@ -49,14 +49,14 @@ export class Simulation {
     });
   }
 
-  private go(until: number, afterEach: () => void, enough?: () => boolean): void {
-    for (let next = this.agenda[0]; next !== undefined && next.due <= until; next = this.agenda[0]) {
-      if (enough?.() === true) return;
-      this.agenda.shift();
+  private runEvents(until: number, afterEach: () => void, shouldStop?: () => boolean): void {
+    for (let next = this.queue[0]; next !== undefined && next.due <= until; next = this.queue[0]) {
+      if (shouldStop?.() === true) return;
+      this.queue.shift();
       this.time = next.due;
-      if ((this.step += 1) > MOST_STEPS)
-        throw new Error(`still busy after ${MOST_STEPS} steps: some code repeats itself without end`);
-      next.happen();
+      if ((this.step += 1) > MAX_STEPS)
+        throw new Error(`still busy after ${MAX_STEPS} steps: some code repeats itself without end`);
+      next.callback();
       settle();
       afterEach();
     }
@@ -64,9 +64,9 @@ export class Simulation {
   }
 
   /** Returns the index behind all events that are due by then. */
-  private indexFor(due: number): number {
-    let index = this.agenda.length;
-    while (index > 0 && this.agenda[index - 1]!.due > due) index -= 1;
+  private findInsertionIndex(due: number): number {
+    let index = this.queue.length;
+    while (index > 0 && this.queue[index - 1]!.due > due) index -= 1;
     return index;
   }
 }

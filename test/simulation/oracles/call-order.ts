@@ -1,7 +1,7 @@
-import { all, type Entry } from '../history.js';
+import { filterEvents, type Entry } from '../history.js';
 import { type Oracle } from './oracle.js';
 
-const PATIENCE_MS = 5_000;
+const CALL_TIMEOUT_MS = 5_000;
 
 /**
  * The calls of one claim do not overlap, and after its first withdrawal it is only withdrawn again. Backends rely on
@@ -9,7 +9,7 @@ const PATIENCE_MS = 5_000;
  */
 export const callOrder: Oracle = {
   name: 'call order',
-  judge(history) {
+  check(history) {
     const found: string[] = [];
     const withdrawn = new Set<string>();
     const closed = new Set<string>();
@@ -19,7 +19,7 @@ export const callOrder: Oracle = {
      * withdrawal.
      */
     const granted = new Map<string, number>();
-    for (const entry of all(history, 'sent', 'answered', 'notified', 'failed', 'closed')) {
+    for (const entry of filterEvents(history, 'sent', 'responded', 'notified', 'failed', 'closed')) {
       const { process, at } = entry;
       const when = `at ${at.toFixed(1)} ms`;
       if (entry.event === 'closed') {
@@ -46,7 +46,7 @@ export const callOrder: Oracle = {
       if (before !== undefined && before.call !== 'renew') {
         const waitedMs = now - before.now;
         const grantedMs = before.call === 'withdraw' ? granted.get(claim) : undefined;
-        const tooSoon = waitedMs < Math.min(grantedMs ?? Infinity, entry.leaseMs, PATIENCE_MS) - 0.001;
+        const tooSoon = waitedMs < Math.min(grantedMs ?? Infinity, entry.leaseMs, CALL_TIMEOUT_MS) - 0.001;
         if (tooSoon)
           found.push(
             `${when} ${call} of ${claim} while its ${before.call} of ${waitedMs.toFixed(1)} ms ago was pending`,

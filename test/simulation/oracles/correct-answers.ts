@@ -1,4 +1,4 @@
-import { all, type Entry } from '../history.js';
+import { filterEvents, type Entry } from '../history.js';
 import { type Oracle } from './oracle.js';
 
 /**
@@ -7,29 +7,30 @@ import { type Oracle } from './oracle.js';
  */
 export const correctAnswers: Oracle = {
   name: 'correct answers',
-  judge(history) {
-    const asked = all(history, 'asked');
-    const byCaller = new Map(asked.map((entry) => [entry.caller, entry]));
+  check(history) {
+    const requested = filterEvents(history, 'requested');
+    const byCaller = new Map(requested.map((entry) => [entry.caller, entry]));
     const isAlone = ({ caller, at }: Entry<'refused'>): boolean => {
       const { keys } = byCaller.get(caller)!;
-      return !asked.some(
+      return !requested.some(
         (other) => other.caller !== caller && other.at <= at && other.keys.some((key) => keys.includes(key)),
       );
     };
-    const wrong = all(history, 'refused').filter((refused) => {
-      const { caller, code, suspect, clocksInOrder } = refused;
+    const wrong = filterEvents(history, 'refused').filter((refused) => {
+      const { caller, code, suspect, hasConsistentClocks } = refused;
       if (code === 'LOCK_NOT_ACQUIRED') return byCaller.get(caller)!.waitMs === Infinity || isAlone(refused);
-      return !['LOCK_LOST', 'LOCK_BACKEND'].includes(code) || (suspect && clocksInOrder);
+      return !['LOCK_LOST', 'LOCK_BACKEND'].includes(code) || (suspect && hasConsistentClocks);
     });
-    const lost = new Set(all(history, 'givenBack').flatMap(({ caller, lost }) => (lost ? [caller] : [])));
+    const lost = new Set(filterEvents(history, 'released').flatMap(({ caller, lost }) => (lost ? [caller] : [])));
     // A clock that is set at this very moment makes a lock suspect, but not lost.
-    const inDoubt = ({ lostBy, clocksInOrder }: Entry<'given'>): boolean => lostBy === undefined && !clocksInOrder;
-    const notHeld = all(history, 'given').filter(
+    const inDoubt = ({ lostBy, hasConsistentClocks }: Entry<'acquired'>): boolean =>
+      lostBy === undefined && !hasConsistentClocks;
+    const notHeld = filterEvents(history, 'acquired').filter(
       (given) => !given.held && given.lostBy !== 'closed' && !inDoubt(given),
     );
     return [
       ...wrong.map(({ caller, text }) => `${caller} failed with ${text}`),
-      ...all(history, 'ran')
+      ...filterEvents(history, 'runResolved')
         .filter(({ caller }) => lost.has(caller))
         .map(({ caller }) => `${caller} lost its lock during run(), which did not throw`),
       ...notHeld.map(({ caller, key }) => `${caller} got a lock on ${key} that is not held`),

@@ -1,7 +1,7 @@
 import { type Entry } from '../history.js';
-import { timesForgotten } from './forgetting.js';
+import { findDataLossTimes } from './data-loss.js';
 
-type Grant = Entry<'given'>;
+type Grant = Entry<'acquired'>;
 
 /**
  * Returns the locks that were held when their callers got them, by key and in order. It leaves out two kinds:
@@ -10,25 +10,25 @@ type Grant = Entry<'given'>;
  * - Locks whose claim first asked before the store forgot grants, and got no answer to that. They know no sequence that
  *   they could give up (ADR 19).
  */
-export function grantsByKey(history: readonly Entry[]): Map<string, Grant[]> {
-  const forgotten = timesForgotten(history);
-  const askedAt = new Map<string, number>();
+export function groupGrantsByKey(history: readonly Entry[]): Map<string, Grant[]> {
+  const forgotten = findDataLossTimes(history);
+  const requestedAt = new Map<string, number>();
   /** The earliest time at which each claim can have been granted. */
   const grantedAt = new Map<string, number>();
-  const answered = new Set<string>();
-  const unanswered = new Set<string>();
+  const responded = new Set<string>();
+  const pending = new Set<string>();
   const keys = new Map<string, Grant[]>();
   for (const entry of history) {
-    if (entry.event === 'asked') askedAt.set(entry.caller, entry.at);
-    if (entry.event === 'failed' && entry.call === 'attempt' && !answered.has(entry.claim)) unanswered.add(entry.claim);
-    if (entry.event === 'answered' && entry.call === 'attempt') {
-      answered.add(entry.claim);
+    if (entry.event === 'requested') requestedAt.set(entry.caller, entry.at);
+    if (entry.event === 'failed' && entry.call === 'attempt' && !responded.has(entry.claim)) pending.add(entry.claim);
+    if (entry.event === 'responded' && entry.call === 'attempt') {
+      responded.add(entry.claim);
       const { status, key, claim, sentAt } = entry;
-      if (status?.held && !unanswered.has(claim)) noteGrant(key, status.sequence, sentAt);
+      if (status?.held && !pending.has(claim)) noteGrant(key, status.sequence, sentAt);
     }
-    if (entry.event !== 'given' || !entry.held) continue;
+    if (entry.event !== 'acquired' || !entry.held) continue;
     const sequence = entry.token >> 10n;
-    noteGrant(entry.key, sequence, askedAt.get(entry.caller)!);
+    noteGrant(entry.key, sequence, requestedAt.get(entry.caller)!);
     if (forgotten.some((when) => grantedAt.get(`${entry.key} ${sequence}`)! <= when && when <= entry.at)) continue;
     keys.set(entry.key, [...(keys.get(entry.key) ?? []), entry]);
   }

@@ -28,6 +28,6 @@ export interface Violation {
 }
 
 /** Returns all violations that the oracles find in a history. */
-export function judge(history: readonly Entry[], judges: readonly Oracle[] = oracles): Violation[] {
-  return judges.flatMap(({ name, judge }) => judge(history).map((text) => ({ oracle: name, text })));
+export function findViolations(history: readonly Entry[], selectedOracles: readonly Oracle[] = oracles): Violation[] {
+  return selectedOracles.flatMap(({ name, check }) => check(history).map((text) => ({ oracle: name, text })));
 }

@@ -1,11 +1,11 @@
-import { MOST_LATE_MS } from '../kernel/machine.js';
-import { all, type Entry } from '../history.js';
-import { timesForgotten } from './forgetting.js';
-import { endOf, Leases, margin } from './leases.js';
+import { MAX_TIMER_LAG_MS } from '../kernel/machine.js';
+import { filterEvents, type Entry } from '../history.js';
+import { findDataLossTimes } from './data-loss.js';
+import { getLeaseEnd, LeaseTracker, getDriftMargin } from './lease-tracker.js';
 import { type Oracle } from './oracle.js';
 
 const ROUNDING_MS = 0.001;
-const MOMENT_MS = MOST_LATE_MS + 0.6;
+const TOLERANCE_MS = MAX_TIMER_LAG_MS + 0.6;
 
 /**
  * A loss is reported by the end of the lease, even if a call hangs. If the process was paused then, the loss is
@@ -20,21 +20,21 @@ const MOMENT_MS = MOST_LATE_MS + 0.6;
  */
 export const losses: Oracle = {
   name: 'losses',
-  judge(history) {
-    const forgotten = timesForgotten(history);
-    const asked = new Map(all(history, 'asked').map((entry) => [entry.caller, entry]));
-    const leases = new Leases();
+  check(history) {
+    const forgotten = findDataLossTimes(history);
+    const requested = new Map(filterEvents(history, 'requested').map((entry) => [entry.caller, entry]));
+    const leases = new LeaseTracker();
     const sleptAt = new Map<string, number>();
     const wokeNow = new Map<string, number>();
     const closing = new Set<string>();
-    const givenBack = new Set<string>();
+    const released = new Set<string>();
     /** Locks whose loss was reported, by caller and key. */
     const reported = new Set<string>();
     const found: string[] = [];
 
-    const isJustified = ({ caller, process, key, now, reason }: Entry<'told'>): boolean => {
-      const lease = leases.of(caller, key);
-      const early = lease !== undefined && endOf(lease) - now > margin(lease) + ROUNDING_MS;
+    const isJustified = ({ caller, process, key, now, reason }: Entry<'lossSignaled'>): boolean => {
+      const lease = leases.getLease(caller, key);
+      const early = lease !== undefined && getLeaseEnd(lease) - now > getDriftMargin(lease) + ROUNDING_MS;
       switch (reason) {
         case 'lease-expired':
           return !early;
@@ -44,40 +44,40 @@ export const losses: Oracle = {
           return lease.gone && (!early || slept || forgotten.some((when) => when >= lease.fromAt));
         }
         case 'max-hold':
-          return now >= asked.get(caller)!.now + asked.get(caller)!.maxHoldMs - ROUNDING_MS;
+          return now >= requested.get(caller)!.now + requested.get(caller)!.maxHoldMs - ROUNDING_MS;
         case 'closed':
           return closing.has(process);
         case 'released':
-          return givenBack.has(caller);
+          return released.has(caller);
         default:
           return false;
       }
     };
-    const isLate = ({ caller, process, key, now }: Entry<'looked' | 'told'>): boolean => {
-      const lease = leases.of(caller, key);
-      if (lease === undefined || givenBack.has(caller) || reported.has(`${caller} ${key}`)) return false;
-      return now - Math.max(endOf(lease), wokeNow.get(process) ?? 0) > MOMENT_MS;
+    const isLate = ({ caller, process, key, now }: Entry<'observed' | 'lossSignaled'>): boolean => {
+      const lease = leases.getLease(caller, key);
+      if (lease === undefined || released.has(caller) || reported.has(`${caller} ${key}`)) return false;
+      return now - Math.max(getLeaseEnd(lease), wokeNow.get(process) ?? 0) > TOLERANCE_MS;
     };
 
     for (const entry of history) {
-      if (entry.event === 'looked' || entry.event === 'told') {
+      if (entry.event === 'observed' || entry.event === 'lossSignaled') {
         const { caller, key, at } = entry;
         const what = `at ${at.toFixed(1)} ms the loss of ${key}`;
         // `leases` does not have this entry yet, because a loss ends what it knows.
-        const isReport = entry.event === 'told' && entry.reason === 'lease-expired';
-        if ((isReport || (entry.event === 'looked' && !entry.told)) && isLate(entry))
+        const isReport = entry.event === 'lossSignaled' && entry.reason === 'lease-expired';
+        if ((isReport || (entry.event === 'observed' && !entry.wasSignaled)) && isLate(entry))
           found.push(`${what} was reported to ${caller} too late`);
         if (isReport) reported.add(`${caller} ${key}`);
-        if (entry.event === 'looked' && entry.held && entry.told)
+        if (entry.event === 'observed' && entry.held && entry.wasSignaled)
           found.push(`${what} was reported to ${caller}, but lock.held is true`);
       }
-      leases.note(entry);
+      leases.apply(entry);
       if (entry.event === 'fault' && ['short sleep', 'sleep'].includes(entry.fault))
         sleptAt.set(entry.process!, entry.at);
       if (entry.event === 'woke') wokeNow.set(entry.process, entry.now);
       if (entry.event === 'closing') closing.add(entry.process);
-      if (entry.event === 'givenBack') givenBack.add(entry.caller);
-      if (entry.event === 'told' && !isJustified(entry))
+      if (entry.event === 'released') released.add(entry.caller);
+      if (entry.event === 'lossSignaled' && !isJustified(entry))
         found.push(`the loss of ${entry.key} was reported to ${entry.caller} without a cause (${entry.reason})`);
     }
     return found;

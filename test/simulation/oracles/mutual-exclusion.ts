@@ -1,9 +1,9 @@
 import { type Entry } from '../history.js';
-import { timesForgotten } from './forgetting.js';
-import { Leases } from './leases.js';
+import { findDataLossTimes } from './data-loss.js';
+import { LeaseTracker } from './lease-tracker.js';
 import { type Oracle } from './oracle.js';
 
-type Look = Entry<'looked'>;
+type Observation = Entry<'observed'>;
 
 /**
  * P1: two callers read `lock.held` as true at one instant only if their modes allow it. There is one exception: if the
@@ -11,45 +11,46 @@ type Look = Entry<'looked'>;
  */
 export const mutualExclusion: Oracle = {
   name: 'mutual exclusion',
-  judge(history) {
-    const forgotten = timesForgotten(history);
-    const leases = new Leases();
+  check(history) {
+    const forgotten = findDataLossTimes(history);
+    const leases = new LeaseTracker();
     const found: string[] = [];
     // The latest reading of each caller in this step, without callers that have released meanwhile.
-    const looks = new Map<string, Look>();
+    const observations = new Map<string, Observation>();
     let step = -1;
 
-    const isExcused = ({ caller, key, at }: Look): boolean => {
-      const lease = leases.of(caller, key);
+    const isExcused = ({ caller, key, at }: Observation): boolean => {
+      const lease = leases.getLease(caller, key);
       return lease !== undefined && !lease.gone && forgotten.some((when) => lease.fromAt <= when && when <= at);
     };
-    const judge = (): void => {
-      for (const [key, holders] of byKey([...looks.values()].filter(({ held }) => held))) {
+    const check = (): void => {
+      for (const [key, holders] of groupByKey([...observations.values()].filter(({ held }) => held))) {
         if (holders.every(({ maxHolders }) => maxHolders >= holders.length) || holders.some(isExcused)) continue;
         const names = holders.map(
           ({ caller, process, maxHolders }) => `${caller} of ${process} (maxHolders ${maxHolders})`,
         );
         found.push(`at ${holders[0]!.at.toFixed(1)} ms ${key} is held at the same time by ${names.join(' and ')}`);
       }
-      looks.clear();
+      observations.clear();
     };
 
     for (const entry of history) {
-      if (entry.step !== step) judge();
+      if (entry.step !== step) check();
       step = entry.step;
-      leases.note(entry);
-      if (entry.event === 'looked') looks.set(`${entry.caller} ${entry.key}`, entry);
-      if (entry.event === 'givenBack') {
-        for (const [id, { caller }] of looks) if (caller === entry.caller) looks.delete(id);
+      leases.apply(entry);
+      if (entry.event === 'observed') observations.set(`${entry.caller} ${entry.key}`, entry);
+      if (entry.event === 'released') {
+        for (const [id, { caller }] of observations) if (caller === entry.caller) observations.delete(id);
       }
     }
-    judge();
+    check();
     return found;
   },
 };
 
-function byKey(looks: readonly Look[]): Map<string, Look[]> {
-  const keys = new Map<string, Look[]>();
-  for (const look of looks) keys.set(look.key, [...(keys.get(look.key) ?? []), look]);
+function groupByKey(observations: readonly Observation[]): Map<string, Observation[]> {
+  const keys = new Map<string, Observation[]>();
+  for (const observation of observations)
+    keys.set(observation.key, [...(keys.get(observation.key) ?? []), observation]);
   return keys;
 }

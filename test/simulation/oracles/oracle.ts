@@ -1,7 +1,7 @@
 import { type Entry } from '../history.js';
 
-/** Checks one promise. `judge` returns a sentence for each violation in a history. */
+/** Checks one guarantee. `check` returns a sentence for each violation in a history. */
 export interface Oracle {
   readonly name: string;
-  readonly judge: (history: readonly Entry[]) => string[];
+  readonly check: (history: readonly Entry[]) => string[];
 }

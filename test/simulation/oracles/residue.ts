@@ -6,18 +6,18 @@ import { type Oracle } from './oracle.js';
  */
 export const residue: Oracle = {
   name: 'residue',
-  judge(history) {
+  check(history) {
     // Undefined until the faults are over, because before that some calls never get an answer.
     let pending: Map<string, number> | undefined;
     const found: string[] = [];
     for (const entry of history) {
-      if (entry.event === 'unsettled' || entry.event === 'broke') return [];
+      if (entry.event === 'unsettled' || entry.event === 'unexpectedError') return [];
       if (entry.event === 'healed') pending = new Map();
       if (entry.event === 'sent') pending?.set(entry.process, (pending.get(entry.process) ?? 0) + 1);
-      if (entry.event === 'answered' || entry.event === 'failed') {
+      if (entry.event === 'responded' || entry.event === 'failed') {
         pending?.set(entry.process, (pending.get(entry.process) ?? 0) - 1);
       }
-      if (entry.event !== 'left') continue;
+      if (entry.event !== 'leftover') continue;
       const { where, what, count } = entry;
       const expected = what === 'timers' ? Math.max(0, pending?.get(where) ?? 0) : 0;
       if (count > expected) found.push(`${count} ${what} left in ${where}`);

@@ -1,4 +1,4 @@
-import { grantsByKey } from './grants.js';
+import { groupGrantsByKey } from './grants.js';
 import { type Oracle } from './oracle.js';
 
 /**
@@ -7,9 +7,9 @@ import { type Oracle } from './oracle.js';
  */
 export const tokenOrder: Oracle = {
   name: 'token order',
-  judge(history) {
+  check(history) {
     const found: string[] = [];
-    for (const [key, grants] of grantsByKey(history)) {
+    for (const [key, grants] of groupGrantsByKey(history)) {
       const seen = new Map<bigint, number>();
       let highest = -1n;
       let exclusive = -1n;

@@ -1,10 +1,10 @@
 import { type CasStore } from '../../../lib/backends/index.js';
-import { leaseRule, Leases } from '../../../lib/backends/cas/lease-expiry.js';
-import { casFamily } from '../families/cas.family.js';
+import { leaseRule, LeaseExpiry } from '../../../lib/backends/cas/lease-expiry.js';
+import { createCasFamily } from '../families/cas.family.js';
 import { type PlantedBug, replaceMethod } from './planted-bug.js';
 
 /** The allowance for drift also makes up for short delays. With nearly exact clocks, it is next to nothing. */
-const NEARLY_RIGHT = 0.01;
+const LOW_DRIFT = 0.01;
 
 const at = (instant: number): { sentAt: number; receivedAt: number } => ({ sentAt: instant, receivedAt: instant });
 
@@ -13,23 +13,23 @@ export const casBugs: readonly PlantedBug[] = [
   {
     name: 'the lease rule allows for half of the clock drift',
     caughtBy: 'mutual exclusion',
-    family: casFamily({ drift: 0.4, driftRatio: 0.2 }),
+    family: createCasFamily({ drift: 0.4, driftRatio: 0.2 }),
   },
   {
     name: 'the owner of a claim counts its lease from the reply',
     caughtBy: 'mutual exclusion',
     // Some owners get their replies much later than others see the heartbeat.
     family: {
-      ...casFamily({ drift: NEARLY_RIGHT }),
+      ...createCasFamily({ drift: LOW_DRIFT }),
       latenciesMs: [0, 300],
       leasesMs: [1_000],
     },
     plant: () =>
       replaceLeaseRule(
-        'endForOwner',
-        (endForOwner) =>
+        'getOwnerDeadline',
+        (getOwnerDeadline) =>
           ({ receivedAt }, ...rest) =>
-            endForOwner(at(receivedAt), ...rest),
+            getOwnerDeadline(at(receivedAt), ...rest),
       ),
   },
   {
@@ -38,36 +38,39 @@ export const casBugs: readonly PlantedBug[] = [
     firstSeed: 850,
     // If a read takes long, the heartbeat is often written meanwhile, and the next one follows soon.
     family: {
-      ...casFamily({ drift: NEARLY_RIGHT, through: readsSlowly }),
+      ...createCasFamily({ drift: LOW_DRIFT, through: withSlowReads }),
       latenciesMs: [0, 200],
       leasesMs: [1_000],
     },
     plant: () =>
       replaceLeaseRule(
-        'endForOthers',
-        (endForOthers) =>
+        'getObserverDeadline',
+        (getObserverDeadline) =>
           ({ sentAt }, ...rest) =>
-            endForOthers(at(sentAt), ...rest),
+            getObserverDeadline(at(sentAt), ...rest),
       ),
   },
   {
     name: 'what the clock of the store says about a claim counts from one lease on',
     caughtBy: 'mutual exclusion',
-    family: casFamily(),
+    family: createCasFamily(),
     plant: () =>
-      replaceLeaseRule('endForOthers', (endForOthers) => (seen, silentMs, leaseMs, driftRatio) => {
-        return endForOthers(seen, silentMs + leaseMs, leaseMs, driftRatio);
-      }),
+      replaceLeaseRule(
+        'getObserverDeadline',
+        (getObserverDeadline) => (roundTrip, heartbeatAgeMs, leaseMs, driftRatio) => {
+          return getObserverDeadline(roundTrip, heartbeatAgeMs + leaseMs, leaseMs, driftRatio);
+        },
+      ),
   },
   {
     name: 'the store may delete the claims of a key after half of their longest lease',
     // The next renewal of a holder finds its claim gone. Rarely, another process was granted the key before that.
     caughtBy: 'losses',
-    family: casFamily(),
+    family: createCasFamily(),
     plant: () =>
-      replaceMethod(Leases.prototype, 'longestMs', (longestMs) => {
+      replaceMethod(LeaseExpiry.prototype, 'getMaxLifetimeMs', (getMaxLifetimeMs) => {
         return function (this: never, ...entries) {
-          return (longestMs.apply(this, entries) as number) / 2;
+          return (getMaxLifetimeMs.apply(this, entries) as number) / 2;
         };
       }),
   },
@@ -86,7 +89,7 @@ function replaceLeaseRule<Part extends keyof LeaseRule>(
 }
 
 /** Returns a store on which a read takes as long as five. */
-function readsSlowly(store: CasStore): CasStore {
+function withSlowReads(store: CasStore): CasStore {
   const slow: CasStore = Object.create(store);
   slow.read = async (key) => {
     for (let before = 0; before < 4; before += 1) await store.read(key);

@@ -14,10 +14,10 @@ import { SingleLockHandle } from '../../../lib/core/single-lock-handle.js';
 import { Lease } from '../../../lib/core/lease.js';
 import { LockManager } from '../../../lib/core/lock-manager.js';
 import { Semaphore } from '../../../lib/core/utils/semaphore.js';
-import { memoryFamily } from '../families/memory.family.js';
+import { createMemoryFamily } from '../families/memory.family.js';
 import { type PlantedBug, replaceGetter, replaceMethod } from './planted-bug.js';
 
-const family = memoryFamily();
+const family = createMemoryFamily();
 
 /** Bugs in the core. They are the same for every backend, so most of them run on the memory family. */
 export const coreBugs: readonly PlantedBug[] = [
@@ -26,7 +26,7 @@ export const coreBugs: readonly PlantedBug[] = [
     caughtBy: 'mutual exclusion',
     firstSeed: 28,
     byNoOther: true,
-    family: memoryFamily(withoutMargin),
+    family: createMemoryFamily(withoutMargin),
   },
   {
     name: 'a lease counts from the reply to its renewal',
@@ -35,8 +35,8 @@ export const coreBugs: readonly PlantedBug[] = [
     family,
     plant: () =>
       replaceMethod(Lease.prototype, 'handleRenewResult', (original) => {
-        return function (this: never, _sent: never, ...answer: never[]) {
-          return original.call(this, readClocks(privateOf(this).runtime.clock) as never, ...answer);
+        return function (this: never, _sent: never, ...response: never[]) {
+          return original.call(this, readClocks(exposePrivate(this).runtime.clock) as never, ...response);
         };
       }),
   },
@@ -51,7 +51,7 @@ export const coreBugs: readonly PlantedBug[] = [
         'checkRemainingMs',
         () =>
           function (this: never) {
-            const { deadline, isRunning, runtime } = privateOf(this);
+            const { deadline, isRunning, runtime } = exposePrivate(this);
             return isRunning ? Math.max(0, deadline - runtime.clock.now()) : 0;
           },
       ),
@@ -64,7 +64,7 @@ export const coreBugs: readonly PlantedBug[] = [
     plant: () =>
       replaceMethod(Lease.prototype, 'scheduleRenewalAt', (original) => {
         return function (this: never, instant: never) {
-          const { renewalInFlight, deadline, runtime, timer } = privateOf(this);
+          const { renewalInFlight, deadline, runtime, timer } = exposePrivate(this);
           if (renewalInFlight === undefined || instant < deadline) original.call(this, instant);
           else runtime.timers.cancel(timer);
         };
@@ -100,7 +100,7 @@ export const coreBugs: readonly PlantedBug[] = [
     plant: () =>
       replaceMethod(Claim.prototype, 'scheduleAttempt', (original) => {
         return function (this: never, forMs: never) {
-          original.call(this, (privateOf(this).lastError === undefined ? 1e9 : forMs) as never);
+          original.call(this, (exposePrivate(this).lastError === undefined ? 1e9 : forMs) as never);
         };
       }),
   },
@@ -113,7 +113,7 @@ export const coreBugs: readonly PlantedBug[] = [
     plant: () =>
       replaceMethod(Claim.prototype, 'withdrawIfQueued', () => {
         return function (this: never) {
-          privateOf(this).close();
+          exposePrivate(this).close();
         };
       }),
   },
@@ -138,7 +138,7 @@ export const coreBugs: readonly PlantedBug[] = [
       replaceMethod(Claim.prototype, 'close', (original) => {
         return function (this: never) {
           original.call(this);
-          const { backendClaim } = privateOf(this);
+          const { backendClaim } = exposePrivate(this);
           void Promise.resolve(backendClaim.renew(100)).catch(() => undefined);
         };
       }),
@@ -183,7 +183,7 @@ interface PrivateClaim {
 }
 
 /** Gives access to private members. */
-function privateOf(claim: unknown): PrivateClaim {
+function exposePrivate(claim: unknown): PrivateClaim {
   return claim as PrivateClaim;
 }
 

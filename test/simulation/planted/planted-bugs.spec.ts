@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { judge, oracles } from '../oracles/index.js';
-import { withoutStacks } from '../quietly.js';
+import { findViolations, oracles } from '../oracles/index.js';
+import { disableStackTraces } from '../disable-stack-traces.js';
 import { simulate } from '../simulate.js';
 import { plantedBugs } from './index.js';
 import { type PlantedBug } from './planted-bug.js';
@@ -10,7 +10,7 @@ const LIMIT_MS = 600_000;
 
 let restoreStacks: () => void;
 const seeds: string[] = [];
-beforeAll(() => void (restoreStacks = withoutStacks()));
+beforeAll(() => void (restoreStacks = disableStackTraces()));
 afterAll(() => {
   restoreStacks();
   console.log(`First seed at which its oracle noticed each planted bug:\n${seeds.join('\n')}`);
@@ -27,7 +27,7 @@ async function catchBug(bug: PlantedBug): Promise<readonly string[]> {
   const remove = plant?.();
   try {
     for (let seed = firstSeed; seed < firstSeed + MOST_SEEDS; seed += 1) {
-      const noticedBy = judge(await simulate(seed, family)).map(({ oracle }) => oracle);
+      const noticedBy = findViolations(await simulate(seed, family)).map(({ oracle }) => oracle);
       if (noticedBy.includes(caughtBy)) {
         seeds.push(`${String(seed).padStart(6)}  ${name} (${caughtBy})`);
         return [...sooner];

@@ -1,6 +1,6 @@
 import { loadScript } from '../../../lib/backends/redis/scripts/calls.lua.js';
 import { type Family } from '../families/family.js';
-import { redisFamily } from '../families/redis.family.js';
+import { createRedisFamily } from '../families/redis.family.js';
 import { type PlantedBug } from './planted-bug.js';
 
 /** Bugs in the Lua scripts. */
@@ -11,26 +11,29 @@ export const redisBugs: readonly PlantedBug[] = [
     byNoOther: true,
     firstSeed: 321,
     family: withBug(
-      [`if before >= time then redis.call`, `redis.call`],
-      [`before + 1 + more) end`, `before + 1 + more)`],
-      [`math.max(time, before + 1)`, `before + 1`],
+      [`if previous >= nowMicros then redis.call`, `redis.call`],
+      [`previous + 1 + reservedCount) end`, `previous + 1 + reservedCount)`],
+      [`math.max(nowMicros, previous + 1)`, `previous + 1`],
     ),
   },
   {
     name: 'Redis: a claim that waits keeps its sequence when an older replica takes over',
     caughtBy: 'token order',
     firstSeed: 5500,
-    family: withBug([`and waitedIn ~= epoch()`, `and false`]),
+    family: withBug([`and queuedEpoch ~= getEpoch()`, `and false`]),
   },
   {
     name: 'Redis: a claim that asks again gives up its sequence although the epoch is the same',
     caughtBy: 'liveness',
-    family: withBug([`sequence <= tonumber(waitedWith) and waitedIn ~= epoch()`, `sequence <= tonumber(waitedWith)`]),
+    family: withBug([
+      `sequence <= tonumber(queuedSequence) and queuedEpoch ~= getEpoch()`,
+      `sequence <= tonumber(queuedSequence)`,
+    ]),
   },
   {
     name: 'Redis: a thin lock loses its lease when another claim waits for it',
     caughtBy: 'mutual exclusion',
-    family: withBug([`-(ms + left), '~' .. claim)`, `-(ms + 1), '~' .. claim)`]),
+    family: withBug([`-(nowMs + remainingMs), '~' .. claim)`, `-(nowMs + 1), '~' .. claim)`]),
   },
 ];
 
@@ -38,8 +41,8 @@ export const redisBugs: readonly PlantedBug[] = [
 function withBug(...changes: readonly (readonly [from: string, to: string])[]): Family {
   const { text } = loadScript({ cluster: false });
   const changed = changes.reduce((text, [from, to]) => {
-    if (!text.includes(from)) throw new Error(`lua/calls.ts no longer contains ${from}. Plant the bug elsewhere.`);
+    if (!text.includes(from)) throw new Error(`calls.lua.ts no longer contains ${from}. Plant the bug elsewhere.`);
     return text.replace(from, () => to);
   }, text);
-  return redisFamily(changed);
+  return createRedisFamily(changed);
 }

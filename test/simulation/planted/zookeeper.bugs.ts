@@ -1,11 +1,11 @@
 import { type ClaimStatus } from '../../../lib/core/lock-backend.interface.js';
 import { ZooKeeperClaim } from '../../../lib/backends/zookeeper/zookeeper-claim.js';
 import { ZooKeeperNode } from '../../../lib/backends/zookeeper/zookeeper-node.js';
-import { type Queue, readClaimName } from '../../../lib/backends/zookeeper/node-names.js';
-import { zooKeeperFamily } from '../families/zookeeper.family.js';
+import { type Queue, parseClaimName } from '../../../lib/backends/zookeeper/node-names.js';
+import { createZooKeeperFamily } from '../families/zookeeper.family.js';
 import { type PlantedBug, replaceMethod } from './planted-bug.js';
 
-const family = zooKeeperFamily();
+const family = createZooKeeperFamily();
 
 /** Bugs in how the backend uses sessions, nodes and watches. */
 export const zooKeeperBugs: readonly PlantedBug[] = [
@@ -14,10 +14,10 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
     caughtBy: 'token order',
     family,
     plant: () =>
-      replaceMethod(ZooKeeperNode.prototype, 'join', (original) => {
+      replaceMethod(ZooKeeperNode.prototype, 'enqueue', (original) => {
         return async function (this: never) {
           const joined = (await original.call(this)) as { readonly name: string } | undefined;
-          return joined && { ...joined, sequence: BigInt(readClaimName(joined.name)!.number) };
+          return joined && { ...joined, sequence: BigInt(parseClaimName(joined.name)!.number) };
         };
       }),
   },
@@ -27,11 +27,11 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
     firstSeed: 1_126,
     family,
     plant: () =>
-      replaceMethod(ZooKeeperNode.prototype, 'search', (original) => {
+      replaceMethod(ZooKeeperNode.prototype, 'resolveExistence', (original) => {
         return async function (this: never) {
           await original.call(this);
-          const node = inside<NodeInsides>(this);
-          node.createdAs ??= (await node.readQueue()).find(({ id }) => id === node.terms.id)?.name;
+          const node = exposePrivate<PrivateNode>(this);
+          node.createdName ??= (await node.readQueue()).find(({ id }) => id === node.spec.id)?.name;
         };
       }),
   },
@@ -43,7 +43,7 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
       replaceMethod(ZooKeeperClaim.prototype, 'watch', (original) => {
         return function (this: never, notify: (status?: ClaimStatus) => void) {
           const granted = (): void => {
-            const { createdBy: sequence, session } = inside<ClaimInsides>(this).node ?? {};
+            const { creationZxid: sequence, session } = exposePrivate<PrivateClaim>(this).node ?? {};
             notify(sequence === undefined ? undefined : { held: true, sequence, leaseMs: session!.leaseMs });
           };
           return original.call(this, granted as never);
@@ -67,17 +67,18 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
 
 // Private members of the backend.
 
-interface NodeInsides {
-  readonly terms: { readonly id: string };
-  mayExist: boolean;
-  createdAs: string | undefined;
+interface PrivateNode {
+  readonly spec: { readonly id: string };
+  isExistenceUnknown: boolean;
+  createdName: string | undefined;
   readQueue(): Promise<Queue>;
 }
 
-interface ClaimInsides {
-  readonly node: { readonly createdBy: bigint | undefined; readonly session: { readonly leaseMs: number } } | undefined;
+interface PrivateClaim {
+  readonly node:
+    { readonly creationZxid: bigint | undefined; readonly session: { readonly leaseMs: number } } | undefined;
 }
 
-function inside<T>(thing: unknown): T {
+function exposePrivate<T>(thing: unknown): T {
   return thing as T;
 }

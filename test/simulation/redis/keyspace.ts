@@ -1,8 +1,8 @@
-import { Table, textOf } from './lua-runtime.js';
+import { Table, toText } from './lua-runtime.js';
 
 type Value = string | SortedSet;
 
-interface Kept {
+interface StoredValue {
   value: Value;
   /** Milliseconds by the clock of the server. */
   expiresAt: number;
@@ -17,59 +17,59 @@ class SortedSet extends Map<string, number> {
 
 /** The data of a Redis server, and the commands that the scripts use. */
 export class Keyspace {
-  private keys = new Map<string, Kept>();
+  private keys = new Map<string, StoredValue>();
 
   constructor(private readonly clock: () => number) {}
 
   /** Returns the names of all keys that have not expired. */
   names(): string[] {
-    return [...this.keys.keys()].filter((key) => this.kept(key) !== undefined);
+    return [...this.keys.keys()].filter((key) => this.getEntry(key) !== undefined);
   }
 
   /** Returns a copy of the data, as an up-to-date replica has it. */
-  copy(): ReadonlyMap<string, Kept> {
-    return structuredCloneOf(this.keys);
+  copy(): ReadonlyMap<string, StoredValue> {
+    return cloneKeys(this.keys);
   }
 
-  restore(copy: ReadonlyMap<string, Kept>): void {
-    this.keys = structuredCloneOf(copy);
+  restore(copy: ReadonlyMap<string, StoredValue>): void {
+    this.keys = cloneKeys(copy);
   }
 
   readonly commands: Readonly<Record<string, (...args: string[]) => unknown>> = {
     GET: (key) => this.value(key!, isText) ?? false,
     MGET: (...keys) => {
-      const values = keys.map((key) => this.kept(key)?.value);
+      const values = keys.map((key) => this.getEntry(key)?.value);
       return Table.of(values.map((value) => value !== undefined && isText(value) && value));
     },
     SET: (key, value, ...options) => {
       const [option, unit, ms] = options;
       if (!['', 'GET', 'NX PX'].includes(options.slice(0, 2).join(' '))) throw new Error('ERR syntax error');
-      if (option === 'NX' && this.kept(key!) !== undefined) return false;
+      if (option === 'NX' && this.getEntry(key!) !== undefined) return false;
       const before = option === 'GET' && (this.value(key!, isText) ?? false);
       this.keys.set(key!, { value: value!, expiresAt: unit === 'PX' ? this.clock() + Number(ms) : Infinity });
       return option === 'GET' ? before : 'OK';
     },
     RENAME: (from, to) => {
-      const kept = this.kept(from!);
-      if (kept === undefined) throw new Error('ERR no such key');
+      const stored = this.getEntry(from!);
+      if (stored === undefined) throw new Error('ERR no such key');
       this.keys.delete(from!);
-      this.keys.set(to!, kept);
+      this.keys.set(to!, stored);
       return 'OK';
     },
-    DEL: (...keys) => keys.filter((key) => this.kept(key) !== undefined && this.keys.delete(key)).length,
+    DEL: (...keys) => keys.filter((key) => this.getEntry(key) !== undefined && this.keys.delete(key)).length,
     PEXPIRE: (key, ms) => {
-      const kept = this.kept(key!);
-      if (kept === undefined) return 0;
-      kept.expiresAt = this.clock() + Number(ms);
+      const stored = this.getEntry(key!);
+      if (stored === undefined) return 0;
+      stored.expiresAt = this.clock() + Number(ms);
       return 1;
     },
     PTTL: (key) => {
-      const kept = this.kept(key!);
-      if (kept === undefined) return -2;
-      return kept.expiresAt === Infinity ? -1 : Math.ceil(kept.expiresAt - this.clock());
+      const stored = this.getEntry(key!);
+      if (stored === undefined) return -2;
+      return stored.expiresAt === Infinity ? -1 : Math.ceil(stored.expiresAt - this.clock());
     },
     ZADD: (key, ...entries) => {
-      const set = this.make(key!, isSet, () => new SortedSet());
+      const set = this.getOrCreate(key!, isSet, () => new SortedSet());
       const before = set.size;
       for (let index = 0; index < entries.length; index += 2) set.set(entries[index + 1]!, Number(entries[index]));
       return set.size - before;
@@ -111,24 +111,24 @@ export class Keyspace {
     return removed;
   }
 
-  private make<T extends Value>(key: string, is: (value: Value) => value is T, empty: () => T): T {
-    const kept = this.value(key, is);
-    if (kept !== undefined) return kept;
+  private getOrCreate<T extends Value>(key: string, is: (value: Value) => value is T, empty: () => T): T {
+    const stored = this.value(key, is);
+    if (stored !== undefined) return stored;
     const value = empty();
     this.keys.set(key, { value, expiresAt: Infinity });
     return value;
   }
 
   private value<T extends Value>(key: string, is: (value: Value) => value is T): T | undefined {
-    const kept = this.kept(key);
-    if (kept === undefined) return undefined;
-    if (!is(kept.value)) throw new Error('WRONGTYPE Operation against a key holding the wrong kind of value');
-    return kept.value;
+    const stored = this.getEntry(key);
+    if (stored === undefined) return undefined;
+    if (!is(stored.value)) throw new Error('WRONGTYPE Operation against a key holding the wrong kind of value');
+    return stored.value;
   }
 
-  private kept(key: string): Kept | undefined {
-    const kept = this.keys.get(key);
-    if (kept === undefined || kept.expiresAt > this.clock()) return kept;
+  private getEntry(key: string): StoredValue | undefined {
+    const stored = this.keys.get(key);
+    if (stored === undefined || stored.expiresAt > this.clock()) return stored;
     this.keys.delete(key);
     return undefined;
   }
@@ -137,15 +137,15 @@ export class Keyspace {
 const isText = (value: Value): value is string => typeof value === 'string';
 const isSet = (value: Value): value is SortedSet => value instanceof SortedSet;
 
-function structuredCloneOf(keys: ReadonlyMap<string, Kept>): Map<string, Kept> {
-  return new Map([...keys].map(([key, { value, expiresAt }]) => [key, { value: copyOf(value), expiresAt }]));
+function cloneKeys(keys: ReadonlyMap<string, StoredValue>): Map<string, StoredValue> {
+  return new Map([...keys].map(([key, { value, expiresAt }]) => [key, { value: cloneValue(value), expiresAt }]));
 }
 
-function copyOf(value: Value): Value {
+function cloneValue(value: Value): Value {
   return typeof value === 'string' ? value : new SortedSet(value);
 }
 
 /** Converts the arguments of `redis.call` to strings. */
-export function argumentsOf(values: readonly unknown[]): string[] {
-  return values.map(textOf);
+export function toArguments(values: readonly unknown[]): string[] {
+  return values.map(toText);
 }

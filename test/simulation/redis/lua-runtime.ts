@@ -26,7 +26,7 @@ export interface Globals {
 
 type Func = (...args: unknown[]) => unknown[];
 
-function numberOf(value: unknown): number {
+function requireNumber(value: unknown): number {
   const number = toNumber(value);
   if (number === undefined) throw new Error(`attempt to perform arithmetic on ${String(value)}`);
   return number;
@@ -39,7 +39,7 @@ function toNumber(value: unknown): number | undefined {
   return Number.isNaN(number) ? undefined : number;
 }
 
-function tableOf(value: unknown): Table {
+function toTable(value: unknown): Table {
   if (!(value instanceof Table)) throw new Error(`attempt to index ${String(value)}`);
   return value;
 }
@@ -51,7 +51,7 @@ function comparable(left: unknown, right: unknown): [number, number] {
   return [left, right];
 }
 
-export function textOf(value: unknown): string {
+export function toText(value: unknown): string {
   if (typeof value === 'string') return value;
   if (typeof value === 'number') return String(value);
   throw new Error(`${String(value)} is neither a string nor a number`);
@@ -60,22 +60,22 @@ export function textOf(value: unknown): string {
 /** The operators of Lua. */
 export const runtime = {
   truth: (value: unknown): boolean => value !== undefined && value !== false,
-  get: (table: unknown, key: unknown): unknown => tableOf(table).get(key),
+  get: (table: unknown, key: unknown): unknown => toTable(table).get(key),
   set(table: unknown, key: unknown, value: unknown): void {
-    if (value === undefined) tableOf(table).delete(key);
-    else tableOf(table).set(key, value);
+    if (value === undefined) toTable(table).delete(key);
+    else toTable(table).set(key, value);
   },
-  length: (value: unknown): number => (typeof value === 'string' ? value.length : tableOf(value).length),
+  length: (value: unknown): number => (typeof value === 'string' ? value.length : toTable(value).length),
   table(listed: readonly unknown[], named: readonly [string, unknown][]): Table {
     const table = Table.of(listed);
     for (const [key, value] of named) if (value !== undefined) table.set(key, value);
     return table;
   },
-  add: (left: unknown, right: unknown): number => numberOf(left) + numberOf(right),
-  subtract: (left: unknown, right: unknown): number => numberOf(left) - numberOf(right),
-  multiply: (left: unknown, right: unknown): number => numberOf(left) * numberOf(right),
-  divide: (left: unknown, right: unknown): number => numberOf(left) / numberOf(right),
-  concatenate: (left: unknown, right: unknown): string => textOf(left) + textOf(right),
+  add: (left: unknown, right: unknown): number => requireNumber(left) + requireNumber(right),
+  subtract: (left: unknown, right: unknown): number => requireNumber(left) - requireNumber(right),
+  multiply: (left: unknown, right: unknown): number => requireNumber(left) * requireNumber(right),
+  divide: (left: unknown, right: unknown): number => requireNumber(left) / requireNumber(right),
+  concatenate: (left: unknown, right: unknown): string => toText(left) + toText(right),
   less(left: unknown, right: unknown): boolean {
     const [a, b] = comparable(left, right);
     return a < b;
@@ -95,40 +95,40 @@ export const library: Readonly<Record<string, unknown>> = {
   // Catches nothing, because here only a mistake in a script throws, and the simulation has to report it.
   pcall: ((func, ...args) => [true, ...(func as Func)(...args)]) satisfies Func,
   error: ((message) => {
-    throw new Error(textOf(message));
+    throw new Error(toText(message));
   }) satisfies Func,
-  unpack: ((list) => tableOf(list).list()) satisfies Func,
+  unpack: ((list) => toTable(list).list()) satisfies Func,
   ipairs: ((list) => [
-    tableOf(list)
+    toTable(list)
       .list()
       .map((value, index) => [index + 1, value]),
   ]) satisfies Func,
   math: named({
     huge: Infinity,
-    floor: ((value) => [Math.floor(numberOf(value))]) satisfies Func,
-    max: ((...values) => [Math.max(...values.map(numberOf))]) satisfies Func,
-    min: ((...values) => [Math.min(...values.map(numberOf))]) satisfies Func,
+    floor: ((value) => [Math.floor(requireNumber(value))]) satisfies Func,
+    max: ((...values) => [Math.max(...values.map(requireNumber))]) satisfies Func,
+    min: ((...values) => [Math.min(...values.map(requireNumber))]) satisfies Func,
   }),
   string: named({
-    sub: ((text, from, to) => [textOf(text).slice(numberOf(from) - 1, to as number | undefined)]) satisfies Func,
+    sub: ((text, from, to) => [toText(text).slice(requireNumber(from) - 1, to as number | undefined)]) satisfies Func,
     find: ((text, part, from, isPlain) => {
       if (from !== 1 || isPlain !== true) throw new Error('string.find supports only a plain search of the whole text');
-      const at = textOf(text).indexOf(textOf(part));
-      return at < 0 ? [undefined] : [at + 1, at + textOf(part).length];
+      const at = toText(text).indexOf(toText(part));
+      return at < 0 ? [undefined] : [at + 1, at + toText(part).length];
     }) satisfies Func,
     match: ((text, pattern) => {
-      const found = expression(textOf(pattern)).exec(textOf(text));
+      const found = toRegExp(toText(pattern)).exec(toText(text));
       if (found === null) return [undefined];
       return found.length > 1 ? found.slice(1) : [found[0]];
     }) satisfies Func,
     format: ((form, ...values) => {
       let next = 0;
-      const text = textOf(form).replace(/%(\.0f|[sd]|.)/g, (_, how: string) => {
+      const text = toText(form).replace(/%(\.0f|[sd]|.)/g, (_, how: string) => {
         const value = values[next];
         next += 1;
-        if (how === 's') return textOf(value);
-        if (how === 'd') return String(Math.trunc(numberOf(value)));
-        if (how === '.0f') return numberOf(value).toFixed(0);
+        if (how === 's') return toText(value);
+        if (how === 'd') return String(Math.trunc(requireNumber(value)));
+        if (how === '.0f') return requireNumber(value).toFixed(0);
         throw new Error(`string.format does not support %${how}`);
       });
       return [text];
@@ -142,7 +142,7 @@ const expressions = new Map<string, RegExp>();
  * Translates a Lua pattern to a regular expression. Supports what the scripts use: digits, letters, any character,
  * excluded characters, groups, anchors and repetition.
  */
-function expression(pattern: string): RegExp {
+function toRegExp(pattern: string): RegExp {
   let known = expressions.get(pattern);
   if (known === undefined) {
     if (!/^\^?(%[dw]|\.-?|\[\^[: ]\]|[\w:@} ]|[()+*])*\$?$/.test(pattern))

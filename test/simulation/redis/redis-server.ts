@@ -1,4 +1,4 @@
-import { argumentsOf, Keyspace } from './keyspace.js';
+import { toArguments, Keyspace } from './keyspace.js';
 import { compileLua, type Script } from './lua.js';
 import { Table } from './lua-runtime.js';
 
@@ -22,7 +22,7 @@ export class RedisServer {
     private readonly clock: () => number,
     private readonly script: string,
     /** Called when a script throws, because it has a mistake or uses a command that is not simulated. */
-    private readonly broke: (error: unknown) => void = () => undefined,
+    private readonly onScriptError: (error: unknown) => void = () => undefined,
   ) {
     this.replica = this.keyspace.copy();
   }
@@ -36,12 +36,12 @@ export class RedisServer {
   /** Runs the script as `EVAL` does, and keeps it in the cache. */
   run(keys: readonly string[], args: readonly (string | number)[]): unknown {
     this.isCached = true;
-    const redis = new Table([['call', (...values: unknown[]) => [this.call(argumentsOf(values))]]]);
-    const script = scriptOf(this.script);
+    const redis = new Table([['call', (...values: unknown[]) => [this.call(toArguments(values))]]]);
+    const script = getCompiledScript(this.script);
     try {
-      return replyOf(script({ KEYS: Table.of(keys), ARGV: Table.of(args.map(String)), redis }));
+      return toReply(script({ KEYS: Table.of(keys), ARGV: Table.of(args.map(String)), redis }));
     } catch (error) {
-      this.broke(error);
+      this.onScriptError(error);
       throw error;
     }
   }
@@ -124,15 +124,15 @@ export class RedisServer {
   }
 }
 
-function scriptOf(text: string): Script {
+function getCompiledScript(text: string): Script {
   if (!compiled.has(text)) compiled.set(text, compileLua(text));
   return compiled.get(text)!;
 }
 
 /** Converts the result of a script to what a client receives: whole numbers, and lists up to the first nil. */
-function replyOf(value: unknown): unknown {
+function toReply(value: unknown): unknown {
   if (typeof value === 'number') return Math.trunc(value);
-  if (value instanceof Table) return value.list().map(replyOf);
+  if (value instanceof Table) return value.list().map(toReply);
   if (value === true) return 1;
   return typeof value === 'string' ? value : null;
 }

@@ -7,16 +7,16 @@ import {
   LockNotAcquiredError,
   type RunOptions,
 } from '../../../lib/core/index.js';
-import { type Nature } from './nature.js';
+import { type SimulationContext } from './simulation-context.js';
 import { type Process, injectFaultByChance } from './process.js';
-import { type Holder, type Witness } from './witness.js';
+import { type Holder, type LockObserver } from './lock-observer.js';
 
 type Kind = 'acquire' | 'try' | 'run' | 'reenter';
 
 const OWN = new Error('thrown by the body');
 const LATEST_WRITE_MS = 400;
 
-/** A caller with a random request, a random time of work and a random end. One of a crowd shares the key `a`. */
+/** A caller with a random request, a random time of work and a random end. Callers in a burst share the key `a`. */
 export class Caller {
   private readonly kind: Kind;
   private readonly keys: LockKeys;
@@ -27,136 +27,136 @@ export class Caller {
   private abortedAt = Infinity;
 
   constructor(
-    private readonly nature: Nature,
-    private readonly witness: Witness,
+    private readonly context: SimulationContext,
+    private readonly observer: LockObserver,
     private readonly process: Process,
     private readonly name: string,
     private readonly calm: boolean,
-    isOfCrowd = false,
+    isInBurst = false,
   ) {
-    const { dice, pace } = nature;
-    if (isOfCrowd) {
-      this.kind = dice.oneOf<Kind>('acquire', 'run');
+    const { rng, pace } = context;
+    if (isInBurst) {
+      this.kind = rng.oneOf<Kind>('acquire', 'run');
       this.keys = 'a';
       this.maxHolders = Infinity;
-      this.workMs = pace * dice.oneOf(1, 400);
-      this.options = { mode: 'shared', waitMs: pace * dice.oneOf(300, Infinity) };
+      this.workMs = pace * rng.oneOf(1, 400);
+      this.options = { mode: 'shared', waitMs: pace * rng.oneOf(300, Infinity) };
       return;
     }
-    this.kind = dice.oneOf<Kind>('acquire', 'try', 'run', 'run', 'reenter');
-    const several = ['a', 'b', 'c'].filter(() => dice.chance(0.6));
-    this.keys = several.length > 0 && dice.chance(0.2) ? several : dice.oneOf('a', 'a', 'b');
-    this.maxHolders = dice.oneOf(1, 1, 1, 1, 2, Infinity);
-    this.workMs = pace * dice.oneOf(0, 1, 10, 50, 400, 1_000);
-    this.abort = dice.chance(0.3) ? new AbortController() : undefined;
+    this.kind = rng.oneOf<Kind>('acquire', 'try', 'run', 'run', 'reenter');
+    const several = ['a', 'b', 'c'].filter(() => rng.chance(0.6));
+    this.keys = several.length > 0 && rng.chance(0.2) ? several : rng.oneOf('a', 'a', 'b');
+    this.maxHolders = rng.oneOf(1, 1, 1, 1, 2, Infinity);
+    this.workMs = pace * rng.oneOf(0, 1, 10, 50, 400, 1_000);
+    this.abort = rng.chance(0.3) ? new AbortController() : undefined;
     this.options = {
       mode: this.maxHolders === 1 ? 'exclusive' : this.maxHolders === 2 ? { limit: 2 } : 'shared',
-      waitMs: pace * dice.oneOf(0, 20, 300, 2_000, Infinity, Infinity),
-      ...(dice.chance(0.2) && { leaseMs: dice.oneOf(...process.family.leasesMs) }),
-      ...(dice.chance(0.1) && { maxHoldMs: dice.oneOf(1, 50, 800) }),
+      waitMs: pace * rng.oneOf(0, 20, 300, 2_000, Infinity, Infinity),
+      ...(rng.chance(0.2) && { leaseMs: rng.oneOf(...process.family.leasesMs) }),
+      ...(rng.chance(0.1) && { maxHoldMs: rng.oneOf(1, 50, 800) }),
       ...(this.abort !== undefined && { signal: this.abort.signal }),
     };
   }
 
   async call(): Promise<void> {
-    const { simulation, dice, history } = this.nature;
+    const { simulation, rng, history } = this.context;
     const { calm, name: caller, process } = this;
     const { waitMs = 0, maxHoldMs = Infinity } = this.options;
-    const asked = { caller, process: process.name, keys: [this.keys].flat(), now: process.machine.now() };
-    history.record('asked', { ...asked, waitMs, maxHoldMs, calm });
+    const requested = { caller, process: process.name, keys: [this.keys].flat(), now: process.machine.now() };
+    history.record('requested', { ...requested, waitMs, maxHoldMs, calm });
     const abort = (): void => {
       this.abortedAt = simulation.time;
       this.abort!.abort(this.abort);
     };
-    const abortAt = simulation.time + dice.fraction() * 600;
+    const abortAt = simulation.time + rng.fraction() * 600;
     if (this.abort !== undefined) simulation.at(abortAt, () => this.process.machine.whenAwake(abort));
     try {
       await this.acquire();
     } catch (error) {
-      this.refused(error);
+      this.onRefused(error);
     }
   }
 
   private async acquire(): Promise<void> {
     const { process, options, keys } = this;
-    const { dice, history } = this.nature;
+    const { rng, history } = this.context;
     if (this.kind === 'run' || this.kind === 'reenter') {
       const runOptions: RunOptions = {
         ...options,
-        onLost: dice.oneOf('throw', 'ignore'),
-        ...(options.maxHoldMs === undefined && dice.chance(0.15) && { minHoldMs: dice.oneOf(10, 200) }),
+        onLost: rng.oneOf('throw', 'ignore'),
+        ...(options.maxHoldMs === undefined && rng.chance(0.15) && { minHoldMs: rng.oneOf(10, 200) }),
       };
       await process.locks.run(keys, runOptions, (lock) => this.work(lock));
-      if (runOptions.onLost === 'throw') history.record('ran', { caller: this.name });
+      if (runOptions.onLost === 'throw') history.record('runResolved', { caller: this.name });
       return;
     }
     const method = this.kind === 'try' ? process.locks.tryAcquire : process.locks.acquire;
     const lock = await method.call(process.locks, keys, options);
     if (lock === null) {
-      this.refused(new LockNotAcquiredError(String(keys), { waitedMs: 0, ahead: 1 }));
+      this.onRefused(new LockNotAcquiredError(String(keys), { waitedMs: 0, ahead: 1 }));
       return;
     }
-    const releaseTwice = dice.chance(0.2);
+    const releaseTwice = rng.chance(0.2);
     try {
       await this.work(lock);
     } finally {
       if (releaseTwice) void lock.release();
       await lock.release();
       // Some callers release twice, much later, when another caller may hold the lock.
-      if (dice.chance(0.2)) void process.machine.after(dice.fraction() * 300).then(() => lock.release());
+      if (rng.chance(0.2)) void process.machine.after(rng.fraction() * 300).then(() => lock.release());
     }
   }
 
   private async work(lock: Lock): Promise<void> {
-    const { dice } = this.nature;
+    const { rng } = this.context;
     const { machine } = this.process;
-    const holder = this.witness.acquired(this.name, this.process, lock, this.maxHolders);
-    const faultRate = this.workMs < 400 * this.nature.pace ? 0.04 : 0.15;
+    const holder = this.observer.onAcquired(this.name, this.process, lock, this.maxHolders);
+    const faultRate = this.workMs < 400 * this.context.pace ? 0.04 : 0.15;
     try {
       for (let part = 0; part < 3; part += 1) {
-        injectFaultByChance(this.process, this.nature, faultRate);
+        injectFaultByChance(this.process, this.context, faultRate);
         await machine.after(this.workMs / 3);
-        if (dice.chance(0.5)) this.witness.look(holder);
-        if (dice.chance(0.5)) this.writes(holder);
+        if (rng.chance(0.5)) this.observer.observe(holder);
+        if (rng.chance(0.5)) this.write(holder);
       }
-      injectFaultByChance(this.process, this.nature, faultRate);
+      injectFaultByChance(this.process, this.context, faultRate);
       if (this.kind === 'reenter') await this.reenter(lock);
     } finally {
-      this.witness.released(holder);
+      this.observer.onReleased(holder);
     }
-    if (dice.chance(0.1)) await lock.release();
+    if (rng.chance(0.1)) await lock.release();
     // A write that the body does not wait for.
-    if (dice.chance(0.1)) void machine.after(dice.fraction() * 100).then(() => this.writes(holder));
-    if (dice.chance(0.1)) throw OWN;
+    if (rng.chance(0.1)) void machine.after(rng.fraction() * 100).then(() => this.write(holder));
+    if (rng.chance(0.1)) throw OWN;
   }
 
-  private writes(holder: Holder): void {
-    const { dice } = this.nature;
-    this.witness.writes(holder, dice.chance(0.3) ? dice.fraction() * LATEST_WRITE_MS : 0);
+  private write(holder: Holder): void {
+    const { rng } = this.context;
+    this.observer.write(holder, rng.chance(0.3) ? rng.fraction() * LATEST_WRITE_MS : 0);
   }
 
   /** Runs three reentrant calls on the lock that their call chain holds. They must run one after another. */
   private async reenter(lock: Lock): Promise<void> {
-    const { dice, history } = this.nature;
+    const { rng, history } = this.context;
     const { locks, machine } = this.process;
     const { mode = 'exclusive' } = this.options;
     const caller = this.name;
     const body = async (): Promise<void> => {
       history.record('entered', { caller });
-      await machine.after(dice.oneOf(0, 5, 30));
-      history.record('leftAgain', { caller });
+      await machine.after(rng.oneOf(0, 5, 30));
+      history.record('exited', { caller });
     };
-    const waitMs = dice.oneOf(0, 30, Infinity);
+    const waitMs = rng.oneOf(0, 30, Infinity);
     const calls = [0, 1, 2].map(() => {
-      return locks.run(lock.keys[0]!, { reentrant: true, waitMs, mode: dice.oneOf('shared', mode) }, body);
+      return locks.run(lock.keys[0]!, { reentrant: true, waitMs, mode: rng.oneOf('shared', mode) }, body);
     });
     for (const result of await Promise.allSettled(calls)) {
-      if (result.status === 'rejected' && !isLockError(result.reason)) this.refused(result.reason);
+      if (result.status === 'rejected' && !isLockError(result.reason)) this.onRefused(result.reason);
     }
   }
 
-  private refused(error: unknown): void {
-    const { history, simulation } = this.nature;
+  private onRefused(error: unknown): void {
+    const { history, simulation } = this.context;
     const caller = this.name;
     if (error === OWN) return;
     if (error === this.abort) return history.record('aborted', { caller, lateMs: simulation.time - this.abortedAt });
@@ -166,7 +166,7 @@ export class Caller {
       caller,
       code,
       suspect,
-      clocksInOrder: this.process.machine.inOrder,
+      hasConsistentClocks: this.process.machine.hasConsistentClocks,
       text: String(error),
     });
   }

@@ -1,7 +1,7 @@
-import { type Dice } from '../kernel/dice.js';
+import { type SeededRandom } from '../kernel/seeded-random.js';
 import {
-  type Answer,
-  type Asked,
+  type Response,
+  type LeaderRequest,
   type Connection,
   EXPIRED,
   Member,
@@ -11,31 +11,31 @@ import {
   NOT_EMPTY,
   OK,
 } from './member.js';
-import { type Change, parentOf, type Transaction, Tree } from './tree.js';
+import { type Change, getParentPath, type Transaction, Tree } from './tree.js';
 
 const { floor, max, min } = Math;
 
 /** Time, and the events that are scheduled in it. */
 export interface Timeline {
   readonly time: number;
-  at(due: number, happen: () => void): () => void;
+  at(due: number, callback: () => void): () => void;
 }
 
 /** Events of the ensemble that clients may notice. */
 export type Incident = 'session expired' | 'session moved' | 'empty queue removed';
 
-export interface EnsembleTerms {
+export interface EnsembleOptions {
   readonly timeline: Timeline;
-  readonly dice: Dice;
+  readonly rng: SeededRandom;
   readonly tickMs: number;
   /** Longest time of a message between two servers, in milliseconds. */
   readonly hopMs: number;
   readonly collectEveryMs: number;
-  readonly happens: (incident: Incident) => void;
+  readonly onIncident: (incident: Incident) => void;
 }
 
 /** A session as the leader knows it. */
-interface Tracked {
+interface TrackedSession {
   readonly timeoutMs: number;
   endsAt: number;
   owner: Connection | undefined;
@@ -45,7 +45,7 @@ interface Tracked {
 interface Proposal {
   readonly transaction: Transaction;
   readonly commitsAt: number;
-  readonly callOff: () => void;
+  readonly cancel: () => void;
 }
 
 const SERVERS = 3;
@@ -60,9 +60,9 @@ export class Ensemble {
   /** Committed transactions. */
   private readonly log: Transaction[] = [];
   /** The nodes after all transactions that are committed or proposed. */
-  private ahead = new Tree();
+  private proposedTree = new Tree();
   private readonly proposals: Proposal[] = [];
-  private readonly tracked = new Map<string, Tracked>();
+  private readonly tracked = new Map<string, TrackedSession>();
   private epoch = 1;
   private counter = 0;
   private sessions = 0;
@@ -70,27 +70,27 @@ export class Ensemble {
   private timers: object | undefined;
   private collectedAt = 0;
 
-  constructor(private readonly terms: EnsembleTerms) {}
+  constructor(private readonly options: EnsembleOptions) {}
 
   /** Returns how many claims have a node. */
-  residue(): number {
-    return this.ahead.ephemerals().length;
+  countLeftovers(): number {
+    return this.proposedTree.ephemerals().length;
   }
 
   /** Returns the session timeout that the ensemble grants, in milliseconds. */
-  grant(timeoutMs: number): number {
-    const { tickMs } = this.terms;
+  negotiateTimeout(timeoutMs: number): number {
+    const { tickMs } = this.options;
     return min(max(timeoutMs, 2 * tickMs), 20 * tickMs);
   }
 
-  begin(member: Member, owner: Connection, timeoutMs: number, begun: (session: string) => void): void {
+  createSession(member: Member, owner: Connection, timeoutMs: number, onCreated: (session: string) => void): void {
     this.toLeader(member, () => {
       this.sessions += 1;
       const session = `1000${String(this.sessions).padStart(8, '0')}`;
-      const granted = this.grant(timeoutMs);
+      const granted = this.negotiateTimeout(timeoutMs);
       this.tracked.set(session, { timeoutMs: granted, endsAt: 0, owner, ending: false });
       this.touch(session);
-      this.propose({ kind: 'begin', session, timeoutMs: granted }, member, () => begun(session));
+      this.propose({ kind: 'begin', session, timeoutMs: granted }, member, () => onCreated(session));
       this.tick();
     });
   }
@@ -99,7 +99,7 @@ export class Ensemble {
    * Moves a session to the connection on which the client came back. Requests on earlier connections are no longer
    * executed.
    */
-  takeOver(member: Member, owner: Connection, session: string, taken: (known: boolean) => void): void {
+  moveSession(member: Member, owner: Connection, session: string, onMoved: (known: boolean) => void): void {
     this.toLeader(member, () => {
       const tracked = this.tracked.get(session);
       const known = tracked !== undefined && !tracked.ending;
@@ -107,30 +107,30 @@ export class Ensemble {
         tracked.owner = owner;
         this.touch(session);
       }
-      this.toMember(member, () => taken(known));
+      this.toMember(member, () => onMoved(known));
     });
   }
 
-  ask(member: Member, from: Connection, asked: Asked, settle: (answer: Answer) => void): void {
-    this.toLeader(member, () => this.process(member, from, asked, settle));
+  submit(member: Member, from: Connection, request: LeaderRequest, settle: (response: Response) => void): void {
+    this.toLeader(member, () => this.process(member, from, request, settle));
   }
 
   /** Extends a session by its timeout from now on, rounded up to the next tick. */
   touch(session: string): void {
     const tracked = this.tracked.get(session);
     if (tracked === undefined || tracked.ending) return;
-    const { tickMs, timeline } = this.terms;
+    const { tickMs, timeline } = this.options;
     tracked.endsAt = (floor((timeline.time + tracked.timeoutMs) / tickMs) + 1) * tickMs;
   }
 
   /** Removes the leader. After `downMs`, the servers elect another one. The latest proposals may be lost. */
   elect({ downMs, silently, deposedMs }: { downMs: number; silently: boolean; deposedMs: number }): void {
-    const { timeline, dice } = this.terms;
+    const { timeline, rng } = this.options;
     const old = this.leader;
     if (old === undefined) return;
-    const survive = dice.below(this.proposals.length + 1);
-    this.proposals.forEach(({ callOff, transaction }, index) => {
-      callOff();
+    const survive = rng.below(this.proposals.length + 1);
+    this.proposals.forEach(({ cancel, transaction }, index) => {
+      cancel();
       if (index < survive) this.log.push(transaction);
     });
     this.proposals.length = 0;
@@ -150,9 +150,9 @@ export class Ensemble {
   }
 
   /** Stops a follower for a while. */
-  lose(member: Member, { downMs, silently }: { downMs: number; silently: boolean }): void {
+  stopFollower(member: Member, { downMs, silently }: { downMs: number; silently: boolean }): void {
     if (!this.follows(member)) return;
-    const { timeline } = this.terms;
+    const { timeline } = this.options;
     member.stop(silently);
     timeline.at(timeline.time + downMs, () => this.join(member));
   }
@@ -160,8 +160,8 @@ export class Ensemble {
   /** Cuts a follower off from the leader. It does not notice for a while, and still answers reads. */
   cutOff(member: Member, forMs: number): void {
     if (!this.follows(member)) return;
-    const { timeline } = this.terms;
-    member.linked = false;
+    const { timeline } = this.options;
+    member.isLinked = false;
     timeline.at(timeline.time + forMs, () => {
       member.stop(false);
       this.join(member);
@@ -170,7 +170,7 @@ export class Ensemble {
 
   /** Delays everything that a server learns from the leader, for a while. */
   delay(member: Member, lagMs: number, forMs: number): void {
-    const { timeline } = this.terms;
+    const { timeline } = this.options;
     member.lagMs = lagMs;
     timeline.at(timeline.time + forMs, () => (member.lagMs = 0));
   }
@@ -181,13 +181,13 @@ export class Ensemble {
 
   /** Makes a server with all committed transactions the leader. It restarts the timeout of every session. */
   private lead(old: Member): void {
-    const { dice } = this.terms;
-    const leader = dice.oneOf(...this.members.filter((member) => member !== old || old.deposed === undefined));
+    const { rng } = this.options;
+    const leader = rng.oneOf(...this.members.filter((member) => member !== old || old.deposed === undefined));
     this.leader = leader;
-    this.ahead = new Tree();
-    for (const transaction of this.log) this.ahead.apply(transaction);
+    this.proposedTree = new Tree();
+    for (const transaction of this.log) this.proposedTree.apply(transaction);
     this.tracked.clear();
-    for (const [session, timeoutMs] of this.ahead.sessions) {
+    for (const [session, timeoutMs] of this.proposedTree.sessions) {
       this.tracked.set(session, { timeoutMs, endsAt: 0, owner: undefined, ending: false });
       this.touch(session);
     }
@@ -199,42 +199,47 @@ export class Ensemble {
   private join(member: Member): void {
     if (this.leader === undefined) return;
     member.catchUp(this.log);
-    member.serving = true;
-    member.linked = true;
+    member.isServing = true;
+    member.isLinked = true;
   }
 
-  private process(member: Member, from: Connection, asked: Asked, settle: (answer: Answer) => void): void {
+  private process(
+    member: Member,
+    from: Connection,
+    request: LeaderRequest,
+    settle: (response: Response) => void,
+  ): void {
     const session = from.session!;
     const tracked = this.tracked.get(session);
     const refused = tracked === undefined || tracked.ending ? EXPIRED : tracked.owner === from ? OK : MOVED;
-    if (refused === MOVED) this.terms.happens('session moved');
+    if (refused === MOVED) this.options.onIncident('session moved');
     if (refused !== OK) return this.propose({ kind: 'nothing' }, member, () => settle({ code: refused }));
-    if (asked.kind === 'sync') return this.afterProposals(() => this.toMember(member, () => settle({ code: OK })));
-    if (asked.kind === 'close session') return this.end(session, tracked!);
-    const { code, change, path } = this.changeOf(asked, session);
+    if (request.kind === 'sync') return this.afterProposals(() => this.toMember(member, () => settle({ code: OK })));
+    if (request.kind === 'close session') return this.endSession(session, tracked!);
+    const { code, change, path } = this.toChange(request, session);
     this.propose(change, member, () => settle({ code, ...(path !== undefined && { path }) }));
   }
 
-  private changeOf(asked: Asked, session: string): { code: number; change: Change; path?: string } {
-    const { ahead } = this;
+  private toChange(request: LeaderRequest, session: string): { code: number; change: Change; path?: string } {
+    const { proposedTree } = this;
     const change: Change = { kind: 'nothing' };
-    if (asked.kind === 'delete') {
-      const { path } = asked;
-      if (!ahead.has(path)) return { code: NO_NODE, change };
-      if (ahead.stat(path)!.numChildren > 0) return { code: NOT_EMPTY, change };
+    if (request.kind === 'delete') {
+      const { path } = request;
+      if (!proposedTree.has(path)) return { code: NO_NODE, change };
+      if (proposedTree.stat(path)!.numChildren > 0) return { code: NOT_EMPTY, change };
       return { code: OK, change: { kind: 'remove', path } };
     }
-    const { path: asGiven, flags, data } = asked as Asked & { readonly kind: 'create' };
-    const parent = parentOf(asGiven);
-    if (!ahead.has(parent)) return { code: NO_NODE, change };
+    const { path: asGiven, flags, data } = request as LeaderRequest & { readonly kind: 'create' };
+    const parent = getParentPath(asGiven);
+    if (!proposedTree.has(parent)) return { code: NO_NODE, change };
     const container = flags === CONTAINER;
-    const path = !container && (flags & SEQUENTIAL) > 0 ? asGiven + ahead.sequence(parent) : asGiven;
-    if (ahead.has(path)) return { code: NODE_EXISTS, change };
+    const path = !container && (flags & SEQUENTIAL) > 0 ? asGiven + proposedTree.sequence(parent) : asGiven;
+    if (proposedTree.has(path)) return { code: NODE_EXISTS, change };
     const owner = !container && (flags & EPHEMERAL) > 0 ? session : '0';
-    return { code: OK, path, change: { kind: 'make', path, data, owner, container, at: this.terms.timeline.time } };
+    return { code: OK, path, change: { kind: 'make', path, data, owner, container, at: this.options.timeline.time } };
   }
 
-  private end(session: string, tracked: Tracked): void {
+  private endSession(session: string, tracked: TrackedSession): void {
     tracked.ending = true;
     this.propose({ kind: 'end', session });
   }
@@ -244,13 +249,13 @@ export class Ensemble {
    * forwarded the change, has applied it.
    */
   private propose(change: Change, member?: Member, applied?: () => void): void {
-    const { timeline, dice, hopMs } = this.terms;
+    const { timeline, rng, hopMs } = this.options;
     this.counter += 1;
     const transaction = { zxid: this.epoch * 2 ** 32 + this.counter, change };
-    this.ahead.apply(transaction);
-    const commitsAt = max(timeline.time + 2 * dice.fraction() * hopMs, this.proposals.at(-1)?.commitsAt ?? 0);
-    const callOff = timeline.at(commitsAt, () => this.commit(transaction, member, applied));
-    this.proposals.push({ transaction, commitsAt, callOff });
+    this.proposedTree.apply(transaction);
+    const commitsAt = max(timeline.time + 2 * rng.fraction() * hopMs, this.proposals.at(-1)?.commitsAt ?? 0);
+    const cancel = timeline.at(commitsAt, () => this.commit(transaction, member, applied));
+    this.proposals.push({ transaction, commitsAt, cancel });
   }
 
   private commit(transaction: Transaction, member?: Member, applied?: () => void): void {
@@ -269,7 +274,7 @@ export class Ensemble {
   }
 
   private afterProposals(act: () => void): void {
-    const { timeline } = this.terms;
+    const { timeline } = this.options;
     const { epoch } = this;
     const last = this.proposals.at(-1);
     if (last === undefined) act();
@@ -282,7 +287,7 @@ export class Ensemble {
    */
   private tick(): void {
     if (this.timers !== undefined) return;
-    const { timeline, tickMs, dice } = this.terms;
+    const { timeline, tickMs, rng } = this.options;
     const own = (this.timers = {});
     const again = (due: number, everyMs: number, run: () => void): void => {
       timeline.at(due, () => {
@@ -293,20 +298,20 @@ export class Ensemble {
       });
     };
     again((floor(timeline.time / tickMs) + 1) * tickMs, tickMs, () => this.endSessions());
-    again(timeline.time + (dice.fraction() * tickMs) / 2, tickMs / 2, () => this.collectHeartbeats());
+    again(timeline.time + (rng.fraction() * tickMs) / 2, tickMs / 2, () => this.collectHeartbeats());
   }
 
   private endSessions(): void {
-    const { timeline, collectEveryMs, happens } = this.terms;
+    const { timeline, collectEveryMs, onIncident } = this.options;
     for (const [session, tracked] of this.tracked) {
       if (tracked.ending || tracked.endsAt > timeline.time) continue;
-      happens('session expired');
-      this.end(session, tracked);
+      onIncident('session expired');
+      this.endSession(session, tracked);
     }
     if (timeline.time - this.collectedAt < collectEveryMs) return;
     this.collectedAt = timeline.time;
-    for (const path of this.ahead.emptyContainers()) {
-      happens('empty queue removed');
+    for (const path of this.proposedTree.emptyContainers()) {
+      onIncident('empty queue removed');
       this.propose({ kind: 'remove', path });
     }
   }
@@ -333,15 +338,15 @@ export class Ensemble {
 
   /** Delivers a message in order, unless there is another leader or none by then. */
   private hop(member: Member, lagMs: number, after: number, arrive: () => void): number {
-    const { timeline, dice, hopMs } = this.terms;
+    const { timeline, rng, hopMs } = this.options;
     const { epoch } = this;
-    const takesMs = member === this.leader ? 0 : dice.fraction() * hopMs + lagMs;
+    const takesMs = member === this.leader ? 0 : rng.fraction() * hopMs + lagMs;
     const due = max(after, timeline.time + takesMs);
-    const goOn = (): void => {
+    const proceed = (): void => {
       if (this.epoch === epoch && this.leader !== undefined && member.follows) arrive();
     };
-    if (due > timeline.time) timeline.at(due, goOn);
-    else goOn();
+    if (due > timeline.time) timeline.at(due, proceed);
+    else proceed();
     return due;
   }
 }

@@ -15,15 +15,15 @@ export type Request =
   | { readonly kind: 'get'; readonly path: string }
   | { readonly kind: 'children'; readonly path: string; readonly watch: boolean }
   | { readonly kind: 'watch again'; readonly paths: readonly string[] }
-  | Asked;
+  | LeaderRequest;
 
 /** A request that only the leader can answer. */
-export type Asked =
+export type LeaderRequest =
   | { readonly kind: 'create'; readonly path: string; readonly data: string; readonly flags: number }
   | { readonly kind: 'delete'; readonly path: string }
   | { readonly kind: 'sync' | 'close session' };
 
-export interface Answer {
+export interface Response {
   readonly code: number;
   /** Set in the answer to a ping, for which no caller waits. */
   readonly pong?: true;
@@ -34,7 +34,7 @@ export interface Answer {
 }
 
 /** The first message of a client. */
-export interface Hello {
+export interface ConnectRequest {
   /** Empty for a new session. */
   readonly session: string;
   readonly timeoutMs: number;
@@ -45,19 +45,19 @@ export interface Hello {
 /** The end of a connection at the client. */
 export interface ClientEnd {
   /** `session` is undefined if it has expired. */
-  greeted(session: string | undefined, timeoutMs: number): void;
-  answered(answer: Answer, zxid: number): void;
-  deleted(path: string): void;
-  hungUp(): void;
+  onConnected(session: string | undefined, timeoutMs: number): void;
+  onResponse(response: Response, zxid: number): void;
+  onDeleted(path: string): void;
+  onClosed(): void;
 }
 
 /** One server: its copy of the nodes, and its clients. */
 export class Member {
   tree = new Tree();
   /** Whether it accepts clients. */
-  serving = true;
+  isServing = true;
   /** Whether it and the leader reach each other. */
-  linked = true;
+  isLinked = true;
   /** How many milliseconds later than others it learns of committed transactions. */
   lagMs = 0;
   /** Set on a former leader that does not know yet that it was replaced: the sessions that it knows. */
@@ -80,7 +80,7 @@ export class Member {
 
   /** Whether it is the leader or can reach it. */
   get follows(): boolean {
-    return this.serving && this.linked && this.deposed === undefined;
+    return this.isServing && this.isLinked && this.deposed === undefined;
   }
 
   /** Whether it has a heartbeat to report to the leader. */
@@ -89,15 +89,15 @@ export class Member {
   }
 
   /** Accepts a client. Returns undefined if it refuses, and then the client tries another server. */
-  accept(hello: Hello, client: ClientEnd): Connection | undefined {
-    if (!this.serving || hello.zxid > this.tree.zxid) return undefined;
+  accept(connectRequest: ConnectRequest, client: ClientEnd): Connection | undefined {
+    if (!this.isServing || connectRequest.zxid > this.tree.zxid) return undefined;
     const connection = new Connection(this, client);
     this.connections.add(connection);
-    connection.greet(hello);
+    connection.handshake(connectRequest);
     return connection;
   }
 
-  heard(session: string): void {
+  recordHeartbeat(session: string): void {
     if (this.isLeader) this.ensemble.touch(session);
     else this.heartbeats.add(session);
   }
@@ -112,9 +112,9 @@ export class Member {
     if (transaction.zxid <= this.tree.zxid) return;
     const { change } = transaction;
     const gone = this.tree.apply(transaction);
-    for (const each of this.connections) for (const path of gone) each.gone(path);
+    for (const each of this.connections) for (const path of gone) each.onNodeDeleted(path);
     if (change.kind !== 'end') return;
-    for (const each of this.connections) if (each.session === change.session) each.hangUp();
+    for (const each of this.connections) if (each.session === change.session) each.close();
   }
 
   /** Applies the committed transactions that it has missed. */
@@ -124,31 +124,31 @@ export class Member {
 
   /** Stops the server. Its clients notice at once, or not at all if `silently` is true. */
   stop(silently: boolean): void {
-    this.serving = false;
+    this.isServing = false;
     this.deposed = undefined;
     this.heartbeats.clear();
     for (const each of this.connections) {
       if (silently) this.drop(each);
-      else each.hangUp();
+      else each.close();
     }
   }
 
   drop(connection: Connection): void {
-    connection.closed = true;
+    connection.isClosed = true;
     this.connections.delete(connection);
   }
 }
 
 interface Pending {
-  readonly answer: () => Answer;
+  readonly response: () => Response;
   ready: boolean;
 }
 
 /** The connection of a client to a server. Requests are answered in the order in which they arrive. */
 export class Connection {
   session: string | undefined;
-  closed = false;
-  private readonly pending: (Pending & { result?: Answer })[] = [];
+  isClosed = false;
+  private readonly pending: (Pending & { result?: Response })[] = [];
   private readonly watched = new Set<string>();
 
   constructor(
@@ -156,19 +156,20 @@ export class Connection {
     private readonly client: ClientEnd,
   ) {}
 
-  greet({ session, timeoutMs }: Hello): void {
+  handshake({ session, timeoutMs }: ConnectRequest): void {
     const { member } = this;
     const { ensemble } = member;
     if (member.deposed !== undefined)
-      return member.deposed.has(session) ? this.welcome(session, timeoutMs) : this.hangUp();
-    const welcome = (known: string | undefined): void => this.welcome(known, ensemble.grant(timeoutMs));
-    if (session === '') ensemble.begin(member, this, timeoutMs, welcome);
-    else ensemble.takeOver(member, this, session, (known) => welcome(known ? session : undefined));
+      return member.deposed.has(session) ? this.completeHandshake(session, timeoutMs) : this.close();
+    const welcome = (known: string | undefined): void =>
+      this.completeHandshake(known, ensemble.negotiateTimeout(timeoutMs));
+    if (session === '') ensemble.createSession(member, this, timeoutMs, welcome);
+    else ensemble.moveSession(member, this, session, (known) => welcome(known ? session : undefined));
   }
 
   receive(request: Request): void {
-    if (this.closed || this.session === undefined) return;
-    this.member.heard(this.session);
+    if (this.isClosed || this.session === undefined) return;
+    this.member.recordHeartbeat(this.session);
     switch (request.kind) {
       case 'create':
       case 'delete':
@@ -176,58 +177,58 @@ export class Connection {
       case 'close session':
         return this.forward(request);
       default:
-        this.pending.push({ ready: true, answer: () => this.read(request) });
-        this.pump();
+        this.pending.push({ ready: true, response: () => this.read(request) });
+        this.flushResponses();
     }
   }
 
-  gone(path: string): void {
-    if (this.watched.delete(path)) this.client.deleted(path);
+  onNodeDeleted(path: string): void {
+    if (this.watched.delete(path)) this.client.onDeleted(path);
   }
 
-  hangUp(): void {
+  close(): void {
     this.member.drop(this);
-    this.client.hungUp();
+    this.client.onClosed();
   }
 
-  private welcome(session: string | undefined, timeoutMs: number): void {
-    if (this.closed) return;
+  private completeHandshake(session: string | undefined, timeoutMs: number): void {
+    if (this.isClosed) return;
     this.session = session;
-    if (session !== undefined) this.member.heard(session);
-    this.client.greeted(session, timeoutMs);
+    if (session !== undefined) this.member.recordHeartbeat(session);
+    this.client.onConnected(session, timeoutMs);
     if (session === undefined) this.member.drop(this);
   }
 
-  private forward(asked: Asked): void {
-    let result: Answer = { code: OK };
-    const pending: Pending = { ready: false, answer: () => result };
+  private forward(request: LeaderRequest): void {
+    let result: Response = { code: OK };
+    const pending: Pending = { ready: false, response: () => result };
     this.pending.push(pending);
-    const settle = (answer: Answer): void => {
-      result = answer;
+    const settle = (response: Response): void => {
+      result = response;
       pending.ready = true;
-      this.pump();
+      this.flushResponses();
     };
     // A former leader still confirms a `sync`. It cannot commit changes, so it never answers them.
     if (this.member.deposed !== undefined) {
-      if (asked.kind === 'sync') settle({ code: OK });
+      if (request.kind === 'sync') settle({ code: OK });
     } else {
-      this.member.ensemble.ask(this.member, this, asked, settle);
+      this.member.ensemble.submit(this.member, this, request, settle);
     }
   }
 
-  private pump(): void {
-    while (!this.closed && this.pending[0]?.ready === true) {
-      this.client.answered(this.pending.shift()!.answer(), this.member.tree.zxid);
+  private flushResponses(): void {
+    while (!this.isClosed && this.pending[0]?.ready === true) {
+      this.client.onResponse(this.pending.shift()!.response(), this.member.tree.zxid);
     }
   }
 
-  private read(request: Exclude<Request, Asked>): Answer {
+  private read(request: Exclude<Request, LeaderRequest>): Response {
     const { tree } = this.member;
     if (request.kind === 'ping') return { code: OK, pong: true };
     if (request.kind === 'watch again') {
       for (const path of request.paths) {
         this.watched.add(path);
-        if (!tree.has(path)) this.gone(path);
+        if (!tree.has(path)) this.onNodeDeleted(path);
       }
       return { code: OK };
     }

@@ -30,7 +30,7 @@ interface Node {
   readonly children: Set<string>;
   pzxid: number;
   /** How many children were ever created. */
-  made: number;
+  createdChildren: number;
 }
 
 /** The nodes and sessions as one server has them, up to some transaction. */
@@ -39,12 +39,12 @@ export class Tree {
   zxid = 0;
   /** Timeout of each live session, in milliseconds. */
   readonly sessions = new Map<string, number>();
-  private readonly nodes = new Map<string, Node>([['', nodeOf(0, '', '0', false, 0)]]);
+  private readonly nodes = new Map<string, Node>([['', createNode(0, '', '0', false, 0)]]);
 
   /** Applies a transaction. Returns the paths of the removed nodes. */
   apply({ zxid, change }: Transaction): readonly string[] {
     this.zxid = zxid;
-    if (change.kind === 'make') this.make(zxid, change);
+    if (change.kind === 'make') this.create(zxid, change);
     if (change.kind === 'begin') this.sessions.set(change.session, change.timeoutMs);
     if (change.kind === 'remove') return this.remove(zxid, change.path);
     if (change.kind !== 'end') return [];
@@ -59,9 +59,9 @@ export class Tree {
   stat(path: string): Stat | null {
     const node = this.nodes.get(path);
     if (node === undefined) return null;
-    const { czxid, pzxid, ctime, owner, made, children } = node;
+    const { czxid, pzxid, ctime, owner, createdChildren, children } = node;
     const numChildren = children.size;
-    return { czxid, pzxid, ctime, ephemeralOwner: owner, numChildren, cversion: 2 * made - numChildren };
+    return { czxid, pzxid, ctime, ephemeralOwner: owner, numChildren, cversion: 2 * createdChildren - numChildren };
   }
 
   data(path: string): string {
@@ -74,7 +74,7 @@ export class Tree {
 
   /** Returns the number that the server appends to the name of the next child. */
   sequence(path: string): string {
-    return String(this.nodes.get(path)!.made).padStart(10, '0');
+    return String(this.nodes.get(path)!.createdChildren).padStart(10, '0');
   }
 
   /** Returns the ephemeral nodes of one session, or of all. */
@@ -88,31 +88,40 @@ export class Tree {
   /** Returns the containers that had children and are empty now. */
   emptyContainers(): string[] {
     const empty = [...this.nodes].filter(
-      ([, { container, made, children }]) => container && made > 0 && children.size === 0,
+      ([, { container, createdChildren, children }]) => container && createdChildren > 0 && children.size === 0,
     );
     return empty.map(([path]) => path);
   }
 
-  private make(zxid: number, { path, data, owner, container, at }: Change & { readonly kind: 'make' }): void {
-    const parent = this.nodes.get(parentOf(path))!;
-    parent.children.add(nameOf(path));
+  private create(zxid: number, { path, data, owner, container, at }: Change & { readonly kind: 'make' }): void {
+    const parent = this.nodes.get(getParentPath(path))!;
+    parent.children.add(getNodeName(path));
     parent.pzxid = zxid;
-    parent.made += 1;
-    this.nodes.set(path, nodeOf(zxid, data, owner, container, at));
+    parent.createdChildren += 1;
+    this.nodes.set(path, createNode(zxid, data, owner, container, at));
   }
 
   private remove(zxid: number, path: string): string[] {
-    const parent = this.nodes.get(parentOf(path))!;
+    const parent = this.nodes.get(getParentPath(path))!;
     this.nodes.delete(path);
-    parent.children.delete(nameOf(path));
+    parent.children.delete(getNodeName(path));
     parent.pzxid = zxid;
     return [path];
   }
 }
 
-export const parentOf = (path: string): string => path.slice(0, path.lastIndexOf('/'));
-const nameOf = (path: string): string => path.slice(path.lastIndexOf('/') + 1);
+export const getParentPath = (path: string): string => path.slice(0, path.lastIndexOf('/'));
+const getNodeName = (path: string): string => path.slice(path.lastIndexOf('/') + 1);
 
-function nodeOf(zxid: number, data: string, owner: string, container: boolean, at: number): Node {
-  return { czxid: zxid, pzxid: zxid, ctime: new Date(at), data, owner, container, children: new Set(), made: 0 };
+function createNode(zxid: number, data: string, owner: string, container: boolean, at: number): Node {
+  return {
+    czxid: zxid,
+    pzxid: zxid,
+    ctime: new Date(at),
+    data,
+    owner,
+    container,
+    children: new Set(),
+    createdChildren: 0,
+  };
 }

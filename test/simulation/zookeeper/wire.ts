@@ -1,33 +1,33 @@
 import { type SessionClock } from '../../../lib/backends/zookeeper/session-dependencies.js';
 import { type Fault } from '../history.js';
 import { type Timeline } from './ensemble.js';
-import { type Answer, type Connection, type Hello, type Member, type Request } from './member.js';
+import { type Response, type Connection, type ConnectRequest, type Member, type Request } from './member.js';
 
 /** The fault and the delay of data that is sent on a connection. */
-export interface Passage {
+export interface Transmission {
   readonly fault?: Fault | undefined;
   readonly delayMs: number;
 }
 
 /** The network between one process and the servers. */
-export interface Way {
+export interface NetworkLink {
   readonly timeline: Timeline;
   readonly clock: SessionClock;
-  there(): Passage;
+  planRequest(): Transmission;
   /** Returns how many milliseconds a message from this server takes. */
-  backMs(member: Member): number;
+  getResponseDelayMs(member: Member): number;
   /** Returns whether the process can reach this server now. */
-  reaches(member: Member): boolean;
+  canReach(member: Member): boolean;
   /** Runs `work` now, or when the event loop of the process runs again. */
   whenAwake(work: () => void): void;
 }
 
 /** Receives the events of a connection for the driver. */
 export interface DriverEnd {
-  greeted(session: string | undefined, timeoutMs: number): void;
-  answered(answer: Answer, zxid: number): void;
-  deleted(path: string): void;
-  lost(): void;
+  onConnected(session: string | undefined, timeoutMs: number): void;
+  onResponse(response: Response, zxid: number): void;
+  onDeleted(path: string): void;
+  onLost(): void;
 }
 
 /**
@@ -37,90 +37,93 @@ export interface DriverEnd {
 export class Wire {
   heardAt: number;
   /** Whether the connection has ended, as far as the client knows. */
-  over = false;
-  private silent = false;
-  private broken = false;
+  isClosed = false;
+  private isSilent = false;
+  private isBroken = false;
   private server: Connection | undefined;
-  private thereUntil = 0;
-  private backUntil = 0;
+  private lastRequestArrivesAt = 0;
+  private lastResponseArrivesAt = 0;
   private inbox: (() => void)[] = [];
 
   constructor(
-    private readonly way: Way,
+    private readonly link: NetworkLink,
     private readonly member: Member,
     private readonly client: DriverEnd,
   ) {
-    this.heardAt = way.clock.now();
+    this.heardAt = link.clock.now();
   }
 
   /** Connects to the server, which may refuse. */
-  open(hello: Hello): void {
+  open(connectRequest: ConnectRequest): void {
     const { client } = this;
-    this.up(() => {
-      this.server = this.member.accept(hello, {
-        greeted: (session, timeoutMs) => this.down(() => client.greeted(session, timeoutMs)),
-        answered: (answer, zxid) => this.down(() => answer.pong ?? client.answered(answer, zxid)),
-        deleted: (path) => this.down(() => client.deleted(path)),
-        hungUp: () => this.breaks(),
+    this.sendToServer(() => {
+      this.server = this.member.accept(connectRequest, {
+        onConnected: (session, timeoutMs) => this.sendToClient(() => client.onConnected(session, timeoutMs)),
+        onResponse: (response, zxid) => this.sendToClient(() => response.pong ?? client.onResponse(response, zxid)),
+        onDeleted: (path) => this.sendToClient(() => client.onDeleted(path)),
+        onClosed: () => this.breakConnection(),
       });
-      if (this.server === undefined) this.breaks();
+      if (this.server === undefined) this.breakConnection();
     });
   }
 
   send(request: Request): void {
-    this.up(() => this.server?.receive(request));
+    this.sendToServer(() => this.server?.receive(request));
   }
 
   /** Closes the connection at the client. Everything that it sent still arrives. */
-  leave(): void {
-    this.over = true;
+  close(): void {
+    this.isClosed = true;
   }
 
   lose(): void {
-    if (this.over) return;
-    this.over = true;
-    this.client.lost();
+    if (this.isClosed) return;
+    this.isClosed = true;
+    this.client.onLost();
   }
 
-  private up(arrive: () => void): void {
-    if (this.over || this.broken || this.isCut) return;
-    const { timeline } = this.way;
-    const { fault, delayMs } = this.way.there();
-    if (fault === 'request lost') this.silent = true;
-    if (fault === 'not sent') this.breaks();
+  private sendToServer(arrive: () => void): void {
+    if (this.isClosed || this.isBroken || this.isCut) return;
+    const { timeline } = this.link;
+    const { fault, delayMs } = this.link.planRequest();
+    if (fault === 'request lost') this.isSilent = true;
+    if (fault === 'not sent') this.breakConnection();
     if (fault === 'request lost' || fault === 'not sent') return;
-    this.thereUntil = Math.max(this.thereUntil, timeline.time + delayMs);
-    timeline.at(this.thereUntil, () => {
-      if (fault === 'never answered') this.silent = true;
-      if (fault === 'reply lost') this.breaks();
+    this.lastRequestArrivesAt = Math.max(this.lastRequestArrivesAt, timeline.time + delayMs);
+    timeline.at(this.lastRequestArrivesAt, () => {
+      if (fault === 'never answered') this.isSilent = true;
+      if (fault === 'reply lost') this.breakConnection();
       arrive();
     });
   }
 
-  private breaks(): void {
-    this.down(() => this.lose());
-    this.broken = true;
+  private breakConnection(): void {
+    this.sendToClient(() => this.lose());
+    this.isBroken = true;
   }
 
   private get isCut(): boolean {
-    return (this.silent ||= !this.way.reaches(this.member));
+    return (this.isSilent ||= !this.link.canReach(this.member));
   }
 
-  private down(hear: () => void): void {
-    if (this.isCut || this.broken) return;
-    const { timeline } = this.way;
-    this.backUntil = Math.max(this.backUntil, timeline.time + this.way.backMs(this.member));
-    timeline.at(this.backUntil, () => {
-      if (this.silent || this.over) return;
-      this.inbox.push(hear);
-      if (this.inbox.length === 1) this.way.whenAwake(() => this.hearAll());
+  private sendToClient(listener: () => void): void {
+    if (this.isCut || this.isBroken) return;
+    const { timeline } = this.link;
+    this.lastResponseArrivesAt = Math.max(
+      this.lastResponseArrivesAt,
+      timeline.time + this.link.getResponseDelayMs(this.member),
+    );
+    timeline.at(this.lastResponseArrivesAt, () => {
+      if (this.isSilent || this.isClosed) return;
+      this.inbox.push(listener);
+      if (this.inbox.length === 1) this.link.whenAwake(() => this.drainInbox());
     });
   }
 
-  private hearAll(): void {
+  private drainInbox(): void {
     const { inbox } = this;
     this.inbox = [];
-    this.heardAt = this.way.clock.now();
-    for (const hear of inbox) if (!this.over) hear();
+    this.heardAt = this.link.clock.now();
+    for (const listener of inbox) if (!this.isClosed) listener();
   }
 }

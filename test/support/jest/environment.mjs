@@ -16,8 +16,8 @@ Object.defineProperty(asyncHooks, 'AsyncLocalStorage', { value: AsyncLocalStorag
 /** The environment of jest for Node, without two things that make tests several times slower. */
 export default class FastEnvironment extends TestEnvironment {
   /**
-   * Makes an ordinary global object. In that of jest, each use of a global such as `Map` or `Infinity` passes an interceptor
-   * and a proxy.
+   * Makes an ordinary global object. In that of jest, each use of a global such as `Map` or `Infinity` passes an
+   * interceptor and a proxy.
    */
   constructor(config, context) {
     const { createContext } = vm;
@@ -30,8 +30,8 @@ export default class FastEnvironment extends TestEnvironment {
   }
 
   /**
-   * Disables the storages of the file. Each file loads the library anew, and Node 20 visits every enabled storage for every
-   * promise. So a worker would get slower with each file, and would keep all of them in memory.
+   * Disables the storages of the file. Each file loads the library anew, and Node 20 visits every enabled storage for
+   * every promise. So a worker would get slower with each file, and would keep all of them in memory.
    */
   async teardown() {
     for (const storage of storages.splice(0)) storage.disable();

@@ -4,13 +4,13 @@ import TestSequencer from '@jest/test-sequencer';
 
 /** The test files that take longest, in descending order. */
 const LONGEST = [
-  'package/artefact',
+  'package/tarball',
   'simulation/planted/planted-bugs',
   'fault-injection/random-faults/fault',
   'integration/transactions/break-the-lock',
   'package/site',
   'package/node-versions',
-  'package/migration/moving',
+  'package/migration/migration',
   'integration/nestjs-locks/servers',
   'fault-injection/redis/closing',
   'simulation/jobs/year',

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, it } from '@jest/globals';
 import { LockConfigError, LockLostError, LockManager, type RunOptions } from 'nestjs-locked';
 import { fence, FencedTransactions, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
-import { balanceIn, createAccount, transactionsOf } from '../../../sample/09-transactions/break-the-lock.js';
+import { readBalance, createAccount, createTransactions } from '../../../sample/09-transactions/break-the-lock.js';
 import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
 import { type Database } from '../../../sample/09-transactions/database.js';
 import { systemClock } from '../../../lib/core/clock.js';
@@ -125,7 +125,7 @@ export function testFencedTransactions(start: StartServer): void {
     const { dialect, isolationLevels } = database;
     for (const level of isolationLevels) {
       await createAccount(database);
-      const writer = new LockManager({ backend: broken, transactions: transactionsOf(database, level, 'fence') });
+      const writer = new LockManager({ backend: broken, transactions: createTransactions(database, level, 'fence') });
       let written: () => void;
       const hasWritten = new Promise<void>((resolve) => (written = resolve));
       const writing = writer.run('read', { transaction: true }, async () => {
@@ -139,7 +139,7 @@ export function testFencedTransactions(start: StartServer): void {
         const raise = (): Promise<void> => fence(lock, (sql, values) => database.query(sql, values), { dialect });
         await raise();
         return database.transaction(level, async () => {
-          const balance = await balanceIn(database);
+          const balance = await readBalance(database);
           await raise();
           return balance;
         });

@@ -4,10 +4,10 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { RedisBackend, type RedisConnection } from '../../../lib/backends/redis/index.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
-import { lanes } from '../lanes.js';
+import { limitConcurrency } from '../limit-concurrency.js';
 
 /** The servers of one topology, and how a client connects to them. */
-export interface Started {
+export interface RedisTopology {
   readonly connection: () => RedisConnection;
   readonly primaries: () => readonly Redis[];
   readonly stop: () => Promise<unknown>;
@@ -17,14 +17,14 @@ export interface Started {
  * Runs the conformance suite on the servers that `start` starts. `only` selects the cases, and `atOnce` limits how many
  * of them run concurrently.
  */
-export function conformanceOnRedis(
+export function describeRedisConformance(
   name: string,
-  start: () => Promise<Started>,
+  start: () => Promise<RedisTopology>,
   { only, atOnce = Infinity }: { readonly only: RegExp; readonly atOnce?: number },
 ): void {
   describe(`redis, ${name}`, () => {
-    const inLane = lanes(atOnce);
-    let started: Started;
+    const runLimited = limitConcurrency(atOnce);
+    let started: RedisTopology;
     beforeAll(async () => {
       started = await start();
     });
@@ -41,22 +41,22 @@ export function conformanceOnRedis(
           return keys.flat().filter((key) => !key.endsWith('}:last')).length;
         },
       },
-      { it: (title, run) => it.concurrent(title, () => inLane(run)), only },
+      { it: (title, run) => it.concurrent(title, () => runLimited(run)), only },
     );
   });
 }
 
 /** Returns the arguments of the command `ACL SETUSER …` in the documentation, where it has several lines. */
-export function leastPermissions(): string[] {
-  return words(/^ACL (SETUSER locks on >password [^`]+)```$/m);
+export function readMinimalPermissions(): string[] {
+  return readDocumentedWords(/^ACL (SETUSER locks on >password [^`]+)```$/m);
 }
 
 /** Returns the additional permissions that the documentation gives for a Cluster. */
-export function clusterPermissions(): string[] {
-  return words(/a Cluster\s+`([^`]+)`/);
+export function readClusterPermissions(): string[] {
+  return readDocumentedWords(/a Cluster\s+`([^`]+)`/);
 }
 
-function words(pattern: RegExp): string[] {
+function readDocumentedWords(pattern: RegExp): string[] {
   const page = readFileSync(join(import.meta.dirname, '../../../docs/backends/redis.md'), 'utf8');
   return pattern.exec(page)![1]!.trim().split(/\s+/);
 }

@@ -22,20 +22,20 @@ export const CONFORMANCE_SERVER = {
   },
 } satisfies ZooKeeperServerOptions;
 
-interface Started {
+interface ZooKeeperTopology {
   readonly servers: readonly ZooKeeperServer[];
   readonly stop: () => Promise<unknown>;
 }
 
 /** Runs the conformance suite on the servers that `start` starts. */
-export function conformanceOnZooKeeper(name: string, start: () => Promise<Started>): void {
+export function describeZooKeeperConformance(name: string, start: () => Promise<ZooKeeperTopology>): void {
   describe(`zookeeper, ${name}`, () => {
     const ports = new Map<LockBackend, readonly number[]>();
     let proxies: ZooKeeperProxies;
-    let started: Started;
+    let started: ZooKeeperTopology;
     let empty: number;
     const countNodes = (): Promise<number> =>
-      until('the server answers', () => started.servers[0]!.fact('zk_znode_count'));
+      until('the server answers', () => started.servers[0]!.readMetric('zk_znode_count'));
     beforeAll(async () => {
       proxies = new ZooKeeperProxies();
       started = await start();
@@ -65,8 +65,8 @@ export function conformanceOnZooKeeper(name: string, start: () => Promise<Starte
         },
         partition: async (backend) => {
           const own = ports.get(backend)!;
-          await Promise.all(own.map((port) => proxies.turn(port, 'blackHole')));
-          return async () => void (await Promise.all(own.map((port) => proxies.turn(port, 'pass'))));
+          await Promise.all(own.map((port) => proxies.setMode(port, 'blackHole')));
+          return async () => void (await Promise.all(own.map((port) => proxies.setMode(port, 'forward'))));
         },
         // The root node is created once and stays.
         countLeftovers: async () => Math.max(0, (await countNodes()) - empty - 1),

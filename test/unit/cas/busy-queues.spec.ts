@@ -17,15 +17,15 @@ import { SharedMemoryStore } from '../../../lib/backends/shared-memory/shared-me
 import { LockManager } from '../../../lib/core/index.js';
 import { systemClock } from '../../../lib/core/clock.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
-import { createSeededRandom } from '../../support/seeded-random.js';
-import { settled, VirtualClock } from '../../support/virtual-clock.js';
+import { createRepeatableRandom } from '../../support/repeatable-random.js';
+import { flushPromises, VirtualClock } from '../../support/virtual-clock.js';
 import { createAgelessStore, GatedStore } from './gated-store.js';
 
 const enqueue = { enqueue: true };
 
 let random: Random;
 beforeEach(() => {
-  random = createSeededRandom();
+  random = createRepeatableRandom();
 });
 
 describe('a hundred processes that wait for one key', () => {
@@ -41,14 +41,14 @@ describe('a hundred processes that wait for one key', () => {
     const first = await managers[0]!.acquire('k');
     let served = 0;
     const callers = managers.map((manager) => manager.run('k', async () => void (served += 1)));
-    await clock.pass(2_000);
+    await clock.advance(2_000);
     const joined = store.calls.length;
-    await clock.pass(18_000);
+    await clock.advance(18_000);
     // Each writes about four heartbeats, and most of them meet a conflict before.
     expect(store.calls.length - joined).toBeLessThan(2_000);
 
     const released = first.release();
-    await clock.pass(20_000);
+    await clock.advance(20_000);
     await Promise.all([released, ...callers]);
     expect(served).toBe(100);
   });
@@ -67,7 +67,7 @@ describe('a store without notifications', () => {
     const locks = manager(clock, createAgelessStore());
     let served = 0;
     const callers = Array.from({ length: 50 }, () => locks.run('k', () => void (served += 1)));
-    await clock.pass(100);
+    await clock.advance(100);
     expect(served).toBe(50);
     await Promise.all(callers);
   });
@@ -83,7 +83,7 @@ describe('a store without notifications', () => {
         served += 1;
       }
     });
-    await clock.pass(heldMs * 30 * 1.5);
+    await clock.advance(heldMs * 30 * 1.5);
     expect(served).toBe(30);
     expect(store.calls.length / served).toBeLessThan(40);
     await Promise.all(replicas);
@@ -103,7 +103,7 @@ describe('a free lock', () => {
     };
     const locks = new LockManager({ backend: new CasBackend({ store: behind }), leaseMs: 200_000 });
     for (let round = 0; round < 5; round += 1) await locks.run('k', async () => undefined);
-    await settled();
+    await flushPromises();
     expect([changes, watched]).toEqual([[], []]);
     await locks.close();
   });
@@ -120,10 +120,10 @@ describe('a holder that others wait for', () => {
     let changes = 0;
     store.watch('k', () => (changes += 1));
     expect(await holder.renew(10_000)).toBe('renewed');
-    await settled();
+    await flushPromises();
     expect(changes).toBe(0);
     expect(await holder.renew(1_000)).toBe('renewed');
-    await settled();
+    await flushPromises();
     expect(changes).toBe(1);
   });
 });
@@ -156,11 +156,11 @@ describe('the locks of a process on one key', () => {
     );
     for (let n = 0; n < 12; n += 1) {
       await locks.acquire('k', { mode: { limit: 12 } });
-      await clock.pass(150);
+      await clock.advance(150);
     }
-    await clock.pass(1_000);
+    await clock.advance(1_000);
     const before = store.calls.length;
-    await clock.pass(30_000);
+    await clock.advance(30_000);
     expect(store.calls.length - before).toBeLessThanOrEqual(40);
     expect(store.calls.length - before).toBeGreaterThanOrEqual(30);
   });

@@ -1,8 +1,8 @@
 import { describe, expect, it } from '@jest/globals';
 import { CasBackend, type CasBackendOptions, type ClaimStatus, MemoryStore } from '../../../lib/backends/index.js';
-import { createSeededRandom } from '../../support/seeded-random.js';
+import { createRepeatableRandom } from '../../support/repeatable-random.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
-import { keysOf } from '../../support/memory.fixture.js';
+import { countKeys } from '../../support/memory.fixture.js';
 
 const LEASE = 1_000;
 
@@ -32,9 +32,9 @@ describe('the lock of a process that crashed', () => {
     await world.claim().attempt({ enqueue: true });
     for (let passed = 0; passed < 2 * LEASE; passed += LEASE / 4) {
       expect(await world.try()).toBe(false);
-      await world.clock.pass(LEASE / 4);
+      await world.clock.advance(LEASE / 4);
     }
-    await world.clock.pass(LEASE / 20);
+    await world.clock.advance(LEASE / 20);
     expect(await world.try()).toBe(true);
   });
 
@@ -47,9 +47,9 @@ describe('the lock of a process that crashed', () => {
       expect(passed).toBeLessThan(2.5 * LEASE);
       const waiter = world.claim();
       status = await waiter.attempt({ enqueue: true });
-      await world.clock.pass(LEASE / 8);
+      await world.clock.advance(LEASE / 8);
       if (!status.held) await waiter.withdraw();
-      await world.clock.pass(LEASE / 8);
+      await world.clock.advance(LEASE / 8);
     }
     expect(passed).toBeGreaterThanOrEqual(2 * LEASE);
   });
@@ -61,12 +61,12 @@ describe('the lock of a process that crashed', () => {
     ] as const) {
       const world = new World();
       await world.claim().attempt({ enqueue: true });
-      await world.clock.pass(asksAfter * LEASE);
+      await world.clock.advance(asksAfter * LEASE);
       const waiter = world.claim();
       expect((await waiter.attempt({ enqueue: true })).held).toBe(false);
-      await world.clock.pass((free - asksAfter) * LEASE);
+      await world.clock.advance((free - asksAfter) * LEASE);
       expect((await waiter.attempt({ enqueue: true })).held).toBe(false);
-      await world.clock.pass(LEASE / 20);
+      await world.clock.advance(LEASE / 20);
       expect((await waiter.attempt({ enqueue: true })).held).toBe(true);
     }
   });
@@ -82,7 +82,7 @@ describe('the lock of a process that crashed', () => {
       await world.claim(store).attempt({ enqueue: true });
       const waiter = world.claim(store);
       expect((await waiter.attempt({ enqueue: true })).held).toBe(false);
-      await world.clock.pass(1.05 * LEASE);
+      await world.clock.advance(1.05 * LEASE);
       expect((await waiter.attempt({ enqueue: true })).held).toBe(true);
     }
   });
@@ -99,11 +99,11 @@ describe('a lock that is held', () => {
       const holder = world.claim();
       await holder.attempt({ enqueue: true });
       for (let leases = 0; leases < heldFor; leases += 0.5) {
-        await world.clock.pass(LEASE / 2);
+        await world.clock.advance(LEASE / 2);
         expect(await holder.renew(LEASE)).toBe('renewed');
       }
       world.aheadMs = setBy * LEASE;
-      await world.clock.pass(LEASE / 2);
+      await world.clock.advance(LEASE / 2);
       expect(await world.try()).toBe(false);
       expect(await holder.renew(LEASE)).toBe('renewed');
     }
@@ -119,19 +119,19 @@ it('the report of a process that has crashed is deleted by the first one that re
   expect(await reader.readReports!()).toEqual([{ report: 'its report', ageMs: 29_000 }]);
   now = 31_000;
   expect(await reader.readReports!()).toEqual([]);
-  expect(await keysOf({ list: () => store.list('') })).toBe(0);
+  expect(await countKeys({ list: () => store.list('') })).toBe(0);
 });
 
 it('the queue of a key that no process asks for again is deleted by a process that has locks', async () => {
   const { clock, store } = new World();
   const [crashed, living] = [
-    new CasBackend({ store }, { clock, random: createSeededRandom() }),
-    new CasBackend({ store }, { clock, random: createSeededRandom() }),
+    new CasBackend({ store }, { clock, random: createRepeatableRandom() }),
+    new CasBackend({ store }, { clock, random: createRepeatableRandom() }),
   ];
   await crashed.claim({ key: 'dead', id: '1', maxHolders: 1, leaseMs: LEASE }).attempt({ enqueue: false });
   await crashed.claim({ key: 'kept', id: '2', maxHolders: 1, leaseMs: 600 * LEASE }).attempt({ enqueue: false });
-  await clock.pass(60_000);
+  await clock.advance(60_000);
   await living.writeReport!('living', 'its report');
-  await clock.pass(0);
-  expect([await keysOf(living), await living.inspect('kept')]).toEqual([1, [expect.anything()]]);
+  await clock.advance(0);
+  expect([await countKeys(living), await living.inspect('kept')]).toEqual([1, [expect.anything()]]);
 });

@@ -9,36 +9,36 @@ import {
 type Call = 'read' | 'write';
 
 /** When a call is executed and when it is answered. Default: at once. */
-export interface Fate {
-  readonly doneAfter?: Promise<unknown>;
-  readonly answeredAfter?: Promise<unknown>;
+export interface Fault {
+  readonly executeAfter?: Promise<unknown>;
+  readonly respondAfter?: Promise<unknown>;
   /** Rejects at once, although the call is executed. */
-  readonly notKnown?: boolean;
+  readonly rejectsEarly?: boolean;
 }
 
 /** Counts the calls on a store, and lets a test delay them. */
 export class GatedStore implements CasStore {
   readonly name = 'gated';
   readonly calls: Call[] = [];
-  private readonly fates: { readonly call: Call; readonly fate: Fate }[] = [];
+  private readonly faults: { readonly call: Call; readonly fault: Fault }[] = [];
 
-  constructor(private readonly behind: CasStore = createAgelessStore()) {}
+  constructor(private readonly delegate: CasStore = createAgelessStore()) {}
 
-  /** Sets the fate of the next call of this kind that has none yet. */
-  next(call: Call, fate: Fate): void {
-    this.fates.push({ call, fate });
+  /** Sets the fault of the next call of this kind that has none yet. */
+  next(call: Call, fault: Fault): void {
+    this.faults.push({ call, fault });
   }
 
   read(key: string): Promise<VersionedValue | null> {
-    return this.send('read', () => this.behind.read(key));
+    return this.send('read', () => this.delegate.read(key));
   }
 
   write(key: string, next: Uint8Array | null, expected: Version | null, notify?: boolean): Promise<WriteResult> {
-    return this.send('write', () => this.behind.write(key, next, expected, notify));
+    return this.send('write', () => this.delegate.write(key, next, expected, notify));
   }
 
   watch(key: string, changed: () => void): () => void {
-    return this.behind.watch!(key, changed);
+    return this.delegate.watch!(key, changed);
   }
 
   count(call: Call): number {
@@ -47,13 +47,13 @@ export class GatedStore implements CasStore {
 
   private async send<T>(call: Call, execute: () => Promise<T>): Promise<T> {
     this.calls.push(call);
-    const index = this.fates.findIndex((each) => each.call === call);
-    const { fate = {} } = index < 0 ? {} : this.fates.splice(index, 1)[0]!;
-    const done = Promise.resolve(fate.doneAfter).then(execute);
-    if (fate.notKnown === true) throw new Error('the outcome is not known');
-    const answer = await done;
-    await fate.answeredAfter;
-    return answer;
+    const index = this.faults.findIndex((each) => each.call === call);
+    const { fault = {} } = index < 0 ? {} : this.faults.splice(index, 1)[0]!;
+    const done = Promise.resolve(fault.executeAfter).then(execute);
+    if (fault.rejectsEarly === true) throw new Error('the outcome is not known');
+    const response = await done;
+    await fault.respondAfter;
+    return response;
   }
 }
 

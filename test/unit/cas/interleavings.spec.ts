@@ -1,9 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { type BackendClaim, CasBackend } from '../../../lib/backends/index.js';
 import { LockManager } from '../../../lib/core/index.js';
-import { createSeededRandom } from '../../support/seeded-random.js';
-import { settled, VirtualClock } from '../../support/virtual-clock.js';
-import { outcome } from '../../support/world.js';
+import { createRepeatableRandom } from '../../support/repeatable-random.js';
+import { flushPromises, VirtualClock } from '../../support/virtual-clock.js';
+import { trackPromise } from '../../support/test-cluster.js';
 import { createAgelessStore, GatedStore } from './gated-store.js';
 
 const LEASE = 1_000;
@@ -44,31 +44,34 @@ describe('a process whose machine slept while it waited', () => {
     const store = createAgelessStore();
     const process = (): { clock: VirtualClock; locks: LockManager } => {
       const clock = new VirtualClock();
-      const backend = new CasBackend({ store }, { clock, random: createSeededRandom() });
+      const backend = new CasBackend({ store }, { clock, random: createRepeatableRandom() });
       return {
         clock,
-        locks: new LockManager({ backend, leaseMs: 10_000, waitMs: 100_000 }, { clock, random: createSeededRandom() }),
+        locks: new LockManager(
+          { backend, leaseMs: 10_000, waitMs: 100_000 },
+          { clock, random: createRepeatableRandom() },
+        ),
       };
     };
     const [sleeper, observer, holder] = [process(), process(), process()];
     const pass = async (ms: number, ...processes: readonly { clock: VirtualClock }[]): Promise<void> => {
-      for (let passed = 0; passed < ms; passed += 50) for (const { clock } of processes) await clock.pass(50);
+      for (let passed = 0; passed < ms; passed += 50) for (const { clock } of processes) await clock.advance(50);
     };
     const first = await holder.locks.acquire('k');
-    const waiting = outcome(sleeper.locks.acquire('k'));
+    const waiting = trackPromise(sleeper.locks.acquire('k'));
     await pass(200, sleeper, observer, holder);
     expect(await observer.locks.tryAcquire('k')).toBeNull();
 
-    sleeper.clock.sleep(30_000);
+    sleeper.clock.suspend(30_000);
     const released = first.release();
-    await holder.clock.pass(1);
+    await holder.clock.advance(1);
     await released;
     await pass(30_000, observer, holder);
-    await settled();
-    await sleeper.clock.pass(5);
+    await flushPromises();
+    await sleeper.clock.advance(5);
 
-    const tried = outcome(observer.locks.tryAcquire('k'));
-    await observer.clock.pass(5);
+    const tried = trackPromise(observer.locks.tryAcquire('k'));
+    await observer.clock.advance(5);
     const both = [waiting.value, tried.value].filter((lock) => lock?.held);
     expect(both).toHaveLength(1);
   });
@@ -82,18 +85,18 @@ describe('two claims', () => {
     const waiter = two.claim('waiter');
     await holder.attempt(enqueue);
     await waiter.attempt(enqueue);
-    await world.clock.pass(LEASE * 0.5);
+    await world.clock.advance(LEASE * 0.5);
     await waiter.attempt(enqueue);
 
-    await world.clock.pass(LEASE * 0.48);
+    await world.clock.advance(LEASE * 0.48);
     const reply = gateThatOpens();
-    two.gate.next('read', { answeredAfter: reply.opens });
+    two.gate.next('read', { respondAfter: reply.opens });
     // After this heartbeat, the next attempt of the waiter only reads.
     await waiter.renew(LEASE);
     const attempting = waiter.attempt(enqueue);
-    await settled();
+    await flushPromises();
     expect(await holder.renew(LEASE)).toBe('renewed');
-    await world.clock.pass(LEASE * 0.04);
+    await world.clock.advance(LEASE * 0.04);
     reply.open();
     expect((await attempting).held).toBe(false);
   });
@@ -103,11 +106,11 @@ describe('two claims', () => {
     const { gate, claim } = world.process();
     const [holder, waiter] = [claim('holder'), claim('waiter')];
     await holder.attempt(enqueue);
-    gate.next('write', { doneAfter: new Promise(() => undefined) });
+    gate.next('write', { executeAfter: new Promise(() => undefined) });
     void waiter.attempt(enqueue);
-    await settled();
+    await flushPromises();
     const renewed = holder.renew(LEASE);
-    await world.clock.pass(LEASE / 10);
+    await world.clock.advance(LEASE / 10);
     expect(await renewed).toBe('renewed');
     expect(await holder.withdraw()).toBe(true);
     expect(await world.queue()).toEqual([]);
@@ -122,13 +125,13 @@ describe('a lease', () => {
     const waiter = two.claim('waiter');
     await holder.attempt(enqueue);
     await waiter.attempt(enqueue);
-    await world.clock.pass(250);
+    await world.clock.advance(250);
     await holder.withdraw();
     for (let round = 0; round < 3; round += 1) {
       const writes = two.gate.count('write');
       expect(await waiter.attempt(enqueue)).toMatchObject({ held: true, leaseMs: LEASE * 0.95 });
       expect(two.gate.count('write')).toBe(writes + 1);
-      await world.clock.pass(250);
+      await world.clock.advance(250);
     }
   });
 
@@ -143,7 +146,7 @@ describe('a lease', () => {
     const unwatch = waiter.watch!(() => undefined);
     let { held } = await waiter.attempt(enqueue);
     for (let part = 0; part < 3 && !held; part += 1) {
-      await world.clock.pass(LEASE / 2);
+      await world.clock.advance(LEASE / 2);
       for (const key of keys) await backend.inspect(key);
       ({ held } = await waiter.attempt(enqueue));
     }
@@ -162,12 +165,12 @@ describe('a withdrawn claim', () => {
     const { gate, claim, backend } = world.process();
     await backend.inspect('a');
     const late = gateThatOpens();
-    gate.next('write', { doneAfter: late.opens, notKnown: true });
+    gate.next('write', { executeAfter: late.opens, rejectsEarly: true });
     const given = claim('given up');
     await expect(given.attempt(enqueue)).rejects.toThrow('the outcome is not known');
     expect(await leave(given)).toBe(false);
     late.open();
-    await settled();
+    await flushPromises();
     expect(await world.queue()).toEqual(['holder']);
   });
 
@@ -175,12 +178,12 @@ describe('a withdrawn claim', () => {
     const world = new World();
     const { gate, claim } = world.process();
     const late = gateThatOpens();
-    gate.next('write', { doneAfter: late.opens, notKnown: true });
+    gate.next('write', { executeAfter: late.opens, rejectsEarly: true });
     const given = claim('given up');
     await expect(given.attempt(enqueue)).rejects.toThrow('the outcome is not known');
     await expect(given.withdraw()).rejects.toThrow('may still arrive');
     late.open();
-    await settled();
+    await flushPromises();
     expect(await world.queue()).toEqual(['given up']);
     expect(await given.withdraw()).toBe(true);
     expect(await world.queue()).toEqual([]);
@@ -191,17 +194,17 @@ describe('a withdrawn claim', () => {
     const { gate, claim } = world.process();
     const late = gateThatOpens();
     const given = claim('given up');
-    gate.next('write', { doneAfter: late.opens, notKnown: true });
+    gate.next('write', { executeAfter: late.opens, rejectsEarly: true });
     await expect(given.attempt(enqueue)).rejects.toThrow('the outcome is not known');
     const other = world.process().claim('other');
     await other.attempt(enqueue);
     gate.next('write', {});
-    gate.next('write', { doneAfter: late.opens, notKnown: true });
+    gate.next('write', { executeAfter: late.opens, rejectsEarly: true });
     await expect(given.attempt(enqueue)).rejects.toThrow('the outcome is not known');
     await other.withdraw();
     await expect(given.withdraw()).rejects.toThrow('may still arrive');
     late.open();
-    await settled();
+    await flushPromises();
     await given.withdraw();
     expect(await world.queue()).toEqual([]);
   });
@@ -211,10 +214,10 @@ describe('a withdrawn claim', () => {
     await world.process().claim('holder').attempt(enqueue);
     const { gate, claim } = world.process();
     const late = gateThatOpens();
-    gate.next('write', { answeredAfter: late.opens });
+    gate.next('write', { respondAfter: late.opens });
     const given = claim('given up');
-    const attempting = outcome(Promise.resolve(given.attempt(enqueue)));
-    await settled();
+    const attempting = trackPromise(Promise.resolve(given.attempt(enqueue)));
+    await flushPromises();
     const withdrawn = given.withdraw();
     late.open();
     await withdrawn;
@@ -226,7 +229,7 @@ describe('a withdrawn claim', () => {
     const world = new World();
     const { gate, claim, backend } = world.process();
     const late = gateThatOpens();
-    gate.next('read', { answeredAfter: late.opens });
+    gate.next('read', { respondAfter: late.opens });
     const inspected = backend.inspect('a');
     const holder = claim('holder');
     await holder.attempt(enqueue);
@@ -257,16 +260,16 @@ describe('a renewal that is answered after a later one', () => {
     const holder = claim('holder');
     await holder.attempt(enqueue);
     const late = gateThatOpens();
-    gate.next('write', { answeredAfter: late.opens });
+    gate.next('write', { respondAfter: late.opens });
     const firstRenewal = holder.renew(LEASE);
-    await world.clock.pass(600);
+    await world.clock.advance(600);
     const secondRenewal = holder.renew(LEASE);
-    await world.clock.pass(LEASE / 10);
+    await world.clock.advance(LEASE / 10);
     expect(await secondRenewal).toBe('renewed');
     late.open();
     expect(await firstRenewal).toBe('renewed');
 
-    await world.clock.pass(600);
+    await world.clock.advance(600);
     expect(await holder.renew(LEASE)).toBe('renewed');
   });
 });

@@ -1,12 +1,12 @@
-import { randomFaults, seededChance } from '../../../lib/testing/conformance/fault-plan.js';
+import { injectRandomly, createRandomGenerator } from '../../../lib/testing/conformance/fault-plan.js';
 import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
 import { type BackendFixture, describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { TestingBackend } from '../../../lib/testing/index.js';
-import { keysOf, memoryFixture } from '../../support/memory.fixture.js';
+import { countKeys, createMemoryFixture } from '../../support/memory.fixture.js';
 import { IdleClock } from '../../support/idle-clock.js';
 
-describeBackendConformance(memoryFixture('memory, in virtual time', { clock: new IdleClock() }));
+describeBackendConformance(createMemoryFixture('memory, in virtual time', { clock: new IdleClock() }));
 
 describeBackendConformance(ofTesting());
 
@@ -18,7 +18,7 @@ function ofTesting(): BackendFixture {
   return {
     name: 'the backend of nestjs-locked/testing',
     connect: () => store,
-    countLeftovers: () => keysOf(store),
+    countLeftovers: () => countKeys(store),
     clock,
   };
 }
@@ -27,12 +27,12 @@ function ofTesting(): BackendFixture {
 function behindFaults(): BackendFixture {
   const clock = new IdleClock();
   const store = new MemoryBackend({ clock, expires: true });
-  const chance = seededChance(1);
+  const chance = createRandomGenerator(1);
   const rates = { fail: 0.05, loseReply: 0.05, duplicate: 0.05, delay: 0.2, drop: 0.3 };
   return {
     name: 'memory behind random faults',
-    connect: () => new FaultyBackend(store, { plan: randomFaults(chance() * 2 ** 32, rates), clock }),
-    countLeftovers: () => keysOf(store),
+    connect: () => new FaultyBackend(store, { plan: injectRandomly(chance() * 2 ** 32, rates), clock }),
+    countLeftovers: () => countKeys(store),
     clock,
     mayReject: true,
     skip: [

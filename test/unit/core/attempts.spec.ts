@@ -1,24 +1,24 @@
 import { expect, it } from '@jest/globals';
 import { type Lock, LockBackendError, LockManager, LockNotAcquiredError } from '../../../lib/core/index.js';
-import { settled } from '../../support/virtual-clock.js';
-import { Network, outcome, World } from '../../support/world.js';
+import { flushPromises } from '../../support/virtual-clock.js';
+import { FaultyNetwork, trackPromise, TestCluster } from '../../support/test-cluster.js';
 
 const KEYS = ['a', 'b', 'c', 'd', 'e'];
 /** A claim that waits asks again after this time, or up to a tenth earlier. */
 const RETRY_MS = 5_000;
 
 /** A lock manager whose backend takes two attempts at a time. */
-function managerOfTwo(): { readonly world: World; readonly network: Network; readonly locks: LockManager } {
-  const world = new World();
-  const network = Object.assign(new Network(world.memory), { maxAttempts: 2 });
+function managerOfTwo(): { readonly world: TestCluster; readonly network: FaultyNetwork; readonly locks: LockManager } {
+  const world = new TestCluster();
+  const network = Object.assign(new FaultyNetwork(world.memory), { maxConcurrentAttempts: 2 });
   return { world, network, locks: new LockManager({ backend: network }, { clock: world.clock, random: world.random }) };
 }
 
 /** Delays the answers to attempts from now on. Returns the number of attempts under way, and the most there were. */
-function delayAttempts(world: World, network: Network, ms: number): { now: number; most: number } {
+function delayAttempts(world: TestCluster, network: FaultyNetwork, ms: number): { now: number; most: number } {
   const underWay = { now: 0, most: 0 };
-  network.fate = (call) => {
-    if (call !== 'attempt') return 'answered';
+  network.fault = (call) => {
+    if (call !== 'attempt') return 'none';
     underWay.now += 1;
     underWay.most = Math.max(underWay.most, underWay.now);
     return world.after(ms).then(() => void (underWay.now -= 1));
@@ -27,7 +27,7 @@ function delayAttempts(world: World, network: Network, ms: number): { now: numbe
 }
 
 /** Another process holds all keys. */
-function holdAll(world: World): Promise<Lock[]> {
+function holdAll(world: TestCluster): Promise<Lock[]> {
   const { locks } = world.process();
   return Promise.all(KEYS.map((key) => locks.acquire(key)));
 }
@@ -38,26 +38,26 @@ it('sends as many first attempts at a time as the backend takes, in order, and r
   delayAttempts(world, network, 10);
   const order: string[] = [];
   const callers = KEYS.map((key) => locks.run(key, () => void order.push(key)));
-  await settled();
+  await flushPromises();
   expect(network.count('attempt')).toBe(1 + 2);
   expect(await held.release()).toBe(true);
-  await world.clock.pass(10);
+  await world.clock.advance(10);
   expect(network.count('attempt')).toBe(1 + 4);
-  await world.clock.pass(20);
+  await world.clock.advance(20);
   await Promise.all(callers);
   expect(order).toEqual(KEYS);
 });
 
 it('reports that the backend was not asked if a caller got no turn within waitMs, and never asks for it', async () => {
   const { world, network, locks } = managerOfTwo();
-  network.fate = () => 'hangs';
-  const callers = ['a', 'b', 'c', 'd'].map((key) => outcome(locks.acquire(key, { waitMs: 500 })));
-  const patient = outcome(locks.acquire('e', { waitMs: 60_000 }));
-  await world.clock.pass(1_500);
+  network.fault = () => 'hangs';
+  const callers = ['a', 'b', 'c', 'd'].map((key) => trackPromise(locks.acquire(key, { waitMs: 500 })));
+  const patient = trackPromise(locks.acquire('e', { waitMs: 60_000 }));
+  await world.clock.advance(1_500);
   for (const { error } of callers) expect(error).toBeInstanceOf(LockBackendError);
   expect(network.count('attempt')).toBe(2);
-  network.fate = () => 'answered';
-  await world.clock.pass(5_000);
+  network.fault = () => 'none';
+  await world.clock.advance(5_000);
   expect(patient.value?.held).toBe(true);
   expect(await world.queueLength('c')).toBe(0);
   expect(network.count('attempt')).toBe(3);
@@ -66,10 +66,10 @@ it('reports that the backend was not asked if a caller got no turn within waitMs
 it('reports contention if a caller that was refused before gets no turn for its last attempt', async () => {
   const { world, network, locks } = managerOfTwo();
   await holdAll(world);
-  const callers = KEYS.map((key) => outcome(locks.acquire(key, { waitMs: 500 })));
-  await settled();
+  const callers = KEYS.map((key) => trackPromise(locks.acquire(key, { waitMs: 500 })));
+  await flushPromises();
   const underWay = delayAttempts(world, network, 800);
-  await world.clock.pass(1_600);
+  await world.clock.advance(1_600);
   for (const { error } of callers) expect(error).toBeInstanceOf(LockNotAcquiredError);
   expect(underWay.most).toBe(2);
   for (const key of KEYS) expect(await world.queueLength(key)).toBe(1);
@@ -79,17 +79,17 @@ it('needs no turn for a claim that no caller needs', async () => {
   const { world, network, locks } = managerOfTwo();
   await holdAll(world);
   const abort = new AbortController();
-  const aborted = outcome(locks.acquire('a', { signal: abort.signal, waitMs: 60_000 }));
-  await world.clock.pass(RETRY_MS * 0.9 - 1);
+  const aborted = trackPromise(locks.acquire('a', { signal: abort.signal, waitMs: 60_000 }));
+  await world.clock.advance(RETRY_MS * 0.9 - 1);
   delayAttempts(world, network, 4_500);
-  const others = ['x', 'y'].map((key) => outcome(locks.acquire(key)));
-  await world.clock.pass(RETRY_MS * 0.1 + 1);
+  const others = ['x', 'y'].map((key) => trackPromise(locks.acquire(key)));
+  await world.clock.advance(RETRY_MS * 0.1 + 1);
   expect(network.count('attempt')).toBe(3);
   abort.abort(new Error('gone'));
-  await settled();
+  await flushPromises();
   expect(aborted.state).toBe('rejected');
   expect(await world.queueLength('a')).toBe(1);
-  await world.clock.pass(4_500);
+  await world.clock.advance(4_500);
   for (const { value } of others) expect(value?.held).toBe(true);
   expect(network.count('attempt')).toBe(3);
 });

@@ -5,8 +5,8 @@ import { TimerHeap } from '../../../lib/core/utils/timer-heap.js';
 import { type Clock } from '../../../lib/backends/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { settled, type VirtualClock } from '../../support/virtual-clock.js';
-import { World } from '../../support/world.js';
+import { flushPromises, type VirtualClock } from '../../support/virtual-clock.js';
+import { TestCluster } from '../../support/test-cluster.js';
 
 afterEach(() => {
   jest.useRealTimers();
@@ -73,7 +73,7 @@ function asNode(clock: VirtualClock): Clock {
 
 describe('the alarm that all callers of a manager share', () => {
   it('does not carry the lock of one call chain into another', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const locks = new LockManager({ backend: world.memory }, { clock: asNode(world.clock), random: world.random });
     let inside = 0;
     let most = 0;
@@ -87,12 +87,12 @@ describe('the alarm that all callers of a manager share', () => {
       await locks.run('x', { maxHoldMs: 30 }, () => undefined);
       await work(300);
     });
-    await settled();
+    await flushPromises();
     // The alarm reports the loss of `b`. The listener then calls for `a`, which its call chain does not hold.
     const b = await locks.acquire('b', { maxHoldMs: 60 });
     let two: Promise<void> | undefined;
     b.signal.addEventListener('abort', () => (two = locks.run('a', { reentrant: true }, () => work(10))));
-    await world.clock.pass(400);
+    await world.clock.advance(400);
     await one;
     await two!;
     expect(most).toBe(1);
@@ -100,23 +100,23 @@ describe('the alarm that all callers of a manager share', () => {
 
   it('does not carry the async context of one caller into the events and requests of another', async () => {
     const requests = new AsyncLocalStorage<string>();
-    const world = new World();
+    const world = new TestCluster();
     const { network } = world.process();
     const locks = new LockManager(
       { backend: network, leaseMs: 1_000 },
       { clock: asNode(world.clock), random: world.random },
     );
     const seen: [string, string | undefined][] = [];
-    network.fate = (call) => {
+    network.fault = (call) => {
       if (call === 'renew') seen.push(['request', requests.getStore()]);
-      return 'answered';
+      return 'none';
     };
     requests.run('of the listener', () => {
       locks.subscribe(({ type }) => void (type === 'renewed' && seen.push(['event', requests.getStore()])));
     });
     await requests.run('one', async () => (await locks.acquire('x')).release());
     await requests.run('two', async () => locks.acquire('a'));
-    await world.clock.pass(500);
+    await world.clock.advance(500);
     expect(seen).toEqual([
       ['request', undefined],
       ['event', 'of the listener'],

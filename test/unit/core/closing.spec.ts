@@ -1,17 +1,24 @@
 import { describe, expect, it } from '@jest/globals';
 import { type Lock, LockBackendError, LockLostError } from '../../../lib/core/index.js';
 import { onAbort } from '../../../lib/core/utils/abort.js';
-import { settled } from '../../support/virtual-clock.js';
-import { endLoops, type Network, NOTHING, outcome, remains, World } from '../../support/world.js';
+import { flushPromises } from '../../support/virtual-clock.js';
+import {
+  failOnEndlessLoop,
+  type FaultyNetwork,
+  NO_RETAINED_STATE,
+  trackPromise,
+  getRetainedState,
+  TestCluster,
+} from '../../support/test-cluster.js';
 
 const LEASE = 1_000;
 /** After how many microtasks a test closes or drains. A release needs fewer than the last of these to settle. */
 const TURNS = Array.from({ length: 30 }, (_, turns) => turns);
 
 /** Records when withdrawals are done, which take 5 ms each, and when the backend is closed. */
-function orderOfEnding(world: World, network: Network): string[] {
+function orderOfEnding(world: TestCluster, network: FaultyNetwork): string[] {
   const order: string[] = [];
-  network.fate = (call) => (call === 'withdraw' ? world.after(5).then(() => void order.push('withdrawn')) : 'answered');
+  network.fault = (call) => (call === 'withdraw' ? world.after(5).then(() => void order.push('withdrawn')) : 'none');
   Object.assign(network, { close: async () => void order.push('backend closed') });
   return order;
 }
@@ -22,15 +29,15 @@ async function microtasks(count: number): Promise<void> {
 
 describe('closing the backend', () => {
   it('waits until the claim of an attempt under way is withdrawn', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process();
     const order = orderOfEnding(world, network);
-    const { fate } = network;
-    network.fate = (call) => (call === 'attempt' ? world.after(5) : fate(call));
-    const got = outcome(locks.acquire('a'));
-    await settled();
-    const closing = outcome(locks.close());
-    await world.clock.pass(100);
+    const { fault } = network;
+    network.fault = (call) => (call === 'attempt' ? world.after(5) : fault(call));
+    const got = trackPromise(locks.acquire('a'));
+    await flushPromises();
+    const closing = trackPromise(locks.close());
+    await world.clock.advance(100);
     expect(got.error).toBeInstanceOf(LockBackendError);
     expect(closing.state).toBe('fulfilled');
     expect(order).toEqual(['withdrawn', 'backend closed']);
@@ -38,13 +45,13 @@ describe('closing the backend', () => {
   });
 
   it('waits until a release under way has ended', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process();
     const order = orderOfEnding(world, network);
     const lock = await locks.acquire('a');
-    const released = outcome(lock.release());
-    const closing = outcome(locks.close());
-    await world.clock.pass(100);
+    const released = trackPromise(lock.release());
+    const closing = trackPromise(locks.close());
+    await world.clock.advance(100);
     expect(released.value).toBe(true);
     expect(closing.state).toBe('fulfilled');
     expect(order).toEqual(['withdrawn', 'backend closed']);
@@ -53,19 +60,19 @@ describe('closing the backend', () => {
   it.each(['the retry of a withdrawal that failed', 'a withdrawal that waits for a renewal'])(
     'waits for %s',
     async (what) => {
-      const world = new World();
+      const world = new TestCluster();
       const { locks, network } = world.process({ leaseMs: 1_200 });
       const lock = await locks.acquire('a');
       if (what.startsWith('the retry')) {
-        network.fate = () => (network.count('withdraw') === 1 ? 'not sent' : 'answered');
+        network.fault = () => (network.count('withdraw') === 1 ? 'not sent' : 'none');
       } else {
-        network.fate = (call) => (call === 'renew' ? world.after(100) : 'answered');
+        network.fault = (call) => (call === 'renew' ? world.after(100) : 'none');
         // The renewal is sent after a third of the lease.
-        await world.clock.pass(410);
+        await world.clock.advance(410);
       }
       void lock.release();
-      const closed = outcome(locks.close());
-      while (closed.state === 'pending') await world.clock.pass(1);
+      const closed = trackPromise(locks.close());
+      while (closed.state === 'pending') await world.clock.advance(1);
       expect(await world.queueLength('a')).toBe(0);
     },
   );
@@ -75,7 +82,7 @@ describe('closing a manager', () => {
   it.each([0, 1_000, 10_000, 60_000])(
     'ends within drainMs (%d) and three seconds when the backend never answers',
     async (drainMs) => {
-      const world = new World();
+      const world = new TestCluster();
       const [other, { locks, network }] = [world.process(), world.process({ drainMs, leaseMs: 3_600_000 })];
       await other.locks.acquire('b');
       await locks.acquire('by hand');
@@ -83,26 +90,26 @@ describe('closing a manager', () => {
         locks.run('a', () => world.after(1_000_000)),
         locks.run('b', { waitMs: 1_000_000 }, () => undefined),
         locks.run('c', { minHoldMs: 1_000_000 }, () => undefined),
-      ].map(outcome);
-      await settled();
-      network.fate = () => 'hangs';
+      ].map(trackPromise);
+      await flushPromises();
+      network.fault = () => 'hangs';
       Object.assign(network, { close: () => new Promise(() => undefined) });
-      const closing = outcome(locks.close());
-      await world.clock.pass(drainMs + 3_000);
+      const closing = trackPromise(locks.close());
+      await world.clock.advance(drainMs + 3_000);
       expect(closing.state).toBe('fulfilled');
       expect(runs.map(({ state }) => state)).toEqual(['pending', 'rejected', 'fulfilled']);
     },
   );
 
   it.each([
-    { fate: 'not sent', since: 'long ago' },
-    { fate: 'not sent', since: 'now' },
-    { fate: 'hangs', since: 'long ago' },
-    { fate: 'hangs', since: 'now' },
+    { fault: 'not sent', since: 'long ago' },
+    { fault: 'not sent', since: 'now' },
+    { fault: 'hangs', since: 'long ago' },
+    { fault: 'hangs', since: 'now' },
   ] as const)(
-    'ends within four seconds when no body runs on and the backend has failed ($fate since $since)',
-    async ({ fate, since }) => {
-      const world = new World();
+    'ends within four seconds when no body runs on and the backend has failed ($fault since $since)',
+    async ({ fault, since }) => {
+      const world = new TestCluster();
       const [other, { locks, network }] = [world.process(), world.process()];
       await other.locks.acquire('busy');
       await locks.acquire('by hand');
@@ -112,53 +119,53 @@ describe('closing a manager', () => {
         locks.runAsLeader('leader', untilLost),
         ...Array.from({ length: 5 }, () => locks.run('busy', () => undefined)),
       ];
-      await settled();
-      network.fate = () => fate;
-      const ends = [...calls, locks.run('new', () => undefined)].map(outcome);
-      await world.clock.pass(since === 'now' ? 10 : 5_000);
-      const closing = outcome(locks.close());
-      await world.clock.pass(4_000);
+      await flushPromises();
+      network.fault = () => fault;
+      const ends = [...calls, locks.run('new', () => undefined)].map(trackPromise);
+      await world.clock.advance(since === 'now' ? 10 : 5_000);
+      const closing = trackPromise(locks.close());
+      await world.clock.advance(4_000);
       expect(closing.state).toBe('fulfilled');
-      await world.clock.pass(10_000);
+      await world.clock.advance(10_000);
       expect(ends.filter(({ state }) => state === 'pending')).toEqual([]);
-      expect(remains(locks)).toEqual(NOTHING);
+      expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
     },
   );
 
   it('serves a caller whose answer arrives while the event loop is blocked', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process();
     let answer = (): void => undefined;
     const reply = new Promise<void>((resolve) => (answer = resolve));
-    network.fate = (call) => (call === 'attempt' ? reply : 'answered');
-    const running = outcome(locks.run('a', () => 'ran'));
-    await settled();
+    network.fault = (call) => (call === 'attempt' ? reply : 'none');
+    const running = trackPromise(locks.run('a', () => 'ran'));
+    await flushPromises();
     void locks.close();
-    await settled();
+    await flushPromises();
     world.clock.stall(1_500);
     // Node rings the timers that are due before it reads the answers.
-    await world.clock.pass(0);
+    await world.clock.advance(0);
     answer();
-    await world.clock.pass(100);
+    await world.clock.advance(100);
     expect(running.value).toBe('ran');
   });
 
   it('hands no key to a waiter when it takes the locks after drainMs, even if the backend answers at once', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, events } = world.process({ backend: world.memory, maxLocalHandOffs: 0, drainMs: LEASE });
     const mode = 'shared';
     await locks.acquire('a', { mode });
-    const waiting = [outcome(locks.acquire('a')), outcome(locks.acquire('a', { mode }))];
-    await settled();
+    const waiting = [trackPromise(locks.acquire('a')), trackPromise(locks.acquire('a', { mode }))];
+    await flushPromises();
     const before = events.length;
     void locks.close();
-    await world.clock.pass(LEASE);
+    await world.clock.advance(LEASE);
     expect(waiting.map(({ state }) => state)).toEqual(['rejected', 'rejected']);
     expect(events.slice(before).map(({ type }) => type)).toEqual(['acquire-failed', 'acquire-failed', 'lost']);
   });
 
   it('rejects with the error of the backend if closing the backend fails', async () => {
-    const { locks, network } = new World().process();
+    const { locks, network } = new TestCluster().process();
     const own = new Error('could not close');
     Object.assign(network, { close: () => Promise.reject(own) });
     await expect(locks.close()).rejects.toBe(own);
@@ -166,19 +173,19 @@ describe('closing a manager', () => {
 
   it('lets a body run to its end, at any moment after the lock was handed over to it', async () => {
     for (const turns of TURNS) {
-      const world = new World();
+      const world = new TestCluster();
       const { locks } = world.process();
       const holder = await locks.acquire('a');
       const body = async (lock: Lock): Promise<string> => {
         await world.after(10);
         return lock.signal.aborted ? 'interrupted' : 'to its end';
       };
-      const running = outcome(locks.run('a', body));
-      await settled();
+      const running = trackPromise(locks.run('a', body));
+      await flushPromises();
       void holder.release();
       await microtasks(turns);
-      const closing = outcome(locks.close());
-      await world.clock.pass(LEASE);
+      const closing = trackPromise(locks.close());
+      await world.clock.advance(LEASE);
       const ended = { running: { value: 'to its end' }, closing: { state: 'fulfilled' } };
       expect({ turns, running, closing }).toMatchObject({ turns, ...ended });
     }
@@ -187,168 +194,173 @@ describe('closing a manager', () => {
 
 describe('draining a manager', () => {
   it('resolves when the calls have ended that had begun, and serves later ones like any other', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [other, { locks }] = [world.process(), world.process()];
     const holders = [await other.locks.acquire('a'), await other.locks.acquire('b')];
-    const begun = [locks.run('a', () => 'one'), locks.run(['a', 'b'], () => 'several')].map(outcome);
-    await settled();
-    const draining = outcome(locks.drain());
-    const later = outcome(locks.run('a', { waitMs: Infinity }, () => world.after(LEASE).then(() => 'later')));
-    await settled();
+    const begun = [locks.run('a', () => 'one'), locks.run(['a', 'b'], () => 'several')].map(trackPromise);
+    await flushPromises();
+    const draining = trackPromise(locks.drain());
+    const later = trackPromise(locks.run('a', { waitMs: Infinity }, () => world.after(LEASE).then(() => 'later')));
+    await flushPromises();
     expect([draining.state, later.state]).toEqual(['pending', 'pending']);
     for (const holder of holders) await holder.release();
-    await world.clock.pass(100);
+    await world.clock.advance(100);
     expect(begun).toMatchObject([{ value: 'one' }, { value: 'several' }]);
     expect(draining.state).toBe('fulfilled');
-    await world.clock.pass(LEASE);
+    await world.clock.advance(LEASE);
     expect(later.value).toBe('later');
   });
 
   it('resolves although the application goes on calling, and closes after drainMs', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks } = world.process();
     const calls: { readonly state: string }[] = [];
     const call = (): void => {
-      calls.push(outcome(locks.run(`key ${calls.length}`, () => world.after(100))));
+      calls.push(trackPromise(locks.run(`key ${calls.length}`, () => world.after(100))));
       if (calls.length < 1_000) void world.after(50).then(call);
     };
     call();
-    const draining = outcome(locks.drain());
-    await world.clock.pass(200);
+    const draining = trackPromise(locks.drain());
+    await world.clock.advance(200);
     expect(draining.state).toBe('fulfilled');
-    const closing = outcome(locks.close());
-    await world.clock.pass(9_700);
+    const closing = trackPromise(locks.close());
+    await world.clock.advance(9_700);
     expect([closing.state, calls.filter(({ state }) => state === 'rejected')]).toEqual(['pending', []]);
-    await world.clock.pass(1_000);
+    await world.clock.advance(1_000);
     expect(closing.state).toBe('fulfilled');
   });
 
   it('also waits for the work that it is given, until drainMs is over', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [one, other] = [world.process({ drainMs: LEASE }), world.process({ drainMs: LEASE })];
-    const ends = [one.locks.drain(world.after(100)), other.locks.drain(world.after(2 * LEASE))].map(outcome);
-    await world.clock.pass(99);
+    const ends = [one.locks.drain(world.after(100)), other.locks.drain(world.after(2 * LEASE))].map(trackPromise);
+    await world.clock.advance(99);
     expect(ends.map(({ state }) => state)).toEqual(['pending', 'pending']);
-    await world.clock.pass(1);
+    await world.clock.advance(1);
     expect(ends.map(({ state }) => state)).toEqual(['fulfilled', 'pending']);
-    await world.clock.pass(LEASE);
+    await world.clock.advance(LEASE);
     expect(ends.map(({ state }) => state)).toEqual(['fulfilled', 'fulfilled']);
   });
 
   it('gives a caller all of drainMs that comes at the end of the time in which requests may still arrive', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks } = world.process({ drainMs: LEASE });
     void locks.drain(undefined, 500);
-    await world.clock.pass(499);
-    const late = outcome(locks.run('a', () => world.after(LEASE).then(() => 'done')));
-    const tooLong = outcome(locks.run('b', () => world.after(LEASE + 10)));
-    await world.clock.pass(LEASE + 20);
+    await world.clock.advance(499);
+    const late = trackPromise(locks.run('a', () => world.after(LEASE).then(() => 'done')));
+    const tooLong = trackPromise(locks.run('b', () => world.after(LEASE + 10)));
+    await world.clock.advance(LEASE + 20);
     expect([late.value, tooLong.error]).toEqual(['done', expect.any(LockLostError)]);
   });
 
   it('does not wait for callers of acquire or for those without a limit, unless a body needs their lock', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [other, { locks }] = [world.process(), world.process()];
     const [holder, inner] = [await other.locks.acquire('a'), await other.locks.acquire('b')];
-    const waiting = [outcome(locks.run('a', { waitMs: Infinity }, () => 'never')), outcome(locks.acquire('a'))];
-    const body = outcome(locks.run('body', async () => (await locks.acquire('b', { waitMs: Infinity })).release()));
-    await settled();
-    const closing = outcome(locks.close());
-    await settled();
+    const waiting = [
+      trackPromise(locks.run('a', { waitMs: Infinity }, () => 'never')),
+      trackPromise(locks.acquire('a')),
+    ];
+    const body = trackPromise(
+      locks.run('body', async () => (await locks.acquire('b', { waitMs: Infinity })).release()),
+    );
+    await flushPromises();
+    const closing = trackPromise(locks.close());
+    await flushPromises();
     expect([...waiting, body, closing].map(({ state }) => state)).toEqual(Array(4).fill('pending'));
     await inner.release();
-    await world.clock.pass(100);
+    await world.clock.advance(100);
     expect([body.value, closing.state]).toEqual([true, 'fulfilled']);
     for (const { error } of waiting) expect(error).toBeInstanceOf(LockBackendError);
     await holder.release();
   });
 
   it('hands a key to its own callers first, because they have little time left', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [other, { locks }] = [world.process(), world.process()];
     const order: string[] = [];
     for (const [name, each] of Object.entries({ leaves: locks, stays: other.locks })) {
       for (let n = 0; n < 5; n += 1) void each.run('a', () => world.after(60).then(() => order.push(name)));
     }
-    await settled();
+    await flushPromises();
     void locks.drain();
-    await world.clock.pass(2_000);
+    await world.clock.advance(2_000);
     expect(order).toEqual([...Array<string>(5).fill('leaves'), ...Array<string>(5).fill('stays')]);
   });
 
   it('lets callers of run wait until drainMs is over, as long as the backend answers them', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [other, { locks, network }] = [world.process(), world.process()];
     const holders = [await other.locks.acquire('a'), await other.locks.acquire('b')];
-    const [served, unanswered] = ['a', 'b'].map((key) => outcome(locks.run(key, () => 'served')));
-    await settled();
-    const draining = outcome(locks.drain());
-    await world.clock.pass(8_000);
+    const [served, unanswered] = ['a', 'b'].map((key) => trackPromise(locks.run(key, () => 'served')));
+    await flushPromises();
+    const draining = trackPromise(locks.drain());
+    await world.clock.advance(8_000);
     await holders[0]!.release();
-    await world.clock.pass(100);
+    await world.clock.advance(100);
     expect([served!.value, unanswered!.state, draining.state]).toEqual(['served', 'pending', 'pending']);
-    network.fate = () => 'hangs';
-    await world.clock.pass(1_900);
+    network.fault = () => 'hangs';
+    await world.clock.advance(1_900);
     expect(unanswered!.error).toBeInstanceOf(LockBackendError);
   });
 
   it('starts no body under a lock that the backend no longer renews', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process({ leaseMs: 10 * LEASE, drainMs: 60 * LEASE });
-    const running = outcome(locks.run('a', () => world.after(9 * LEASE)));
-    await settled();
+    const running = trackPromise(locks.run('a', () => world.after(9 * LEASE)));
+    await flushPromises();
     void locks.drain();
-    network.fate = () => 'hangs';
+    network.fault = () => 'hangs';
     let started = false;
-    const next = outcome(locks.run('a', { waitMs: 20 * LEASE }, () => void (started = true)));
-    await world.clock.pass(40 * LEASE);
+    const next = trackPromise(locks.run('a', { waitMs: 20 * LEASE }, () => void (started = true)));
+    await world.clock.advance(40 * LEASE);
     expect(running.state).toBe('fulfilled');
     expect([started, next.error]).toEqual([false, expect.any(LockBackendError)]);
   });
 
   it('releases the lock after an outage of two seconds', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [other, { locks, network }] = [world.process(), world.process()];
-    const running = outcome(locks.run('a', () => world.after(100)));
-    await settled();
-    network.fate = () => 'not sent';
+    const running = trackPromise(locks.run('a', () => world.after(100)));
+    await flushPromises();
+    network.fault = () => 'not sent';
     void locks.close();
-    await world.clock.pass(2_000);
-    network.fate = () => 'answered';
-    await world.clock.pass(1_500);
+    await world.clock.advance(2_000);
+    network.fault = () => 'none';
+    await world.clock.advance(1_500);
     expect(running.state).toBe('fulfilled');
     expect(await other.locks.tryAcquire('a')).not.toBeNull();
   });
 
   it('rejects all waiters and takes all locks after drainMs, even if the manager is not closed', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [other, { locks }] = [world.process(), world.process({ drainMs: LEASE })];
     await other.locks.acquire('a');
     const byHand = await locks.acquire('b');
-    const waiting = outcome(locks.run('a', () => 'never'));
-    const running = outcome(locks.run('c', (lock) => world.after(2 * LEASE).then(() => lock.assertHeld())));
-    await settled();
-    const draining = outcome(locks.drain());
-    await world.clock.pass(LEASE - 1);
+    const waiting = trackPromise(locks.run('a', () => 'never'));
+    const running = trackPromise(locks.run('c', (lock) => world.after(2 * LEASE).then(() => lock.assertHeld())));
+    await flushPromises();
+    const draining = trackPromise(locks.drain());
+    await world.clock.advance(LEASE - 1);
     expect([waiting.state, draining.state, byHand.held]).toEqual(['pending', 'pending', true]);
-    await world.clock.pass(1);
+    await world.clock.advance(1);
     expect([waiting.error, draining.state]).toEqual([expect.any(LockBackendError), 'fulfilled']);
     expect(byHand.signal.reason).toMatchObject({ reason: 'closed' });
-    await world.clock.pass(LEASE);
+    await world.clock.advance(LEASE);
     expect(running.error).toMatchObject({ code: 'LOCK_LOST', reason: 'closed' });
   });
 });
 
 describe('closing a manager inside a body', () => {
   it('takes the lock after drainMs if the body waits for the manager to close', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks } = world.process({ drainMs: LEASE });
-    const running = outcome(locks.run('a', () => locks.close()));
-    await world.clock.pass(LEASE - 1);
+    const running = trackPromise(locks.run('a', () => locks.close()));
+    await world.clock.advance(LEASE - 1);
     expect(running.state).toBe('pending');
-    await world.clock.pass(1);
+    await world.clock.advance(1);
     expect(running.error).toMatchObject({ code: 'LOCK_LOST', reason: 'closed' });
-    expect(remains(locks)).toEqual(NOTHING);
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
   });
 });
 
@@ -359,17 +371,17 @@ describe('a lock whose manager closes before minHoldMs is over', () => {
     { how: 'granted by a notification long after the attempt', local: false },
     { how: 'handed over by another caller of its process', local: true },
   ])('keeps the key until minHoldMs is over when it was $how', async ({ local }) => {
-    const world = new World();
+    const world = new TestCluster();
     const [one, two, three] = [world.process(), world.process(), world.process()];
     const holder = await (local ? two : one).locks.acquire('job', { leaseMs: MIN_HOLD });
     let startedAt = NaN;
     const job = (): void => void (startedAt = world.clock.now());
-    const running = outcome(two.locks.run('job', { leaseMs: LEASE, minHoldMs: MIN_HOLD }, job));
-    await world.clock.pass(0.4 * MIN_HOLD);
+    const running = trackPromise(two.locks.run('job', { leaseMs: LEASE, minHoldMs: MIN_HOLD }, job));
+    await world.clock.advance(0.4 * MIN_HOLD);
     await holder.release();
-    const closing = outcome(two.locks.close());
+    const closing = trackPromise(two.locks.close());
     const next = three.locks.acquire('job', { waitMs: Infinity }).then(() => world.clock.now());
-    await world.clock.pass(4 * MIN_HOLD);
+    await world.clock.advance(4 * MIN_HOLD);
     expect(running.state).toBe('fulfilled');
     expect(closing.state).toBe('fulfilled');
     expect((await next) - startedAt).toBeGreaterThanOrEqual(MIN_HOLD);
@@ -384,27 +396,27 @@ it.each([
 ])(
   'a close after drain serves a later call without a storm of requests, even if the backend was silent when the drain began (acceptMs: $acceptMs, answers after $answerMs ms)',
   async ({ acceptMs, answerMs }) => {
-    const world = new World();
+    const world = new TestCluster();
     const [other, { locks, network }] = [world.process(), world.process()];
-    endLoops(world);
+    failOnEndlessLoop(world);
     const holder = await other.locks.acquire('k');
-    void outcome(locks.run('k', () => 'begun'));
-    await settled();
-    network.fate = () => 'hangs';
-    const draining = outcome(locks.drain(undefined, acceptMs));
-    await world.clock.pass(1_300);
+    void trackPromise(locks.run('k', () => 'begun'));
+    await flushPromises();
+    network.fault = () => 'hangs';
+    const draining = trackPromise(locks.drain(undefined, acceptMs));
+    await world.clock.advance(1_300);
     expect(draining.state).toBe('fulfilled');
-    network.fate = () => (answerMs === 0 ? 'answered' : world.after(answerMs));
-    const later = outcome(locks.run('k', () => 'later'));
-    await world.clock.pass(20);
+    network.fault = () => (answerMs === 0 ? 'none' : world.after(answerMs));
+    const later = trackPromise(locks.run('k', () => 'later'));
+    await world.clock.advance(20);
     const before = network.calls.length;
-    void outcome(locks.close());
-    await world.clock.pass(1_000);
+    void trackPromise(locks.close());
+    await world.clock.advance(1_000);
     expect(later.error).toBeUndefined();
     expect(network.calls.length - before).toBeLessThan(10);
     await holder.release();
     // The claim whose attempt hangs is withdrawn after 5 s.
-    await world.clock.pass(6_000);
+    await world.clock.advance(6_000);
     expect(later.value).toBe('later');
   },
 );

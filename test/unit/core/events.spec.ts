@@ -3,19 +3,19 @@ import { channel, subscribe, tracingChannel, unsubscribe } from 'node:diagnostic
 import { describe, expect, it, jest } from '@jest/globals';
 import { LockBackendError, type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { settled } from '../../support/virtual-clock.js';
-import { NOTHING, outcome, remains, World } from '../../support/world.js';
+import { flushPromises } from '../../support/virtual-clock.js';
+import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/test-cluster.js';
 
 describe('an event', () => {
   it('names the service, the key, the claim, the operation, the duration and the fencing token', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, events } = world.process({ name: 'orders' });
     const lock = await locks.acquire('a', { operation: 'Orders.ship' });
     const second = locks.acquire('a', { operation: 'Orders.cancel' });
-    await world.clock.pass(40);
+    await world.clock.advance(40);
     await lock.release();
     const successor = await second;
-    await settled();
+    await flushPromises();
     const [{ claim } = { claim: '' }] = (await locks.inspect('a')).holders;
     const common = { service: 'orders', backend: 'memory', key: 'a' };
     const shipped = { ...common, operation: 'Orders.ship' };
@@ -30,34 +30,34 @@ describe('an event', () => {
   });
 
   it('names a lost lock, and how long it was held', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, events } = world.process({ leaseMs: 300 });
     const { fencingToken } = await locks.acquire('a', { operation: 'Orders.ship' });
-    await world.clock.pass(30);
-    await world.vanish('a');
-    await world.clock.pass(100);
-    await settled();
+    await world.clock.advance(30);
+    await world.dropQueue('a');
+    await world.clock.advance(100);
+    await flushPromises();
     expect(events.filter(({ type }) => type === 'lost')).toMatchObject([
       { operation: 'Orders.ship', fencingToken, heldMs: 100, reason: 'not-found' },
     ]);
   });
 
   it('reports the loss of a key during minHoldMs, although the body has ended', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, events } = world.process({ leaseMs: 1_000 });
     await locks.run('a', { minHoldMs: 5_000 }, () => undefined);
-    await world.vanish('a');
-    await world.clock.pass(5_000);
+    await world.dropQueue('a');
+    await world.clock.advance(5_000);
     expect(events.filter(({ type }) => type === 'lost')).toMatchObject([{ key: 'a', reason: 'not-found' }]);
   });
 
   it('reports that a caller was aborted, even if its signal is that of a lost lock', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [one, two] = [world.process(), world.process()];
     await one.locks.acquire('b');
     const { signal } = await two.locks.acquire('a', { maxHoldMs: 100 });
-    const waiting = outcome(two.locks.acquire('b', { signal }));
-    await world.clock.pass(200);
+    const waiting = trackPromise(two.locks.acquire('b', { signal }));
+    await world.clock.advance(200);
     expect(waiting.state).toBe('rejected');
     expect(two.events.filter(({ key }) => key === 'b').map(({ type }) => type)).toEqual(['queued', 'aborted']);
   });
@@ -74,10 +74,10 @@ describe('the channel nestjs-locked of node:diagnostics_channel', () => {
     const managers = ['one', 'two'].map((name) => new LockManager({ backend: new MemoryBackend(), name }));
     subscribe('nestjs-locked', listener);
     for (const locks of managers) await context.run('a request', () => locks.run('a', () => undefined));
-    await settled();
+    await flushPromises();
     unsubscribe('nestjs-locked', listener);
     await managers[0]!.run('a', () => undefined);
-    await settled();
+    await flushPromises();
     expect(seen).toEqual([
       ['one', 'acquired', undefined],
       ['one', 'released', undefined],
@@ -93,51 +93,51 @@ const LEASE = 1_000;
 
 describe('a listener of events', () => {
   it('may release the lock whose loss is reported', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks } = world.process({ leaseMs: LEASE });
     const lock = await locks.acquire('a', { maxHoldMs: 500 });
     locks.subscribe(({ type }) => void (type === 'lost' && lock.release()));
-    await world.clock.pass(500);
+    await world.clock.advance(500);
     expect(lock.signal.reason).toMatchObject({ reason: 'max-hold' });
     expect(await world.queueLength('a')).toBe(0);
-    expect(remains(locks)).toEqual(NOTHING);
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
   });
 
   it('rejects a caller whose signal it aborts on the grant, and the key is free', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks } = world.process({ leaseMs: LEASE });
     const abort = new AbortController();
     locks.subscribe(({ type }) => type === 'acquired' && abort.abort('no'));
-    const got = outcome(locks.acquire('a', { signal: abort.signal }));
-    await settled();
+    const got = trackPromise(locks.acquire('a', { signal: abort.signal }));
+    await flushPromises();
     expect(got.error).toBe('no');
     expect(await world.queueLength('a')).toBe(0);
   });
 
   it('may abort the signal of a caller that begins to wait, and each of the two is reported once', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [one, { locks, events }] = [world.process(), world.process()];
     await one.locks.acquire('a');
     const abort = new AbortController();
     locks.subscribe(({ type }) => type === 'queued' && abort.abort('no'));
-    const got = outcome(locks.acquire('a', { waitMs: 1_000, signal: abort.signal }));
-    await world.clock.pass(100);
+    const got = trackPromise(locks.acquire('a', { waitMs: 1_000, signal: abort.signal }));
+    await world.clock.advance(100);
     expect(got.error).toBe('no');
-    expect(remains(locks)).toEqual(NOTHING);
-    await world.clock.pass(2_000);
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+    await world.clock.advance(2_000);
     expect(events.map(({ type }) => type)).toEqual(['queued', 'aborted']);
   });
 
   it('does not cause a second rejection when it aborts the signal of a rejected waiter', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [one, { locks, events }] = [world.process(), world.process()];
     await one.locks.acquire('a');
     const abort = new AbortController();
     locks.subscribe(({ type }) => type === 'acquire-failed' && abort.abort('no'));
-    const waiting = [outcome(locks.acquire('a')), outcome(locks.acquire('a', { signal: abort.signal }))];
-    await settled();
+    const waiting = [trackPromise(locks.acquire('a')), trackPromise(locks.acquire('a', { signal: abort.signal }))];
+    await flushPromises();
     void locks.close();
-    await world.clock.pass(10);
+    await world.clock.advance(10);
     for (const { error } of waiting) expect(error).toBeInstanceOf(LockBackendError);
     expect(events.map(({ type }) => type)).toEqual(['queued', 'queued', 'acquire-failed', 'acquire-failed']);
   });
@@ -156,10 +156,10 @@ describe('a listener that fails', () => {
   ])('causes a warning and does not affect the lock when it $how', async ({ listener, because }) => {
     const warn = jest.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
     try {
-      const { locks } = new World().process();
+      const { locks } = new TestCluster().process();
       locks.subscribe(listener);
       expect((await locks.acquire('a')).held).toBe(true);
-      await settled();
+      await flushPromises();
       expect(warn.mock.calls).toEqual([
         [`a listener of lock events threw on 'acquired': ${because}`, 'LockListenerWarning'],
       ]);
@@ -175,7 +175,7 @@ it.each<[string, (locks: LockManager) => Promise<unknown>]>([
   ['a nested call for the same key', (locks) => locks.run('a', () => locks.run('a', () => undefined))],
   ['a closed manager', (locks) => locks.close().then(() => locks.acquire('a'))],
 ])('each start of an acquisition has its end, after %s', async (_name, call) => {
-  const { locks } = new World().process();
+  const { locks } = new TestCluster().process();
   const open = new Set<unknown>();
   const start = (trace: unknown): void => void open.add(trace);
   const asyncEnd = (trace: unknown): void => void open.delete(trace);

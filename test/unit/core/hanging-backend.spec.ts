@@ -2,8 +2,8 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type ClaimRequest } from '../../../lib/core/lock-backend.interface.js';
 import { type BackendClaim } from '../../../lib/backends/index.js';
 import { LockBackendError, LockNotAcquiredError } from '../../../lib/core/index.js';
-import { settled } from '../../support/virtual-clock.js';
-import { type Network, outcome, World } from '../../support/world.js';
+import { flushPromises } from '../../support/virtual-clock.js';
+import { type FaultyNetwork, trackPromise, TestCluster } from '../../support/test-cluster.js';
 
 const LEASE = 1_000;
 /** How long the core waits for the answer to a call. */
@@ -12,7 +12,7 @@ const PATIENCE = 5_000;
 const ANSWER = 1_000;
 
 /** Replaces each claim that the backend creates by a faulty one. */
-function spoil(network: Network, spoiled: (claim: BackendClaim, request: ClaimRequest) => BackendClaim): void {
+function spoil(network: FaultyNetwork, spoiled: (claim: BackendClaim, request: ClaimRequest) => BackendClaim): void {
   const claim = network.claim.bind(network);
   network.claim = (request) => spoiled(claim(request), request);
 }
@@ -27,67 +27,67 @@ describe('a backend that hangs', () => {
     { caller: 'was told to wait', others: 'is silent', error: LockBackendError },
     { caller: 'had no answer yet', others: 'answers others', error: LockBackendError },
   ])('causes $error.name if it $others, and the caller $caller', async ({ caller, others, error }) => {
-    const world = new World();
+    const world = new TestCluster();
     const [one, two] = [world.process(), world.process()];
     await one.locks.acquire('a');
     const before = await two.locks.acquire('b');
     const after = await two.locks.acquire('c');
-    two.network.fate = (call) => (call === 'attempt' && caller === 'had no answer yet' ? 'hangs' : 'answered');
-    const waiting = outcome(two.locks.acquire('a', { waitMs: 2_000 }));
-    await world.clock.pass(1_999);
+    two.network.fault = (call) => (call === 'attempt' && caller === 'had no answer yet' ? 'hangs' : 'none');
+    const waiting = trackPromise(two.locks.acquire('a', { waitMs: 2_000 }));
+    await world.clock.advance(1_999);
     await before.release();
-    two.network.fate = (call) => (call === 'attempt' || others === 'is silent' ? 'hangs' : 'answered');
-    await world.clock.pass(2);
+    two.network.fault = (call) => (call === 'attempt' || others === 'is silent' ? 'hangs' : 'none');
+    await world.clock.advance(2);
     void after.release();
-    await world.clock.pass(ANSWER - 2);
+    await world.clock.advance(ANSWER - 2);
     expect(waiting.state).toBe('pending');
-    await world.clock.pass(1);
+    await world.clock.advance(1);
     expect(waiting.error).toBeInstanceOf(error);
   });
 
   it.each([0, 500])(
     'does not keep a released key from a caller with waitMs: %i by hanging at the withdrawal',
     async (waitMs) => {
-      const world = new World();
+      const world = new TestCluster();
       const { locks, network } = world.process();
       const lock = await locks.acquire('a');
-      network.fate = (call) => (call === 'withdraw' && network.count('withdraw') === 1 ? 'hangs' : 'answered');
+      network.fault = (call) => (call === 'withdraw' && network.count('withdraw') === 1 ? 'hangs' : 'none');
       void lock.release();
-      await settled();
+      await flushPromises();
       expect(await world.queueLength('a')).toBe(0);
-      const next = outcome(locks.tryAcquire('a', { waitMs }));
-      await world.clock.pass(ANSWER);
+      const next = trackPromise(locks.tryAcquire('a', { waitMs }));
+      await world.clock.advance(ANSWER);
       expect(next.value?.held).toBe(true);
     },
   );
 
   it('delays the result of a body by 5 s for the last renewal and by 5 s for the release', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process({ leaseMs: 60_000 });
     const body = async (): Promise<string> => {
-      network.fate = () => 'hangs';
+      network.fault = () => 'hangs';
       await world.after(21_000);
       return 'value';
     };
-    const running = outcome(locks.run('a', body));
-    await world.clock.pass(21_000 + 2 * PATIENCE - 1);
+    const running = trackPromise(locks.run('a', body));
+    await world.clock.advance(21_000 + 2 * PATIENCE - 1);
     expect(running.state).toBe('pending');
-    await world.clock.pass(1);
+    await world.clock.advance(1);
     expect(running.value).toBe('value');
   });
 });
 
 describe('a backend that fails', () => {
   it('causes LockBackendError for a waiter with a short lease, while one with a longer lease goes on waiting', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process();
-    network.fate = () => 'not sent';
-    const short = outcome(locks.acquire('a', { leaseMs: 100, waitMs: Infinity }));
-    const long = outcome(locks.acquire('a', { leaseMs: 60_000, waitMs: Infinity }));
-    await world.clock.pass(2 * PATIENCE);
+    network.fault = () => 'not sent';
+    const short = trackPromise(locks.acquire('a', { leaseMs: 100, waitMs: Infinity }));
+    const long = trackPromise(locks.acquire('a', { leaseMs: 60_000, waitMs: Infinity }));
+    await world.clock.advance(2 * PATIENCE);
     expect(short.error).toBeInstanceOf(LockBackendError);
-    network.fate = () => 'answered';
-    await world.clock.pass(1_000);
+    network.fault = () => 'none';
+    await world.clock.advance(1_000);
     expect(long.value?.held).toBe(true);
   });
 });
@@ -99,7 +99,7 @@ describe('a backend that throws', () => {
   afterAll(() => void process.off('unhandledRejection', collect));
 
   it('when a claim is renewed is asked again, and causes no unhandled rejection', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network, events } = world.process({ leaseMs: LEASE });
     let failures = 2;
     spoil(network, (claim) => ({
@@ -107,7 +107,7 @@ describe('a backend that throws', () => {
       renew: (leaseMs) => ((failures -= 1) >= 0 ? connectionIsClosed() : claim.renew(leaseMs)),
     }));
     const lock = await locks.acquire('a');
-    await world.clock.pass(2 * LEASE);
+    await world.clock.advance(2 * LEASE);
     expect(unhandled).toEqual([]);
     expect(events.filter(({ type }) => type === 'renewal-failed')).toHaveLength(2);
     expect(lock.held).toBe(true);
@@ -125,12 +125,12 @@ describe('a backend that breaks its contract', () => {
       renew: () => 'renewed',
       withdraw: () => true,
     });
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process({ leaseMs: LEASE });
     spoil(network, claim);
     let running = 0;
     const calls = Array.from({ length: 3 }, () =>
-      outcome(
+      trackPromise(
         locks.run('a', async () => {
           running += 1;
           await world.after(LEASE / 2);
@@ -138,7 +138,7 @@ describe('a backend that breaks its contract', () => {
         }),
       ),
     );
-    await world.clock.pass(2 * LEASE);
+    await world.clock.advance(2 * LEASE);
     expect(calls.map(({ value }) => value)).toEqual([1, 1, 1]);
     expect(attempts).toBeLessThan(100);
   });

@@ -4,8 +4,8 @@ import { afterEach, describe, expect, it } from '@jest/globals';
 import { type Lock, LockConfigError, LockManager, type LockManagerOptions } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { until } from '../../support/until.js';
-import { settled } from '../../support/virtual-clock.js';
-import { outcome, World } from '../../support/world.js';
+import { flushPromises } from '../../support/virtual-clock.js';
+import { trackPromise, TestCluster } from '../../support/test-cluster.js';
 
 describe('lead', () => {
   const backend = new MemoryBackend();
@@ -52,16 +52,16 @@ describe('lead', () => {
   });
 
   it('ends when its body returns, even if the body holds its lock with `await using`', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks } = world.process();
     let terms = 0;
-    const leading = outcome(
+    const leading = trackPromise(
       locks.runAsLeader('a', async (lock) => {
         await using _ = lock;
         terms += 1;
       }),
     );
-    await world.clock.pass(10_000);
+    await world.clock.advance(10_000);
     expect([terms, leading.state]).toEqual([1, 'fulfilled']);
   });
 
@@ -78,15 +78,15 @@ describe('lead', () => {
   });
 
   it('ends when its signal aborts while the backend fails', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process();
-    network.fate = () => 'not sent';
+    network.fault = () => 'not sent';
     const stop = new AbortController();
-    const leading = outcome(locks.runAsLeader('a', () => undefined, { signal: stop.signal }));
-    await world.clock.pass(10_000);
+    const leading = trackPromise(locks.runAsLeader('a', () => undefined, { signal: stop.signal }));
+    await world.clock.advance(10_000);
     expect(leading.state).toBe('pending');
     stop.abort();
-    await settled();
+    await flushPromises();
     expect(leading.state).toBe('fulfilled');
   });
 

@@ -8,8 +8,8 @@ import {
   type RunOptions,
 } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { settled } from '../../support/virtual-clock.js';
-import { outcome } from '../../support/world.js';
+import { flushPromises } from '../../support/virtual-clock.js';
+import { trackPromise } from '../../support/test-cluster.js';
 
 /** A backend that counts the claims it creates. */
 class CountingBackend extends MemoryBackend {
@@ -109,8 +109,8 @@ describe('an unknown option', () => {
     [{ leaseTime: 5 }, 'leaseMs'],
   ])('%o is rejected, and the error lists the options', async (options, nearest) => {
     const locks = new LockManager({ backend });
-    const failure = outcome(locks.acquire('a', options as AcquireOptions));
-    await settled();
+    const failure = trackPromise(locks.acquire('a', options as AcquireOptions));
+    await flushPromises();
     expect(failure.error).toBeInstanceOf(LockConfigError);
     expect(String(failure.error)).toMatch(new RegExp(`The options are .*\\b${nearest}\\b`));
     await locks.close();

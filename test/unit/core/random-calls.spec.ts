@@ -10,9 +10,17 @@ import {
   type LossReason,
   type RunOptions,
 } from '../../../lib/core/index.js';
-import { Dice } from '../../simulation/kernel/dice.js';
-import { settled } from '../../support/virtual-clock.js';
-import { endLoops, type Fate, Network, NOTHING, outcome, remains, World } from '../../support/world.js';
+import { SeededRandom } from '../../simulation/kernel/seeded-random.js';
+import { flushPromises } from '../../support/virtual-clock.js';
+import {
+  failOnEndlessLoop,
+  type Fault,
+  FaultyNetwork,
+  NO_RETAINED_STATE,
+  trackPromise,
+  getRetainedState,
+  TestCluster,
+} from '../../support/test-cluster.js';
 
 /** What fails during a run. */
 const FAULTS = ['none', 'network', 'network and clocks'] as const;
@@ -53,8 +61,8 @@ interface Work {
 
 /** Calls on two lock managers of one backend. The seed decides everything that happens. */
 class RandomRun {
-  private readonly dice: Dice;
-  private readonly world = new World();
+  private readonly rng: SeededRandom;
+  private readonly world = new TestCluster();
   private readonly leaseMs: number;
   private readonly processes: readonly Process[];
   private readonly atWork = new Set<Work>();
@@ -68,91 +76,91 @@ class RandomRun {
     seed: number,
     private readonly faults: Faults,
   ) {
-    this.dice = new Dice(seed);
+    this.rng = new SeededRandom(seed);
     this.isFaulty = faults !== 'none';
-    this.leaseMs = this.dice.oneOf(500, 1_000, 10_000);
+    this.leaseMs = this.rng.oneOf(500, 1_000, 10_000);
     this.processes = ['one', 'two'].map((name) => this.startProcess(name));
-    endLoops(this.world);
+    failOnEndlessLoop(this.world);
   }
 
   /** Returns the promises that were broken. */
   async play(): Promise<readonly string[]> {
-    const { dice, world } = this;
-    for (let left = 5 + dice.below(40); left > 0; left -= 1) {
-      const process = dice.oneOf(...this.processes);
-      if (dice.chance(0.1)) this.lead(process);
-      else void this.run(process, dice.oneOf(['a'], ['a'], ['b'], ['b'], KEYS), this.randomOptions());
-      if (dice.chance(0.7)) await world.clock.pass(dice.fraction() * dice.oneOf(1, 10, 100));
+    const { rng, world } = this;
+    for (let left = 5 + rng.below(40); left > 0; left -= 1) {
+      const process = rng.oneOf(...this.processes);
+      if (rng.chance(0.1)) this.lead(process);
+      else void this.run(process, rng.oneOf(['a'], ['a'], ['b'], ['b'], KEYS), this.randomOptions());
+      if (rng.chance(0.7)) await world.clock.advance(rng.fraction() * rng.oneOf(1, 10, 100));
       await this.disturb();
     }
     this.isFaulty = false;
-    if (dice.chance(0.3)) await this.close(this.processes[0]!);
-    await world.clock.pass(150_000);
+    if (rng.chance(0.3)) await this.close(this.processes[0]!);
+    await world.clock.advance(150_000);
     await this.checkEnd();
     return this.problems;
   }
 
   private startProcess(name: string): Process {
-    const { dice, faults, leaseMs, world } = this;
-    const network = new Network(world.memory);
-    const latencyMs = dice.oneOf(0, 1, 5, 20);
-    network.fate = () => this.randomFate(latencyMs);
-    network.notifications = dice.chance(0.7);
-    const maxAttempts = dice.oneOf(undefined, undefined, 1, 2);
+    const { rng, faults, leaseMs, world } = this;
+    const network = new FaultyNetwork(world.memory);
+    const latencyMs = rng.oneOf(0, 1, 5, 20);
+    network.fault = () => this.randomFate(latencyMs);
+    network.notifications = rng.chance(0.7);
+    const maxAttempts = rng.oneOf(undefined, undefined, 1, 2);
     if (maxAttempts !== undefined) Object.assign(network, { maxAttempts });
     // The backend in memory answers at once, and not with a promise.
-    const backend = dice.chance(0.3) ? world.memory : network;
-    const random = { id: () => `${name} ${dice.fraction()}`, fraction: () => dice.fraction() };
-    const options = { backend, leaseMs, maxLocalHandOffs: dice.oneOf(0, 1, 16), drainMs: DRAIN_MS };
+    const backend = rng.chance(0.3) ? world.memory : network;
+    const random = { id: () => `${name} ${rng.fraction()}`, fraction: () => rng.fraction() };
+    const options = { backend, leaseMs, maxLocalHandOffs: rng.oneOf(0, 1, 16), drainMs: DRAIN_MS };
     const locks = new LockManager(options, { clock: world.clock, random });
     if (faults === 'none') locks.subscribe((event) => this.checkEvent(name, event));
     return { name, locks, drainedAt: Infinity };
   }
 
-  private randomFate(latencyMs: number): Fate {
-    const { dice, world } = this;
-    if (this.isFaulty && dice.chance(0.08)) return dice.oneOf('reply lost', 'not sent', 'hangs');
-    if (this.isFaulty && dice.chance(0.03)) return world.after(dice.fraction() * 2_000);
-    return latencyMs === 0 ? 'answered' : world.after(dice.fraction() * latencyMs);
+  private randomFate(latencyMs: number): Fault {
+    const { rng, world } = this;
+    if (this.isFaulty && rng.chance(0.08)) return rng.oneOf('reply lost', 'not sent', 'hangs');
+    if (this.isFaulty && rng.chance(0.03)) return world.after(rng.fraction() * 2_000);
+    return latencyMs === 0 ? 'none' : world.after(rng.fraction() * latencyMs);
   }
 
   private randomOptions(): RunOptions {
-    const { dice } = this;
+    const { rng } = this;
     return {
-      mode: dice.oneOf<LockMode>('exclusive', 'exclusive', 'shared', { limit: 2 }, { limit: 3 }),
-      waitMs: dice.oneOf(0, 50, 500, 3_000, 20_000, Infinity),
-      ...(dice.chance(0.2) && { signal: this.abortWithin(400) }),
-      ...(dice.chance(0.1) && { minHoldMs: 50 }),
-      ...(dice.chance(0.1) && { maxHoldMs: dice.oneOf(40, 300) }),
+      mode: rng.oneOf<LockMode>('exclusive', 'exclusive', 'shared', { limit: 2 }, { limit: 3 }),
+      waitMs: rng.oneOf(0, 50, 500, 3_000, 20_000, Infinity),
+      ...(rng.chance(0.2) && { signal: this.abortWithin(400) }),
+      ...(rng.chance(0.1) && { minHoldMs: 50 }),
+      ...(rng.chance(0.1) && { maxHoldMs: rng.oneOf(40, 300) }),
       onLost: 'ignore',
     };
   }
 
   private abortWithin(ms: number): AbortSignal {
     const stop = new AbortController();
-    void this.world.after(this.dice.fraction() * ms).then(() => stop.abort());
+    void this.world.after(this.rng.fraction() * ms).then(() => stop.abort());
     return stop.signal;
   }
 
   /** Lets a process compete to be the leader for up to two seconds. */
   private lead(process: Process): void {
-    const { dice, world } = this;
-    const key = dice.oneOf(...KEYS);
+    const { rng, world } = this;
+    const key = rng.oneOf(...KEYS);
     const body = async (lock: Lock): Promise<void> => {
       const endWork = this.beginWork({ name, process, lock, options: {} });
-      while (!lock.signal.aborted && dice.chance(0.9)) await world.after(20);
+      while (!lock.signal.aborted && rng.chance(0.9)) await world.after(20);
       endWork();
-      if (dice.chance(0.2)) await lock.release();
+      if (rng.chance(0.2)) await lock.release();
     };
     const name = this.nameOf(process, `lead ${key}`);
     const leading = process.locks.runAsLeader(key, body, { signal: this.abortWithin(2_000) });
-    this.calls.push({ name, result: outcome(leading) });
+    this.calls.push({ name, result: trackPromise(leading) });
     leading.catch((error: unknown) => this.problems.push(`${name} failed: ${String(error)}`));
   }
 
   /** Runs a body that works for a while, and then makes nested calls. Resolves when the call has settled. */
   private async run(process: Process, keys: readonly string[], options: RunOptions, depth = 0): Promise<void> {
-    const { dice, world } = this;
+    const { rng, world } = this;
     const name = this.nameOf(process, `run ${keys.join('+')} ${inspect(options, { breakLength: Infinity })}`);
     let dueAt = this.countedTime() + options.waitMs!;
     options.signal?.addEventListener('abort', () => (dueAt = Math.min(dueAt, this.countedTime())));
@@ -161,12 +169,12 @@ class RandomRun {
       hasBegun = true;
       if (!lock.held) this.problems.push(`${name} began without its lock`);
       const endWork = this.beginWork({ name, process, lock, options });
-      await world.after(dice.oneOf(0, 1, 10, 60, 200, 1_500));
+      await world.after(rng.oneOf(0, 1, 10, 60, 200, 1_500));
       endWork();
-      if (depth < 3 && dice.chance(0.3)) await this.runNested(process, keys, options, depth + 1);
+      if (depth < 3 && rng.chance(0.3)) await this.runNested(process, keys, options, depth + 1);
     };
     const running = process.locks.run(keys, options, body);
-    this.calls.push({ name, result: outcome(running) });
+    this.calls.push({ name, result: trackPromise(running) });
     try {
       await running;
     } catch (error) {
@@ -182,36 +190,36 @@ class RandomRun {
 
   /** The calling body does nothing until those have ended that it awaits. So each of them may work in its place. */
   private async runNested(process: Process, outer: readonly string[], { mode, maxHoldMs }: RunOptions, depth: number) {
-    const { dice } = this;
+    const { rng } = this;
     const awaited: Promise<void>[] = [];
-    for (let left = 1 + dice.below(3); left > 0; left -= 1) {
-      const keys = outer.includes('a') ? dice.oneOf(['a'], ['a'], ['b'], KEYS) : ['b'];
-      const reentrant = dice.oneOf<true | 'wait'>(true, true, true, 'wait');
-      const waitMs = dice.oneOf(0, 20, 500, 5_000);
+    for (let left = 1 + rng.below(3); left > 0; left -= 1) {
+      const keys = outer.includes('a') ? rng.oneOf(['a'], ['a'], ['b'], KEYS) : ['b'];
+      const reentrant = rng.oneOf<true | 'wait'>(true, true, true, 'wait');
+      const waitMs = rng.oneOf(0, 20, 500, 5_000);
       const call = this.run(process, keys, { ...this.randomOptions(), mode, maxHoldMs, reentrant, waitMs }, depth);
-      if (reentrant === true && dice.chance(0.8)) awaited.push(call);
+      if (reentrant === true && rng.chance(0.8)) awaited.push(call);
     }
     await Promise.all(awaited);
   }
 
   private async disturb(): Promise<void> {
-    const { dice, faults, leaseMs, world } = this;
-    if (faults !== 'none' && dice.chance(0.05)) await world.vanish(dice.oneOf(...KEYS));
+    const { rng, faults, leaseMs, world } = this;
+    if (faults !== 'none' && rng.chance(0.05)) await world.dropQueue(rng.oneOf(...KEYS));
     if (faults !== 'network and clocks') return;
-    if (dice.chance(0.04)) {
-      const ms = dice.fraction() * 2 * leaseMs;
+    if (rng.chance(0.04)) {
+      const ms = rng.fraction() * 2 * leaseMs;
       this.stalledMs += ms;
       world.clock.stall(ms);
     }
     // The wall clock may also be set back.
-    if (dice.chance(0.04)) world.clock.sleep((dice.fraction() - 0.3) * 2 * leaseMs);
+    if (rng.chance(0.04)) world.clock.suspend((rng.fraction() - 0.3) * 2 * leaseMs);
   }
 
   private async close(process: Process): Promise<void> {
     process.drainedAt = this.world.clock.now() + DRAIN_MS;
     const { locks } = process;
-    const closing = outcome(this.dice.chance(0.5) ? locks.close() : locks.drain().then(() => locks.close()));
-    await this.world.clock.pass(DRAIN_MS + 3_000);
+    const closing = trackPromise(this.rng.chance(0.5) ? locks.close() : locks.drain().then(() => locks.close()));
+    await this.world.clock.advance(DRAIN_MS + 3_000);
     if (closing.state !== 'fulfilled') this.problems.push(`close is ${closing.state}`);
   }
 
@@ -243,11 +251,11 @@ class RandomRun {
   }
 
   private async checkEnd(): Promise<void> {
-    await settled();
+    await flushPromises();
     for (const { name, result } of this.calls) if (result.state === 'pending') this.problems.push(`${name} is pending`);
     for (const { name, locks } of this.processes) {
-      const left = remains(locks);
-      if (!isDeepStrictEqual(left, NOTHING)) this.problems.push(`process ${name} keeps ${inspect(left)}`);
+      const left = getRetainedState(locks);
+      if (!isDeepStrictEqual(left, NO_RETAINED_STATE)) this.problems.push(`process ${name} keeps ${inspect(left)}`);
     }
     for (const key of KEYS) {
       if ((await this.world.queueLength(key)) > 0) this.problems.push(`the queue of ${key} is not empty`);

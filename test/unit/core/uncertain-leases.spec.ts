@@ -1,13 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Clock } from '../../../lib/backends/index.js';
 import { isLockError, LockManager } from '../../../lib/core/index.js';
-import { settled } from '../../support/virtual-clock.js';
-import { type Network, outcome, type Process, World } from '../../support/world.js';
+import { flushPromises } from '../../support/virtual-clock.js';
+import { type FaultyNetwork, trackPromise, type ClusterProcess, TestCluster } from '../../support/test-cluster.js';
 
 const LEASE = 1_000;
 
 /** Delays notifications until the returned function is called. */
-function delayNotifications(network: Network): () => void {
+function delayNotifications(network: FaultyNetwork): () => void {
   const delayed: (() => void)[] = [];
   const claim = network.claim.bind(network);
   network.claim = (request) => {
@@ -19,29 +19,33 @@ function delayNotifications(network: Network): () => void {
 
 describe('a notification that grants a claim', () => {
   it('starts the lease at the last attempt that was answered, not at a later one that failed', async () => {
-    const world = new World();
-    const [one, two, three] = [0, 1, 2].map(() => world.process({ leaseMs: LEASE })) as [Process, Process, Process];
+    const world = new TestCluster();
+    const [one, two, three] = [0, 1, 2].map(() => world.process({ leaseMs: LEASE })) as [
+      ClusterProcess,
+      ClusterProcess,
+      ClusterProcess,
+    ];
     const first = await one.locks.acquire('a');
-    const second = outcome(two.locks.acquire('a', { waitMs: Infinity }));
-    await settled();
+    const second = trackPromise(two.locks.acquire('a', { waitMs: Infinity }));
+    await flushPromises();
     // From here on requests fail, and notifications still arrive.
-    two.network.fate = () => 'not sent';
-    await world.clock.pass(LEASE / 2 + 1);
+    two.network.fault = () => 'not sent';
+    await world.clock.advance(LEASE / 2 + 1);
     expect(two.network.count('attempt')).toBeGreaterThan(1);
     await first.release();
-    await settled();
+    await flushPromises();
     expect(second.value?.held).toBe(true);
-    const third = outcome(three.locks.acquire('a', { waitMs: Infinity }));
+    const third = trackPromise(three.locks.acquire('a', { waitMs: Infinity }));
     for (let elapsed = 0; third.state === 'pending' && elapsed < 2 * LEASE; elapsed += 1) {
       expect(second.value?.held && third.value?.held).toBeFalsy();
-      await world.clock.pass(1);
+      await world.clock.advance(1);
     }
     expect(second.value?.held).toBe(false);
     expect(third.value?.held).toBe(true);
   });
 
   it('is ignored if it is about an earlier stay in the queue', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [one, two, three] = [
       world.process({ leaseMs: LEASE }),
       world.process({ leaseMs: LEASE }),
@@ -49,21 +53,21 @@ describe('a notification that grants a claim', () => {
     ];
     const deliverNotifications = delayNotifications(two.network);
     const first = await one.locks.acquire('a');
-    const second = outcome(two.locks.acquire('a', { waitMs: Infinity }));
-    await settled();
-    const third = outcome(three.locks.acquire('a', { waitMs: Infinity }));
-    await settled();
+    const second = trackPromise(two.locks.acquire('a', { waitMs: Infinity }));
+    await flushPromises();
+    const third = trackPromise(three.locks.acquire('a', { waitMs: Infinity }));
+    await flushPromises();
     // The second claim is granted, and its notification is delayed. After a stall of one lease the third is granted.
     await first.release();
     world.clock.stall(LEASE + 1);
     await three.locks.inspect('a');
-    await settled();
+    await flushPromises();
     expect(third.value?.held).toBe(true);
     // The second claim attempts again and joins the back of the queue. Only then the notification of its grant arrives.
-    await world.clock.pass(1);
+    await world.clock.advance(1);
     expect(two.network.count('attempt')).toBe(2);
     deliverNotifications();
-    await settled();
+    await flushPromises();
     expect(second.state).toBe('pending');
     expect(third.value?.held).toBe(true);
   });
@@ -71,28 +75,28 @@ describe('a notification that grants a claim', () => {
 
 describe('a caller with a limit, beside a body that has lost its lock', () => {
   it('has a lock that is held, although another caller has to wait for that body', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process({ leaseMs: LEASE });
     const mode = { limit: 2 };
     let end!: () => void;
-    const overrun = outcome(locks.run('a', { mode }, () => new Promise<void>((resolve) => (end = resolve))));
-    await settled();
-    network.fate = () => 'not sent';
-    await world.clock.pass(LEASE);
-    network.fate = () => 'answered';
-    const first = outcome(locks.tryAcquire('a', { mode }).then((lock) => lock?.held));
-    const second = outcome(locks.acquire('a', { mode }));
-    await settled();
+    const overrun = trackPromise(locks.run('a', { mode }, () => new Promise<void>((resolve) => (end = resolve))));
+    await flushPromises();
+    network.fault = () => 'not sent';
+    await world.clock.advance(LEASE);
+    network.fault = () => 'none';
+    const first = trackPromise(locks.tryAcquire('a', { mode }).then((lock) => lock?.held));
+    const second = trackPromise(locks.acquire('a', { mode }));
+    await flushPromises();
     expect([first.value, second.state]).toEqual([true, 'pending']);
     end();
-    await world.clock.pass(LEASE);
+    await world.clock.advance(LEASE);
     expect([overrun.state, second.value?.held]).toEqual(['rejected', true]);
   });
 });
 
 describe('a process whose clocks are unreliable', () => {
   it('sees its lease end before another process acquires the key, after a sleep too short to be noticed and on a slow clock', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const leaseMs = 10_000;
     const marginMs = 102;
     let sleptMs = 0;
@@ -113,20 +117,20 @@ describe('a process whose clocks are unreliable', () => {
   });
 
   it('acquires several keys if the wall clock jumps while the first of them is renewed', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const [other, { locks, network }] = [world.process(), world.process({ leaseMs: LEASE })];
     const busy = await other.locks.acquire('b');
-    network.fate = (call) => (call === 'renew' ? world.after(20) : 'answered');
-    const running = outcome(locks.run(['a', 'b'], () => 'ran'));
-    while (network.count('renew') === 0) await world.clock.pass(1);
-    world.clock.sleep(200);
+    network.fault = (call) => (call === 'renew' ? world.after(20) : 'none');
+    const running = trackPromise(locks.run(['a', 'b'], () => 'ran'));
+    while (network.count('renew') === 0) await world.clock.advance(1);
+    world.clock.suspend(200);
     await busy.release();
-    await world.clock.pass(100);
+    await world.clock.advance(100);
     expect(running.value).toBe('ran');
   });
 
   it('acquires a key with tryAcquire if its own holder lost the lease in a stall', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process({ leaseMs: LEASE });
     const lock = await locks.acquire('a');
     world.clock.stall(5 * LEASE);
@@ -139,31 +143,31 @@ describe('a process whose clocks are unreliable', () => {
 
 describe('renewals that fail', () => {
   it('do not affect a lock if a later renewal has succeeded', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process({ leaseMs: LEASE });
     const lock = await locks.acquire('a');
     let fail: () => void = () => undefined;
     const late = new Promise<void>((_, reject) => (fail = () => reject(new Error('late'))));
-    network.fate = (call) => (call === 'renew' && network.count('renew') === 1 ? late : 'answered');
-    await world.clock.pass(0.8 * LEASE);
+    network.fault = (call) => (call === 'renew' && network.count('renew') === 1 ? late : 'none');
+    await world.clock.advance(0.8 * LEASE);
     expect(network.count('renew')).toBeGreaterThan(1);
     fail();
-    await world.clock.pass(10 * LEASE);
+    await world.clock.advance(10 * LEASE);
     expect(lock.held).toBe(true);
     expect(lock.signal.aborted).toBe(false);
   });
 
   it('prevent a hand-off, so that the next caller gets a claim of its own', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process({ leaseMs: LEASE });
     const first = await locks.acquire('a');
-    const second = outcome(locks.acquire('a'));
-    await settled();
-    network.fate = (call) => (call === 'renew' ? 'not sent' : 'answered');
-    await world.clock.pass(0.98 * LEASE);
+    const second = trackPromise(locks.acquire('a'));
+    await flushPromises();
+    network.fault = (call) => (call === 'renew' ? 'not sent' : 'none');
+    await world.clock.advance(0.98 * LEASE);
     expect(first.held).toBe(true);
     await first.release();
-    await settled();
+    await flushPromises();
     expect(second.value?.held).toBe(true);
     expect(second.value!.fencingToken >> 10n).toBeGreaterThan(first.fencingToken >> 10n);
   });
@@ -178,7 +182,7 @@ describe('a lease that ends between two statements', () => {
   it.each(Array.from({ length: 25 }, (_, reading) => ({ reading })))(
     'causes nothing worse than a LockError, at reading $reading of the clock after the answer',
     async ({ reading }) => {
-      const world = new World();
+      const world = new TestCluster();
       let readings = Infinity;
       const clock: Clock = {
         now: () => {
@@ -205,7 +209,7 @@ describe('a lease that ends between two statements', () => {
       const running = locks
         .run('a', { minHoldMs: LEASE / 2 }, async (lock) => lock.held)
         .catch((error: unknown) => error);
-      await world.clock.pass(20 * LEASE);
+      await world.clock.advance(20 * LEASE);
       const ran = await running;
       expect(ran === true || isLockError(ran)).toBe(true);
       expect(unhandled).toEqual([]);
@@ -214,14 +218,14 @@ describe('a lease that ends between two statements', () => {
   );
 
   it.each(['a', ['a', 'b']])('lets a call fail if the backend is silent about it: %j', async (keys) => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks, network } = world.process({ leaseMs: 60 * LEASE });
-    network.fate = (call) => (call === 'renew' ? 'hangs' : 'answered');
+    network.fault = (call) => (call === 'renew' ? 'hangs' : 'none');
     locks.subscribe(({ type, key }) => {
-      if (type === 'acquired' && key === [keys].flat().at(-1)) world.clock.sleep(LEASE);
+      if (type === 'acquired' && key === [keys].flat().at(-1)) world.clock.suspend(LEASE);
     });
-    const call = outcome(locks.run(keys, () => 'ran'));
-    await world.clock.pass(10_000);
+    const call = trackPromise(locks.run(keys, () => 'ran'));
+    await world.clock.advance(10_000);
     expect(call.error).toMatchObject({ code: 'LOCK_BACKEND' });
   });
 });

@@ -1,11 +1,11 @@
 import { describe, expect, it } from '@jest/globals';
 import type { HoldingCaller, ReportedLoss, WaitingCaller } from '../../../lib/diagnostics/process-report.js';
-import type { SeenRun } from '../../../lib/dashboard/job-runs.js';
-import { diagnose, type SeenProcess, type SeenQueue, type Situation } from '../../../lib/dashboard/diagnosis.js';
+import type { RunSnapshot } from '../../../lib/dashboard/job-runs.js';
+import { diagnose, type ProcessSnapshot, type QueueSnapshot, type Snapshot } from '../../../lib/dashboard/diagnosis.js';
 
-const calm: Situation = { at: 100_000, backend: 'redis', problem: undefined, processes: [], queues: [], runs: [] };
+const calm: Snapshot = { at: 100_000, backend: 'redis', backendError: undefined, processes: [], queues: [], runs: [] };
 
-function process(host: string, facts: Partial<SeenProcess> = {}): SeenProcess {
+function process(host: string, facts: Partial<ProcessSnapshot> = {}): ProcessSnapshot {
   return {
     version: '0.1.0',
     owner: { application: 'shop', host, pid: 1, operation: undefined },
@@ -17,7 +17,7 @@ function process(host: string, facts: Partial<SeenProcess> = {}): SeenProcess {
     latencyMs: 2,
     renewedMs: 500,
     ageMs: 1_000,
-    place: undefined,
+    namespace: undefined,
     ...facts,
   };
 }
@@ -43,22 +43,22 @@ function lost(key: string, facts: Partial<ReportedLoss> = {}): ReportedLoss {
 }
 
 /** The queue of a key that web-1 holds. */
-function queue(key: string, facts: Partial<SeenQueue> = {}): SeenQueue {
+function queue(key: string, facts: Partial<QueueSnapshot> = {}): QueueSnapshot {
   const owner = { application: 'shop', host: 'web-1', pid: 1, operation: 'Orders.ship' };
   return { key, owner, heldMs: 9_000, waiters: 1, waitingMs: 8_000, ...facts };
 }
 
 /** A run of long ago, on web-3. */
-function run(day: number, outcome: SeenRun['outcome'], facts: Partial<SeenRun> = {}): SeenRun {
+function run(day: number, outcome: RunSnapshot['outcome'], facts: Partial<RunSnapshot> = {}): RunSnapshot {
   const owner = { application: 'shop', host: 'web-3', pid: 1, operation: undefined };
   return {
     job: 'Reports.sendDaily',
     tick: `2020-12-${day}T06:00:00Z`,
-    number: 1,
+    attemptNumber: 1,
     outcome,
     ranMs: 40_000,
     owner,
-    begunAt: 0,
+    startedAt: 0,
     ...facts,
   };
 }
@@ -66,7 +66,7 @@ function run(day: number, outcome: SeenRun['outcome'], facts: Partial<SeenRun> =
 const ship = waits('stock:3', 'Orders.ship', { holds: ['order:7'] });
 const move = waits('order:7', 'Stock.move', { holds: ['stock:3'] });
 
-const incidents: readonly [name: string, now: Partial<Situation>, sentences: readonly string[]][] = [
+const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: readonly string[]][] = [
   [
     'a run that died',
     { runs: [run(25, 'running'), run(24, 'crashed'), run(23, 'completed')] },
@@ -74,10 +74,10 @@ const incidents: readonly [name: string, now: Partial<Situation>, sentences: rea
   ],
   [
     'a tick that was missed just now',
-    { runs: [run(25, 'completed'), run(24, 'missed', { begunAt: Date.now() })] },
+    { runs: [run(25, 'completed'), run(24, 'missed', { startedAt: Date.now() })] },
     ['`Reports.sendDaily` of 2020-12-24 06:00 UTC ran on no replica.'],
   ],
-  ['a run that died and was repeated', { runs: [run(24, 'completed', { number: 2 }), run(24, 'crashed')] }, []],
+  ['a run that died and was repeated', { runs: [run(24, 'completed', { attemptNumber: 2 }), run(24, 'crashed')] }, []],
   ['a run that failed long before one that is done', { runs: [run(25, 'completed'), run(24, 'failed')] }, []],
   [
     'a holder that hangs',
@@ -144,7 +144,7 @@ const incidents: readonly [name: string, now: Partial<Situation>, sentences: rea
   ],
   [
     'a backend that does not answer',
-    { problem: 'no answer within 2000 ms' },
+    { backendError: 'no answer within 2000 ms' },
     ['Redis does not answer: no answer within 2000 ms.'],
   ],
   [
@@ -158,7 +158,7 @@ const incidents: readonly [name: string, now: Partial<Situation>, sentences: rea
   ],
   [
     'the same application with another prefix',
-    { processes: [process('web-1'), process('web-2', { place: 'prefix other' })] },
+    { processes: [process('web-1'), process('web-2', { namespace: 'prefix other' })] },
     ['web-2 runs shop, too, but keeps its locks elsewhere (prefix other).'],
   ],
   [
@@ -168,7 +168,7 @@ const incidents: readonly [name: string, now: Partial<Situation>, sentences: rea
   ],
 ];
 
-const healthy: readonly [name: string, now: Partial<Situation>][] = [
+const healthy: readonly [name: string, now: Partial<Snapshot>][] = [
   ['no lock', {}],
   [
     '20,000 keys that are held for hours',
@@ -207,7 +207,7 @@ const healthy: readonly [name: string, now: Partial<Situation>][] = [
       processes: [
         process('web-1'),
         process('web-2', {
-          place: 'prefix other',
+          namespace: 'prefix other',
           owner: { application: 'bank', host: 'web-2', pid: 1, operation: undefined },
         }),
       ],
@@ -231,11 +231,11 @@ describe('the diagnosis', () => {
     ['will be empty', 1_200, '1,000 callers wait for room:4. At this pace, its queue will be empty in 50 s.'],
     ['does not get shorter', 1_000, '1,000 callers wait for room:4. They do not get fewer.'],
   ])('says when a long queue %s', (_name, callersBefore, sentence) => {
-    const situation = (at: number, callers: number): Situation => {
+    const snapshot = (at: number, callers: number): Snapshot => {
       const waiting = [waits('room:4', 'Rooms.book', { callers })];
       return { ...calm, at, processes: [process('web-1', { waiting })], queues: [queue('room:4', { heldMs: 30 })] };
     };
-    const [finding] = diagnose(situation(20_000, 1_000), [calm, situation(10_000, callersBefore)]);
+    const [finding] = diagnose(snapshot(20_000, 1_000), [calm, snapshot(10_000, callersBefore)]);
     expect(finding?.sentence).toBe(sentence);
   });
 });

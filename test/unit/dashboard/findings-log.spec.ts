@@ -3,14 +3,14 @@ import { expect, it } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import { LockModule, LockService, LockNotAcquiredError } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
-import { Polling } from '../../../lib/dashboard/lock-dashboard.service.js';
-import { Log, pass, stopTime } from '../../support/apps.js';
-import { outcome } from '../../support/world.js';
-import { look } from '../reports/look.js';
+import { LockDashboardService } from '../../../lib/dashboard/lock-dashboard.service.js';
+import { LogCollector, advanceSeconds, freezeTime } from '../../support/apps.js';
+import { trackPromise } from '../../support/test-cluster.js';
+import { triggerReporter } from '../diagnostics/trigger-reporter.js';
 
 it('the log and a channel say once why callers have waited in vain', async () => {
-  stopTime();
-  const log = new Log();
+  freezeTime();
+  const log = new LogCollector();
   const found: unknown[] = [];
   const collect = (finding: unknown): void => void found.push(finding);
   subscribe('nestjs-locked:finding', collect);
@@ -19,13 +19,13 @@ it('the log and a channel say once why callers have waited in vain', async () =>
   await module.init();
   const locks = module.get(LockService);
   try {
-    void outcome(locks.run('order:7', { operation: 'Orders.ship' }, () => new Promise(() => undefined)));
+    void trackPromise(locks.run('order:7', { operation: 'Orders.ship' }, () => new Promise(() => undefined)));
     const waits = [5_500, 6_500, 60_000].map((waitMs) =>
-      outcome(locks.acquire('order:7', { operation: 'Orders.look', waitMs })),
+      trackPromise(locks.acquire('order:7', { operation: 'Orders.look', waitMs })),
     );
     for (let seconds = 0; seconds < 8; seconds += 0.5) {
-      await pass(0.5);
-      look(locks);
+      await advanceSeconds(0.5);
+      triggerReporter(locks);
     }
     const refused = expect.any(LockNotAcquiredError);
     expect(waits.map(({ error }) => error)).toEqual([refused, refused, undefined]);
@@ -33,11 +33,11 @@ it('the log and a channel say once why callers have waited in vain', async () =>
       expect.stringMatching(/`Orders\.ship` on .+ has held order:7 for \d+ s, while .+ free the key/),
     ]);
     // A later round has the same finding, and does not repeat it.
-    await module.get(Polling).surveys[0]!.refresh();
+    await module.get(LockDashboardService).scanners[0]!.refresh();
     expect(log.warnings).toHaveLength(1);
     expect(found).toMatchObject([{ service: 'default', keys: ['order:7'], isHanging: true }]);
   } finally {
     unsubscribe('nestjs-locked:finding', collect);
-    await Promise.all([module.close(), pass(5)]);
+    await Promise.all([module.close(), advanceSeconds(5)]);
   }
 });

@@ -7,11 +7,11 @@ import { LockLostError, LockManager, LockReentrancyError, LockNotAcquiredError }
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { observeLocks } from 'nestjs-locked/opentelemetry';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { always } from '../../../lib/testing/conformance/fault-plan.js';
+import { injectAlways } from '../../../lib/testing/conformance/fault-plan.js';
 import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
-import { pass, stopTime } from '../../support/apps.js';
+import { advanceSeconds, freezeTime } from '../../support/apps.js';
 import { Telemetry } from '../../support/telemetry.js';
-import { World } from '../../support/world.js';
+import { TestCluster } from '../../support/test-cluster.js';
 
 const SITE = { operation: 'Orders.ship' };
 const SUBJECT = { 'lock.system': 'memory', 'lock.service': 'orders', 'lock.operation': 'Orders.ship' };
@@ -95,28 +95,28 @@ describe('the metrics of locks', () => {
   });
 
   it('tell that the process let a lease end', async () => {
-    const world = new World();
+    const world = new TestCluster();
     const { locks: paused } = world.process({ leaseMs: 300 });
     const lock = await paused.acquire('a');
     world.clock.stall(1_000);
-    await world.clock.pass(0);
+    await world.clock.advance(0);
     expect(lock.signal.aborted).toBe(true);
     expect(await telemetry.total('lock.losses', { 'lock.loss.cause': 'process' })).toBe(1);
     await paused.close();
   });
 
   it('count failed renewals and releases, and tell that the backend let a lease end', async () => {
-    stopTime();
+    freezeTime();
     const backend = new FaultyBackend(new MemoryBackend({ expires: true }));
     const own = new LockManager({ backend, leaseMs: 3_000 });
     await own.acquire('a');
-    backend.plan = always(['renew', 'withdraw'], 'fail');
+    backend.plan = injectAlways(['renew', 'withdraw'], 'fail');
     await (await own.acquire('b')).release();
     expect(await telemetry.total('lock.release.failures')).toBe(1);
-    await pass(4);
+    await advanceSeconds(4);
     expect(await telemetry.total('lock.renewal.failures')).toBeGreaterThan(0);
     expect(await telemetry.total('lock.losses', { 'lock.loss.cause': 'backend' })).toBe(1);
-    await Promise.all([own.close(), pass(30)]);
+    await Promise.all([own.close(), advanceSeconds(30)]);
   });
 });
 

@@ -4,7 +4,7 @@ import { systemClock } from '../../../lib/core/clock.js';
 import { RedisBucket } from '../../../lib/backends/redis/redis-bucket.js';
 import { RedisChannel } from '../../../lib/backends/redis/redis-channel.js';
 import { RedisClaim } from '../../../lib/backends/redis/redis-claim.js';
-import { type RedisPort } from '../../../lib/backends/redis/redis-transport.interface.js';
+import { type RedisTransport } from '../../../lib/backends/redis/redis-transport.interface.js';
 import { until } from '../../support/until.js';
 
 const [FIRST, SECOND] = ['1a', '2b'];
@@ -19,15 +19,15 @@ describe('a claim on Redis', () => {
 
   beforeEach(async () => {
     notifications.length = sent.length = answers.length = 0;
-    const connection: RedisPort = {
-      cluster: false,
-      writesAtOnce: true,
-      run: (_keys, [, verb, call]) => {
+    const connection: RedisTransport = {
+      isCluster: false,
+      writesSynchronously: true,
+      runScript: (_keys, [, verb, call]) => {
         sent.push(`${verb} ${call}`);
         return new Promise((resolve) => answers.push((reply) => resolve([0, reply])));
       },
       subscribe: async () => undefined,
-      reconnectMessages: () => undefined,
+      reconnectSubscriber: () => undefined,
       info: async () => '',
       async *scan() {},
       close: () => undefined,
@@ -41,7 +41,7 @@ describe('a claim on Redis', () => {
 
   it('is granted by a notification for the sequence with which it waits', async () => {
     await waitsWith(100, FIRST);
-    channel.heard(`id 100 1000 ${FIRST}`);
+    channel.onMessage(`id 100 1000 ${FIRST}`);
     expect(notifications).toEqual([{ held: true, sequence: 100n, leaseMs: 1_000 }]);
   });
 
@@ -49,20 +49,20 @@ describe('a claim on Redis', () => {
     await waitsWith(100, FIRST);
     // Simulates an answer that came too late for the core, which still knows the first sequence.
     await waitsWith(200, SECOND);
-    channel.heard(`id 100 1000 ${SECOND}`);
+    channel.onMessage(`id 100 1000 ${SECOND}`);
     expect(notifications).toEqual([undefined]);
   });
 
   it('is not granted by a server of another epoch, but learns that it should ask', async () => {
     await waitsWith(100, FIRST);
-    channel.heard(`id 100 1000 ${SECOND}`);
+    channel.onMessage(`id 100 1000 ${SECOND}`);
     expect(notifications).toEqual([undefined]);
   });
 
   it('is not granted while its own attempt is not answered, but learns that it should ask', async () => {
     await waitsWith(100, FIRST);
     await attempts();
-    channel.heard(`id 100 1000 ${FIRST}`);
+    channel.onMessage(`id 100 1000 ${FIRST}`);
     expect(notifications).toEqual([undefined]);
   });
 
@@ -84,7 +84,7 @@ describe('a claim on Redis', () => {
     await until('the claim has sent a third attempt', () => sent.length === 3);
     const claim = '1:1000:node:id ';
     expect(sent).toEqual([`j ${claim}`, `J 100@${FIRST} ${claim}`, `J 100@ ${claim}`]);
-    channel.heard(`id 100 1000 ${FIRST}`);
+    channel.onMessage(`id 100 1000 ${FIRST}`);
     expect(notifications).toEqual([undefined]);
     answers[2]!(['waiting', 200, 0, 1_000, 1_000, SECOND]);
     expect(await status).toMatchObject({ held: false, sequence: 200n });

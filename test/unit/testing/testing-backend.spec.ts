@@ -2,9 +2,9 @@ import { describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { type Lock, Locked, LockLostError, LockManager, LockModule, LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { errorOf, pass, Room, start, stopTime, until } from '../../support/apps.js';
+import { captureError, advanceSeconds, CriticalSection, startApp, freezeTime, until } from '../../support/apps.js';
 
-const room = { current: new Room() };
+const room = { current: new CriticalSection() };
 let locks: Lock[] = [];
 
 @Injectable()
@@ -12,7 +12,7 @@ class Orders {
   @Locked((id: string) => `order:${id}`, { waitMs: 0 })
   async ship(_id: string): Promise<string> {
     locks.push(LockService.current()!);
-    await room.current.stay();
+    await room.current.run();
     return 'shipped';
   }
 
@@ -23,10 +23,10 @@ class Orders {
 }
 
 async function application() {
-  room.current = new Room();
+  room.current = new CriticalSection();
   locks = [];
   const backend = new TestingBackend();
-  const app = await start({ imports: [LockModule.forRoot({ backend, leaseMs: 60_000 })], providers: [Orders] });
+  const app = await startApp({ imports: [LockModule.forRoot({ backend, leaseMs: 60_000 })], providers: [Orders] });
   return { orders: app.get(Orders), service: app.get(LockService), backend };
 }
 
@@ -59,7 +59,7 @@ describe('TestingBackend', () => {
     const { orders, service, backend } = await application();
     room.current.open();
     const busy = await backend.hold('order:1');
-    expect(await errorOf(orders.ship('1'))).toMatchObject({ code: 'LOCK_NOT_ACQUIRED', key: 'order:1' });
+    expect(await captureError(orders.ship('1'))).toMatchObject({ code: 'LOCK_NOT_ACQUIRED', key: 'order:1' });
     expect(await orders.ship('2')).toBe('shipped');
     expect((await service.inspect('order:1')).holders).toHaveLength(1);
     await busy.release();
@@ -72,16 +72,16 @@ describe('TestingBackend', () => {
     expect(await orders.count()).toBe(1);
     await reader.release();
     await using _ = await backend.hold('stock');
-    expect(await errorOf(orders.count())).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
-    expect(await errorOf(backend.hold('stock'))).toMatchObject({
+    expect(await captureError(orders.count())).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
+    expect(await captureError(backend.hold('stock'))).toMatchObject({
       message: expect.stringContaining('hold("stock") failed'),
     });
   });
 
   it('takes a lock, which its holder learns at once, and grants the next caller after the body has ended', async () => {
     const { orders, service, backend } = await application();
-    const shipping = errorOf(orders.ship('1'));
-    await until(() => room.current.inside === 1);
+    const shipping = captureError(orders.ship('1'));
+    await until(() => room.current.activeCount === 1);
     const next = service.acquire('order:1');
     await backend.revoke('order:1');
     expect(locks[0]!.signal.reason).toBeInstanceOf(LockLostError);
@@ -93,14 +93,14 @@ describe('TestingBackend', () => {
 
   it('ends a lease, which its holder learns at the next renewal, and grants the next caller a larger token before', async () => {
     const { orders, backend } = await application();
-    stopTime();
-    const shipping = errorOf(orders.ship('1'));
-    await pass(1);
+    freezeTime();
+    const shipping = captureError(orders.ship('1'));
+    await advanceSeconds(1);
     await backend.expire('order:1');
     const other = await backend.hold('order:1');
     expect([locks[0]!.held, other.held]).toEqual([true, true]);
     expect(other.fencingToken).toBeGreaterThan(locks[0]!.fencingToken);
-    await pass(25);
+    await advanceSeconds(25);
     expect(locks[0]!.signal.reason).toMatchObject({ reason: 'not-found' });
     room.current.open();
     expect(await shipping).toBeInstanceOf(LockLostError);
@@ -110,7 +110,7 @@ describe('TestingBackend', () => {
   it('lists the held keys, and none after all calls have ended', async () => {
     const { orders, backend } = await application();
     const shipping = [orders.ship('2'), orders.ship('1')];
-    await until(() => room.current.inside === 2);
+    await until(() => room.current.activeCount === 2);
     expect(await backend.heldKeys()).toEqual(['order:1', 'order:2']);
     expect(await backend.inspect('order:1')).toMatchObject([{ held: true, maxHolders: 1 }]);
     room.current.open();
@@ -120,18 +120,20 @@ describe('TestingBackend', () => {
 
   it('names the held keys if a test takes a key that the application does not hold', async () => {
     const { orders, backend } = await application();
-    expect(await errorOf(backend.revoke('order:1'))).toMatchObject({
+    expect(await captureError(backend.revoke('order:1'))).toMatchObject({
       message: expect.stringContaining('Locked keys: none'),
     });
     const shipping = orders.ship('1');
-    await until(() => room.current.inside === 1);
+    await until(() => room.current.activeCount === 1);
     for (const wrong of [backend.revoke('order'), backend.expire('order')]) {
-      expect(await errorOf(wrong)).toMatchObject({
+      expect(await captureError(wrong)).toMatchObject({
         message: 'The application does not hold "order". Locked keys: "order:1".',
       });
     }
     await using _ = await backend.hold('mine');
-    expect(await errorOf(backend.revoke('mine'))).toMatchObject({ message: expect.stringContaining('does not hold') });
+    expect(await captureError(backend.revoke('mine'))).toMatchObject({
+      message: expect.stringContaining('does not hold'),
+    });
     room.current.open();
     await shipping;
   });

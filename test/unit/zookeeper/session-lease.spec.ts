@@ -1,6 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { HEARTBEATS_PER_TIMEOUT, SessionLease } from '../../../lib/backends/zookeeper/session-lease.js';
-import { seededChance } from '../../../lib/testing/conformance/fault-plan.js';
+import { createRandomGenerator } from '../../../lib/testing/conformance/fault-plan.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 
 const TIMEOUT = 16_000;
@@ -61,7 +61,7 @@ class World {
     for (let call = this.open[0]; call !== undefined && call.answeredAt <= end; call = this.open[0]) {
       this.open.shift();
       this.stall(Math.max(0, call.answeredAt - this.time));
-      this.lease.answered(call.sentAt);
+      this.lease.recordHeartbeat(call.sentAt);
       this.checkLease(call);
     }
     this.stall(end - this.time);
@@ -69,7 +69,7 @@ class World {
 
   /** Answers wait until the machine wakes up. */
   private sleep(ms: number): void {
-    this.clock.sleep(ms);
+    this.clock.suspend(ms);
     this.time += ms;
   }
 
@@ -102,7 +102,7 @@ describe('a lease on ZooKeeper', () => {
     let leases = 0;
     let refused = 0;
     for (let seed = 1; seed <= 300; seed += 1) {
-      const world = new World(seededChance(seed), TIMEOUT / ticks / 2);
+      const world = new World(createRandomGenerator(seed), TIMEOUT / ticks / 2);
       world.run(60);
       expect({ seed, early: world.overlapMs <= 0 }).toEqual({ seed, early: true });
       leases += world.leases;

@@ -1,9 +1,9 @@
 import { type ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
-import { Dice } from '../../simulation/kernel/dice.js';
-import { simulatedBackend } from '../../simulation/zookeeper/backend.js';
+import { SeededRandom } from '../../simulation/kernel/seeded-random.js';
+import { createSimulatedBackend } from '../../simulation/zookeeper/simulated-backend.js';
 import { Ensemble, type Timeline } from '../../simulation/zookeeper/ensemble.js';
 import { IdleClock } from '../../support/idle-clock.js';
-import { createSeededRandom } from '../../support/seeded-random.js';
+import { createRepeatableRandom } from '../../support/repeatable-random.js';
 
 const SESSION_MS = 4_000;
 
@@ -12,15 +12,15 @@ export class VirtualZooKeeper {
   /** Whether messages between clients and servers are lost. */
   isCut = false;
   private readonly clock = new IdleClock();
-  private readonly random = createSeededRandom();
-  private readonly timeline = timelineOf(this.clock);
+  private readonly random = createRepeatableRandom();
+  private readonly timeline = createTimeline(this.clock);
   private readonly ensemble = new Ensemble({
     timeline: this.timeline,
-    dice: new Dice(1),
+    rng: new SeededRandom(1),
     tickMs: SESSION_MS / 5,
     hopMs: 1,
     collectEveryMs: Infinity,
-    happens: () => undefined,
+    onIncident: () => undefined,
   });
 
   /** Virtual time in milliseconds. */
@@ -40,12 +40,12 @@ export class VirtualZooKeeper {
     const way = {
       timeline: this.timeline,
       clock: this.clock,
-      there: () => ({ delayMs: 0 }),
-      backMs: () => 0,
-      reaches: () => !this.isCut,
+      planRequest: () => ({ delayMs: 0 }),
+      getResponseDelayMs: () => 0,
+      canReach: () => !this.isCut,
       whenAwake: (work: () => void) => work(),
     };
-    return simulatedBackend(this.ensemble, way, { sessionMs: SESSION_MS, random: this.random });
+    return createSimulatedBackend(this.ensemble, way, { sessionMs: SESSION_MS, random: this.random });
   }
 
   /** Passes virtual time. */
@@ -62,7 +62,7 @@ export class VirtualZooKeeper {
   }
 }
 
-function timelineOf(clock: IdleClock): Timeline {
+function createTimeline(clock: IdleClock): Timeline {
   return {
     get time() {
       return clock.now();

@@ -1,44 +1,49 @@
-interface Waiting<Call, Answer> {
-  readonly call: Call;
-  resolve(answer: Answer): void;
+interface PendingRequest<Request, Result> {
+  readonly request: Request;
+  resolve(result: Result): void;
   reject(error: unknown): void;
 }
 
 /**
- * Makes the calls of one turn of the event loop together. Many locks then cost one request and one transaction, and a
- * single one does not wait for others.
+ * Collects the requests of one turn of the event loop, and sends them in batches. Many locks then cost one round trip
+ * and one transaction, while a single request is not delayed.
  */
-export class Batches<Call, Answer> {
-  private waiting: Waiting<Call, Answer>[] = [];
+export class Batcher<Request, Result> {
+  private pending: PendingRequest<Request, Result>[] = [];
 
   /**
-   * `make` returns the answers in the order of the calls. If it rejects, all of them do, unless `isOfOne`: then one of them has
-   * failed and no other took effect, so each is made alone.
+   * @param sendBatch Sends a batch, and returns the results in the order of the requests. If it rejects, all requests
+   * of the batch are rejected.
+   * @param shouldRetryIndividually Returns true for an error that a single request caused, and after which no request
+   * of the batch has taken effect. Each request is then sent again by itself.
    */
   constructor(
-    private readonly make: (calls: readonly Call[]) => Promise<readonly Answer[]>,
-    private readonly maxCalls: number,
-    private readonly isOfOne: (error: unknown) => boolean = () => false,
+    private readonly sendBatch: (requests: readonly Request[]) => Promise<readonly Result[]>,
+    private readonly maxBatchSize: number,
+    private readonly shouldRetryIndividually: (error: unknown) => boolean = () => false,
   ) {}
 
-  add(call: Call): Promise<Answer> {
+  add(request: Request): Promise<Result> {
     return new Promise((resolve, reject) => {
-      // After all promises of this turn.
-      if (this.waiting.length === 0) process.nextTick(() => this.makeAll());
-      this.waiting.push({ call, resolve, reject });
+      // When called from a promise callback, `nextTick` runs after all other pending promise callbacks.
+      if (this.pending.length === 0) process.nextTick(() => this.flush());
+      this.pending.push({ request, resolve, reject });
     });
   }
 
-  private makeAll(): void {
-    const { waiting } = this;
-    this.waiting = [];
-    for (let from = 0; from < waiting.length; from += this.maxCalls) {
-      const batch = waiting.slice(from, from + this.maxCalls);
-      this.make(batch.map(({ call }) => call)).then(
-        (answers) => batch.forEach(({ resolve }, index) => resolve(answers[index]!)),
+  private flush(): void {
+    const { pending } = this;
+    this.pending = [];
+    for (let start = 0; start < pending.length; start += this.maxBatchSize) {
+      const batch = pending.slice(start, start + this.maxBatchSize);
+      this.sendBatch(batch.map(({ request }) => request)).then(
+        (results) => batch.forEach(({ resolve }, index) => resolve(results[index]!)),
         (error: unknown) => {
-          if (batch.length === 1 || !this.isOfOne(error)) batch.forEach(({ reject }) => reject(error));
-          else batch.forEach(({ call, resolve, reject }) => this.make([call]).then(([own]) => resolve(own!), reject));
+          if (batch.length === 1 || !this.shouldRetryIndividually(error)) batch.forEach(({ reject }) => reject(error));
+          else
+            batch.forEach(({ request, resolve, reject }) =>
+              this.sendBatch([request]).then(([result]) => resolve(result!), reject),
+            );
         },
       );
     }

@@ -2,45 +2,54 @@ import { LockBackendError } from '../../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import { isLockError } from '../../../errors/lock.error.js';
 
-type Advice = readonly (readonly [RegExp, string])[];
+/** Pairs of an error pattern and the advice to show for it. The first matching pattern is used. */
+type ErrorRules = readonly (readonly [RegExp, string])[];
 
 /**
- * The errors of a store that are final, with what to do about them. A pattern fits `<code> <message>`, or a message
- * without a code. After any other error, the core asks again.
+ * The errors of a store that must not be retried, with advice for the user. Each pattern is matched against
+ * `<code> <message>`, or against the message alone if the error has no code. The core retries all other errors.
  */
-export interface FinalErrors {
-  /** Errors of the configuration, which a retry does not solve. */
-  readonly config: Advice;
-  /** Rejected writes that had no effect, and that a retry will not help soon. */
-  readonly refused: Advice;
+export interface PermanentErrors {
+  /** Configuration errors, which a retry cannot fix. They become a LockConfigError. */
+  readonly config: ErrorRules;
+  /** Writes that the server refused and will keep refusing for a while. They become a LockBackendError. */
+  readonly refused: ErrorRules;
 }
 
-/** The errors of a connection that cannot be encrypted. */
-export const NO_TLS =
+/** Matches the errors of a failed TLS setup. */
+export const TLS_ERROR_PATTERN =
   /^\w*(CERT|SELF_SIGNED|UNABLE_TO_|ERR_TLS|ERR_SSL|ERR_OSSL|EPROTO|NO_SSL)|not support SSL|no encryption/;
 
 /**
- * Returns what tells the errors of Node and of a server apart. `code` and `syscall` may be empty. If a host has several
- * addresses, Node reports one error for each. The first one is enough.
+ * Returns the fields that identify an error of Node or of a server. `code` and `syscall` may be empty. If a host has
+ * several addresses, Node reports an AggregateError, and the fields of its first error are returned.
  */
-export function factsOf(error: unknown): { readonly message: string; readonly code: string; readonly syscall: string } {
-  // Without `instanceof Error`, because it is false for the errors of Node in a test of Jest.
+export function getErrorDetails(error: unknown): {
+  readonly message: string;
+  readonly code: string;
+  readonly syscall: string;
+} {
+  // Do not check `instanceof Error`, because it is false for Node's own errors under Jest.
   const { message = String(error), code = '', syscall = '', errors = [] } = (error ?? {}) as Record<string, never>;
-  return message === '' && errors[0] !== undefined ? factsOf(errors[0]) : { message, code, syscall };
+  return message === '' && errors[0] !== undefined ? getErrorDetails(errors[0]) : { message, code, syscall };
 }
 
 /**
- * Returns the error of a failed call as the core needs it: LockConfigError and LockBackendError are final. Clients add
- * statements, values and passwords to their errors, so only message and code are kept.
+ * Converts a client's error into a LockConfigError or a LockBackendError if it is permanent, and otherwise into a plain
+ * Error, which the core retries. Only the message and the code are kept, because clients attach statements, values and
+ * passwords to their errors.
  */
-export function classified(store: string, { config, refused }: FinalErrors, error: unknown): Error {
+export function classifyError(store: string, { config, refused }: PermanentErrors, error: unknown): Error {
   if (isLockError(error)) return error;
-  const { message, code } = factsOf(error);
+  const { message, code } = getErrorDetails(error);
   const cause = Object.assign(new Error(message), code === '' ? {} : { code });
-  const adviceOf = (all: Advice): string | undefined =>
-    all.find(([pattern]) => pattern.test(code === '' ? message : `${code} ${message}`))?.[1];
-  const advice = adviceOf(config);
-  if (advice !== undefined) return new LockConfigError(`${store}: ${advice} (${message})`, undefined, { cause });
-  const refusal = adviceOf(refused);
-  return refusal === undefined ? cause : new LockBackendError(undefined, `${store}: ${refusal} (${message})`, cause);
+  const findAdvice = (rules: ErrorRules): string | undefined =>
+    rules.find(([pattern]) => pattern.test(code === '' ? message : `${code} ${message}`))?.[1];
+  const configAdvice = findAdvice(config);
+  if (configAdvice !== undefined)
+    return new LockConfigError(`${store}: ${configAdvice} (${message})`, undefined, { cause });
+  const refusalAdvice = findAdvice(refused);
+  return refusalAdvice === undefined
+    ? cause
+    : new LockBackendError(undefined, `${store}: ${refusalAdvice} (${message})`, cause);
 }

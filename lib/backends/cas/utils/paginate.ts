@@ -1,23 +1,24 @@
-/** How many keys one request lists. */
-const PAGE = 1_000;
-/** No UTF-8 has this byte. So all keys with a prefix are below the prefix with this byte at its end. */
-export const BEHIND_ALL = Buffer.of(0xff);
+/** The maximum number of keys that one request returns. */
+const PAGE_SIZE = 1_000;
+/** A byte that never occurs in UTF-8. A prefix followed by this byte sorts after all keys with that prefix. */
+export const PREFIX_END = Buffer.of(0xff);
 
 /**
- * Returns the keys with a prefix, from a store that orders its keys by their bytes. `page` returns up to `limit` keys in
- * order, from `from` on and below `end`.
+ * Lists the keys that start with `prefix`, for a store that sorts its keys by their bytes.
+ *
+ * @param fetchPage Returns up to `limit` keys in ascending order, between `from` (inclusive) and `end` (exclusive).
  */
 export async function* listInPages(
   prefix: string,
-  page: (from: Buffer, end: Buffer, limit: number) => Promise<readonly Buffer[]>,
+  fetchPage: (from: Buffer, end: Buffer, limit: number) => Promise<readonly Buffer[]>,
 ): AsyncIterable<string> {
   let from = Buffer.from(prefix);
-  const end = Buffer.concat([from, BEHIND_ALL]);
+  const end = Buffer.concat([from, PREFIX_END]);
   for (;;) {
-    const keys = await page(from, end, PAGE);
+    const keys = await fetchPage(from, end, PAGE_SIZE);
     yield* keys.map(String);
-    if (keys.length < PAGE) return;
-    // The first key after the last one.
+    if (keys.length < PAGE_SIZE) return;
+    // Appending a zero byte gives the smallest key that sorts after the last one.
     from = Buffer.concat([keys.at(-1)!, Buffer.of(0)]);
   }
 }

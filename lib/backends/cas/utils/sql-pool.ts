@@ -1,181 +1,192 @@
 import type { EventEmitter } from 'node:events';
-import { notSent, NotSentError } from '../../../errors/not-sent.error.js';
+import { toNotSentError, NotSentError } from '../../../errors/not-sent.error.js';
 import { WaitGroup } from '../../../core/utils/wait-group.js';
-import { classified, factsOf, type FinalErrors } from './classify-error.js';
+import { classifyError, getErrorDetails, type PermanentErrors } from './classify-error.js';
 
-/** A statement, which is a transaction of its own. */
+/** An SQL statement. Each statement runs as a separate transaction. */
 export interface Statement {
-  /** Set if locks use it all the time, so that the server should keep its plan. */
+  /** The name of the prepared statement. Only frequent statements have one, so that the server caches their plans. */
   readonly name?: string;
   readonly text: string;
   readonly values: unknown[];
 }
 
+/** The validated options of a `SqlPool`. */
 export interface PoolSettings<Pool> {
-  /** A pool of the application, or the URL for a pool of its own. */
+  /** The application's pool, or the URL from which to create a pool. */
   readonly source: Pool | string;
-  /** For each connection and each answer. */
+  /** The timeout for getting a connection, and separately for each response, in milliseconds. */
   readonly timeoutMs: number;
-  /** Creates the table, if the store may do that. */
+  /** The SQL that creates the table, or undefined if the table must not be created automatically. */
   readonly createTable: string | undefined;
 }
 
-/** Takes the result of a call of `pg` or `mysql2`. */
-export type Done<T> = (error?: unknown, result?: T) => void;
+/** A Node-style callback, as `pg` and `mysql2` use it. */
+export type Callback<T> = (error?: unknown, result?: T) => void;
 
-/** When each connection was opened or has last answered. All stores on a pool share its connections. */
-const answeredAt = new WeakMap<object, number>();
+/** When each connection was opened or last responded. The map is global, because several stores may share a pool. */
+const lastAliveAt = new WeakMap<object, number>();
 
-/** Notes that a connection works: it was just opened, or has answered. */
-export function noteAnswer(connection: object): void {
-  answeredAt.set(connection, performance.now());
+/** Records that a connection works, because it was just opened or has just responded. */
+export function markConnectionAlive(connection: object): void {
+  lastAliveAt.set(connection, performance.now());
 }
 
 /**
- * Sends statements over the connections of a pool, which the application may use, too.
+ * Runs statements on a connection pool, which may be shared with the application.
  *
- * A firewall or a host that restarts may forget all open connections and tell no client. A call on each of them waits
- * for its whole timeout, and locks are lost meanwhile. So after a call without an answer, a connection is used only if
- * it was opened or has answered since that call was sent. The others are closed.
+ * A firewall or a restarted host may drop all open connections without informing the client. A statement on each of
+ * them would wait for its full timeout, and locks would be lost in the meantime. So after a statement gets no response,
+ * a connection is only used if it was opened or has responded since that statement was sent. Older connections are
+ * closed.
  */
 export abstract class SqlPool<Pool extends EventEmitter, Connection extends object> {
   protected abstract readonly name: string;
-  protected abstract readonly finalErrors: FinalErrors;
-  /** The code of the error for a table that does not exist. */
-  protected abstract readonly noTable: string;
+  protected abstract readonly permanentErrors: PermanentErrors;
+  /** The error code that the server returns if the table does not exist. */
+  protected abstract readonly missingTableCode: string;
   protected readonly pool: Pool;
-  /** Whether the store has created the pool. */
-  protected readonly isOwn: boolean;
-  private readonly running = new WaitGroup();
-  private failedSince = -Infinity;
+  /** Whether this class created the pool from a URL. Otherwise the pool belongs to the application. */
+  protected readonly ownsPool: boolean;
+  private readonly inFlight = new WaitGroup();
+  /** When the last statement that broke its connection was sent. Connections not used since then are suspect. */
+  private lastFailureSentAt = -Infinity;
   private closing: Promise<void> | undefined;
 
-  /** The pool has the `listeners` until the store is closed. */
+  /** @param listeners Event listeners that are attached to the pool until `close` is called. */
   constructor(
     readonly settings: PoolSettings<Pool>,
     createPool: (url: string, timeoutMs: number) => Pool,
     private readonly listeners: Readonly<Record<string, Parameters<EventEmitter['on']>[1]>>,
   ) {
     const { source, timeoutMs } = settings;
-    this.isOwn = typeof source === 'string';
+    this.ownsPool = typeof source === 'string';
     this.pool = typeof source === 'string' ? createPool(source, timeoutMs) : source;
-    // Many stores may use the pool.
+    // Raise the limit to avoid Node's warning about too many listeners when many stores share the pool.
     this.pool.setMaxListeners(this.pool.getMaxListeners() + 1);
     for (const [event, listener] of Object.entries(listeners)) this.pool.on(event, listener);
   }
 
   /**
-   * Returns the answer of the client, or rejects with an error as the core needs it. Creates the table when it is missing,
-   * and not before, because that needs a permission of its own.
+   * Runs a statement and returns the client's result. Errors are converted by `classifyError`. The table is only
+   * created after a statement has failed because it is missing, since creating it needs an additional permission.
    */
-  run<Answer>(statement: Statement): Promise<Answer> {
-    return this.send<Answer>(statement).catch(async (error: Error) => {
+  run<Result>(statement: Statement): Promise<Result> {
+    return this.send<Result>(statement).catch(async (error: Error) => {
       const { createTable } = this.settings;
-      if (createTable === undefined || factsOf(error.cause).code !== this.noTable) throw error;
+      if (createTable === undefined || getErrorDetails(error.cause).code !== this.missingTableCode) throw error;
       await this.send({ text: createTable, values: [] });
-      return this.send<Answer>(statement);
+      return this.send<Result>(statement);
     });
   }
 
-  /** Resolves when all connections are back in the pool. Leaves the pool as it was, or ends a pool of its own. */
+  /** Waits for the statements in flight, and removes the listeners. Also ends the pool if this class created it. */
   close(): Promise<void> {
-    return (this.closing ??= this.running.wait().then(async () => {
-      if (this.isOwn) await this.endPool();
+    return (this.closing ??= this.inFlight.wait().then(async () => {
+      if (this.ownsPool) await this.endPool();
       for (const [event, listener] of Object.entries(this.listeners)) this.pool.off(event, listener);
       this.pool.setMaxListeners(this.pool.getMaxListeners() - 1);
     }));
   }
 
   private async send<T>(statement: Statement): Promise<T> {
-    // A pool that is being ended may never answer.
-    if (this.closing !== undefined && this.isOwn) throw new NotSentError(new Error('the store is closed'));
-    this.running.add();
+    // Fail immediately, because a pool that is ending may never provide a connection.
+    if (this.closing !== undefined && this.ownsPool) throw new NotSentError(new Error('the store is closed'));
+    this.inFlight.add();
     try {
-      const connection = await this.borrow();
-      const result = await this.ask<T>(connection, statement);
-      this.giveBack(connection, true);
+      const connection = await this.acquireConnection();
+      const result = await this.runOnConnection<T>(connection, statement);
+      this.releaseConnection(connection, true);
       return result;
     } finally {
-      this.running.done();
+      this.inFlight.done();
     }
   }
 
-  /** Sends a statement on a connection, and gives the connection back if that fails. */
-  protected async ask<T>(connection: Connection, statement: Statement): Promise<T> {
+  /** Runs a statement on the given connection. If the statement fails, the connection is released. */
+  protected async runOnConnection<T>(connection: Connection, statement: Statement): Promise<T> {
     const sentAt = performance.now();
     try {
-      const start = (done: Done<unknown>): void => this.query(connection, statement, done);
-      return (await resultOf(start, this.settings.timeoutMs, 'the server did not answer')) as T;
+      const start = (callback: Callback<unknown>): void => this.query(connection, statement, callback);
+      return (await awaitCallback(start, this.settings.timeoutMs, 'the server did not answer')) as T;
     } catch (error) {
-      const isUsable = this.isRefusal(factsOf(error).code);
-      if (!isUsable) this.failedSince = Math.max(this.failedSince, sentAt);
-      this.giveBack(connection, isUsable);
-      throw classified(this.name, this.finalErrors, error);
+      const isUsable = this.isConnectionUsableAfter(getErrorDetails(error).code);
+      if (!isUsable) this.lastFailureSentAt = Math.max(this.lastFailureSentAt, sentAt);
+      this.releaseConnection(connection, isUsable);
+      throw classifyError(this.name, this.permanentErrors, error);
     }
   }
 
-  /** Takes a connection that is not in a transaction from the pool. The caller gives it back. */
-  protected async borrow(): Promise<Connection> {
+  /** Gets a connection that is not in a transaction, and closes suspect connections. The caller must release it. */
+  protected async acquireConnection(): Promise<Connection> {
     let suspect: Connection | undefined;
     for (;;) {
-      const connection = await this.connection().catch((error: Error) => {
-        // This may be the last connection that works, to a server that accepts no new ones.
+      const connection = await this.connectWithTimeout().catch((error: Error) => {
+        // Fall back to the suspect connection. It may still work while the server accepts no new connections.
         if (suspect !== undefined) return suspect;
         throw error;
       });
-      if (suspect !== undefined && suspect !== connection) this.giveBack(suspect, false);
-      const isSuspect = suspect !== connection && (answeredAt.get(connection) ?? -Infinity) < this.failedSince;
+      if (suspect !== undefined && suspect !== connection) this.releaseConnection(suspect, false);
+      const isSuspect = suspect !== connection && (lastAliveAt.get(connection) ?? -Infinity) < this.lastFailureSentAt;
       suspect = isSuspect ? connection : undefined;
       if (isSuspect) continue;
-      if (await this.isFree(connection)) return connection;
-      // The application returned it in the middle of a transaction. A rollback would undo the writes of the locks, too.
-      this.giveBack(connection, false);
+      if (await this.isOutsideTransaction(connection)) return connection;
+      // The application released this connection during a transaction. Close it, because a rollback of that transaction
+      // would also undo the lock writes.
+      this.releaseConnection(connection, false);
     }
   }
 
-  /** Asks the pool for a connection. */
-  protected abstract connect(done: Done<Connection>): void;
-  /** Returns whether the connection is in no transaction. Gives it back if it rejects. */
-  protected abstract isFree(connection: Connection): boolean | Promise<boolean>;
-  /** Returns whether an error with this code is the answer of a server that can be asked again. */
-  protected abstract isRefusal(code: string): boolean;
-  /** Returns a connection to the pool. One that is not usable is closed, because it may be dead or busy. */
-  protected abstract giveBack(connection: Connection, isUsable: boolean): void;
-  protected abstract query(connection: Connection, statement: Statement, done: Done<unknown>): void;
+  /** Requests a connection from the client's pool. */
+  protected abstract connect(callback: Callback<Connection>): void;
+  /** Returns whether the connection has no open transaction. Releases the connection before it rejects. */
+  protected abstract isOutsideTransaction(connection: Connection): boolean | Promise<boolean>;
+  /** Returns whether a connection can still be used after an error with this code. */
+  protected abstract isConnectionUsableAfter(code: string): boolean;
+  /** Returns a connection to the pool. An unusable connection is closed instead, because it may be dead or busy. */
+  protected abstract releaseConnection(connection: Connection, isUsable: boolean): void;
+  protected abstract query(connection: Connection, statement: Statement, callback: Callback<unknown>): void;
   protected abstract endPool(): Promise<void>;
 
-  private async connection(): Promise<Connection> {
+  private async connectWithTimeout(): Promise<Connection> {
     try {
-      const problem = 'the pool provided no free or new connection';
-      // The pool may still provide it after that.
-      const late = (connection: Connection): void => this.giveBack(connection, true);
-      return await resultOf((done) => this.connect(done), this.settings.timeoutMs, problem, late);
+      const timeoutMessage = 'the pool provided no free or new connection';
+      // Release a connection that the pool provides after the timeout.
+      const onLateResult = (connection: Connection): void => this.releaseConnection(connection, true);
+      return await awaitCallback(
+        (callback) => this.connect(callback),
+        this.settings.timeoutMs,
+        timeoutMessage,
+        onLateResult,
+      );
     } catch (error) {
-      throw notSent(classified(this.name, this.finalErrors, error));
+      throw toNotSentError(classifyError(this.name, this.permanentErrors, error));
     }
   }
 }
 
 /**
- * Returns the result of a function with a Node callback. Rejects with `<problem> within <timeoutMs> ms` if it comes
- * later, and then passes it to `late`.
+ * Calls a function that takes a Node-style callback, and returns its result as a promise.
+ *
+ * @param timeoutMessage The start of the error message after a timeout, which ends with `within <timeoutMs> ms`.
+ * @param onLateResult Receives a result that arrives after the timeout.
  */
-export function resultOf<T>(
-  start: (done: Done<T>) => void,
+export function awaitCallback<T>(
+  start: (callback: Callback<T>) => void,
   timeoutMs: number,
-  problem: string,
-  late: (result: T) => void = () => undefined,
+  timeoutMessage: string,
+  onLateResult: (result: T) => void = () => undefined,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    let isLate = false;
+    let hasTimedOut = false;
     const timer = setTimeout(() => {
-      isLate = true;
-      reject(new Error(`${problem} within ${timeoutMs} ms`));
+      hasTimedOut = true;
+      reject(new Error(`${timeoutMessage} within ${timeoutMs} ms`));
     }, timeoutMs);
     start((error, result) => {
       clearTimeout(timer);
       if (error) reject(error);
-      else if (isLate) late(result!);
+      else if (hasTimedOut) onLateResult(result!);
       else resolve(result!);
     });
   });

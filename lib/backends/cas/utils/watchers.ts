@@ -1,72 +1,77 @@
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** How often watchers are called while the store receives no changes. */
-const POLL_EVERY_MS = 100;
-const LONGEST_PAUSE_MS = 30_000;
+/** How often all watchers are called while there is no connection for notifications. */
+const POLL_INTERVAL_MS = 100;
+const MAX_RECONNECT_DELAY_MS = 30_000;
 
-/** Any program may send a topic, and Node would throw an event with the name `error`. */
-const eventOf = (topic: string): string => `change of ${topic}`;
+/** Adds a prefix to a topic. Any program can send any topic, and an EventEmitter throws for an event named `error`. */
+const toEventName = (topic: string): string => `change of ${topic}`;
 
 /**
- * Receives changes on a connection, and calls `notify` with the topic of each. Calls `connected` once nothing will be
- * missed from then on. Rejects when the connection is lost, or when `connection` is aborted.
+ * Opens a connection for notifications, and calls `notify` with the topic of each change. Calls `onConnected` as soon
+ * as no further change can be missed. Rejects when the connection is lost or `connection` is aborted.
  */
-export type Receive = (
+export type ChangeReceiver = (
   connection: AbortController,
-  connected: () => void,
+  onConnected: () => void,
   notify: (topic: string) => void,
 ) => Promise<void>;
 
 /**
- * The watchers of a store that receives all changes on one connection, which is replaced when it is lost. Each watcher
- * has a topic. While there is no connection, all watchers are called every 100 ms instead, so that their claims ask.
+ * Dispatches the changes that a store receives on a single connection to the watchers of each topic, and reconnects
+ * when that connection is lost. While there is no connection, all watchers are called every 100 ms, so that their
+ * claims poll the store.
  */
 export class Watchers {
-  private readonly watchers = new EventEmitter().setMaxListeners(0);
-  private running: Promise<void> | undefined;
+  private readonly emitter = new EventEmitter().setMaxListeners(0);
+  private receiveLoop: Promise<void> | undefined;
   private connection = new AbortController();
   private isClosed = false;
 
-  constructor(private readonly receive: Receive) {}
+  constructor(private readonly receive: ChangeReceiver) {}
 
-  /** Calls `changed` after each change of the topic, until the returned function is called. */
-  add(topic: string, changed: () => void): () => void {
-    this.watchers.on(eventOf(topic), changed);
-    this.running ??= this.run();
-    return () => void this.watchers.off(eventOf(topic), changed);
+  /** Calls `onChange` after each change of the topic, until the returned function is called. */
+  add(topic: string, onChange: () => void): () => void {
+    this.emitter.on(toEventName(topic), onChange);
+    this.receiveLoop ??= this.runReceiveLoop();
+    return () => void this.emitter.off(toEventName(topic), onChange);
   }
 
   async close(): Promise<void> {
     this.isClosed = true;
     this.connection.abort();
-    await this.running;
+    await this.receiveLoop;
   }
 
-  private async run(): Promise<void> {
-    const notifyAll = (): void => this.watchers.eventNames().forEach((event) => this.watchers.emit(event));
+  private async runReceiveLoop(): Promise<void> {
+    const notifyAll = (): void => this.emitter.eventNames().forEach((event) => this.emitter.emit(event));
     for (let failures = 0; !this.isClosed; failures += 1) {
-      // Timers do not keep the process alive, because a waiting caller has some of its own for that.
-      const polling = setInterval(notifyAll, POLL_EVERY_MS).unref();
-      const connected = (): void => {
+      // These timers need not keep the process alive, because the timer of a waiting caller does that.
+      const polling = setInterval(notifyAll, POLL_INTERVAL_MS).unref();
+      const onConnected = (): void => {
         failures = 0;
         clearInterval(polling);
-        // Changes may have been missed before.
+        // Wake all watchers, because changes may have been missed while there was no connection.
         notifyAll();
       };
       this.connection = new AbortController();
       try {
-        if (failures > 0) await sleep(pauseMs(failures), undefined, { signal: this.connection.signal, ref: false });
-        await this.receive(this.connection, connected, (topic) => this.watchers.emit(eventOf(topic)));
+        if (failures > 0)
+          await sleep(getReconnectDelayMs(failures), undefined, { signal: this.connection.signal, ref: false });
+        await this.receive(this.connection, onConnected, (topic) => this.emitter.emit(toEventName(topic)));
       } catch {
-        // Not reported here. The calls of the claims report the error.
+        // Ignore the error and reconnect. If the store is down, the requests of the claims report that.
       }
       clearInterval(polling);
     }
   }
 }
 
-/** Half of it is random, so that processes which lost their connections together do not come back together. */
-function pauseMs(failures: number): number {
-  return Math.min(LONGEST_PAUSE_MS, 50 * 2 ** Math.min(failures, 10)) * (0.5 + Math.random() / 2);
+/**
+ * Returns an exponential backoff with jitter, so that processes that were disconnected together do not all reconnect at
+ * the same time.
+ */
+function getReconnectDelayMs(failures: number): number {
+  return Math.min(MAX_RECONNECT_DELAY_MS, 50 * 2 ** Math.min(failures, 10)) * (0.5 + Math.random() / 2);
 }

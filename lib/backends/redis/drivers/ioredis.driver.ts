@@ -2,37 +2,40 @@ import type { Cluster, Redis, RedisOptions } from 'ioredis';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import type { IoredisConnection } from '../redis.options.js';
 import {
-  addressOf,
-  type Client,
+  formatAddress,
+  type DriverClient,
   type ClientListeners,
-  type Driver,
-  type Server,
-  serverOf,
+  type RedisDriver,
+  type ServerAddress,
+  parseAddress,
 } from './redis-driver.interface.js';
 
-/** Kept, because jest refuses an import between two tests. */
-let loaded: Promise<typeof Redis> | undefined;
+/**
+ * The cached import of ioredis. Importing it again on a reconnect could happen between two tests, which Jest forbids.
+ */
+let ioredisImport: Promise<typeof Redis> | undefined;
 
 /**
- * What locks use of ioredis. The package is loaded with the first backend, because applications with another client do
- * not install it.
+ * Creates the driver for ioredis. The package is imported only when a backend needs it, because applications that use
+ * another client do not install it.
  */
-export function ioredisDriver(connection: IoredisConnection, timeoutMs: number): Driver {
+export function createIoredisDriver(connection: IoredisConnection, timeoutMs: number): RedisDriver {
   if ('client' in connection && connection.client.isCluster) {
-    return clusterDriver(connection.client as Cluster, timeoutMs);
+    return createClusterDriver(connection.client as Cluster, timeoutMs);
   }
-  loaded ??= load();
-  loaded.catch(() => undefined);
+  ioredisImport ??= importIoredis();
+  ioredisImport.catch(() => undefined);
   return {
-    cluster: false,
-    writesAtOnce: true,
-    primaries: async () => ['the primary'],
-    connect: async (_address, listeners) => connect(await duplicate(connection, reliable(timeoutMs)), listeners),
+    isCluster: false,
+    writesSynchronously: true,
+    findPrimaries: async () => ['the primary'],
+    connect: async (_address, listeners) =>
+      connect(await createClient(connection, getOptionOverrides(timeoutMs)), listeners),
   };
 }
 
-async function load(): Promise<typeof Redis> {
-  // In a `try` block, because esbuild does not demand the package then.
+async function importIoredis(): Promise<typeof Redis> {
+  // With the import inside a `try` block, esbuild treats the package as optional.
   try {
     const exported: { readonly Redis?: unknown; readonly default?: unknown } = await import(
       /* webpackMode: "eager" */ 'ioredis'
@@ -45,105 +48,109 @@ async function load(): Promise<typeof Redis> {
   }
 }
 
-async function duplicate(connection: IoredisConnection, own: object): Promise<Redis> {
-  if ('client' in connection) return (connection.client as Redis).duplicate(own);
-  const Redis = await loaded!;
-  // Through the parsed options, because ioredis prefers those in the query of a URL to ours.
+async function createClient(connection: IoredisConnection, overrides: object): Promise<Redis> {
+  if ('client' in connection) return (connection.client as Redis).duplicate(overrides);
+  const Redis = await ioredisImport!;
+  // Parse the URL into options first, because ioredis would let its query parameters win over the overrides.
   const options = 'url' in connection ? parseUrl(Redis, connection.url) : connection.options;
-  return new Redis({ ...options, ...own } as RedisOptions & { replyMapping: 'legacy' });
+  return new Redis({ ...options, ...overrides } as RedisOptions & { replyMapping: 'legacy' });
 }
 
 function parseUrl(Client: typeof Redis, url: string): RedisOptions {
-  // The user is also passed as an option, because ioredis 4 ignores the one in a URL.
+  // Pass the user name as an option too, because ioredis 4 ignores the user name in a URL.
   const username = decodeURIComponent(new URL(url).username);
   return new Client(url, { lazyConnect: true, ...(username !== '' && { username }) }).options;
 }
 
-function clusterDriver(client: Cluster, timeoutMs: number): Driver {
-  const own = reliable(timeoutMs);
-  /** Any client of a node, for its options. */
+function createClusterDriver(client: Cluster, timeoutMs: number): RedisDriver {
+  const overrides = getOptionOverrides(timeoutMs);
+  /** The client of any node, which is duplicated to connect to other nodes. Set by `findPrimaries`. */
   let template: Redis | undefined;
   return {
-    cluster: true,
-    writesAtOnce: true,
-    primaries: async () => {
+    isCluster: true,
+    writesSynchronously: true,
+    findPrimaries: async () => {
       const options = {
         lazyConnect: true,
         enableReadyCheck: false,
         shardedSubscribers: false,
         slotsRefreshTimeout: timeoutMs,
         clusterRetryStrategy: () => null,
-        redisOptions: own,
+        redisOptions: overrides,
       };
       const cluster = client.duplicate([], options) as Cluster;
-      let reason: Error | undefined;
-      cluster.on('error', (error) => (reason = error));
+      let lastError: Error | undefined;
+      cluster.on('error', (error) => (lastError = error));
       try {
         await cluster.connect();
         const nodes = cluster.nodes('master');
         [template] = nodes;
-        return nodes.map(({ options }) => addressOf(options as Server));
+        return nodes.map(({ options }) => formatAddress(options as ServerAddress));
       } catch (error) {
-        throw reason ?? error;
+        throw lastError ?? error;
       } finally {
         cluster.disconnect();
       }
     },
     connect: async (address, listeners) => {
       const { natMap, redisOptions } = client.options;
-      const mapped = typeof natMap === 'function' ? natMap(address) : natMap?.[address];
-      return connect(template!.duplicate({ ...redisOptions, ...own, ...(mapped ?? serverOf(address)) }), listeners);
+      const mappedAddress = typeof natMap === 'function' ? natMap(address) : natMap?.[address];
+      return connect(
+        template!.duplicate({ ...redisOptions, ...overrides, ...(mappedAddress ?? parseAddress(address)) }),
+        listeners,
+      );
     },
   };
 }
 
-async function connect(redis: Redis, { connected, failed, message }: ClientListeners): Promise<void> {
-  const client: Client = {
-    // With 400 arguments, one list is much faster than the arguments one by one.
-    send: redis.call.bind(redis) as Client['send'],
-    end: () => redis.disconnect(),
+async function connect(redis: Redis, { onConnected, onError, onMessage }: ClientListeners): Promise<void> {
+  const client: DriverClient = {
+    // `call` accepts the arguments as one array, which is much faster than spreading 400 of them.
+    send: redis.call.bind(redis) as DriverClient['send'],
+    disconnect: () => redis.disconnect(),
   };
   redis.on('connect', () => {
-    // Lets the process end although the connection is open. While an answer is due, a timer keeps it alive.
+    // An idle connection must not keep the process alive. While a request is in flight, its timeout does that.
     redis.stream.unref();
-    connected(client);
+    onConnected(client);
   });
-  redis.on('error', failed);
-  redis.on('end', () => failed(new Error('the connection was closed')));
-  redis.on('message', message);
-  redis.on('smessage', message);
-  redis.on('moved', () => failed(new Error('another server has the hash slot now')));
+  redis.on('error', onError);
+  redis.on('end', () => onError(new Error('the connection was closed')));
+  redis.on('message', onMessage);
+  redis.on('smessage', onMessage);
+  redis.on('moved', () => onError(new Error('another server has the hash slot now')));
   await redis.connect();
 }
 
-/** Options for locks, whatever those of the application are. */
-function reliable(timeoutMs: number): object {
+/** Returns the client options that this backend needs. They override the application's options. */
+function getOptionOverrides(timeoutMs: number): object {
   return {
     lazyConnect: true,
-    // A client connects once. `Connection` replaces it.
+    // Turn off automatic reconnects. `RedisConnectionPool` replaces a failed connection.
     retryStrategy: () => null,
     sentinelRetryStrategy: () => null,
     reconnectOnError: null,
     connectTimeout: timeoutMs,
     sentinelCommandTimeout: timeoutMs,
-    // `Connection` limits the time for answers.
+    // `ServerConnection` has its own response timeout.
     commandTimeout: undefined,
     socketTimeout: undefined,
-    // A firewall may forget a connection that is idle for minutes. By default, the kernel notices that after two hours.
+    // Send TCP keep-alive probes, because a firewall may drop a connection that is idle for some minutes. By default,
+    // the kernel would notice that only after two hours.
     keepAlive: 10_000,
-    // How long a connection that was given up keeps the process alive.
+    // Limits how long a closed connection keeps the process alive, in milliseconds.
     disconnectTimeout: 10,
-    // How long it pauses while the server loads its data. By default it trusts the estimate of the server, and keeps
-    // the process alive meanwhile.
+    // Limits the delay between ready checks while the server loads its data, in milliseconds. By default, ioredis waits
+    // as long as the server estimates, and keeps the process alive during that time.
     maxLoadingRetryTime: 250,
-    // Locks need the primary, also where the client of the application reads from a replica of Sentinel.
+    // Locks need the primary, even if the application's Sentinel client reads from a replica.
     role: 'master',
     failoverDetector: true,
     keyPrefix: '',
     enableAutoPipelining: false,
     enableOfflineQueue: true,
     stringNumbers: false,
-    // ioredis 6: replies as ioredis 5 gives them.
+    // Makes ioredis 6 return replies in the format of ioredis 5.
     replyMapping: 'legacy',
   };
 }

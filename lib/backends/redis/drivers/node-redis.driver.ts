@@ -2,9 +2,15 @@ import type { EventEmitter } from 'node:events';
 import type { RedisClientType, RedisClusterType, RedisSentinelType } from 'redis';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import type { NodeRedisClient } from '../redis.options.js';
-import { addressOf, type Client, type ClientListeners, type Driver, serverOf } from './redis-driver.interface.js';
+import {
+  formatAddress,
+  type DriverClient,
+  type ClientListeners,
+  type RedisDriver,
+  parseAddress,
+} from './redis-driver.interface.js';
 
-/** Only what is used here, because the compiler needs half a minute to compare the complete types. */
+/** Picks only the members that this file uses, because the compiler needs 30 seconds to compare the complete types. */
 type ServerClient = Pick<
   RedisClientType,
   'options' | 'connect' | 'destroy' | 'isOpen' | 'sendCommand' | 'sSubscribe' | 'subscribe' | 'unref'
@@ -17,126 +23,149 @@ type ClusterClient = Pick<RedisClusterType, '_options' | 'masters'> &
     duplicate(options: object): ClusterClient;
   };
 type Options = Partial<ServerClient['options']>;
-type Credentials = Options['credentialsProvider'];
-type Found = Pick<Driver, 'primaries' | 'connect'>;
+type CredentialsProvider = Options['credentialsProvider'];
+/** The part of the driver that differs between a standalone server, Sentinel and a Cluster. */
+type Connector = Pick<RedisDriver, 'findPrimaries' | 'connect'>;
 
-/** What locks use of the package `redis`. */
-export function nodeRedisDriver(client: NodeRedisClient, timeoutMs: number): Driver {
-  const cluster = 'nodeClient' in client;
-  let found: Found;
-  if (cluster) found = clusterDriver(client as unknown as ClusterClient, timeoutMs);
-  else if ('getMasterNode' in client) found = sentinelDriver(client as unknown as RedisSentinelType, timeoutMs);
-  else found = serverDriver(client as unknown as ServerClient, timeoutMs);
-  // The client writes in a later turn of the event loop.
-  return { cluster, writesAtOnce: false, ...found };
+/** Creates the driver for the `redis` package (node-redis). */
+export function createNodeRedisDriver(client: NodeRedisClient, timeoutMs: number): RedisDriver {
+  const isCluster = 'nodeClient' in client;
+  let connector: Connector;
+  if (isCluster) connector = createClusterConnector(client as unknown as ClusterClient, timeoutMs);
+  else if ('getMasterNode' in client)
+    connector = createSentinelConnector(client as unknown as RedisSentinelType, timeoutMs);
+  else connector = createStandaloneConnector(client as unknown as ServerClient, timeoutMs);
+  // node-redis buffers commands, and writes them in a later turn of the event loop.
+  return { isCluster, writesSynchronously: false, ...connector };
 }
 
-function serverDriver(client: ServerClient, timeoutMs: number): Found {
+function createStandaloneConnector(client: ServerClient, timeoutMs: number): Connector {
   return {
-    primaries: async () => ['the server'],
+    findPrimaries: async () => ['the server'],
     connect: async (_address, listeners) => {
-      const own = client.duplicate(reliable(client.options, timeoutMs));
-      return connected(own, own.connect(), listeners);
+      const copy = client.duplicate(getOptionOverrides(client.options, timeoutMs));
+      return attachListeners(copy, copy.connect(), listeners);
     },
   };
 }
 
-/** A client of Sentinel cannot be duplicated. So it has to be connected, and is asked for the primary. */
-function sentinelDriver(sentinel: RedisSentinelType, timeoutMs: number): Found {
-  /** Has the options of all clients of a primary. */
+/**
+ * A Sentinel client cannot be duplicated. So this connector reads the address of the primary from the application's
+ * client, which must be connected.
+ */
+function createSentinelConnector(sentinel: RedisSentinelType, timeoutMs: number): Connector {
+  /** The Sentinel client's internal client of a primary, which is duplicated to get the same options. */
   let template: ServerClient | undefined;
   return {
-    primaries: async () => {
+    findPrimaries: async () => {
       const primary = sentinel.getMasterNode();
-      if (primary !== undefined) return [addressOf(primary)];
+      if (primary !== undefined) return [formatAddress(primary)];
       throw new Error('the client of Sentinel has no connection to a primary. Call its connect() first');
     },
     connect: async (address, listeners) => {
-      // oxlint-disable-next-line no-underscore-dangle -- the client's name
+      // oxlint-disable-next-line no-underscore-dangle -- node-redis defines this name
       template ??= (await sentinel._execute(false, async (client) => client)) as unknown as ServerClient;
-      const own = template.duplicate(reliable(template.options, timeoutMs, serverOf(address)));
-      return connected(own, own.connect(), listeners, () => {
+      const copy = template.duplicate(getOptionOverrides(template.options, timeoutMs, parseAddress(address)));
+      return attachListeners(copy, copy.connect(), listeners, () => {
         const primary = sentinel.getMasterNode();
-        return primary === undefined || addressOf(primary) === address;
+        return primary === undefined || formatAddress(primary) === address;
       });
     },
   };
 }
 
-function clusterDriver(cluster: ClusterClient, timeoutMs: number): Found {
+function createClusterConnector(cluster: ClusterClient, timeoutMs: number): Connector {
   if (!('_options' in (cluster as object))) {
     throw new LockConfigError(
       'RedisBackend: a Cluster client of redis before 5.1.1 does not expose its login. Update redis to 5.1.1 or later',
     );
   }
   const duplicate = (socket?: object): ClusterClient => {
-    // oxlint-disable-next-line no-underscore-dangle -- the client's name
+    // oxlint-disable-next-line no-underscore-dangle -- node-redis defines this name
     const { defaults = {} } = cluster._options;
     const options = {
       minimizeConnections: true,
       RESP: 2,
       clientSideCache: undefined,
-      defaults: { ...defaults, ...reliable(defaults as Options, timeoutMs, socket) },
+      defaults: { ...defaults, ...getOptionOverrides(defaults as Options, timeoutMs, socket) },
     };
     return cluster.duplicate(options);
   };
   return {
-    primaries: async () => {
-      // These connections are never idle, so silence means that the server does not answer.
-      const own = duplicate({ socketTimeout: timeoutMs });
-      let reason: Error | undefined;
-      own.on('error', (error: Error) => (reason = error));
-      await own.connect().catch((error: Error) => {
-        throw reason ?? error;
+    findPrimaries: async () => {
+      // A socket timeout is safe here: these connections only fetch the topology, so they are idle only if a server
+      // hangs.
+      const copy = duplicate({ socketTimeout: timeoutMs });
+      let lastError: Error | undefined;
+      copy.on('error', (error: Error) => (lastError = error));
+      await copy.connect().catch((error: Error) => {
+        throw lastError ?? error;
       });
-      return own.masters.map(({ address }) => address);
+      return copy.masters.map(({ address }) => address);
     },
     connect: async (address, listeners) => {
-      const node = { ...serverOf(address), address, id: address, readonly: false };
+      const node = { ...parseAddress(address), address, id: address, readonly: false };
       const connecting = duplicate().nodeClient(node);
-      return connected((node as { client?: ServerClient }).client!, connecting, listeners);
+      return attachListeners((node as { client?: ServerClient }).client!, connecting, listeners);
     },
   };
 }
 
-async function connected(
+/**
+ * Forwards the events of a client to the listeners, and resolves when the client is authenticated.
+ *
+ * @param isPrimary Checked before each command. The connection fails if the server is no longer the primary.
+ */
+async function attachListeners(
   client: ServerClient,
   connecting: Promise<unknown>,
   listeners: ClientListeners,
   isPrimary = () => true,
 ): Promise<void> {
-  const { failed, message } = listeners;
-  const heard = (text: string, channel: string): void => message(channel, text);
-  const send: Client['send'] = (command, args) => {
-    if (!isPrimary()) failed(new Error('another server is the primary now'));
+  const { onError, onMessage } = listeners;
+  const messageListener = (text: string, channel: string): void => onMessage(channel, text);
+  const send: DriverClient['send'] = (command, args) => {
+    if (!isPrimary()) onError(new Error('another server is the primary now'));
     if (!command.endsWith('subscribe')) return client.sendCommand([command, ...args.map(String)]);
     const channel = String(args[0]);
-    const subscribing = command === 'subscribe' ? client.subscribe(channel, heard) : client.sSubscribe(channel, heard);
-    // The client sends nothing for a channel that it knows. PING makes the server answer, if only with an error because
-    // the user may not send it.
+    const subscribing =
+      command === 'subscribe'
+        ? client.subscribe(channel, messageListener)
+        : client.sSubscribe(channel, messageListener);
+    // node-redis sends nothing for a channel that is already subscribed. So add a PING to force a round trip. An error
+    // reply is good enough, because the ACL user may not be allowed to send PING.
     return Promise.all([subscribing, client.sendCommand(['PING']).catch(() => undefined)]);
   };
   client.on('connect', () => {
-    // Lets the process end although the connection is open. While an answer is due, a timer keeps it alive.
+    // An idle connection must not keep the process alive. While a request is in flight, its timeout does that.
     client.unref();
-    listeners.connected({ send, end: () => client.isOpen && client.destroy() });
+    listeners.onConnected({ send, disconnect: () => client.isOpen && client.destroy() });
   });
-  client.on('error', failed);
-  client.on('sharded-channel-moved', () => failed(new Error('another server has the hash slot now')));
+  client.on('error', onError);
+  client.on('sharded-channel-moved', () => onError(new Error('another server has the hash slot now')));
   await connecting;
 }
 
-/** Options for locks, whatever those of the application are, and its present login. */
-function reliable(options: Options, timeoutMs: number, ownSocket?: object): object {
+/**
+ * Returns the client options that this backend needs, with the application's current credentials. They override the
+ * application's options.
+ */
+function getOptionOverrides(options: Options, timeoutMs: number, socketOverrides?: object): object {
   const { url, password = '', socket, credentialsProvider } = options;
-  // The provider that the client makes of its URL does not know a password that was set later.
-  const isOutdated = url !== undefined && decodeURIComponent(new URL(url).password) !== password;
+  // node-redis creates a credentials provider from the URL. That provider is stale if the password was changed later.
+  const hasPasswordChanged = url !== undefined && decodeURIComponent(new URL(url).password) !== password;
   return {
-    // The other options have all that the URL says, and the application may have replaced the login since.
+    // Drop the URL. Its parts are already in the other options, and its credentials may be stale.
     url: undefined,
-    credentialsProvider: isOutdated ? undefined : askedAtLogin(credentialsProvider),
-    // A client connects once. `Connection` replaces it, and limits the time for answers.
-    socket: { ...socket, connectTimeout: timeoutMs, socketTimeout: undefined, reconnectStrategy: false, ...ownSocket },
+    credentialsProvider: hasPasswordChanged ? undefined : toOneShotProvider(credentialsProvider),
+    // Turn off reconnects and the socket timeout. `RedisConnectionPool` replaces a connection that fails or times out.
+    socket: {
+      ...socket,
+      connectTimeout: timeoutMs,
+      socketTimeout: undefined,
+      reconnectStrategy: false,
+      ...socketOverrides,
+    },
     RESP: 2,
     commandsQueueMaxLength: undefined,
     commandOptions: undefined,
@@ -148,10 +177,11 @@ function reliable(options: Options, timeoutMs: number, ownSocket?: object): obje
 }
 
 /**
- * Returns a provider that is asked once for each login. A client that listens to a stream of credentials does so even
- * after it has failed, and the server refuses a new login on a connection with subscriptions.
+ * Converts a streaming credentials provider into one that is read once for each login. With a streaming provider, a
+ * client stays subscribed to the stream even after it has failed. It also authenticates again when the credentials
+ * change, which the server rejects on a connection with subscriptions.
  */
-function askedAtLogin(provider: Credentials): Credentials {
+function toOneShotProvider(provider: CredentialsProvider): CredentialsProvider {
   if (provider?.type !== 'streaming-credentials-provider') return provider;
   const credentials = async () => {
     const [current, subscription] = await provider.subscribe({ onNext: () => undefined, onError: () => undefined });

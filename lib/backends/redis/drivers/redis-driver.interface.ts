@@ -1,41 +1,53 @@
-export type Arguments = readonly (string | number)[];
+/** The arguments of a Redis command, without its name. */
+export type CommandArguments = readonly (string | number)[];
 
-/** What locks use of `ioredis` or of the package `redis`: it finds the servers, logs in and encodes commands. */
-export interface Driver {
-  readonly cluster: boolean;
-  /** Whether `Client.send` writes to the socket before it returns. */
-  readonly writesAtOnce: boolean;
-  /** Returns the addresses of all primaries. */
-  primaries(): Promise<readonly string[]>;
-  /** Connects a new client, with the present login of the application. Resolves when it is logged in. */
+/**
+ * An adapter for a client library, `ioredis` or `redis`. The library discovers the servers, authenticates and encodes
+ * commands.
+ */
+export interface RedisDriver {
+  readonly isCluster: boolean;
+  /** Whether `DriverClient.send` writes to the socket before it returns. */
+  readonly writesSynchronously: boolean;
+  /**
+   * Returns the addresses of all primaries. A driver whose client finds the only primary itself returns a placeholder.
+   */
+  findPrimaries(): Promise<readonly string[]>;
+  /** Connects a new client with the application's current credentials. Resolves when the client is authenticated. */
   connect(address: string, listeners: ClientListeners): Promise<unknown>;
 }
 
-/** A client of one server, which never connects again. */
-export interface Client {
-  /** Sends a command. The server answers each one, also a subscription that it has already. */
-  send(command: string, args: Arguments): Promise<unknown>;
-  /** Disconnects, and rejects all requests. */
-  end(): void;
+/** A client that is connected to one server, and never reconnects. */
+export interface DriverClient {
+  /**
+   * Sends a command. Every command waits for the server, even a subscription to a channel that is already subscribed.
+   */
+  send(command: string, args: CommandArguments): Promise<unknown>;
+  /** Closes the connection, and rejects all requests in flight. */
+  disconnect(): void;
 }
 
+/** The callbacks through which a driver reports the events of one client. */
 export interface ClientListeners {
-  /** The client is connected, but not logged in yet. Before that, it cannot be ended. */
-  readonly connected: (client: Client) => void;
-  readonly failed: (reason: Error) => void;
-  readonly message: (channel: string, message: string) => void;
+  /** Called when the socket is connected, before authentication. The client cannot be disconnected any earlier. */
+  readonly onConnected: (client: DriverClient) => void;
+  /** Called when the connection has failed, or leads to the wrong server. */
+  readonly onError: (reason: Error) => void;
+  readonly onMessage: (channel: string, message: string) => void;
 }
 
-export interface Server {
+export interface ServerAddress {
   readonly host: string;
   readonly port: number;
 }
 
-export function addressOf({ host, port }: Server): string {
+/** Returns the address as `host:port`. */
+export function formatAddress({ host, port }: ServerAddress): string {
   return `${host}:${port}`;
 }
 
-export function serverOf(address: string): Server {
+/** Parses `host:port`. The host may be an IPv6 address. */
+export function parseAddress(address: string): ServerAddress {
   const colon = address.lastIndexOf(':');
   return { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) };
 }

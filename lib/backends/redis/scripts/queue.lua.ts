@@ -1,234 +1,250 @@
 /**
- * The functions that `lua/calls.ts` needs for a queue that may have other claims. Making them takes 10 µs, and most
- * locks are thin.
+ * The Lua helpers for a queue that may contain several claims. The script in `calls.lua.ts` defines them only when a
+ * call needs them, because that takes 10 µs and most locks are thin. A queue is stored in one of two forms.
  *
- * A thin lock is a claim that has a key for itself: a string `<sequence> <claim>`, which expires with the lease.
+ * A thin lock is a claim that is alone in its queue. It is stored as the string `<sequence> <claim>`, which expires
+ * with the lease.
  *
- * Any other queue is one sorted set with two members for each claim: `<claim>`, whose score is its sequence, and
- * `~<claim>`, whose score is the end of its lease in ms of the server's clock, below zero, so that no clock can mix the
- * two.
+ * Any other queue is a sorted set with two members for each claim:
+ * - `<claim>`, whose score is the sequence of the claim;
+ * - `~<claim>`, whose score is the expiry time of the lease in ms of the server's clock, negated. The negative scores
+ *   keep the two kinds of members apart, whatever the clock shows. In a queue of n claims, the claims have the ranks
+ *   from n on.
  *
- * Half is added to the sequence of a claim that joins behind claims with another `maxHolders`, or behind one with such
- * a half. So if the sequence of the last claim is a whole number, all claims have the same `maxHolders`, and the
- * holders need not be counted.
+ * 0.5 is added to the score of a claim that joins behind a claim with a different `maxHolders`, or behind a claim whose
+ * score has that 0.5. So if the score of the last claim is an integer, all claims have the same `maxHolders`, and the
+ * number of holders is known without reading the queue.
  *
- * A claim is named `<maxHolders>:<lease in ms>:<process>:<id> <owner>`:
+ * A claim has the format `<maxHolders>:<lease in ms>:<process>:<id> <owner>`:
  * - `maxHolders` is 0 for Infinity;
- * - `process` names the channel for its notifications. It is empty if the claim has an exact lease, and so never waits;
+ * - `process` identifies the notification channel. It is empty if the claim has an exact lease, because such a claim
+ *   never waits;
  * - `owner` describes the process and may be empty.
  *
- * The holders are derived from the queue and never stored. So a withdrawal needs no further write to grant the next
- * claims, and a server that is out of memory still passes locks on.
+ * The holders are derived from the order of the queue and never stored. So a withdrawal grants the next claims without
+ * another write, and a server that is out of memory can still pass locks on to waiters.
  */
-export const QUEUE = `
-local function maxHoldersOf(claim)
+export const QUEUE_LUA = `
+local function parseMaxHolders(claim)
   local maxHolders = tonumber(string.match(claim, '^%d+') or 1)
   return maxHolders == 0 and math.huge or maxHolders
 end
 
-local function leaseOf(claim)
+local function parseLeaseMs(claim)
   return tonumber(string.match(claim, '^%d+:(%d+):') or 0)
 end
 
-local function sizeOf(queue)
+local function countClaims(queue)
   local size = redis.call('ZCARD', queue) / 2
   if size > math.floor(size) then error('the queue is damaged: a claim has only one of its two members') end
   return size
 end
 
-local function sequenceOf(queue, claim)
+local function getSequence(queue, claim)
   local score = redis.call('ZSCORE', queue, claim)
   return score and math.floor(score)
 end
 
--- The rule of core/sharing-rule.ts: whether one more claim may hold the key beside the holders. Shared claims share
--- with each other only.
-local function admits(holders, maxHolders)
-  return holders.count < math.min(holders.lowest, maxHolders)
-    and (holders.count == 0 or (maxHolders == math.huge) == (holders.lowest == math.huge))
+-- Returns whether a claim with this maxHolders may hold the key together with the current holders. This is the same
+-- rule as countHolders in the core. Shared claims share the key only with other shared claims.
+local function canAdmit(holders, maxHolders)
+  return holders.count < math.min(holders.lowestLimit, maxHolders)
+    and (holders.count == 0 or (maxHolders == math.huge) == (holders.lowestLimit == math.huge))
 end
 
+-- Updates the summary of the holders (see getHolders) for one more holder.
 local function addHolder(holders, maxHolders)
-  if maxHolders < holders.lowest then holders.lowest, holders.withLowest = maxHolders, 0 end
-  if maxHolders == holders.lowest then holders.withLowest = holders.withLowest + 1 end
+  if maxHolders < holders.lowestLimit then holders.lowestLimit, holders.lowestLimitCount = maxHolders, 0 end
+  if maxHolders == holders.lowestLimit then holders.lowestLimitCount = holders.lowestLimitCount + 1 end
   holders.count = holders.count + 1
 end
 
-local function remove(queue, claims)
-  local leases = {}
-  for i = 1, #claims do leases[i] = '~' .. claims[i] end
-  redis.call('ZREM', queue, unpack(leases))
+local function removeMembers(queue, claims)
+  local leaseMembers = {}
+  for i = 1, #claims do leaseMembers[i] = '~' .. claims[i] end
+  redis.call('ZREM', queue, unpack(leaseMembers))
   redis.call('ZREM', queue, unpack(claims))
 end
 
--- Returns the beginning of the names of all keys and channels of the bucket.
-local function bucketOf(queue)
+-- Returns the prefix of all keys and channels of the bucket that contains the queue.
+local function parseBucketPrefix(queue)
   return string.match(queue, '^(.-}:)queue:')
 end
 
-local function idOf(claim)
+local function parseClaimId(claim)
   return string.match(claim, '^%d+:%d+:[^:]*:([^ ]*)')
 end
 
 -- Returns the channel of the claim's process, and the id of the claim.
-local function addressOf(queue, claim)
-  local process, id = string.match(claim, '^%d+:%d+:([^:]*):([^ ]*)')
-  return process and bucketOf(queue) .. 'notify:' .. process, id
+local function getChannelAndId(queue, claim)
+  local processId, id = string.match(claim, '^%d+:%d+:([^:]*):([^ ]*)')
+  return processId and parseBucketPrefix(queue) .. 'notify:' .. processId, id
 end
 
--- The key that says that the claim was evicted. It is no argument, because it seldom exists: while a hash slot moves to
--- another node, Redis refuses a script if some of its keys are missing, and every renewal would fail.
-local function evictedKey(queue, claim)
-  return bucketOf(queue) .. 'evicted:' .. idOf(claim)
+-- Returns the name of the key that marks a claim as evicted. That key is not passed in KEYS, because it rarely exists.
+-- While a hash slot migrates, Redis rejects a script if some of its KEYS are missing, so every renewal would fail.
+local function getEvictionKey(queue, claim)
+  return parseBucketPrefix(queue) .. 'evicted:' .. parseClaimId(claim)
 end
 
--- Names the server that gives the sequences. It changes when a replica is promoted, and when a primary starts again,
--- with its data or without. Takes 2.4 µs, once a script.
-local replid
-local function epoch()
-  replid = replid or string.match(redis.call('INFO', 'replication'), 'master_replid:(%w+)') or ''
-  return replid
+-- Returns the epoch, which identifies the server that issues the sequences. The epoch changes when a replica is
+-- promoted and when a primary restarts, with or without its data. Reading it takes 2.4 µs, so it is cached for this
+-- script run.
+local replicationId
+local function getEpoch()
+  replicationId = replicationId or string.match(redis.call('INFO', 'replication'), 'master_replid:(%w+)') or ''
+  return replicationId
 end
 
 local function publish(channel, message)
   redis.call(CLUSTER and 'SPUBLISH' or 'PUBLISH', channel, message)
 end
 
--- Whether no process subscribes to the channel. Asked before messages are sent, because subscribers of a former primary
--- do not count here although they still get its messages.
-local unsubscribed = {}
+-- Returns whether the channel has no subscriber on this server. Check this before publishing: a process that is still
+-- subscribed on a former primary is not counted here, although it may receive the message through replication. Always
+-- false in a Cluster, where the count is not reliable.
+local unsubscribedCache = {}
 local function isUnsubscribed(channel)
-  if unsubscribed[channel] == nil then
-    unsubscribed[channel] = not CLUSTER and redis.call('PUBSUB', 'NUMSUB', channel)[2] == 0
+  if unsubscribedCache[channel] == nil then
+    unsubscribedCache[channel] = not CLUSTER and redis.call('PUBSUB', 'NUMSUB', channel)[2] == 0
   end
-  return unsubscribed[channel]
+  return unsubscribedCache[channel]
 end
 
--- Adds the claims behind the holders that hold the key, too. The first ones, as many as "kept", held it before. Returns
--- the others. If no process subscribes to the channel of such a claim, that process is gone: the claim is removed, and
--- the next one gets the key.
-local function addHolders(queue, holders, kept)
-  local granted, chunk, more = {}, 2, true
-  while more do
-    local from = sizeOf(queue) + holders.count
-    local claims, dead = redis.call('ZRANGE', queue, from, from + chunk - 1), {}
-    more = #claims == chunk
+-- Extends "holders" with the following claims of the queue, for as long as they may share the key. The first
+-- existingCount claims of the queue already held the key. Returns the claims that are newly granted. If the channel of
+-- such a claim has no subscriber, its process is considered dead: the claim is removed, and the next claim gets the
+-- key.
+local function admitHolders(queue, holders, existingCount)
+  local granted, pageSize, hasMore = {}, 2, true
+  while hasMore do
+    local from = countClaims(queue) + holders.count
+    local claims, deadClaims = redis.call('ZRANGE', queue, from, from + pageSize - 1), {}
+    hasMore = #claims == pageSize
     for i = 1, #claims do
-      local maxHolders = maxHoldersOf(claims[i])
-      if not admits(holders, maxHolders) then
-        more = false
+      local maxHolders = parseMaxHolders(claims[i])
+      if not canAdmit(holders, maxHolders) then
+        hasMore = false
         break
       end
-      local isNew = holders.count >= kept
-      local channel = isNew and addressOf(queue, claims[i])
+      local isNew = holders.count >= existingCount
+      local channel = isNew and getChannelAndId(queue, claims[i])
       if isNew and (not channel or isUnsubscribed(channel)) then
-        dead[#dead + 1] = claims[i]
+        deadClaims[#deadClaims + 1] = claims[i]
       else
         addHolder(holders, maxHolders)
         if isNew then granted[#granted + 1] = claims[i] end
       end
     end
-    if #dead > 0 then remove(queue, dead) end
-    chunk = 64
+    if #deadClaims > 0 then removeMembers(queue, deadClaims) end
+    pageSize = 64
   end
   return granted
 end
 
--- The holders of a queue: their number, their lowest maxHolders, and how many have that. "all" is the maxHolders of
--- every claim if they have the same. Otherwise a script counts the holders once, and keeps the count up to date. A
--- queue of one claim is looked at again, because lua/calls.ts changes it without this.
-local known = {}
-local function holdersOf(queue, size)
-  local holders = known[queue]
+-- Returns a summary of the holders of a queue:
+-- - count: the number of holders
+-- - lowestLimit: the lowest maxHolders among them
+-- - lowestLimitCount: how many holders have that maxHolders
+-- - commonLimit: the maxHolders of all claims in the queue if it is the same for all, otherwise nil
+-- The summary is cached for this script run, and updated when the queue changes. It is always recomputed for fewer than
+-- two claims, because the fast path in calls.lua.ts changes such a queue without updating the cache.
+local holdersCache = {}
+local function getHolders(queue, size)
+  local holders = holdersCache[queue]
   if size < 2 or not holders then
-    holders = { count = 0, lowest = math.huge, withLowest = 0 }
-    local last = redis.call('ZRANGE', queue, -1, -1, 'WITHSCORES')
-    if last[2] and math.floor(last[2]) == tonumber(last[2]) then
-      holders.all = maxHoldersOf(last[1])
-      holders.lowest, holders.count = holders.all, math.min(size, holders.all)
-      holders.withLowest = holders.count
+    holders = { count = 0, lowestLimit = math.huge, lowestLimitCount = 0 }
+    local lastEntry = redis.call('ZRANGE', queue, -1, -1, 'WITHSCORES')
+    if lastEntry[2] and math.floor(lastEntry[2]) == tonumber(lastEntry[2]) then
+      holders.commonLimit = parseMaxHolders(lastEntry[1])
+      holders.lowestLimit, holders.count = holders.commonLimit, math.min(size, holders.commonLimit)
+      holders.lowestLimitCount = holders.count
     else
-      addHolders(queue, holders, math.huge)
+      admitHolders(queue, holders, math.huge)
     end
-    known[queue] = holders
+    holdersCache[queue] = holders
   end
   return holders
 end
 
--- Takes the claims out of the queue, and notifies those that hold the key now, with all they need to know.
-local function takeOut(queue, claims)
-  local size = sizeOf(queue)
+-- Removes the claims from the queue, and notifies the claims that hold the key as a result. The notification contains
+-- the whole grant, so those claims need no further request.
+local function removeAndGrant(queue, claims)
+  local size = countClaims(queue)
   if size == #claims then
     redis.call('DEL', queue)
     return
   end
-  local holders = holdersOf(queue, size)
-  -- Counted again if this fails.
-  known[queue] = nil
-  local kept = holders.count
+  local holders = getHolders(queue, size)
+  -- Clear the cache entry during the update, so that an error does not leave a wrong summary behind.
+  holdersCache[queue] = nil
+  local existingCount = holders.count
   for _, claim in ipairs(claims) do
     if redis.call('ZRANK', queue, claim) - size < holders.count then
-      kept = kept - 1
-      if maxHoldersOf(claim) == holders.lowest then holders.withLowest = holders.withLowest - 1 end
+      existingCount = existingCount - 1
+      if parseMaxHolders(claim) == holders.lowestLimit then holders.lowestLimitCount = holders.lowestLimitCount - 1 end
     end
   end
-  remove(queue, claims)
-  holders.count = kept
-  if holders.withLowest == 0 then holders.count, holders.lowest = 0, math.huge end
-  local granted = addHolders(queue, holders, kept)
-  known[queue] = holders
+  removeMembers(queue, claims)
+  holders.count = existingCount
+  if holders.lowestLimitCount == 0 then holders.count, holders.lowestLimit = 0, math.huge end
+  local granted = admitHolders(queue, holders, existingCount)
+  holdersCache[queue] = holders
   for _, claim in ipairs(granted) do
-    local channel, id = addressOf(queue, claim)
-    publish(channel, string.format('%s %.0f %d %s', id, sequenceOf(queue, claim), leaseOf(claim), epoch()))
+    local channel, id = getChannelAndId(queue, claim)
+    publish(channel, string.format('%s %.0f %d %s', id, getSequence(queue, claim), parseLeaseMs(claim), getEpoch()))
   end
 end
 
--- A claim whose lease has ended is no longer in the queue. Called before a queue is read.
-local function dropExpired(queue)
+-- Removes the claims whose leases have expired. Called before a queue is read.
+local function removeExpired(queue)
   while true do
-    local expired = redis.call('ZRANGE', queue, -ms, 0, 'BYSCORE', 'LIMIT', 0, 100)
+    local expired = redis.call('ZRANGE', queue, -nowMs, 0, 'BYSCORE', 'LIMIT', 0, 100)
     if #expired == 0 then return end
     for i = 1, #expired do expired[i] = string.sub(expired[i], 2) end
-    takeOut(queue, expired)
+    removeAndGrant(queue, expired)
   end
 end
 
--- Finds the claim with this id.
-local function byId(queue, id)
-  local from = sizeOf(queue)
+-- Returns the claim with this id, or nil. Scans the queue in pages of 100 claims.
+local function findById(queue, id)
+  local from = countClaims(queue)
   while true do
-    local found = redis.call('ZRANGE', queue, from, from + 99)
-    for i = 1, #found do
-      if idOf(found[i]) == id then return found[i] end
+    local page = redis.call('ZRANGE', queue, from, from + 99)
+    for i = 1, #page do
+      if parseClaimId(page[i]) == id then return page[i] end
     end
-    if #found < 100 then return nil end
+    if #page < 100 then return nil end
     from = from + 100
   end
 end
 
--- No key outlives the last lease. PEXPIRE is the first write to a sorted set if a script must work on a server that is
--- out of memory: such a server refuses a script whose first write may take memory.
-local function expireAfter(queue, left)
-  redis.call('PEXPIRE', queue, math.max(left, redis.call('PTTL', queue)))
+-- Extends the TTL of the queue to at least remainingMs, so that the queue expires with its last lease. Call this before
+-- ZADD if the call must succeed on a server that is out of memory. Such a server rejects a script only if its first
+-- write may allocate memory, and PEXPIRE does not.
+local function extendQueueTtl(queue, remainingMs)
+  redis.call('PEXPIRE', queue, math.max(remainingMs, redis.call('PTTL', queue)))
 end
 
--- Returns the sequence and the claim of a thin lock, and how many ms of its lease are left. MGET ignores a sorted set,
--- where GET would add an error to the statistics of the server.
-local function readThin(queue)
+-- Returns the sequence, the claim and the remaining lease in ms of a thin lock, or nothing if the queue is not a thin
+-- lock. Uses MGET because it returns nil for a sorted set. GET would fail, and add an error to the statistics of the
+-- server.
+local function readThinLock(queue)
   local sequence, claim = string.match(redis.call('MGET', queue)[1] or '', '^(%d+) (%d+:%d+:.*)$')
   if claim then return sequence, claim, math.max(1, redis.call('PTTL', queue)) end
 end
 
--- Turns a thin lock into a sorted set, for a claim that has to wait or to share. The lock stays as it is until that set
--- is complete, because a command may be refused: by the permissions of the user, or while the hash slot moves. DEL
--- comes first for the same reason as PEXPIRE above.
-local function fatten(queue)
-  local sequence, claim, left = readThin(queue)
+-- Converts a thin lock into a sorted set, so that another claim can wait for the key or share it. The set is built
+-- under a temporary key and then renamed. That keeps the lock intact if a command is rejected, because of ACL
+-- permissions or a migrating hash slot. DEL is the first write so that this works on a server that is out of memory
+-- (see extendQueueTtl).
+local function convertThinLock(queue)
+  local sequence, claim, remainingMs = readThinLock(queue)
   if not claim then return end
-  local set = bucketOf(queue) .. 'set'
-  redis.call('DEL', set)
-  redis.call('ZADD', set, sequence, claim, -(ms + left), '~' .. claim)
-  redis.call('PEXPIRE', set, left)
-  redis.call('RENAME', set, queue)
+  local tempKey = parseBucketPrefix(queue) .. 'set'
+  redis.call('DEL', tempKey)
+  redis.call('ZADD', tempKey, sequence, claim, -(nowMs + remainingMs), '~' .. claim)
+  redis.call('PEXPIRE', tempKey, remainingMs)
+  redis.call('RENAME', tempKey, queue)
 end
 `;

@@ -1,52 +1,54 @@
 import { REPORT_LIFETIME_MS } from '../../../core/lock-backend.interface.js';
 
 /**
- * The functions that `lua/calls.ts` needs for the reports of processes. Each report is a key that expires. A sorted set
- * lists their ids, with the time at which each was written, in ms of the server's clock.
+ * The Lua functions that write and read process reports, for the script in `calls.lua.ts`. Each report is stored in its
+ * own key, which expires. The index is a sorted set of the report ids. The score of an id is the time of its last
+ * write, in ms of the server's clock.
  */
-export const REPORTS = `
-local function store(reports, call)
-  local id, text = string.match(call, '^([^ ]*) (.*)$')
-  local lifetime = ${REPORT_LIFETIME_MS}
+export const REPORTS_LUA = `
+local function writeReport(indexKey, payload)
+  local id, text = string.match(payload, '^([^ ]*) (.*)$')
+  local lifetimeMs = ${REPORT_LIFETIME_MS}
   if text == '' then
-    redis.call('DEL', reports .. ':' .. id)
-    redis.call('ZREM', reports, id)
+    redis.call('DEL', indexKey .. ':' .. id)
+    redis.call('ZREM', indexKey, id)
     return 1
   end
-  redis.call('SET', reports .. ':' .. id, text)
-  redis.call('PEXPIRE', reports .. ':' .. id, lifetime)
-  redis.call('ZADD', reports, ms, id)
-  redis.call('PEXPIRE', reports, lifetime)
-  -- A process that crashed has left its id.
-  local oldest = redis.call('ZRANGE', reports, 0, 0, 'WITHSCORES')
-  if ms - tonumber(oldest[2]) > lifetime then redis.call('ZREM', reports, oldest[1]) end
+  redis.call('SET', indexKey .. ':' .. id, text)
+  redis.call('PEXPIRE', indexKey .. ':' .. id, lifetimeMs)
+  redis.call('ZADD', indexKey, nowMs, id)
+  redis.call('PEXPIRE', indexKey, lifetimeMs)
+  -- Remove the oldest id from the index if its report has expired, because a crashed process leaves its id behind.
+  local oldest = redis.call('ZRANGE', indexKey, 0, 0, 'WITHSCORES')
+  if nowMs - tonumber(oldest[2]) > lifetimeMs then redis.call('ZREM', indexKey, oldest[1]) end
   return 1
 end
 
--- Also returns the reports of other prefixes on the server, because their processes do not exclude those of this one.
--- Each process subscribes to a channel below its prefix.
-local function readReports(own)
-  local found, seen = {}, {}
-  local function add(reports)
-    if seen[reports] then return end
-    seen[reports] = true
-    local ids = redis.call('ZRANGE', reports, 0, -1, 'WITHSCORES')
+-- Returns the reports of this prefix and, except in a Cluster, those of other prefixes on the server. Diagnostics need
+-- the latter, because processes with different prefixes do not exclude each other. The other prefixes are found through
+-- the notification channels, whose names start with the prefix.
+local function readReports(ownIndexKey)
+  local reply, visitedIndexes = {}, {}
+  local function addReports(indexKey)
+    if visitedIndexes[indexKey] then return end
+    visitedIndexes[indexKey] = true
+    local ids = redis.call('ZRANGE', indexKey, 0, -1, 'WITHSCORES')
     for i = 1, #ids, 2 do
-      local text = redis.call('GET', reports .. ':' .. ids[i])
+      local text = redis.call('GET', indexKey .. ':' .. ids[i])
       if text then
-        found[#found + 1] = reports
-        found[#found + 1] = math.max(0, ms - tonumber(ids[i + 1]))
-        found[#found + 1] = text
+        reply[#reply + 1] = indexKey
+        reply[#reply + 1] = math.max(0, nowMs - tonumber(ids[i + 1]))
+        reply[#reply + 1] = text
       end
     end
   end
-  add(own)
-  if CLUSTER then return found end
+  addReports(ownIndexKey)
+  if CLUSTER then return reply end
   for _, channel in ipairs(redis.call('PUBSUB', 'CHANNELS', '*:{0}:notify:*')) do
-    local bucket = string.match(channel, '^(.-:{0}:)notify:')
-    -- The user may have no right to read another prefix.
-    if bucket then pcall(add, bucket .. 'reports') end
+    local bucketPrefix = string.match(channel, '^(.-:{0}:)notify:')
+    -- Ignore errors, because the ACL user may not be allowed to read another prefix.
+    if bucketPrefix then pcall(addReports, bucketPrefix .. 'reports') end
   end
-  return found
+  return reply
 end
 `;

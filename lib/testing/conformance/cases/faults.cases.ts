@@ -1,208 +1,247 @@
 import assert from 'node:assert/strict';
 import type { LockManager } from '../../../core/lock-manager.js';
-import { mutexCase, timedCase } from '../conformance-case.js';
-import { always, type Fault, first, noFaults, randomFaults } from '../fault-plan.js';
+import { defineMutexCase, defineTimedCase } from '../conformance-case.js';
+import { injectAlways, type Fault, injectFirst, noFaults, injectRandomly } from '../fault-plan.js';
 import { GuardedCounter } from '../guarded-counter.js';
-import type { LockTrial } from '../lock-test-context.js';
+import type { LockTestContext } from '../lock-test-context.js';
 
 /**
- * Calls to the backend fail, and replies get lost. Where a claim must be withdrawn, its lease is longer than the case,
- * so that it cannot expire instead.
+ * Tests lock managers whose calls to the backend fail or whose responses are lost. Cases that expect a claim to be
+ * withdrawn use a lease that outlasts the case, so that the claim cannot simply expire instead.
  */
 export const faultsCases = [
-  mutexCase('a failed attempt is repeated', (trial) => repeatAttempts(trial, 'fail')),
+  defineMutexCase('a failed attempt is repeated', (context) => assertAttemptsAreRetried(context, 'fail')),
 
-  mutexCase('an attempt whose reply is lost is repeated, and joins the queue once', (trial) =>
-    repeatAttempts(trial, 'lose-reply'),
+  defineMutexCase('an attempt whose reply is lost is repeated, and joins the queue once', (context) =>
+    assertAttemptsAreRetried(context, 'lose-reply'),
   ),
 
-  mutexCase('tryAcquire asks again if its reply is lost, and finds that it holds the key', async (trial) => {
-    const { mode } = trial.mutex;
-    const key = await trial.mutexKey();
-    const node = await trial.faultyNode({ leaseMs: trial.longMs }, first(1, 'attempt', 'lose-reply'));
-    const lock = await node.manager.tryAcquire(key, { mode, backendTimeoutMs: trial.longMs });
+  defineMutexCase('tryAcquire asks again if its reply is lost, and finds that it holds the key', async (context) => {
+    const { mode } = context.mutex;
+    const key = await context.createMutexKey();
+    const replica = await context.createFaultyReplica(
+      { leaseMs: context.longLeaseMs },
+      injectFirst(1, 'attempt', 'lose-reply'),
+    );
+    const lock = await replica.manager.tryAcquire(key, { mode, backendTimeoutMs: context.longLeaseMs });
     assert.ok(lock?.held);
-    await trial.assertRefused(await trial.manager(), key);
+    await context.assertRefused(await context.createManager(), key);
     await lock.release();
   }),
 
-  mutexCase(
+  defineMutexCase(
     'tryAcquire rejects with LockBackendError if all its replies are lost, and leaves no claim behind',
-    async (trial) => {
-      const { mode } = trial.mutex;
-      const key = await trial.mutexKey();
-      const node = await trial.faultyNode({ leaseMs: trial.longMs }, always(['attempt'], 'lose-reply'));
-      await trial.assertBackendError(node.manager.tryAcquire(key, { mode, backendTimeoutMs: 100 }));
-      const other = await trial.manager();
+    async (context) => {
+      const { mode } = context.mutex;
+      const key = await context.createMutexKey();
+      const replica = await context.createFaultyReplica(
+        { leaseMs: context.longLeaseMs },
+        injectAlways(['attempt'], 'lose-reply'),
+      );
+      await context.assertBackendError(replica.manager.tryAcquire(key, { mode, backendTimeoutMs: 100 }));
+      const other = await context.createManager();
       await other.run(key, { mode }, () => undefined);
     },
   ),
 
-  mutexCase(
+  defineMutexCase(
     'acquire rejects with LockBackendError if the backend does not answer, and leaves no claim behind',
-    async (trial) => {
-      const { mode } = trial.mutex;
-      const other = await trial.manager();
-      const tries = (['hang', 'no-reply'] as const).map(async (fault) => {
-        const key = await trial.mutexKey();
-        const node = await trial.faultyNode({ leaseMs: trial.leaseMs }, always('attempt', fault));
-        await trial.assertBackendError(node.manager.acquire(key, { mode, waitMs: 50, backendTimeoutMs: 50 }));
+    async (context) => {
+      const { mode } = context.mutex;
+      const other = await context.createManager();
+      const checks = (['hang', 'no-reply'] as const).map(async (fault) => {
+        const key = await context.createMutexKey();
+        const replica = await context.createFaultyReplica(
+          { leaseMs: context.shortLeaseMs },
+          injectAlways('attempt', fault),
+        );
+        await context.assertBackendError(replica.manager.acquire(key, { mode, waitMs: 50, backendTimeoutMs: 50 }));
         await other.run(key, { mode }, () => undefined);
       });
-      await Promise.all(tries.map((each) => trial.inBackground(each)));
+      await Promise.all(checks.map((check) => context.awaitLater(check)));
     },
   ),
 
-  mutexCase('an abort during an attempt leaves no claim behind', async (trial) => {
-    const { mode } = trial.mutex;
-    const key = await trial.mutexKey();
-    const node = await trial.faultyNode({ leaseMs: trial.longMs }, first(1, 'attempt', { delayMs: 150 }));
-    const other = await trial.manager();
+  defineMutexCase('an abort during an attempt leaves no claim behind', async (context) => {
+    const { mode } = context.mutex;
+    const key = await context.createMutexKey();
+    const replica = await context.createFaultyReplica(
+      { leaseMs: context.longLeaseMs },
+      injectFirst(1, 'attempt', { delayMs: 150 }),
+    );
+    const other = await context.createManager();
     const controller = new AbortController();
     const reason = new Error('aborted by the test');
-    const waiting = trial.inBackground(node.manager.acquire(key, { mode, signal: controller.signal }));
-    await trial.becomesTrue('the attempt is under way', () => node.faults.count('attempt') > 0);
+    const waiting = context.awaitLater(replica.manager.acquire(key, { mode, signal: controller.signal }));
+    await context.waitUntil('the attempt is in flight', () => replica.faults.countCalls('attempt') > 0);
     controller.abort(reason);
     await assert.rejects(waiting, (error) => error === reason);
-    await trial.sleep(300);
+    await context.sleep(300);
     await other.run(key, { mode }, () => undefined);
   }),
 
-  timedCase('a lock is kept if only its first renewals fail', async (trial) => {
-    const locks = (['fail', 'lose-reply'] as const).map(async (fault) => {
-      const key = await trial.mutexKey();
-      const leaseMs = 3 * trial.leaseMs;
-      const node = await trial.faultyNode({ leaseMs }, first(2, 'renew', fault));
-      const other = await trial.manager();
-      const events = eventsOf(node.manager);
-      const lock = await trial.acquireFree(node.manager, key);
-      await trial.becomesTrue('a later renewal succeeds', () => events.has('renewed') || events.has('lost'));
-      await trial.assertRefused(other, key);
+  defineTimedCase('a lock is kept if only its first renewals fail', async (context) => {
+    const checks = (['fail', 'lose-reply'] as const).map(async (fault) => {
+      const key = await context.createMutexKey();
+      const leaseMs = 3 * context.shortLeaseMs;
+      const replica = await context.createFaultyReplica({ leaseMs }, injectFirst(2, 'renew', fault));
+      const other = await context.createManager();
+      const events = collectEventTypes(replica.manager);
+      const lock = await context.acquireFree(replica.manager, key);
+      await context.waitUntil('a later renewal succeeds', () => events.has('renewed') || events.has('lost'));
+      await context.assertRefused(other, key);
       assert.ok(lock.held && events.has('renewal-failed') && !events.has('lost'));
       await lock.release();
     });
-    await Promise.all(locks.map((each) => trial.inBackground(each)));
+    await Promise.all(checks.map((check) => context.awaitLater(check)));
   }),
 
-  mutexCase('a failed release emits an event, and is repeated until the key is free', (trial) =>
-    repeatReleases(trial, 'fail'),
+  defineMutexCase('a failed release emits an event, and is repeated until the key is free', (context) =>
+    assertReleaseIsRetried(context, 'fail'),
   ),
 
-  mutexCase('a release whose reply is lost is repeated, and does not affect the next holder', (trial) =>
-    repeatReleases(trial, 'lose-reply'),
+  defineMutexCase('a release whose reply is lost is repeated, and does not affect the next holder', (context) =>
+    assertReleaseIsRetried(context, 'lose-reply'),
   ),
 
-  mutexCase('calls that arrive twice take effect once', async (trial) => {
-    const key = await trial.mutexKey();
-    const twice = always(['attempt', 'renew', 'withdraw', 'notify'], 'duplicate');
-    const nodes = [await trial.faultyNode({}, twice), await trial.faultyNode({ maxLocalHandOffs: 0 }, twice)];
-    const managers = nodes.map(({ manager }) => manager);
-    const events = managers.map(eventsOf);
-    await countTogether(trial, key, managers);
-    for (const each of events) assert.ok(!each.has('lost'));
+  defineMutexCase('calls that arrive twice take effect once', async (context) => {
+    const key = await context.createMutexKey();
+    const duplicatePlan = injectAlways(['attempt', 'renew', 'withdraw', 'notify'], 'duplicate');
+    const replicas = [
+      await context.createFaultyReplica({}, duplicatePlan),
+      await context.createFaultyReplica({ maxLocalHandOffs: 0 }, duplicatePlan),
+    ];
+    const managers = replicas.map(({ manager }) => manager);
+    const events = managers.map(collectEventTypes);
+    await assertNoLostUpdates(context, key, managers);
+    for (const types of events) assert.ok(!types.has('lost'));
   }),
 
-  mutexCase('run rejects with LockBackendError while the backend fails, and works again afterwards', async (trial) => {
-    const { mode } = trial.mutex;
-    const key = await trial.mutexKey();
-    const node = await trial.faultyNode({}, () => 'fail');
-    let ran = false;
-    const body = (): void => void (ran = true);
-    for (const waitMs of [0, 200]) {
-      await trial.assertBackendError(node.manager.run(key, { mode, waitMs, backendTimeoutMs: 100 }, body));
-    }
-    await trial.assertBackendError(node.manager.inspect(key));
-    assert.ok(!ran, 'the body ran without the lock');
-    node.faults.plan = noFaults;
-    await node.manager.run(key, { mode }, body);
-    assert.ok(ran);
-  }),
+  defineMutexCase(
+    'run rejects with LockBackendError while the backend fails, and works again afterwards',
+    async (context) => {
+      const { mode } = context.mutex;
+      const key = await context.createMutexKey();
+      const replica = await context.createFaultyReplica({}, () => 'fail');
+      let hasRun = false;
+      const body = (): void => void (hasRun = true);
+      for (const waitMs of [0, 200]) {
+        await context.assertBackendError(replica.manager.run(key, { mode, waitMs, backendTimeoutMs: 100 }, body));
+      }
+      await context.assertBackendError(replica.manager.inspect(key));
+      assert.ok(!hasRun, 'the body ran without the lock');
+      replica.faults.plan = noFaults;
+      await replica.manager.run(key, { mode }, body);
+      assert.ok(hasRun);
+    },
+  ),
 
-  timedCase(
+  defineTimedCase(
     'a wait that ends while the backend fails rejects with LockBackendError, and leaves no claim behind',
-    async (trial) => {
-      const { mode } = trial.mutex;
-      const key = await trial.mutexKey();
-      const [holder, node] = [await trial.manager(), await trial.faultyNode({ leaseMs: trial.longMs })];
-      // Connects first, so that connecting does not use up waitMs.
-      await node.manager.run(key, { mode }, () => undefined);
+    async (context) => {
+      const { mode } = context.mutex;
+      const key = await context.createMutexKey();
+      const [holder, replica] = [
+        await context.createManager(),
+        await context.createFaultyReplica({ leaseMs: context.longLeaseMs }),
+      ];
+      // Run once first, so that the time to connect does not use up `waitMs`.
+      await replica.manager.run(key, { mode }, () => undefined);
       const lock = await holder.acquire(key, { mode });
-      await trial.queueHas(key, { holders: 1, waiters: 0 });
-      const events = eventsOf(node.manager);
-      const options = { mode, waitMs: 2 * trial.leaseMs, backendTimeoutMs: 100 };
-      const waiting = trial.inBackground(node.manager.acquire(key, options));
-      await trial.becomesTrue('the caller waits', () => events.has('queued') || events.has('acquire-failed'));
-      assert.equal((await trial.queue(key)).length, 2, 'number of claims in the queue');
-      node.faults.plan = always(['attempt', 'withdraw'], 'fail');
-      await trial.assertBackendError(waiting);
-      node.faults.plan = noFaults;
-      await trial.queueHas(key, { holders: 1, waiters: 0 });
+      await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
+      const events = collectEventTypes(replica.manager);
+      const options = { mode, waitMs: 2 * context.shortLeaseMs, backendTimeoutMs: 100 };
+      const waiting = context.awaitLater(replica.manager.acquire(key, options));
+      await context.waitUntil('the caller waits', () => events.has('queued') || events.has('acquire-failed'));
+      assert.equal((await context.readQueue(key)).length, 2, 'number of claims in the queue');
+      replica.faults.plan = injectAlways(['attempt', 'withdraw'], 'fail');
+      await context.assertBackendError(waiting);
+      replica.faults.plan = noFaults;
+      await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
       assert.ok(lock.held);
     },
   ),
 
-  timedCase('a contended counter loses no update while calls fail, are delayed and arrive twice', async (trial) => {
-    const key = await trial.mutexKey();
-    const rates = { fail: 0.1, loseReply: 0.1, duplicate: 0.1, delay: 0.2, drop: 0.3 };
-    const managers: LockManager[] = [];
-    for (const maxLocalHandOffs of [0, 2, 16]) {
-      // The lease is short, because a waiter whose notification is dropped may ask again only after a whole lease.
-      const options = { maxLocalHandOffs, leaseMs: 2 * trial.leaseMs };
-      managers.push((await trial.faultyNode(options, randomFaults(maxLocalHandOffs, rates))).manager);
-    }
-    await countTogether(trial, key, managers);
-  }),
+  defineTimedCase(
+    'a contended counter loses no update while calls fail, are delayed and arrive twice',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const rates = { fail: 0.1, loseReply: 0.1, duplicate: 0.1, delay: 0.2, drop: 0.3 };
+      const managers: LockManager[] = [];
+      for (const maxLocalHandOffs of [0, 2, 16]) {
+        // Use a short lease, because a waiter whose notification is dropped may wait a whole lease before it retries.
+        const options = { maxLocalHandOffs, leaseMs: 2 * context.shortLeaseMs };
+        managers.push((await context.createFaultyReplica(options, injectRandomly(maxLocalHandOffs, rates))).manager);
+      }
+      await assertNoLostUpdates(context, key, managers);
+    },
+  ),
 ];
 
-/** The first two attempts of each manager fail. Its callers must still acquire the lock in order of arrival. */
-async function repeatAttempts(trial: LockTrial, fault: Fault): Promise<void> {
-  const { mode } = trial.mutex;
-  const key = await trial.mutexKey();
+/**
+ * Injects the fault into the first two attempts of each manager, and asserts that the callers still acquire the lock in
+ * order of arrival.
+ */
+async function assertAttemptsAreRetried(context: LockTestContext, fault: Fault): Promise<void> {
+  const { mode } = context.mutex;
+  const key = await context.createMutexKey();
   const managers: LockManager[] = [];
-  for (let n = 0; n < 3; n += 1) managers.push((await trial.faultyNode({}, first(2, 'attempt', fault))).manager);
-  const served: number[] = [];
+  for (let n = 0; n < 3; n += 1)
+    managers.push((await context.createFaultyReplica({}, injectFirst(2, 'attempt', fault))).manager);
+  const grantOrder: number[] = [];
   const lock = await managers[0]!.acquire(key, { mode });
-  await trial.queueHas(key, { holders: 1, waiters: 0 });
+  await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
   const callers: Promise<unknown>[] = [];
   for (const n of [1, 2]) {
-    callers.push(trial.inBackground(managers[n]!.run(key, { mode }, () => served.push(n))));
-    await trial.queueHas(key, { holders: 1, waiters: n });
+    callers.push(context.awaitLater(managers[n]!.run(key, { mode }, () => grantOrder.push(n))));
+    await context.waitForQueueCounts(key, { holders: 1, waiters: n });
   }
   await lock.release();
   await Promise.all(callers);
-  assert.deepEqual(served, [1, 2]);
+  assert.deepEqual(grantOrder, [1, 2]);
 }
 
-async function repeatReleases(trial: LockTrial, fault: Fault): Promise<void> {
-  const { mode } = trial.mutex;
-  const key = await trial.mutexKey();
-  const node = await trial.faultyNode({ leaseMs: trial.longMs }, first(2, 'withdraw', fault));
-  const other = await trial.manager();
-  const events = eventsOf(node.manager);
-  const lock = await trial.acquireFree(node.manager, key);
-  const waiting = trial.inBackground(other.acquire(key, { mode }));
-  await trial.queueHas(key, { holders: 1, waiters: 1 });
+/**
+ * Injects the fault into the first two withdrawals of a holder, and asserts that the withdrawal is retried and that the
+ * next holder keeps the lock.
+ */
+async function assertReleaseIsRetried(context: LockTestContext, fault: Fault): Promise<void> {
+  const { mode } = context.mutex;
+  const key = await context.createMutexKey();
+  const replica = await context.createFaultyReplica(
+    { leaseMs: context.longLeaseMs },
+    injectFirst(2, 'withdraw', fault),
+  );
+  const other = await context.createManager();
+  const events = collectEventTypes(replica.manager);
+  const lock = await context.acquireFree(replica.manager, key);
+  const waiting = context.awaitLater(other.acquire(key, { mode }));
+  await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
   await lock.release();
   assert.ok(events.has('release-failed'));
   const next = await waiting;
-  await trial.becomesTrue('the withdrawal is repeated', () => node.faults.count('withdraw') >= 3);
-  await trial.queueHas(key, { holders: 1, waiters: 0 });
+  await context.waitUntil('the withdrawal is repeated', () => replica.faults.countCalls('withdraw') >= 3);
+  await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
   assert.ok(next.held);
 }
 
-/** Callers of all managers add to one counter under the lock. */
-async function countTogether(trial: LockTrial, key: string, managers: readonly LockManager[]): Promise<void> {
-  const counter = new GuardedCounter(trial);
-  const { mode } = trial.mutex;
+/** Increments one counter under the lock from all managers concurrently, and asserts that no update is lost. */
+async function assertNoLostUpdates(
+  context: LockTestContext,
+  key: string,
+  managers: readonly LockManager[],
+): Promise<void> {
+  const counter = new GuardedCounter(context);
+  const { mode } = context.mutex;
   const add = (manager: LockManager): Promise<void> =>
     manager.run(key, { mode }, ({ fencingToken }) => counter.add(fencingToken));
-  const additions = managers.flatMap((manager) => Array.from({ length: 4 }, () => trial.inBackground(add(manager))));
+  const additions = managers.flatMap((manager) => Array.from({ length: 4 }, () => context.awaitLater(add(manager))));
   await Promise.all(additions);
   counter.assertExact(additions.length);
 }
 
-/** Returns the types of all events of a manager. The set grows with later events. */
-function eventsOf(manager: LockManager): ReadonlySet<string> {
+/** Subscribes to a manager, and returns a live set that collects the types of the events that the manager emits. */
+function collectEventTypes(manager: LockManager): ReadonlySet<string> {
   const types = new Set<string>();
   manager.subscribe(({ type }) => void types.add(type));
   return types;

@@ -2,108 +2,120 @@ import assert from 'node:assert/strict';
 import { LockLostError, type LossReason } from '../../../errors/lock-lost.error.js';
 import type { Lock } from '../../../core/lock.interface.js';
 import type { LockManager } from '../../../core/lock-manager.js';
-import { mutexCase, singleCase, timedCase } from '../conformance-case.js';
-import { always, noFaults } from '../fault-plan.js';
-import type { FaultyNode, LockTrial } from '../lock-test-context.js';
+import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conformance-case.js';
+import { injectAlways, noFaults } from '../fault-plan.js';
+import type { FaultyReplica, LockTestContext } from '../lock-test-context.js';
 
-/** A lock is held until its release or its loss, and neither affects the next holder. */
+/** Tests that a lock is held until it is released or lost, and that a former holder cannot affect the next holder. */
 export const holdingCases = [
-  timedCase('a lock is renewed for longer than its lease, and keeps its fencing token', async (trial) => {
-    const key = await trial.mutexKey();
-    const leaseMs = 3 * trial.leaseMs;
-    const [{ manager }, other] = [await trial.faultyNode({ leaseMs }), await trial.manager()];
-    const lock = await trial.acquireFree(manager, key);
+  defineTimedCase('a lock is renewed for longer than its lease, and keeps its fencing token', async (context) => {
+    const key = await context.createMutexKey();
+    const leaseMs = 3 * context.shortLeaseMs;
+    const [{ manager }, other] = [await context.createFaultyReplica({ leaseMs }), await context.createManager()];
+    const lock = await context.acquireFree(manager, key);
     const { fencingToken } = lock;
-    const until = trial.now() + 1.4 * leaseMs;
-    while (trial.now() < until) {
-      await trial.sleep(leaseMs / 5);
-      await trial.assertRefused(other, key);
+    const endTime = context.now() + 1.4 * leaseMs;
+    while (context.now() < endTime) {
+      await context.sleep(leaseMs / 5);
+      await context.assertRefused(other, key);
       lock.assertHeld();
     }
     assert.equal(lock.fencingToken, fencingToken);
-    await trial.release(lock);
-    await trial.acquireFree(other, key);
+    await context.release(lock);
+    await context.acquireFree(other, key);
   }),
 
-  mutexCase('a disconnected holder loses the lock before the next caller acquires it', async (trial) => {
-    const { old, next } = await takenOver(trial);
-    assert.ok(old.lock.signal.aborted && old.lock.signal.reason instanceof LockLostError);
-    assert.equal(old.lock.remainingMs, 0);
-    assert.throws(() => old.lock.assertHeld(), LockLostError);
+  defineMutexCase('a disconnected holder loses the lock before the next caller acquires it', async (context) => {
+    const { previous, next } = await simulateTakeover(context);
+    assert.ok(previous.lock.signal.aborted && previous.lock.signal.reason instanceof LockLostError);
+    assert.equal(previous.lock.remainingMs, 0);
+    assert.throws(() => previous.lock.assertHeld(), LockLostError);
     assert.ok(next.lock.held);
   }),
 
-  mutexCase('the release of a lost lock does not affect the next holder, whose token is larger', async (trial) => {
-    const { key, old, next, reconnect } = await takenOver(trial);
-    await reconnect();
-    assert.equal(await old.lock.release(), false, 'whether the lock was held until its release');
-    // Long enough for late calls of the old holder.
-    await trial.sleep(200);
-    assert.ok(next.lock.held && !next.lock.signal.aborted);
-    assert.ok(next.lock.fencingToken > old.lock.fencingToken, 'the fencing token of the next holder is larger');
-    await trial.queueHas(key, { holders: 1, waiters: 0 });
-    await trial.assertRefused(old.manager, key);
-    await trial.release(next.lock);
-    const regained = await old.manager.acquire(key, { mode: trial.mutex.mode });
-    assert.ok(regained.fencingToken > next.lock.fencingToken, 'the fencing token of the third holder is larger');
-  }),
+  defineMutexCase(
+    'the release of a lost lock does not affect the next holder, whose token is larger',
+    async (context) => {
+      const { key, previous, next, reconnect } = await simulateTakeover(context);
+      await reconnect();
+      assert.equal(await previous.lock.release(), false, 'whether the lock was held until its release');
+      // Wait for late calls of the previous holder to arrive.
+      await context.sleep(200);
+      assert.ok(next.lock.held && !next.lock.signal.aborted);
+      assert.ok(next.lock.fencingToken > previous.lock.fencingToken, 'the fencing token of the next holder is larger');
+      await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
+      await context.assertRefused(previous.manager, key);
+      await context.release(next.lock);
+      const regained = await previous.manager.acquire(key, { mode: context.mutex.mode });
+      assert.ok(regained.fencingToken > next.lock.fencingToken, 'the fencing token of the third holder is larger');
+    },
+  ),
 
-  mutexCase('a lock whose renewals are not answered is lost when its lease ends, and is free then', async (trial) => {
-    const { key, node, lock } = await heldByNode(trial, trial.leaseMs);
-    node.faults.plan = always('renew', 'hang');
-    await assertLost(trial, lock, 'lease-expired');
-    node.faults.plan = noFaults;
-    const other = await trial.manager();
-    await other.acquire(key, { mode: trial.mutex.mode });
-  }),
+  defineMutexCase(
+    'a lock whose renewals are not answered is lost when its lease ends, and is free then',
+    async (context) => {
+      const { key, replica, lock } = await acquireOnFaultyReplica(context, context.shortLeaseMs);
+      replica.faults.plan = injectAlways('renew', 'hang');
+      await assertLost(context, lock, 'lease-expired');
+      replica.faults.plan = noFaults;
+      const other = await context.createManager();
+      await other.acquire(key, { mode: context.mutex.mode });
+    },
+  ),
 
-  mutexCase('a renewal that is confirmed after the end of the lease does not restore the lock', async (trial) => {
-    const { key, node, lock } = await heldByNode(trial, trial.leaseMs);
-    const leaseMs = lock.remainingMs;
-    node.faults.plan = always('renew', { replyDelayMs: leaseMs });
-    await assertLost(trial, lock, 'lease-expired');
-    await trial.sleep(leaseMs / 2);
-    assert.ok(!lock.held);
-    const other = await trial.manager();
-    await other.acquire(key, { mode: trial.mutex.mode });
+  defineMutexCase(
+    'a renewal that is confirmed after the end of the lease does not restore the lock',
+    async (context) => {
+      const { key, replica, lock } = await acquireOnFaultyReplica(context, context.shortLeaseMs);
+      const leaseMs = lock.remainingMs;
+      replica.faults.plan = injectAlways('renew', { replyDelayMs: leaseMs });
+      await assertLost(context, lock, 'lease-expired');
+      await context.sleep(leaseMs / 2);
+      assert.ok(!lock.held);
+      const other = await context.createManager();
+      await other.acquire(key, { mode: context.mutex.mode });
+      assert.equal(await lock.release(), false, 'whether the lock was held until its release');
+    },
+  ),
+
+  defineTimedCase('a lock whose claim was removed is lost at the next renewal', async (context) => {
+    const { key, replica, lock } = await acquireOnFaultyReplica(context, 2 * context.shortLeaseMs);
+    const [entry] = await context.readQueue(key);
+    await context.createClaim(replica.backend, key, { id: entry!.id }).withdrawAndExpectRemoved();
+    await assertLost(context, lock, 'not-found');
     assert.equal(await lock.release(), false, 'whether the lock was held until its release');
+    await context.acquireFree(replica.manager, key);
   }),
 
-  timedCase('a lock whose claim was removed is lost at the next renewal', async (trial) => {
-    const { key, node, lock } = await heldByNode(trial, 2 * trial.leaseMs);
-    const [entry] = await trial.queue(key);
-    await trial.claim(node.backend, key, { id: entry!.id }).withdraws();
-    await assertLost(trial, lock, 'not-found');
-    assert.equal(await lock.release(), false, 'whether the lock was held until its release');
-    await trial.acquireFree(node.manager, key);
-  }),
+  defineMutexCase(
+    'a repeated release withdraws the claim once, and does not affect the next holder',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const { manager, faults } = await context.createFaultyReplica();
+      const other = await context.createManager();
+      const lock = await context.acquireFree(manager, key);
+      const { signal } = lock;
+      const results = await Promise.all([lock.release(), lock.release(), lock[Symbol.asyncDispose](), lock.release()]);
+      assert.deepEqual(results, [true, true, undefined, true]);
+      assert.equal(faults.countCalls('withdraw'), 1, 'number of withdrawals');
+      const next = await context.acquireFree(other, key);
+      assert.equal(await lock.release(), true);
+      await context.assertRefused(manager, key);
+      assert.ok(next.held && !lock.held && !signal.aborted);
+    },
+  ),
 
-  mutexCase('a repeated release withdraws the claim once, and does not affect the next holder', async (trial) => {
-    const key = await trial.mutexKey();
-    const { manager, faults } = await trial.faultyNode();
-    const other = await trial.manager();
-    const lock = await trial.acquireFree(manager, key);
-    const { signal } = lock;
-    const answers = await Promise.all([lock.release(), lock.release(), lock[Symbol.asyncDispose](), lock.release()]);
-    assert.deepEqual(answers, [true, true, undefined, true]);
-    assert.equal(faults.count('withdraw'), 1, 'number of withdrawals');
-    const next = await trial.acquireFree(other, key);
-    assert.equal(await lock.release(), true);
-    await trial.assertRefused(manager, key);
-    assert.ok(next.held && !lock.held && !signal.aborted);
-  }),
-
-  mutexCase('fencing tokens rise over releases, hand-offs and an empty queue', async (trial) => {
-    const { mode } = trial.mutex;
-    const key = await trial.mutexKey();
-    const managers = [await trial.manager(), await trial.manager({ maxLocalHandOffs: 0 })];
+  defineMutexCase('fencing tokens rise over releases, hand-offs and an empty queue', async (context) => {
+    const { mode } = context.mutex;
+    const key = await context.createMutexKey();
+    const managers = [await context.createManager(), await context.createManager({ maxLocalHandOffs: 0 })];
     const tokens: bigint[] = [];
     const run = (manager: LockManager): Promise<void> =>
       manager.run(key, { mode }, async ({ fencingToken }) => void tokens.push(fencingToken));
-    for (let times = 0; times < 3; times += 1) {
+    for (let round = 0; round < 3; round += 1) {
       await Promise.all([...managers, ...managers].map(run));
-      await trial.queueHas(key, { holders: 0, waiters: 0 });
-      await run(managers[times % 2]!);
+      await context.waitForQueueCounts(key, { holders: 0, waiters: 0 });
+      await run(managers[round % 2]!);
     }
     for (const [n, token] of tokens.entries()) {
       assert.ok(token > 0n && token < 2n ** 63n, `fencing token ${token} does not fit a signed 64-bit column`);
@@ -111,49 +123,57 @@ export const holdingCases = [
     }
   }),
 
-  singleCase('holders of a lock with a limit have different fencing tokens, in order of arrival', async (trial) => {
-    const managers = [await trial.manager(), await trial.manager()];
-    const key = trial.key();
-    let last = 0n;
-    for (const n of [0, 1, 0, 1]) {
-      const { fencingToken } = await managers[n]!.acquire(key, { mode: { limit: 4 } });
-      assert.ok(fencingToken > last, `fencing token ${fencingToken} after ${last}`);
-      last = fencingToken;
-    }
-  }),
+  defineSingleCase(
+    'holders of a lock with a limit have different fencing tokens, in order of arrival',
+    async (context) => {
+      const managers = [await context.createManager(), await context.createManager()];
+      const key = context.createKey();
+      let lastToken = 0n;
+      for (const n of [0, 1, 0, 1]) {
+        const { fencingToken } = await managers[n]!.acquire(key, { mode: { limit: 4 } });
+        assert.ok(fencingToken > lastToken, `fencing token ${fencingToken} after ${lastToken}`);
+        lastToken = fencingToken;
+      }
+    },
+  ),
 ];
 
-interface TakenOver {
+interface Takeover {
   readonly key: string;
-  readonly old: { readonly lock: Lock; readonly manager: LockManager };
+  readonly previous: { readonly lock: Lock; readonly manager: LockManager };
   readonly next: { readonly lock: Lock };
   readonly reconnect: () => Promise<void>;
 }
 
-/** Disconnects the holder of a key. Returns as soon as another manager has acquired the key. */
-async function takenOver(trial: LockTrial): Promise<TakenOver> {
-  const { mode } = trial.mutex;
-  const key = await trial.mutexKey();
-  const { manager, disconnect } = await trial.faultyNode({ leaseMs: trial.leaseMs });
-  const other = await trial.manager();
+/** Acquires a key and disconnects its holder. Returns as soon as another manager has acquired the key. */
+async function simulateTakeover(context: LockTestContext): Promise<Takeover> {
+  const { mode } = context.mutex;
+  const key = await context.createMutexKey();
+  const { manager, disconnect } = await context.createFaultyReplica({ leaseMs: context.shortLeaseMs });
+  const other = await context.createManager();
   const lock = await manager.acquire(key, { mode });
-  const waiting = trial.inBackground(other.acquire(key, { mode }).then((next) => ({ next, stillHeld: lock.held })));
+  const waiting = context.awaitLater(other.acquire(key, { mode }).then((next) => ({ next, isStillHeld: lock.held })));
   const reconnect = await disconnect();
-  const { next, stillHeld } = await waiting;
-  assert.ok(!stillHeld, 'two callers hold the lock at the same time');
-  return { key, old: { lock, manager }, next: { lock: next }, reconnect };
+  const { next, isStillHeld } = await waiting;
+  assert.ok(!isStillHeld, 'two callers hold the lock at the same time');
+  return { key, previous: { lock, manager }, next: { lock: next }, reconnect };
 }
 
-async function heldByNode(trial: LockTrial, leaseMs: number): Promise<{ key: string; node: FaultyNode; lock: Lock }> {
-  const key = await trial.mutexKey();
-  const node = await trial.faultyNode({ leaseMs });
-  const lock = await node.manager.acquire(key, { mode: trial.mutex.mode });
-  return { key, node, lock };
+/** Creates a key and a replica into which faults can be injected, and acquires the key on that replica. */
+async function acquireOnFaultyReplica(
+  context: LockTestContext,
+  leaseMs: number,
+): Promise<{ key: string; replica: FaultyReplica; lock: Lock }> {
+  const key = await context.createMutexKey();
+  const replica = await context.createFaultyReplica({ leaseMs });
+  const lock = await replica.manager.acquire(key, { mode: context.mutex.mode });
+  return { key, replica, lock };
 }
 
-async function assertLost(trial: LockTrial, lock: Lock, reason: LossReason): Promise<void> {
+/** Waits until the lock is lost, and asserts the reason of the loss. */
+async function assertLost(context: LockTestContext, lock: Lock, reason: LossReason): Promise<void> {
   const { signal } = lock;
-  await trial.becomesTrue('the lock is lost', () => signal.aborted);
+  await context.waitUntil('the lock is lost', () => signal.aborted);
   assert.ok(!lock.held);
   assert.ok(signal.reason instanceof LockLostError);
   assert.equal(signal.reason.reason, reason);

@@ -1,7 +1,7 @@
 import { evictingCases } from './evicting.cases.js';
 import { exclusionCases } from './exclusion.cases.js';
 import { faultsCases } from './faults.cases.js';
-import { forcingCases } from './forcing.cases.js';
+import { forceReleaseCases } from './force-release.cases.js';
 import { holdingCases } from './holding.cases.js';
 import { inspectionCases } from './inspection.cases.js';
 import { joiningCases } from './joining.cases.js';
@@ -9,16 +9,19 @@ import { keysCases } from './keys.cases.js';
 import { leasesCases } from './leases.cases.js';
 import { notificationsCases } from './notifications.cases.js';
 import { orderCases } from './order.cases.js';
-import { runningCases } from './running.cases.js';
+import { runCases } from './run.cases.js';
 import { sequencesCases } from './sequences.cases.js';
 import { waitingCases } from './waiting.cases.js';
 import { withdrawingCases } from './withdrawing.cases.js';
 import type { ConformanceCase } from '../conformance-case.js';
-import { mutexClaims, type MutexMode, mutexModes } from '../mutex-modes.js';
+import { distinctMutexModes, type MutexMode, mutexModes } from '../mutex-modes.js';
 
-/** A case in one of its modes. */
-export interface CaseInMode {
-  /** `'claims'`: tests the contract of `LockBackend` directly. `'locks'`: tests lock managers that use the backend. */
+/** A conformance case, combined with one of the modes in which it runs. */
+export interface CaseVariant {
+  /**
+   * The `'claims'` part tests the contract of `LockBackend` directly. The `'locks'` part tests lock managers that use
+   * the backend.
+   */
   readonly part: 'claims' | 'locks';
   readonly name: string;
   /** The name, followed by the mode if the case runs in several modes. */
@@ -28,7 +31,7 @@ export interface CaseInMode {
   readonly run: ConformanceCase['run'];
 }
 
-const claims: readonly ConformanceCase[] = [
+const claimCases: readonly ConformanceCase[] = [
   ...joiningCases,
   ...withdrawingCases,
   ...evictingCases,
@@ -40,26 +43,26 @@ const claims: readonly ConformanceCase[] = [
   ...keysCases,
 ];
 
-const locks: readonly ConformanceCase[] = [
+const lockCases: readonly ConformanceCase[] = [
   ...exclusionCases,
   ...waitingCases,
   ...holdingCases,
-  ...forcingCases,
-  ...runningCases,
+  ...forceReleaseCases,
+  ...runCases,
   ...faultsCases,
 ];
 
-/** All cases of the suite. A case for a mutex is in it once for each mode that behaves like one. */
-export const conformanceCases: readonly CaseInMode[] = [
-  ...inModes('claims', claims, mutexClaims),
-  ...inModes('locks', locks, mutexModes),
+/** All cases of the suite. A mutex case appears once for each mode that behaves like a mutex. */
+export const conformanceCases: readonly CaseVariant[] = [
+  ...createVariants('claims', claimCases, distinctMutexModes),
+  ...createVariants('locks', lockCases, mutexModes),
 ];
 
-function inModes(
-  part: CaseInMode['part'],
+function createVariants(
+  part: CaseVariant['part'],
   cases: readonly ConformanceCase[],
   mutexes: readonly MutexMode[],
-): CaseInMode[] {
+): CaseVariant[] {
   return cases.flatMap(({ name, modes, isTimed = false, run }) =>
     modes === 'every mutex'
       ? mutexes.map((mode) => ({ part, name, title: `${name} [${mode.name}]`, mode, isTimed, run }))

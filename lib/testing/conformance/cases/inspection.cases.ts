@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import type { LockBackend } from '../../../core/lock-backend.interface.js';
-import { mutexCase, singleCase } from '../conformance-case.js';
-import type { Trial } from '../test-context.js';
+import { defineMutexCase, defineSingleCase } from '../conformance-case.js';
+import type { TestContext } from '../test-context.js';
 
-/** Values of `ClaimRequest.owner` that some stores interpret or change. */
-const hostileOwners = [
+/** Values of `ClaimRequest.owner` that some stores treat as special or alter. */
+const edgeCaseOwners = [
   '1:2:3:4',
   '1',
   'null',
@@ -21,123 +21,140 @@ const hostileOwners = [
   'x'.repeat(200),
 ];
 
-/** `inspect` and `list` report queues, and `readReports` has what processes say of themselves. */
+/** Tests `inspect` and `list`, which return queues and keys, and the methods that write and read process reports. */
 export const inspectionCases = [
-  mutexCase('inspect returns holders and waiters in order, with the maxHolders of each', async (trial) => {
-    const key = await trial.mutexKey();
-    const clients = await trial.connectTwo();
-    const queue = Array.from({ length: 3 }, (_, n) => trial.claim(clients[n % 2]!, key));
-    for (const claim of queue) await claim.attempts();
-    const { sequence } = await queue[0]!.holds();
-    const expected = queue.map(({ id, maxHolders }, rank) => ({ id, maxHolders, held: rank === 0 }));
+  defineMutexCase('inspect returns holders and waiters in order, with the maxHolders of each', async (context) => {
+    const key = await context.createMutexKey();
+    const clients = await context.connectTwo();
+    const queue = Array.from({ length: 3 }, (_, n) => context.createClaim(clients[n % 2]!, key));
+    for (const claim of queue) await claim.attempt();
+    const { sequence } = await queue[0]!.attemptAndExpectHeld();
+    const expected = queue.map(({ id, maxHolders }, position) => ({ id, maxHolders, held: position === 0 }));
     const read = async (): Promise<typeof expected> =>
-      (await trial.queue(key)).map(({ id, maxHolders, held }) => ({ id, maxHolders, held }));
-    await trial.becomes(expected, read, 'the queue');
-    const [holder] = await trial.queue(key);
+      (await context.readQueue(key)).map(({ id, maxHolders, held }) => ({ id, maxHolders, held }));
+    await context.waitForValue(expected, read, 'the queue');
+    const [holder] = await context.readQueue(key);
     assert.equal(holder!.sequence, sequence, 'sequence of the holder');
-    for (const { leaseLeftMs } of await trial.queue(key))
+    for (const { leaseLeftMs } of await context.readQueue(key))
       assert.ok(leaseLeftMs > 0, `${leaseLeftMs} ms of the lease are left`);
   }),
 
-  singleCase('inspect returns every holder of a shared key as held, with its own sequence', async (trial) => {
-    const clients = await trial.connectTwo();
-    for (const sharing of [
+  defineSingleCase('inspect returns every holder of a shared key as held, with its own sequence', async (context) => {
+    const clients = await context.connectTwo();
+    for (const limits of [
       [Infinity, Infinity],
       [3, 2 ** 31 - 1],
     ]) {
-      const key = trial.key();
+      const key = context.createKey();
       const expected = [];
-      for (const [n, maxHolders] of sharing.entries()) {
-        const claim = trial.claim(clients[n]!, key, { maxHolders });
-        expected.push({ id: claim.id, maxHolders, held: true, sequence: (await claim.holds()).sequence });
+      for (const [n, maxHolders] of limits.entries()) {
+        const claim = context.createClaim(clients[n]!, key, { maxHolders });
+        expected.push({
+          id: claim.id,
+          maxHolders,
+          held: true,
+          sequence: (await claim.attemptAndExpectHeld()).sequence,
+        });
       }
       const read = async (): Promise<unknown> =>
-        (await trial.queue(key)).map(({ id, maxHolders, held, sequence }) => ({ id, maxHolders, held, sequence }));
-      await trial.becomes<unknown>(expected, read, 'the queue');
+        (await context.readQueue(key)).map(({ id, maxHolders, held, sequence }) => ({
+          id,
+          maxHolders,
+          held,
+          sequence,
+        }));
+      await context.waitForValue<unknown>(expected, read, 'the queue');
     }
   }),
 
-  singleCase('inspect returns the owner of each claim unchanged', async (trial) => {
-    const key = trial.key();
-    const clients = await trial.connectTwo();
+  defineSingleCase('inspect returns the owner of each claim unchanged', async (context) => {
+    const key = context.createKey();
+    const clients = await context.connectTwo();
     const expected = [];
-    for (const [n, owner] of [undefined, ...hostileOwners, undefined].entries()) {
-      const claim = trial.claim(clients[n % 2]!, key, owner === undefined ? {} : { owner });
-      const { held } = await claim.attempts();
+    for (const [n, owner] of [undefined, ...edgeCaseOwners, undefined].entries()) {
+      const claim = context.createClaim(clients[n % 2]!, key, owner === undefined ? {} : { owner });
+      const { held } = await claim.attempt();
       expected.push({ id: claim.id, held, owner });
     }
     const read = async (): Promise<unknown> =>
-      (await trial.queue(key)).map(({ id, held, owner }) => ({ id, held, owner }));
-    await trial.becomes<unknown>(expected, read, 'the queue');
+      (await context.readQueue(key)).map(({ id, held, owner }) => ({ id, held, owner }));
+    await context.waitForValue<unknown>(expected, read, 'the queue');
   }),
 
-  singleCase('inspect returns an empty queue for a free key, and changes nothing', async (trial) => {
-    const key = trial.key();
-    const client = await trial.connect();
-    assert.deepEqual(await trial.queue(key), []);
-    const claim = trial.claim(client, key);
-    await claim.holds();
-    await trial.queueIs(key, claim);
-    await claim.withdraws();
-    await trial.queueIs(key);
+  defineSingleCase('inspect returns an empty queue for a free key, and changes nothing', async (context) => {
+    const key = context.createKey();
+    const client = await context.connect();
+    assert.deepEqual(await context.readQueue(key), []);
+    const claim = context.createClaim(client, key);
+    await claim.attemptAndExpectHeld();
+    await context.waitForQueue(key, claim);
+    await claim.withdrawAndExpectRemoved();
+    await context.waitForQueue(key);
   }),
 
-  singleCase(
+  defineSingleCase(
     'list returns the keys that have a queue, and with a prefix only those that begin with it',
-    async (trial) => {
-      const client = await trial.connect();
-      const own = trial.key();
-      const [plain, starred, prefixed, upper] = ['axe', 'a*', 'a*e', 'A*'].map((end) =>
-        trial.exactKey(`${own}:${end}`),
+    async (context) => {
+      const client = await context.connect();
+      const prefix = context.createKey();
+      const [plain, starred, prefixed, upper] = ['axe', 'a*', 'a*e', 'A*'].map((suffix) =>
+        context.registerKey(`${prefix}:${suffix}`),
       );
-      const claims = [plain!, starred!, prefixed!, upper!].map((key) => trial.claim(client, key));
-      for (const claim of claims) await claim.holds();
-      const all = [starred!, prefixed!, plain!, upper!];
-      await listIs(trial, client, `${own}:`, all);
-      await listIs(trial, client, `${own}:a*`, [starred!, prefixed!]);
-      await listIs(trial, client, `${own}:a*e!`, []);
-      await trial.becomesTrue('list without a prefix returns all keys', async () => {
-        const listed = await trial.list(client);
-        return all.every((key) => listed.has(key));
+      const claims = [plain!, starred!, prefixed!, upper!].map((key) => context.createClaim(client, key));
+      for (const claim of claims) await claim.attemptAndExpectHeld();
+      const allKeys = [starred!, prefixed!, plain!, upper!];
+      await waitForListedKeys(context, client, `${prefix}:`, allKeys);
+      await waitForListedKeys(context, client, `${prefix}:a*`, [starred!, prefixed!]);
+      await waitForListedKeys(context, client, `${prefix}:a*e!`, []);
+      await context.waitUntil('list without a prefix returns all keys', async () => {
+        const listed = await context.listKeys(client);
+        return allKeys.every((key) => listed.has(key));
       });
-      await claims[1]!.withdraws();
-      await listIs(trial, client, `${own}:a*`, [prefixed!]);
+      await claims[1]!.withdrawAndExpectRemoved();
+      await waitForListedKeys(context, client, `${prefix}:a*`, [prefixed!]);
     },
   ),
 
-  singleCase('reports returns the latest report of each process, if the backend keeps any', async (trial) => {
-    const [client, other] = await trial.connectTwo();
+  defineSingleCase('reports returns the latest report of each process, if the backend keeps any', async (context) => {
+    const [client, other] = await context.connectTwo();
     if (client.writeReport === undefined) return;
-    const [first, second] = [randomUUID(), randomUUID()];
-    const publish = (from: LockBackend, id: string, report: string | undefined): Promise<unknown> =>
-      trial.untilAnswered(() => from.writeReport!(id, report));
-    const reportsAre = async (expected: readonly string[]): Promise<void> => {
+    const [firstId, secondId] = [randomUUID(), randomUUID()];
+    const writeReport = (writer: LockBackend, id: string, report: string | undefined): Promise<unknown> =>
+      context.callWithRetry(() => writer.writeReport!(id, report));
+    const waitForReports = async (expected: readonly string[]): Promise<void> => {
       const read = async (): Promise<readonly string[]> => {
-        const { answer } = await trial.untilAnswered(() => client.readReports!());
-        const own = answer.filter(({ report, ageMs }) => report.includes(first) && ageMs >= 0 && ageMs < 30_000);
-        return own.map(({ report }) => report).toSorted();
+        const { response } = await context.callWithRetry(() => client.readReports!());
+        const matching = response.filter(
+          ({ report, ageMs }) => report.includes(firstId) && ageMs >= 0 && ageMs < 30_000,
+        );
+        return matching.map(({ report }) => report).toSorted();
       };
-      await trial.becomes(expected, read, 'the reports');
+      await context.waitForValue(expected, read, 'the reports');
     };
-    const long = `2 ${first} ${'"\\\0\n🔒'.repeat(400)}`;
-    await publish(client, first, `1 ${first}`);
-    await publish(other, second, `3 ${first}`);
-    await reportsAre([`1 ${first}`, `3 ${first}`]);
-    await publish(client, first, long);
-    await reportsAre([long, `3 ${first}`]);
+    const longReport = `2 ${firstId} ${'"\\\0\n🔒'.repeat(400)}`;
+    await writeReport(client, firstId, `1 ${firstId}`);
+    await writeReport(other, secondId, `3 ${firstId}`);
+    await waitForReports([`1 ${firstId}`, `3 ${firstId}`]);
+    await writeReport(client, firstId, longReport);
+    await waitForReports([longReport, `3 ${firstId}`]);
     assert.deepEqual(
-      [...(await trial.list(client))].filter((key) => key.includes(first) || key.includes(second)),
+      [...(await context.listKeys(client))].filter((key) => key.includes(firstId) || key.includes(secondId)),
       [],
     );
-    await publish(client, first, undefined);
-    await reportsAre([`3 ${first}`]);
-    await publish(other, second, undefined);
-    await reportsAre([]);
+    await writeReport(client, firstId, undefined);
+    await waitForReports([`3 ${firstId}`]);
+    await writeReport(other, secondId, undefined);
+    await waitForReports([]);
   }),
 ];
 
 /** Waits until `list` returns exactly these keys for the prefix. */
-async function listIs(trial: Trial, client: LockBackend, prefix: string, keys: readonly string[]): Promise<void> {
-  const read = async (): Promise<readonly string[]> => [...(await trial.list(client, prefix))].toSorted();
-  await trial.becomes(keys.toSorted(), read, `keys with the prefix ${JSON.stringify(prefix)}`);
+async function waitForListedKeys(
+  context: TestContext,
+  client: LockBackend,
+  prefix: string,
+  keys: readonly string[],
+): Promise<void> {
+  const read = async (): Promise<readonly string[]> => [...(await context.listKeys(client, prefix))].toSorted();
+  await context.waitForValue(keys.toSorted(), read, `keys with the prefix ${JSON.stringify(prefix)}`);
 }

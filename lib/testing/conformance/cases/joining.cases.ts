@@ -1,206 +1,214 @@
 import assert from 'node:assert/strict';
-import { mutexCase, singleCase, timedCase } from '../conformance-case.js';
+import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conformance-case.js';
 
-/** Claims join the queue. */
+/** Tests how `attempt` adds claims to the queue of a key. */
 export const joiningCases = [
-  mutexCase('a claim on a free key is granted at once', async (trial) => {
-    const key = await trial.mutexKey();
-    const claim = trial.claim(await trial.connect(), key);
-    await claim.holds();
-    await trial.queueHas(key, { holders: 1, waiters: 0 });
+  defineMutexCase('a claim on a free key is granted at once', async (context) => {
+    const key = await context.createMutexKey();
+    const claim = context.createClaim(await context.connect(), key);
+    await claim.attemptAndExpectHeld();
+    await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
   }),
 
-  mutexCase('a second claim of any client waits until the first one withdraws', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    for (const client of [here, there]) {
-      const holder = trial.claim(here, key);
-      const waiter = trial.claim(client, key);
-      await holder.holds();
-      await waiter.waits(1);
-      await holder.withdraws();
-      await waiter.holds();
-      await waiter.withdraws();
+  defineMutexCase('a second claim of any client waits until the first one withdraws', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    for (const client of [clientA, clientB]) {
+      const holder = context.createClaim(clientA, key);
+      const waiter = context.createClaim(client, key);
+      await holder.attemptAndExpectHeld();
+      await waiter.attemptAndExpectWaiting(1);
+      await holder.withdrawAndExpectRemoved();
+      await waiter.attemptAndExpectHeld();
+      await waiter.withdrawAndExpectRemoved();
     }
   }),
 
-  mutexCase('a repeated attempt of a holder or a waiter adds no second claim', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const waiter = trial.claim(there, key);
-    const { sequence } = await holder.holds();
-    for (let times = 0; times < 3; times += 1) {
-      await waiter.waits(1);
-      assert.equal((await holder.holds()).sequence, sequence, 'sequence after a repeated attempt');
+  defineMutexCase('a repeated attempt of a holder or a waiter adds no second claim', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const waiter = context.createClaim(clientB, key);
+    const { sequence } = await holder.attemptAndExpectHeld();
+    for (let round = 0; round < 3; round += 1) {
+      await waiter.attemptAndExpectWaiting(1);
+      assert.equal((await holder.attemptAndExpectHeld()).sequence, sequence, 'sequence after a repeated attempt');
     }
-    await trial.queueIs(key, holder, waiter);
-    await holder.withdraws();
-    await holder.cannotWithdraw();
-    await waiter.holds();
+    await context.waitForQueue(key, holder, waiter);
+    await holder.withdrawAndExpectRemoved();
+    await holder.withdrawAndExpectAbsent();
+    await waiter.attemptAndExpectHeld();
   }),
 
-  mutexCase('two claim objects with the same id act as one claim', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const waiter = trial.claim(there, key);
-    const { sequence } = await holder.holds();
-    await waiter.waits(1);
-    const sameHolder = trial.claim(here, key, { id: holder.id });
-    const sameWaiter = trial.claim(there, key, { id: waiter.id });
-    assert.equal((await sameHolder.holds()).sequence, sequence, 'sequence of the same claim');
-    await sameWaiter.waits(1);
-    await sameHolder.renews();
-    await trial.queueIs(key, holder, waiter);
-    await sameHolder.withdraws();
-    await holder.cannotWithdraw();
-    await waiter.holds();
+  defineMutexCase('two claim objects with the same id act as one claim', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const waiter = context.createClaim(clientB, key);
+    const { sequence } = await holder.attemptAndExpectHeld();
+    await waiter.attemptAndExpectWaiting(1);
+    const sameHolder = context.createClaim(clientA, key, { id: holder.id });
+    const sameWaiter = context.createClaim(clientB, key, { id: waiter.id });
+    assert.equal((await sameHolder.attemptAndExpectHeld()).sequence, sequence, 'sequence of the same claim');
+    await sameWaiter.attemptAndExpectWaiting(1);
+    await sameHolder.renewAndExpectHeld();
+    await context.waitForQueue(key, holder, waiter);
+    await sameHolder.withdrawAndExpectRemoved();
+    await holder.withdrawAndExpectAbsent();
+    await waiter.attemptAndExpectHeld();
   }),
 
-  mutexCase('a refused attempt leaves nothing in the queue and does not affect the holder', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const { sequence } = await holder.holds();
-    const leaseLeftMs = async (): Promise<number> => (await trial.queue(key))[0]!.leaseLeftMs;
-    const before = await leaseLeftMs();
-    for (const client of [here, there, there]) {
-      const refused = trial.claim(client, key, { leaseMs: trial.leaseMs });
-      await refused.isRefused();
-      await refused.cannotWithdraw();
+  defineMutexCase('a refused attempt leaves nothing in the queue and does not affect the holder', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const { sequence } = await holder.attemptAndExpectHeld();
+    const readLeaseLeftMs = async (): Promise<number> => (await context.readQueue(key))[0]!.leaseLeftMs;
+    const before = await readLeaseLeftMs();
+    for (const client of [clientA, clientB, clientB]) {
+      const refused = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      await refused.tryAndExpectRefused();
+      await refused.withdrawAndExpectAbsent();
     }
-    const after = await leaseLeftMs();
+    const after = await readLeaseLeftMs();
     assert.ok(
       after > before / 2,
       `the lease of the holder has ${after} ms left, and had ${before} ms before the attempts`,
     );
-    const status = await holder.holds();
+    const status = await holder.attemptAndExpectHeld();
     assert.equal(status.sequence, sequence, 'sequence of the holder');
-    await trial.queueIs(key, holder);
-    await holder.withdraws();
-    await trial.queueIs(key);
+    await context.waitForQueue(key, holder);
+    await holder.withdrawAndExpectRemoved();
+    await context.waitForQueue(key);
   }),
 
-  mutexCase('a waiter whose last attempt is refused is no longer in the queue', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const leaving = trial.claim(there, key);
-    const staying = trial.claim(there, key);
-    await holder.holds();
-    await leaving.waits(1);
-    await staying.waits(2);
-    await leaving.isRefused();
-    await trial.queueIs(key, holder, staying);
-    await leaving.cannotWithdraw();
-    await staying.waits(1);
-    await holder.withdraws();
-    await staying.holds();
+  defineMutexCase('a waiter whose last attempt is refused is no longer in the queue', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const refusedWaiter = context.createClaim(clientB, key);
+    const remainingWaiter = context.createClaim(clientB, key);
+    await holder.attemptAndExpectHeld();
+    await refusedWaiter.attemptAndExpectWaiting(1);
+    await remainingWaiter.attemptAndExpectWaiting(2);
+    await refusedWaiter.tryAndExpectRefused();
+    await context.waitForQueue(key, holder, remainingWaiter);
+    await refusedWaiter.withdrawAndExpectAbsent();
+    await remainingWaiter.attemptAndExpectWaiting(1);
+    await holder.withdrawAndExpectRemoved();
+    await remainingWaiter.attemptAndExpectHeld();
   }),
 
-  mutexCase(
+  defineMutexCase(
     'a claim that is granted with enqueue: false keeps the key, whether it has waited or not',
-    async (trial) => {
-      const key = await trial.mutexKey();
-      const [here, there] = await trial.connectTwo();
-      const first = trial.claim(here, key);
-      const waiter = trial.claim(there, key);
-      const { sequence } = await first.holdsWithoutWaiting();
-      await waiter.waits(1);
-      assert.equal((await first.holdsWithoutWaiting()).sequence, sequence, 'sequence after a repeated attempt');
-      await first.withdraws();
-      await waiter.holdsWithoutWaiting();
-      await trial.claim(here, key).isRefused();
-      await trial.queueIs(key, waiter);
+    async (context) => {
+      const key = await context.createMutexKey();
+      const [clientA, clientB] = await context.connectTwo();
+      const first = context.createClaim(clientA, key);
+      const waiter = context.createClaim(clientB, key);
+      const { sequence } = await first.tryAndExpectHeld();
+      await waiter.attemptAndExpectWaiting(1);
+      assert.equal((await first.tryAndExpectHeld()).sequence, sequence, 'sequence after a repeated attempt');
+      await first.withdrawAndExpectRemoved();
+      await waiter.tryAndExpectHeld();
+      await context.createClaim(clientA, key).tryAndExpectRefused();
+      await context.waitForQueue(key, waiter);
     },
   ),
 
-  mutexCase('a key is free as soon as its holder has withdrawn', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    for (let times = 0; times < 10; times += 1) {
-      const holder = trial.claim(here, key);
-      await holder.holdsWithoutWaiting();
-      await trial.claim(there, key).isRefused();
-      await holder.withdraws();
+  defineMutexCase('a key is free as soon as its holder has withdrawn', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    for (let round = 0; round < 10; round += 1) {
+      const holder = context.createClaim(clientA, key);
+      await holder.tryAndExpectHeld();
+      await context.createClaim(clientB, key).tryAndExpectRefused();
+      await holder.withdrawAndExpectRemoved();
     }
   }),
 
-  mutexCase('claims that join at the same time form one queue, and only the first is granted', async (trial) => {
-    const key = await trial.mutexKey();
-    const clients = await trial.connectTwo();
-    const claims = Array.from({ length: 12 }, (_, n) => trial.claim(clients[n % 2]!, key));
-    const statuses = await Promise.all(claims.map((claim) => claim.attempts()));
-    const ahead = statuses.map((status) => (status.held ? 0 : status.ahead - trial.bystanders(key)));
-    assert.deepEqual(
-      ahead.toSorted((a, b) => a - b),
-      claims.map((_, rank) => rank),
-      'number of claims ahead of each claim',
-    );
-    await trial.queueIs(key, ...claims.toSorted((a, b) => ahead[claims.indexOf(a)]! - ahead[claims.indexOf(b)]!));
-  }),
+  defineMutexCase(
+    'claims that join at the same time form one queue, and only the first is granted',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const clients = await context.connectTwo();
+      const claims = Array.from({ length: 12 }, (_, n) => context.createClaim(clients[n % 2]!, key));
+      const statuses = await Promise.all(claims.map((claim) => claim.attempt()));
+      const ahead = statuses.map((status) => (status.held ? 0 : status.ahead - context.countBackgroundHolders(key)));
+      assert.deepEqual(
+        ahead.toSorted((a, b) => a - b),
+        claims.map((_, position) => position),
+        'number of claims ahead of each claim',
+      );
+      await context.waitForQueue(
+        key,
+        ...claims.toSorted((a, b) => ahead[claims.indexOf(a)]! - ahead[claims.indexOf(b)]!),
+      );
+    },
+  ),
 
-  mutexCase('a waiter gets the number of claims ahead', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    await holder.holds();
-    const waiters = Array.from({ length: 4 }, () => trial.claim(there, key));
-    for (const [rank, waiter] of waiters.entries()) await waiter.waits(rank + 1);
-    await holder.withdraws();
+  defineMutexCase('a waiter gets the number of claims ahead', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    await holder.attemptAndExpectHeld();
+    const waiters = Array.from({ length: 4 }, () => context.createClaim(clientB, key));
+    for (const [position, waiter] of waiters.entries()) await waiter.attemptAndExpectWaiting(position + 1);
+    await holder.withdrawAndExpectRemoved();
     for (const [ahead, waiter] of waiters.entries()) {
-      if (ahead === 0) await waiter.holds();
-      else await waiter.waits(ahead);
+      if (ahead === 0) await waiter.attemptAndExpectHeld();
+      else await waiter.attemptAndExpectWaiting(ahead);
     }
   }),
 
-  timedCase('a waiter gets a time after which to retry, and stays in the queue until then', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = [await trial.connect(), await trial.connect(trial.leaseMs)];
-    // The lease that the backend grants if a claim asks for that of the waiters.
-    const { leaseMs } = await trial.claim(there, trial.key(), { leaseMs: trial.leaseMs }).holds();
-    await trial.claim(here, key).holds();
+  defineTimedCase('a waiter gets a time after which to retry, and stays in the queue until then', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = [await context.connect(), await context.connect(context.shortLeaseMs)];
+    // Find out which lease the backend grants for the waiters' request. It may differ from the requested lease.
+    const { leaseMs } = await context
+      .createClaim(clientB, context.createKey(), { leaseMs: context.shortLeaseMs })
+      .attemptAndExpectHeld();
+    await context.createClaim(clientA, key).attemptAndExpectHeld();
     for (const ahead of [1, 2]) {
-      const waiter = trial.claim(there, key, { leaseMs: trial.leaseMs });
-      const { retryAfterMs } = await waiter.waits(ahead);
-      assert.ok(retryAfterMs > 0, `a retryAfterMs of ${retryAfterMs} makes the claim ask without a pause`);
+      const waiter = context.createClaim(clientB, key, { leaseMs: context.shortLeaseMs });
+      const { retryAfterMs } = await waiter.attemptAndExpectWaiting(ahead);
+      assert.ok(retryAfterMs > 0, `a retryAfterMs of ${retryAfterMs} makes the claim retry without a delay`);
       assert.ok(
         retryAfterMs <= 2 * leaseMs,
         `a retryAfterMs of ${retryAfterMs} is too long for a lease of ${leaseMs} ms`,
       );
-      await trial.sleep(retryAfterMs);
-      const queue = await trial.untilAnswered(() => there.inspect(key));
+      await context.sleep(retryAfterMs);
+      const { response: queue } = await context.callWithRetry(() => clientB.inspect(key));
       assert.ok(
-        queue.answer.some(({ id }) => id === waiter.id),
+        queue.some(({ id }) => id === waiter.id),
         `the waiter is no longer in the queue after ${retryAfterMs} ms`,
       );
-      await waiter.withdraws();
-      await trial.claim(here, key).waits(ahead);
+      await waiter.withdrawAndExpectRemoved();
+      await context.createClaim(clientA, key).attemptAndExpectWaiting(ahead);
     }
   }),
 
-  singleCase('claims of one client on two keys do not affect each other', async (trial) => {
-    const [here, there] = await trial.connectTwo();
-    const [one, other] = [trial.key(), trial.key()];
-    const holderOfOne = trial.claim(here, one);
-    const holderOfOther = trial.claim(here, other);
-    await holderOfOne.holds();
-    await holderOfOther.holds();
-    await holderOfOne.withdraws();
-    await trial.claim(there, other).isRefused();
-    await holderOfOther.renews();
-    await trial.claim(there, one).holds();
+  defineSingleCase('claims of one client on two keys do not affect each other', async (context) => {
+    const [clientA, clientB] = await context.connectTwo();
+    const [firstKey, secondKey] = [context.createKey(), context.createKey()];
+    const firstHolder = context.createClaim(clientA, firstKey);
+    const secondHolder = context.createClaim(clientA, secondKey);
+    await firstHolder.attemptAndExpectHeld();
+    await secondHolder.attemptAndExpectHeld();
+    await firstHolder.withdrawAndExpectRemoved();
+    await context.createClaim(clientB, secondKey).tryAndExpectRefused();
+    await secondHolder.renewAndExpectHeld();
+    await context.createClaim(clientB, firstKey).attemptAndExpectHeld();
   }),
 
-  singleCase('claims with the same id on two keys do not affect each other', async (trial) => {
-    const client = await trial.connect();
-    const one = trial.claim(client, trial.key());
-    const other = trial.claim(client, trial.key(), { id: one.id });
-    await one.holds();
-    await other.holds();
-    await one.withdraws();
-    await other.renews();
-    await other.withdraws();
+  defineSingleCase('claims with the same id on two keys do not affect each other', async (context) => {
+    const client = await context.connect();
+    const first = context.createClaim(client, context.createKey());
+    const second = context.createClaim(client, context.createKey(), { id: first.id });
+    await first.attemptAndExpectHeld();
+    await second.attemptAndExpectHeld();
+    await first.withdrawAndExpectRemoved();
+    await second.renewAndExpectHeld();
+    await second.withdrawAndExpectRemoved();
   }),
 ];

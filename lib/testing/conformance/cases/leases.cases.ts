@@ -1,213 +1,241 @@
 import assert from 'node:assert/strict';
 import type { CheckedClaim } from '../checked-claim.js';
-import { mutexCase, singleCase, timedCase } from '../conformance-case.js';
+import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conformance-case.js';
 
 /**
- * A claim expires if its process sends nothing: it is silent. Each silent claim has a client of its own, because some
- * backends expire all claims of a client together. A claim may expire late, but never early.
+ * Tests that a claim expires when its process stops sending requests. The titles call such a claim "silent". A claim
+ * may expire late, but never early.
  *
- * Only the silent claim has a short lease, and no step needs it to be still in the queue.
+ * A claim that is meant to expire uses a separate client, because some backends expire all claims of a client together.
+ * Only that claim has a short lease, and no step relies on it still being in the queue, so a slow machine cannot fail
+ * these cases. The cases that must keep a short lease alive are timed cases.
  */
 export const leasesCases = [
-  mutexCase('the claim of a silent holder expires when its lease has ended, and not before', async (trial) => {
-    const key = await trial.mutexKey();
-    const [client, other] = [await trial.connect(trial.leaseMs), await trial.connect()];
-    const silent = trial.claim(client, key, { leaseMs: trial.leaseMs });
-    const waiter = trial.claim(other, key);
-    const { leaseMs } = await silent.acquires();
-    await trial.silence(client);
-    await waiter.acquires();
-    silent.assertLeaseEnded(leaseMs);
-    await trial.queueIs(key, waiter);
+  defineMutexCase('the claim of a silent holder expires when its lease has ended, and not before', async (context) => {
+    const key = await context.createMutexKey();
+    const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
+    const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+    const waiter = context.createClaim(other, key);
+    const { leaseMs } = await expiring.attemptUntilHeld();
+    await context.disconnect(client);
+    await waiter.attemptUntilHeld();
+    expiring.assertLeaseExpired(leaseMs);
+    await context.waitForQueue(key, waiter);
   }),
 
-  mutexCase('a silent waiter blocks the claims behind it until its lease has ended, and not longer', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const client = await trial.connect(trial.leaseMs);
-    const holder = trial.claim(here, key);
-    const silent = trial.claim(client, key, { leaseMs: trial.leaseMs });
-    const waiter = trial.claim(there, key);
-    const { leaseMs } = await holder.holds();
-    await silent.movesUpTo(1);
-    await trial.silence(client);
-    await waiter.attempts();
-    await holder.withdraws();
-    await waiter.acquires();
-    silent.assertLeaseEnded(Math.min(leaseMs, trial.leaseMs));
-    await trial.queueIs(key, waiter);
-  }),
+  defineMutexCase(
+    'a silent waiter blocks the claims behind it until its lease has ended, and not longer',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const [clientA, clientB] = await context.connectTwo();
+      const client = await context.connect(context.shortLeaseMs);
+      const holder = context.createClaim(clientA, key);
+      const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      const waiter = context.createClaim(clientB, key);
+      const { leaseMs } = await holder.attemptAndExpectHeld();
+      await expiring.attemptUntilWaiting(1);
+      await context.disconnect(client);
+      await waiter.attempt();
+      await holder.withdrawAndExpectRemoved();
+      await waiter.attemptUntilHeld();
+      expiring.assertLeaseExpired(Math.min(leaseMs, context.shortLeaseMs));
+      await context.waitForQueue(key, waiter);
+    },
+  ),
 
-  mutexCase('the claim of a silent waiter expires without an effect on other claims', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, client] = [await trial.connect(), await trial.connect(trial.leaseMs)];
-    const holder = trial.claim(here, key);
-    const silent = trial.claim(client, key, { leaseMs: trial.leaseMs });
-    const waiter = trial.claim(here, key);
-    const { leaseMs, sequence } = await holder.holds();
-    await silent.movesUpTo(1);
-    const reconnect = await trial.silence(client);
-    await waiter.movesUpTo(1);
-    silent.assertLeaseEnded(Math.min(leaseMs, trial.leaseMs));
-    assert.equal((await holder.holds()).sequence, sequence, 'sequence of the holder');
-    await trial.queueIs(key, holder, waiter);
+  defineMutexCase('the claim of a silent waiter expires without an effect on other claims', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, client] = [await context.connect(), await context.connect(context.shortLeaseMs)];
+    const holder = context.createClaim(clientA, key);
+    const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+    const waiter = context.createClaim(clientA, key);
+    const { leaseMs, sequence } = await holder.attemptAndExpectHeld();
+    await expiring.attemptUntilWaiting(1);
+    const reconnect = await context.disconnect(client);
+    await waiter.attemptUntilWaiting(1);
+    expiring.assertLeaseExpired(Math.min(leaseMs, context.shortLeaseMs));
+    assert.equal((await holder.attemptAndExpectHeld()).sequence, sequence, 'sequence of the holder');
+    await context.waitForQueue(key, holder, waiter);
     await reconnect();
-    await silent.cannotWithdraw();
+    await expiring.withdrawAndExpectAbsent();
   }),
 
-  singleCase(
+  defineSingleCase(
     'the claim of one silent holder of a shared key expires without an effect on the other holders',
-    async (trial) => {
-      const key = trial.key();
-      const [client, other] = [await trial.connect(trial.leaseMs), await trial.connect()];
-      const others = [trial.claim(other, key, { maxHolders: 3 }), trial.claim(other, key, { maxHolders: 3 })];
-      const silent = trial.claim(client, key, { maxHolders: 3, leaseMs: trial.leaseMs });
-      const waiter = trial.claim(other, key, { maxHolders: 3 });
-      const before = [(await others[0]!.holds()).sequence];
-      const { leaseMs } = await silent.acquires();
-      before.push((await others[1]!.acquires()).sequence);
-      await trial.silence(client);
-      await waiter.acquires();
-      silent.assertLeaseEnded(leaseMs);
+    async (context) => {
+      const key = context.createKey();
+      const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
+      const others = [
+        context.createClaim(other, key, { maxHolders: 3 }),
+        context.createClaim(other, key, { maxHolders: 3 }),
+      ];
+      const expiring = context.createClaim(client, key, { maxHolders: 3, leaseMs: context.shortLeaseMs });
+      const waiter = context.createClaim(other, key, { maxHolders: 3 });
+      const sequences = [(await others[0]!.attemptAndExpectHeld()).sequence];
+      const { leaseMs } = await expiring.attemptUntilHeld();
+      sequences.push((await others[1]!.attemptUntilHeld()).sequence);
+      await context.disconnect(client);
+      await waiter.attemptUntilHeld();
+      expiring.assertLeaseExpired(leaseMs);
       for (const [n, other] of others.entries())
-        assert.equal((await other.holds()).sequence, before[n], 'sequence of another holder');
-      await trial.queueIs(key, ...others, waiter);
+        assert.equal((await other.attemptAndExpectHeld()).sequence, sequences[n], 'sequence of another holder');
+      await context.waitForQueue(key, ...others, waiter);
     },
   ),
 
-  singleCase('the key of a silent holder becomes free also for new clients that ask only once', async (trial) => {
-    const key = trial.key();
-    const client = await trial.connect(trial.leaseMs);
-    const silent = trial.claim(client, key, { leaseMs: trial.leaseMs });
-    const { leaseMs } = await silent.acquires();
-    await trial.silence(client);
-    await trial.sleep(2 * leaseMs);
-    const isGranted = async (): Promise<boolean> => trial.claim(await trial.connect(), key).isGranted();
-    await trial.becomesTrue('a new client is granted the key', isGranted);
-  }),
+  defineSingleCase(
+    'the key of a silent holder becomes free also for new clients that ask only once',
+    async (context) => {
+      const key = context.createKey();
+      const client = await context.connect(context.shortLeaseMs);
+      const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      const { leaseMs } = await expiring.attemptUntilHeld();
+      await context.disconnect(client);
+      await context.sleep(2 * leaseMs);
+      const canNewClientAcquire = async (): Promise<boolean> =>
+        context.createClaim(await context.connect(), key).tryAcquire();
+      await context.waitUntil('a new client is granted the key', canNewClientAcquire);
+    },
+  ),
 
-  timedCase('renewals keep a claim held for longer than its lease', async (trial) => {
-    const key = await trial.mutexKey();
-    const leaseMs = 3 * trial.leaseMs;
-    const [here, there] = [await trial.connectTo(key, leaseMs), await trial.connectTo(key, leaseMs)];
-    const holder = trial.claim(here, key, { leaseMs });
-    const { sequence } = await holder.holds();
-    const until = trial.now() + 1.4 * leaseMs;
-    while (trial.now() < until) {
-      await trial.sleep(leaseMs / 10);
-      await holder.renews();
-      await trial.claim(there, key).isRefused();
+  defineTimedCase('renewals keep a claim held for longer than its lease', async (context) => {
+    const key = await context.createMutexKey();
+    const leaseMs = 3 * context.shortLeaseMs;
+    const [clientA, clientB] = [
+      await context.connectAndWarmUp(key, leaseMs),
+      await context.connectAndWarmUp(key, leaseMs),
+    ];
+    const holder = context.createClaim(clientA, key, { leaseMs });
+    const { sequence } = await holder.attemptAndExpectHeld();
+    const endTime = context.now() + 1.4 * leaseMs;
+    while (context.now() < endTime) {
+      await context.sleep(leaseMs / 10);
+      await holder.renewAndExpectHeld();
+      await context.createClaim(clientB, key).tryAndExpectRefused();
     }
-    assert.equal((await holder.holds()).sequence, sequence, 'sequence after the renewals');
+    assert.equal((await holder.attemptAndExpectHeld()).sequence, sequence, 'sequence after the renewals');
   }),
 
-  timedCase('attempts keep holders and waiters in the queue for longer than their lease', async (trial) => {
-    const key = await trial.mutexKey();
-    const leaseMs = 3 * trial.leaseMs;
-    const [here, there] = [await trial.connectTo(key, leaseMs), await trial.connectTo(key, leaseMs)];
-    const holder = trial.claim(here, key, { leaseMs });
-    const waiter = trial.claim(there, key, { leaseMs });
-    const later = trial.claim(here, key);
-    const { sequence } = await holder.holds();
-    await waiter.waits(1);
-    await later.waits(2);
-    const until = trial.now() + 1.4 * leaseMs;
-    while (trial.now() < until) {
-      await trial.sleep(leaseMs / 10);
-      assert.equal((await holder.holds()).sequence, sequence, 'sequence after a repeated attempt');
-      await waiter.waits(1);
+  defineTimedCase('attempts keep holders and waiters in the queue for longer than their lease', async (context) => {
+    const key = await context.createMutexKey();
+    const leaseMs = 3 * context.shortLeaseMs;
+    const [clientA, clientB] = [
+      await context.connectAndWarmUp(key, leaseMs),
+      await context.connectAndWarmUp(key, leaseMs),
+    ];
+    const holder = context.createClaim(clientA, key, { leaseMs });
+    const waiter = context.createClaim(clientB, key, { leaseMs });
+    const later = context.createClaim(clientA, key);
+    const { sequence } = await holder.attemptAndExpectHeld();
+    await waiter.attemptAndExpectWaiting(1);
+    await later.attemptAndExpectWaiting(2);
+    const endTime = context.now() + 1.4 * leaseMs;
+    while (context.now() < endTime) {
+      await context.sleep(leaseMs / 10);
+      assert.equal((await holder.attemptAndExpectHeld()).sequence, sequence, 'sequence after a repeated attempt');
+      await waiter.attemptAndExpectWaiting(1);
     }
-    await holder.withdraws();
-    await later.waits(1);
-    await waiter.holds();
+    await holder.withdrawAndExpectRemoved();
+    await later.attemptAndExpectWaiting(1);
+    await waiter.attemptAndExpectHeld();
   }),
 
-  mutexCase(
+  defineMutexCase(
     'a holder that renews for a shorter time keeps the key until that is over, and no longer',
-    async (trial) => {
-      const key = await trial.mutexKey();
-      const [here, there] = await trial.connectTwo();
-      const holder = trial.claim(here, key);
-      const waiter = trial.claim(there, key);
-      await holder.holds();
-      await waiter.waits(1);
-      await holder.endsAfter(trial.leaseMs);
-      // The first lease of the holder is much longer than the waiter keeps trying.
-      await waiter.acquires();
-      holder.assertLeaseEnded(trial.leaseMs);
+    async (context) => {
+      const key = await context.createMutexKey();
+      const [clientA, clientB] = await context.connectTwo();
+      const holder = context.createClaim(clientA, key);
+      const waiter = context.createClaim(clientB, key);
+      await holder.attemptAndExpectHeld();
+      await waiter.attemptAndExpectWaiting(1);
+      await holder.shortenLease(context.shortLeaseMs);
+      // The original lease is much longer than the timeout of this call, so only the shortened lease can free the key.
+      await waiter.attemptUntilHeld();
+      holder.assertLeaseExpired(context.shortLeaseMs);
     },
   ),
 
-  mutexCase('an expired claim cannot be renewed or withdrawn, and does not affect the next holder', async (trial) => {
-    const key = await trial.mutexKey();
-    const [client, other] = [await trial.connect(trial.leaseMs), await trial.connect()];
-    const expired = trial.claim(client, key, { leaseMs: trial.leaseMs });
-    const next = trial.claim(other, key);
-    await expired.acquires();
-    const reconnect = await trial.silence(client);
-    const { sequence } = await next.acquires();
-    await reconnect();
-    await expired.cannotRenew();
-    await expired.cannotWithdraw();
-    assert.equal((await next.holds()).sequence, sequence, 'sequence of the next holder');
-    await next.renews();
-    await trial.queueIs(key, next);
-  }),
+  defineMutexCase(
+    'an expired claim cannot be renewed or withdrawn, and does not affect the next holder',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
+      const expired = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      const next = context.createClaim(other, key);
+      await expired.attemptUntilHeld();
+      const reconnect = await context.disconnect(client);
+      const { sequence } = await next.attemptUntilHeld();
+      await reconnect();
+      await expired.renewAndExpectLost();
+      await expired.withdrawAndExpectAbsent();
+      assert.equal((await next.attemptAndExpectHeld()).sequence, sequence, 'sequence of the next holder');
+      await next.renewAndExpectHeld();
+      await context.waitForQueue(key, next);
+    },
+  ),
 
-  singleCase('a claim expires even if no other claim joins', async (trial) => {
-    const [client, other] = [await trial.connect(trial.leaseMs), await trial.connect()];
-    const claim = (): CheckedClaim => trial.claim(client, trial.key(), { leaseMs: trial.leaseMs });
-    const [renewing, withdrawing, attempting] = [claim(), claim(), claim()];
-    await renewing.acquires();
-    await withdrawing.acquires();
-    const { leaseMs, sequence } = await attempting.acquires();
-    const reconnect = await trial.silence(client);
+  defineSingleCase('a claim expires even if no other claim joins', async (context) => {
+    const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
+    const createClaim = (): CheckedClaim =>
+      context.createClaim(client, context.createKey(), { leaseMs: context.shortLeaseMs });
+    const [renewing, withdrawing, attempting] = [createClaim(), createClaim(), createClaim()];
+    await renewing.attemptUntilHeld();
+    await withdrawing.attemptUntilHeld();
+    const { leaseMs, sequence } = await attempting.attemptUntilHeld();
+    const reconnect = await context.disconnect(client);
     // A session may last twice as long as the leases that it grants.
-    await trial.sleep(3 * leaseMs);
+    await context.sleep(3 * leaseMs);
     await reconnect();
-    await renewing.cannotRenew();
-    await withdrawing.cannotWithdraw();
-    const regained = await attempting.acquires();
+    await renewing.renewAndExpectLost();
+    await withdrawing.withdrawAndExpectAbsent();
+    const regained = await attempting.attemptUntilHeld();
     assert.ok(regained.sequence > sequence, `sequence ${regained.sequence} after ${sequence}`);
-    await trial.claim(other, renewing.request.key).acquires();
+    await context.createClaim(other, renewing.request.key).attemptUntilHeld();
   }),
 
-  mutexCase('an expired claim joins the end of the queue with a new sequence when it attempts again', async (trial) => {
-    const key = await trial.mutexKey();
-    const [client, other] = [await trial.connect(trial.leaseMs), await trial.connect()];
-    const expired = trial.claim(client, key, { leaseMs: trial.leaseMs });
-    const next = trial.claim(other, key);
-    const waiter = trial.claim(other, key);
-    const lost = await expired.acquires();
-    const reconnect = await trial.silence(client);
-    await next.acquires();
-    await waiter.waits(1);
-    await reconnect();
-    await expired.movesUpTo(2);
-    await next.withdraws();
-    const { sequence } = await waiter.holds();
-    await waiter.withdraws();
-    const regained = await expired.acquires();
-    assert.ok(
-      sequence > lost.sequence && regained.sequence > sequence,
-      `sequences ${lost.sequence}, ${sequence} and ${regained.sequence} should rise`,
-    );
-  }),
-
-  singleCase('a holder gets the duration of its lease, and inspect returns how much of it is left', async (trial) => {
-    const key = trial.key();
-    const client = await trial.connect();
-    const holder = trial.claim(client, key);
-    const { leaseMs } = await holder.holds();
-    assert.ok(leaseMs > 0 && Number.isFinite(leaseMs), `the lease is ${leaseMs} ms`);
-    for (let times = 0; times < 2; times += 1) {
-      const [entry] = await trial.queue(key);
-      // Some stores read a coarse clock, and may return a little more than the lease.
+  defineMutexCase(
+    'an expired claim joins the end of the queue with a new sequence when it attempts again',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
+      const expired = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      const next = context.createClaim(other, key);
+      const waiter = context.createClaim(other, key);
+      const firstGrant = await expired.attemptUntilHeld();
+      const reconnect = await context.disconnect(client);
+      await next.attemptUntilHeld();
+      await waiter.attemptAndExpectWaiting(1);
+      await reconnect();
+      await expired.attemptUntilWaiting(2);
+      await next.withdrawAndExpectRemoved();
+      const { sequence } = await waiter.attemptAndExpectHeld();
+      await waiter.withdrawAndExpectRemoved();
+      const regained = await expired.attemptUntilHeld();
       assert.ok(
-        entry!.leaseLeftMs > 0 && entry!.leaseLeftMs <= leaseMs * 1.1,
-        `${entry!.leaseLeftMs} of ${leaseMs} ms are left`,
+        sequence > firstGrant.sequence && regained.sequence > sequence,
+        `sequences ${firstGrant.sequence}, ${sequence} and ${regained.sequence} should rise`,
       );
-      await holder.renews();
-    }
-  }),
+    },
+  ),
+
+  defineSingleCase(
+    'a holder gets the duration of its lease, and inspect returns how much of it is left',
+    async (context) => {
+      const key = context.createKey();
+      const client = await context.connect();
+      const holder = context.createClaim(client, key);
+      const { leaseMs } = await holder.attemptAndExpectHeld();
+      assert.ok(leaseMs > 0 && Number.isFinite(leaseMs), `the lease is ${leaseMs} ms`);
+      for (let round = 0; round < 2; round += 1) {
+        const [entry] = await context.readQueue(key);
+        // Some stores read a coarse clock, and may return a little more than the lease.
+        assert.ok(
+          entry!.leaseLeftMs > 0 && entry!.leaseLeftMs <= leaseMs * 1.1,
+          `${entry!.leaseLeftMs} of ${leaseMs} ms are left`,
+        );
+        await holder.renewAndExpectHeld();
+      }
+    },
+  ),
 ];

@@ -1,127 +1,130 @@
 import assert from 'node:assert/strict';
 import type { ClaimStatus } from '../../../core/lock-backend.interface.js';
 import type { CheckedClaim } from '../checked-claim.js';
-import { mutexCase, singleCase } from '../conformance-case.js';
-import type { Trial } from '../test-context.js';
+import { defineMutexCase, defineSingleCase } from '../conformance-case.js';
+import type { TestContext } from '../test-context.js';
 
-/** Backends notify claims. A backend without notifications skips the cases that match `/^claims: .*notif/`. */
+/**
+ * Tests the notifications that a backend sends to claims. A backend without notifications must skip the cases that
+ * match `/^claims: .*notif/`.
+ */
 export const notificationsCases = [
-  mutexCase('a waiter is notified when it is granted', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const waiter = trial.claim(there, key);
-    const notifications = listen(waiter);
-    await holder.holds();
-    await waiter.waits(1);
-    await settle(trial);
+  defineMutexCase('a waiter is notified when it is granted', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const waiter = context.createClaim(clientB, key);
+    const notifications = collectNotifications(waiter);
+    await holder.attemptAndExpectHeld();
+    await waiter.attemptAndExpectWaiting(1);
+    await waitForInFlightNotifications(context);
     notifications.length = 0;
-    await holder.withdraws();
-    await trial.becomesTrue('the waiter is notified', () => notifications.length > 0);
-    const { sequence } = await waiter.holds();
+    await holder.withdrawAndExpectRemoved();
+    await context.waitUntil('the waiter is notified', () => notifications.length > 0);
+    const { sequence } = await waiter.attemptAndExpectHeld();
     for (const status of notifications)
       if (status?.held) assert.equal(status.sequence, sequence, 'sequence in the notification');
   }),
 
-  singleCase('every claim that a withdrawal grants is notified', async (trial) => {
-    const clients = await trial.connectTwo();
-    const stages = [
+  defineSingleCase('every claim that a withdrawal grants is notified', async (context) => {
+    const clients = await context.connectTwo();
+    const scenarios = [
       { queue: [1, Infinity, Infinity], withdrawn: 0, granted: [1, 2] },
       { queue: [Infinity, 1, Infinity, Infinity], withdrawn: 1, granted: [2, 3] },
       { queue: [2, 2, 2, 2], withdrawn: 1, granted: [2] },
       { queue: [Infinity, 1], withdrawn: 0, granted: [1] },
       { queue: [3, 3, 2, 3, 1], withdrawn: 2, granted: [3] },
     ];
-    for (const { queue, withdrawn, granted } of stages) {
-      const key = trial.key();
-      const claims = queue.map((maxHolders, n) => trial.claim(clients[n % 2]!, key, { maxHolders }));
-      const notifications = claims.map(listen);
-      for (const claim of claims) await claim.attempts();
-      await settle(trial);
+    for (const { queue, withdrawn, granted } of scenarios) {
+      const key = context.createKey();
+      const claims = queue.map((maxHolders, n) => context.createClaim(clients[n % 2]!, key, { maxHolders }));
+      const notifications = claims.map(collectNotifications);
+      for (const claim of claims) await claim.attempt();
+      await waitForInFlightNotifications(context);
       for (const received of notifications) received.length = 0;
-      await claims[withdrawn]!.withdraws();
-      const allNotified = (): boolean => granted.every((rank) => notifications[rank]!.length > 0);
-      await trial.becomesTrue(
+      await claims[withdrawn]!.withdrawAndExpectRemoved();
+      const areAllNotified = (): boolean => granted.every((position) => notifications[position]!.length > 0);
+      await context.waitUntil(
         `after claim ${withdrawn} of ${queue.join(', ')} withdraws, claims ${granted.join(', ')} are notified`,
-        allNotified,
+        areAllNotified,
       );
-      for (const rank of granted) await claims[rank]!.holds();
+      for (const position of granted) await claims[position]!.attemptAndExpectHeld();
     }
   }),
 
-  mutexCase('a notification reports a claim as held only if it holds the key', async (trial) => {
-    const key = await trial.mutexKey();
-    const clients = await trial.connectTwo();
-    const queue = Array.from({ length: 4 }, (_, n) => trial.claim(clients[n % 2]!, key));
-    const notifications = queue.map(listen);
-    for (const claim of queue) await claim.attempts();
-    for (let rank = 0; rank < queue.length; rank += 1) {
-      await settle(trial);
+  defineMutexCase('a notification reports a claim as held only if it holds the key', async (context) => {
+    const key = await context.createMutexKey();
+    const clients = await context.connectTwo();
+    const queue = Array.from({ length: 4 }, (_, n) => context.createClaim(clients[n % 2]!, key));
+    const notifications = queue.map(collectNotifications);
+    for (const claim of queue) await claim.attempt();
+    for (let position = 0; position < queue.length; position += 1) {
+      await waitForInFlightNotifications(context);
       const reported = notifications.map((received) => received.some((status) => status?.held));
       assert.ok(
-        !reported.includes(true, rank + 1),
-        `while claim ${rank} holds the key, reported as held: ${reported.join(', ')}`,
+        !reported.includes(true, position + 1),
+        `while claim ${position} holds the key, reported as held: ${reported.join(', ')}`,
       );
-      await queue[rank]!.withdraws();
+      await queue[position]!.withdrawAndExpectRemoved();
     }
   }),
 
-  mutexCase('after one of two watches has ended, only the other claim is notified', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const unwatched = trial.claim(there, key);
-    const waiter = trial.claim(there, key);
-    let notificationsAfterEnd = 0;
-    const end = unwatched.watch(() => void (notificationsAfterEnd += 1));
-    const notifications = listen(waiter);
-    await holder.holds();
-    await unwatched.waits(1);
-    await waiter.waits(2);
-    end();
-    end();
-    notificationsAfterEnd = 0;
-    await holder.withdraws();
-    await unwatched.holds();
-    await settle(trial);
-    assert.equal(notificationsAfterEnd, 0, 'notifications after the watch has ended');
+  defineMutexCase('after one of two watches has ended, only the other claim is notified', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const unwatched = context.createClaim(clientB, key);
+    const waiter = context.createClaim(clientB, key);
+    let countAfterUnwatch = 0;
+    const unwatch = unwatched.watch(() => void (countAfterUnwatch += 1));
+    const notifications = collectNotifications(waiter);
+    await holder.attemptAndExpectHeld();
+    await unwatched.attemptAndExpectWaiting(1);
+    await waiter.attemptAndExpectWaiting(2);
+    unwatch();
+    unwatch();
+    countAfterUnwatch = 0;
+    await holder.withdrawAndExpectRemoved();
+    await unwatched.attemptAndExpectHeld();
+    await waitForInFlightNotifications(context);
+    assert.equal(countAfterUnwatch, 0, 'notifications after the watch has ended');
     notifications.length = 0;
-    await unwatched.withdraws();
-    await trial.becomesTrue('the other waiter is notified', () => notifications.length > 0);
-    await waiter.holds();
+    await unwatched.withdrawAndExpectRemoved();
+    await context.waitUntil('the other waiter is notified', () => notifications.length > 0);
+    await waiter.attemptAndExpectHeld();
   }),
 
-  mutexCase('repeated attempts of waiters and refused attempts cause no notifications', async (trial) => {
-    const key = await trial.mutexKey();
-    const clients = await trial.connectTwo();
-    const queue = Array.from({ length: 4 }, (_, n) => trial.claim(clients[n % 2]!, key));
-    const notifications = queue.map(listen);
-    for (const claim of queue) await claim.attempts();
-    const isQuiet = async (): Promise<boolean> => {
-      await settle(trial);
+  defineMutexCase('repeated attempts of waiters and refused attempts cause no notifications', async (context) => {
+    const key = await context.createMutexKey();
+    const clients = await context.connectTwo();
+    const queue = Array.from({ length: 4 }, (_, n) => context.createClaim(clients[n % 2]!, key));
+    const notifications = queue.map(collectNotifications);
+    for (const claim of queue) await claim.attempt();
+    const hasFewNotifications = async (): Promise<boolean> => {
+      await waitForInFlightNotifications(context);
       for (const received of notifications) received.length = 0;
-      for (let times = 0; times < 10; times += 1) {
-        // Not the holder, because a backend may have to write to restart its lease.
-        for (const claim of queue.slice(1)) await claim.attempts();
-        await trial.claim(clients[times % 2]!, key).isRefused();
+      for (let round = 0; round < 10; round += 1) {
+        // Skip the holder, because a backend may have to write to the store to restart its lease.
+        for (const claim of queue.slice(1)) await claim.attempt();
+        await context.createClaim(clients[round % 2]!, key).tryAndExpectRefused();
       }
-      await settle(trial);
-      // There were 40 attempts. A few notifications may have been under way, but not one for each attempt.
+      await waitForInFlightNotifications(context);
+      // Tolerate a few notifications that were already in flight, but not one for each of the 40 attempts.
       return notifications.flat().length <= queue.length;
     };
-    // The notifications about the claims that joined may be late, but they come to an end.
-    await trial.becomesTrue('40 attempts cause hardly any notifications', isQuiet);
+    // Repeat the check, because notifications that were caused by enqueuing the claims may arrive late.
+    await context.waitUntil('40 attempts cause hardly any notifications', hasFewNotifications);
   }),
 ];
 
-/** Returns the notifications of the claim. The list grows with later ones. */
-function listen(claim: CheckedClaim): (ClaimStatus | undefined)[] {
+/** Watches the claim, and returns a live array that collects its notifications. */
+function collectNotifications(claim: CheckedClaim): (ClaimStatus | undefined)[] {
   const notifications: (ClaimStatus | undefined)[] = [];
   claim.watch((status) => void notifications.push(status));
   return notifications;
 }
 
-/** Waits for notifications that are under way. */
-async function settle(trial: Trial): Promise<void> {
-  await trial.sleep(60);
+/** Waits long enough for notifications that are in flight to arrive. */
+async function waitForInFlightNotifications(context: TestContext): Promise<void> {
+  await context.sleep(60);
 }

@@ -1,102 +1,107 @@
 import assert from 'node:assert/strict';
 import type { HeldStatus } from '../../../core/lock-backend.interface.js';
-import { mutexCase, singleCase } from '../conformance-case.js';
+import { defineMutexCase, defineSingleCase } from '../conformance-case.js';
 
-/** Claims get sequences, of which fencing tokens are made. */
+/** Tests the sequences that a backend assigns to claims. Fencing tokens are derived from these sequences. */
 export const sequencesCases = [
-  mutexCase('sequences rise from each holder to the next, over all clients', async (trial) => {
-    const key = await trial.mutexKey();
-    const clients = await trial.connectTwo();
-    const sequences = new RisingSequences();
-    const queue = Array.from({ length: 6 }, (_, n) => trial.claim(clients[n % 2]!, key));
-    for (const claim of queue) await claim.attempts();
+  defineMutexCase('sequences rise from each holder to the next, over all clients', async (context) => {
+    const key = await context.createMutexKey();
+    const clients = await context.connectTwo();
+    const sequences = new SequenceChecker();
+    const queue = Array.from({ length: 6 }, (_, n) => context.createClaim(clients[n % 2]!, key));
+    for (const claim of queue) await claim.attempt();
     for (const claim of queue) {
-      sequences.add(await claim.holds());
-      await claim.withdraws();
+      sequences.add(await claim.attemptAndExpectHeld());
+      await claim.withdrawAndExpectRemoved();
     }
   }),
 
-  singleCase('sequences rise over an empty queue, over all clients', async (trial) => {
-    const key = trial.key();
-    const clients = await trial.connectTwo();
-    const sequences = new RisingSequences();
-    for (let times = 0; times < 8; times += 1) {
-      const claim = trial.claim(clients[times % 2]!, key);
-      sequences.add(await (times % 3 === 0 ? claim.holdsWithoutWaiting() : claim.holds()));
-      await claim.withdraws();
-      await trial.queueIs(key);
+  defineSingleCase('sequences rise over an empty queue, over all clients', async (context) => {
+    const key = context.createKey();
+    const clients = await context.connectTwo();
+    const sequences = new SequenceChecker();
+    for (let round = 0; round < 8; round += 1) {
+      const claim = context.createClaim(clients[round % 2]!, key);
+      sequences.add(await (round % 3 === 0 ? claim.tryAndExpectHeld() : claim.attemptAndExpectHeld()));
+      await claim.withdrawAndExpectRemoved();
+      await context.waitForQueue(key);
     }
   }),
 
-  singleCase('sequences rise over a lease that has ended', async (trial) => {
-    const key = trial.key();
-    const [client, other] = [await trial.connect(trial.leaseMs), await trial.connect()];
-    const sequences = new RisingSequences();
-    const silent = trial.claim(client, key, { leaseMs: trial.leaseMs });
-    sequences.add(await silent.acquires());
-    await trial.silence(client);
-    const next = trial.claim(other, key);
-    sequences.add(await next.acquires());
-    await next.withdraws();
-    sequences.add(await trial.claim(other, key).holds());
+  defineSingleCase('sequences rise over a lease that has ended', async (context) => {
+    const key = context.createKey();
+    const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
+    const sequences = new SequenceChecker();
+    const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+    sequences.add(await expiring.attemptUntilHeld());
+    await context.disconnect(client);
+    const next = context.createClaim(other, key);
+    sequences.add(await next.attemptUntilHeld());
+    await next.withdrawAndExpectRemoved();
+    sequences.add(await context.createClaim(other, key).attemptAndExpectHeld());
   }),
 
-  singleCase('holders of a shared key have different sequences, in the order in which they joined', async (trial) => {
-    for (const maxHolders of [3, Infinity]) {
-      const key = trial.key();
-      const clients = await trial.connectTwo();
-      const sequences = new RisingSequences();
-      for (const n of [0, 1, 2]) sequences.add(await trial.claim(clients[n % 2]!, key, { maxHolders }).holds());
-    }
-  }),
+  defineSingleCase(
+    'holders of a shared key have different sequences, in the order in which they joined',
+    async (context) => {
+      for (const maxHolders of [3, Infinity]) {
+        const key = context.createKey();
+        const clients = await context.connectTwo();
+        const sequences = new SequenceChecker();
+        for (const n of [0, 1, 2])
+          sequences.add(await context.createClaim(clients[n % 2]!, key, { maxHolders }).attemptAndExpectHeld());
+      }
+    },
+  ),
 
-  mutexCase('a claim keeps its sequence while it is in the queue', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const { sequence } = await holder.holds();
-    const unchanged = async (): Promise<void> => {
-      await holder.renews();
-      assert.equal((await holder.holds()).sequence, sequence, 'sequence after a repeated attempt');
-      await trial.becomes(
+  defineMutexCase('a claim keeps its sequence while it is in the queue', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const { sequence } = await holder.attemptAndExpectHeld();
+    const assertSequenceUnchanged = async (): Promise<void> => {
+      await holder.renewAndExpectHeld();
+      assert.equal((await holder.attemptAndExpectHeld()).sequence, sequence, 'sequence after a repeated attempt');
+      await context.waitForValue(
         sequence,
-        async () => (await trial.queue(key))[0]?.sequence,
+        async () => (await context.readQueue(key))[0]?.sequence,
         'sequence in the result of inspect',
       );
     };
-    await unchanged();
-    const waiter = trial.claim(there, key);
-    const answered = (await waiter.waits(1)).sequence;
-    const inspected = (await trial.queue(key)).find(({ id }) => id === waiter.id)?.sequence;
-    await unchanged();
-    await trial.claim(there, key).isRefused();
-    await unchanged();
-    await holder.withdraws();
-    const granted = (await waiter.holds()).sequence;
-    // Some backends give a sequence only with the grant.
-    for (const known of [answered, inspected]) {
+    await assertSequenceUnchanged();
+    const waiter = context.createClaim(clientB, key);
+    const returned = (await waiter.attemptAndExpectWaiting(1)).sequence;
+    const inspected = (await context.readQueue(key)).find(({ id }) => id === waiter.id)?.sequence;
+    await assertSequenceUnchanged();
+    await context.createClaim(clientB, key).tryAndExpectRefused();
+    await assertSequenceUnchanged();
+    await holder.withdrawAndExpectRemoved();
+    const granted = (await waiter.attemptAndExpectHeld()).sequence;
+    // Some backends assign the sequence only when they grant the claim, so a waiter may not have one.
+    for (const known of [returned, inspected]) {
       if (known !== undefined) assert.equal(granted, known, 'the sequence that the claim had while it waited');
     }
-    await trial.becomes(
+    await context.waitForValue(
       granted,
-      async () => (await trial.queue(key))[0]?.sequence,
+      async () => (await context.readQueue(key))[0]?.sequence,
       'sequence in the result of inspect',
     );
   }),
 
-  singleCase('a sequence is a bigint from 1 to 2^53 - 1', async (trial) => {
-    const { sequence } = await trial.claim(await trial.connect(), trial.key()).holds();
+  defineSingleCase('a sequence is a bigint from 1 to 2^53 - 1', async (context) => {
+    const { sequence } = await context.createClaim(await context.connect(), context.createKey()).attemptAndExpectHeld();
     assert.equal(typeof sequence, 'bigint');
     assert.ok(sequence > 0n && sequence < 2n ** 53n, `sequence ${sequence} is out of range`);
   }),
 ];
 
-/** Asserts that the sequences of the holders of one key rise. */
-class RisingSequences {
-  private last: bigint | undefined;
+/** Asserts that each holder of a key has a larger sequence than the previous holder. */
+class SequenceChecker {
+  private lastSequence: bigint | undefined;
 
   add({ sequence }: HeldStatus): void {
-    if (this.last !== undefined) assert.ok(sequence > this.last, `sequence ${sequence} after ${this.last}`);
-    this.last = sequence;
+    if (this.lastSequence !== undefined)
+      assert.ok(sequence > this.lastSequence, `sequence ${sequence} after ${this.lastSequence}`);
+    this.lastSequence = sequence;
   }
 }

@@ -1,157 +1,174 @@
 import assert from 'node:assert/strict';
 import type { Lock } from '../../../core/lock.interface.js';
 import type { LockManager } from '../../../core/lock-manager.js';
-import { mutexCase, singleCase } from '../conformance-case.js';
-import { always } from '../fault-plan.js';
-import type { LockTrial } from '../lock-test-context.js';
+import { defineMutexCase, defineSingleCase } from '../conformance-case.js';
+import { injectAlways } from '../fault-plan.js';
+import type { LockTestContext } from '../lock-test-context.js';
 
-/** Callers wait for a lock, acquire it in order, or give up. */
+/** Tests callers that wait for a lock: the order in which they acquire it, timeouts, and aborts. */
 export const waitingCases = [
-  mutexCase('callers of all managers acquire the lock in order of arrival without local hand-offs', async (trial) => {
-    const key = await trial.mutexKey();
-    const [one, other] = [await trial.manager({ maxLocalHandOffs: 0 }), await trial.manager({ maxLocalHandOffs: 0 })];
-    const lock = await one.acquire(key, { mode: trial.mutex.mode });
-    const served: number[] = [];
-    const callers: Promise<void>[] = [];
-    for (const [n, manager] of [one, other, one, one, other, one].entries()) {
-      callers.push(trial.inBackground(manager.run(key, { mode: trial.mutex.mode }, () => void served.push(n))));
-      await trial.queueHas(key, { holders: 1, waiters: n + 1 });
-    }
-    await lock.release();
-    await Promise.all(callers);
-    assert.deepEqual(served, [0, 1, 2, 3, 4, 5]);
-  }),
-
-  singleCase('a manager passes the lock to another one after maxLocalHandOffs turns', async (trial) => {
-    const key = trial.key();
-    const [busy, other] = [await trial.manager({ maxLocalHandOffs: 2 }), await trial.manager()];
-    const lock = await busy.acquire(key);
-    const served: string[] = [];
-    const run = (manager: LockManager, name: string): Promise<void> =>
-      trial.inBackground(manager.run(key, () => void served.push(name)));
-    const callers = Array.from({ length: 8 }, () => run(busy, 'busy'));
-    callers.push(run(other, 'other'));
-    // After its time for local hand-offs, the busy manager has a second claim in the queue.
-    await trial.queueHas(key, { holders: 1, waiters: 2 });
-    await lock.release();
-    await Promise.all(callers);
-    assert.ok(served.indexOf('other') <= 3, `callers acquired the lock in the order ${served.join(', ')}`);
-  }),
-
-  mutexCase(
-    'acquire rejects with LockNotAcquiredError after waitMs, not before, and leaves no claim behind',
-    async (trial) => {
-      const { key, lock, other } = await held(trial);
-      const startedAt = trial.now();
-      await trial.assertUnavailable(200, (options) => other.acquire(key, options));
-      const waitedMs = trial.now() - startedAt;
-      assert.ok(waitedMs >= 199, `the wait ended after ${waitedMs} ms instead of 200 ms`);
-      await trial.queueHas(key, { holders: 1, waiters: 0 });
-      assert.ok(lock.held);
+  defineMutexCase(
+    'callers of all managers acquire the lock in order of arrival without local hand-offs',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const [managerA, managerB] = [
+        await context.createManager({ maxLocalHandOffs: 0 }),
+        await context.createManager({ maxLocalHandOffs: 0 }),
+      ];
+      const lock = await managerA.acquire(key, { mode: context.mutex.mode });
+      const grantOrder: number[] = [];
+      const callers: Promise<void>[] = [];
+      for (const [n, manager] of [managerA, managerB, managerA, managerA, managerB, managerA].entries()) {
+        callers.push(context.awaitLater(manager.run(key, { mode: context.mutex.mode }, () => void grantOrder.push(n))));
+        await context.waitForQueueCounts(key, { holders: 1, waiters: n + 1 });
+      }
       await lock.release();
-      await trial.acquireFree(other, key);
+      await Promise.all(callers);
+      assert.deepEqual(grantOrder, [0, 1, 2, 3, 4, 5]);
     },
   ),
 
-  mutexCase('tryAcquire on a held key leaves no claim behind', async (trial) => {
-    const { key, lock, manager, other } = await held(trial);
-    for (const each of [manager, other, other]) await trial.assertRefused(each, key);
-    await trial.queueHas(key, { holders: 1, waiters: 0 });
+  defineSingleCase('a manager passes the lock to another one after maxLocalHandOffs turns', async (context) => {
+    const key = context.createKey();
+    const [busyManager, other] = [await context.createManager({ maxLocalHandOffs: 2 }), await context.createManager()];
+    const lock = await busyManager.acquire(key);
+    const grantOrder: string[] = [];
+    const run = (manager: LockManager, name: string): Promise<void> =>
+      context.awaitLater(manager.run(key, () => void grantOrder.push(name)));
+    const callers = Array.from({ length: 8 }, () => run(busyManager, 'busy'));
+    callers.push(run(other, 'other'));
+    // When its hand-off window has ended, the busy manager adds a second claim to the queue.
+    await context.waitForQueueCounts(key, { holders: 1, waiters: 2 });
     await lock.release();
-    await trial.queueHas(key, { holders: 0, waiters: 0 });
-    await trial.acquireFree(other, key);
+    await Promise.all(callers);
+    assert.ok(grantOrder.indexOf('other') <= 3, `callers acquired the lock in the order ${grantOrder.join(', ')}`);
   }),
 
-  mutexCase('an aborted acquire rejects with the reason of its signal, and leaves no claim behind', async (trial) => {
-    const { key, lock, manager, other } = await held(trial);
-    const { waiting, abort, reason } = abortable(trial, other, key);
-    await trial.queueHas(key, { holders: 1, waiters: 1 });
-    abort();
-    await assert.rejects(waiting, (error) => error === reason);
-    await trial.queueHas(key, { holders: 1, waiters: 0 });
+  defineMutexCase(
+    'acquire rejects with LockNotAcquiredError after waitMs, not before, and leaves no claim behind',
+    async (context) => {
+      const { key, lock, other } = await createHeldKey(context);
+      const startedAt = context.now();
+      await context.assertNotAcquired(200, (options) => other.acquire(key, options));
+      const waitedMs = context.now() - startedAt;
+      assert.ok(waitedMs >= 199, `the wait ended after ${waitedMs} ms instead of 200 ms`);
+      await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
+      assert.ok(lock.held);
+      await lock.release();
+      await context.acquireFree(other, key);
+    },
+  ),
+
+  defineMutexCase('tryAcquire on a held key leaves no claim behind', async (context) => {
+    const { key, lock, manager, other } = await createHeldKey(context);
+    for (const contender of [manager, other, other]) await context.assertRefused(contender, key);
+    await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
     await lock.release();
-    await trial.acquireFree(manager, key);
+    await context.waitForQueueCounts(key, { holders: 0, waiters: 0 });
+    await context.acquireFree(other, key);
   }),
 
-  mutexCase('the waiter behind an aborted one acquires the lock next', async (trial) => {
-    const { key, lock, other } = await held(trial);
-    const third = await trial.manager();
-    const { waiting, abort, reason } = abortable(trial, other, key);
-    await trial.queueHas(key, { holders: 1, waiters: 1 });
-    const next = trial.inBackground(third.acquire(key, { mode: trial.mutex.mode }));
-    await trial.queueHas(key, { holders: 1, waiters: 2 });
+  defineMutexCase(
+    'an aborted acquire rejects with the reason of its signal, and leaves no claim behind',
+    async (context) => {
+      const { key, lock, manager, other } = await createHeldKey(context);
+      const { waiting, abort, reason } = startAbortableAcquire(context, other, key);
+      await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
+      abort();
+      await assert.rejects(waiting, (error) => error === reason);
+      await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
+      await lock.release();
+      await context.acquireFree(manager, key);
+    },
+  ),
+
+  defineMutexCase('the waiter behind an aborted one acquires the lock next', async (context) => {
+    const { key, lock, other } = await createHeldKey(context);
+    const third = await context.createManager();
+    const { waiting, abort, reason } = startAbortableAcquire(context, other, key);
+    await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
+    const next = context.awaitLater(third.acquire(key, { mode: context.mutex.mode }));
+    await context.waitForQueueCounts(key, { holders: 1, waiters: 2 });
     abort();
     await assert.rejects(waiting, (error) => error === reason);
-    await trial.queueHas(key, { holders: 1, waiters: 1 });
+    await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
     await lock.release();
     assert.ok((await next).held);
   }),
 
-  mutexCase('acquire sends no request if its signal is already aborted', async (trial) => {
-    const key = await trial.mutexKey();
-    const { manager, faults } = await trial.faultyNode();
+  defineMutexCase('acquire sends no request if its signal is already aborted', async (context) => {
+    const key = await context.createMutexKey();
+    const { manager, faults } = await context.createFaultyReplica();
     const reason = new Error('aborted by the test');
     const signal = AbortSignal.abort(reason);
-    await assert.rejects(manager.acquire(key, { mode: trial.mutex.mode, signal }), (error) => error === reason);
+    await assert.rejects(manager.acquire(key, { mode: context.mutex.mode, signal }), (error) => error === reason);
     assert.equal(faults.calls.length, 0, 'number of requests');
   }),
 
-  mutexCase('an abort after the lock was acquired does not affect it', async (trial) => {
-    const key = await trial.mutexKey();
-    const [manager, other] = [await trial.manager(), await trial.manager()];
-    const { waiting, abort } = abortable(trial, manager, key);
+  defineMutexCase('an abort after the lock was acquired does not affect it', async (context) => {
+    const key = await context.createMutexKey();
+    const [manager, other] = [await context.createManager(), await context.createManager()];
+    const { waiting, abort } = startAbortableAcquire(context, manager, key);
     const lock = await waiting;
     abort();
-    await trial.sleep(20);
+    await context.sleep(20);
     assert.ok(lock.held && !lock.signal.aborted);
-    await trial.assertRefused(other, key);
+    await context.assertRefused(other, key);
     await lock.release();
   }),
 
-  mutexCase('a wait that ends at the moment of a release leaves no claim behind', async (trial) => {
-    const { mode } = trial.mutex;
-    const key = await trial.mutexKey();
-    const [manager, other] = [await trial.manager(), await trial.manager({ leaseMs: trial.longMs })];
-    for (let times = 0; times < 12; times += 1) {
-      // An attempt under way may still join after the caller gave up. Its claim must be withdrawn soon after.
+  defineMutexCase('a wait that ends at the moment of a release leaves no claim behind', async (context) => {
+    const { mode } = context.mutex;
+    const key = await context.createMutexKey();
+    const [manager, other] = [
+      await context.createManager(),
+      await context.createManager({ leaseMs: context.longLeaseMs }),
+    ];
+    for (let round = 0; round < 12; round += 1) {
+      // An attempt in flight may still enqueue a claim after its caller has stopped waiting. That claim must be
+      // withdrawn soon, so wait for the lock here instead of expecting it to be free.
       const lock = await manager.acquire(key, { mode });
       const controller = new AbortController();
       const { signal } = controller;
-      const byTimeout = times % 2 === 0;
-      const waiting = trial.inBackground(other.acquire(key, byTimeout ? { mode, waitMs: 10 } : { mode, signal }));
-      await trial.sleep(8 + (times % 4));
+      const shouldTimeOut = round % 2 === 0;
+      const waiting = context.awaitLater(other.acquire(key, shouldTimeOut ? { mode, waitMs: 10 } : { mode, signal }));
+      await context.sleep(8 + (round % 4));
       const released = lock.release();
-      if (!byTimeout) controller.abort(new Error('aborted by the test'));
+      if (!shouldTimeOut) controller.abort(new Error('aborted by the test'));
       await released;
-      const late = await waiting.catch(() => undefined);
-      await late?.release();
-      await trial.queueHas(key, { holders: 0, waiters: 0 });
+      const lateLock = await waiting.catch(() => undefined);
+      await lateLock?.release();
+      await context.waitForQueueCounts(key, { holders: 0, waiters: 0 });
     }
   }),
 
-  mutexCase('waiters acquire the lock even if every notification is lost', async (trial) => {
-    const { mode } = trial.mutex;
-    const key = await trial.mutexKey();
-    const { leaseMs } = trial;
-    const nodes = [await trial.faultyNode({ leaseMs }), await trial.faultyNode({ leaseMs, maxLocalHandOffs: 0 })];
-    for (const { faults } of nodes) faults.plan = always('notify', 'fail');
-    let served = 0;
-    // The lease is short so that the waiter asks again soon. A pause of the process may end it while a body runs.
-    const callers = nodes.map(({ manager }) =>
+  defineMutexCase('waiters acquire the lock even if every notification is lost', async (context) => {
+    const { mode } = context.mutex;
+    const key = await context.createMutexKey();
+    const leaseMs = context.shortLeaseMs;
+    const replicas = [
+      await context.createFaultyReplica({ leaseMs }),
+      await context.createFaultyReplica({ leaseMs, maxLocalHandOffs: 0 }),
+    ];
+    for (const { faults } of replicas) faults.plan = injectAlways('notify', 'fail');
+    let completedCount = 0;
+    // The lease is short, so that the waiter retries soon. Ignore a loss, because a pause of the process may let that
+    // lease expire while a body runs.
+    const callers = replicas.map(({ manager }) =>
       manager.run(key, { mode, onLost: 'ignore' }, async () => {
-        await trial.sleep(20);
-        served += 1;
+        await context.sleep(20);
+        completedCount += 1;
       }),
     );
-    await Promise.all(callers.map((caller) => trial.inBackground(caller)));
-    assert.equal(served, 2);
+    await Promise.all(callers.map((caller) => context.awaitLater(caller)));
+    assert.equal(completedCount, 2);
   }),
 
-  mutexCase('a waiter acquires the lock soon after its release', async (trial) => {
-    const { key, lock } = await held(trial);
-    const other = await trial.manager();
-    const waiting = trial.inBackground(other.acquire(key, { mode: trial.mutex.mode, waitMs: Infinity }));
-    await trial.queueHas(key, { holders: 1, waiters: 1 });
+  defineMutexCase('a waiter acquires the lock soon after its release', async (context) => {
+    const { key, lock } = await createHeldKey(context);
+    const other = await context.createManager();
+    const waiting = context.awaitLater(other.acquire(key, { mode: context.mutex.mode, waitMs: Infinity }));
+    await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
     await lock.release();
     const next = await waiting;
     assert.ok(next.held && !lock.held);
@@ -159,21 +176,27 @@ export const waitingCases = [
   }),
 ];
 
-/** Creates a key that one manager holds, and another manager whose claims do not expire during the case. */
-async function held(trial: LockTrial): Promise<{ key: string; lock: Lock; manager: LockManager; other: LockManager }> {
-  const key = await trial.mutexKey();
-  const [manager, other] = [await trial.manager(), await trial.manager({ leaseMs: trial.longMs })];
-  const lock = await manager.acquire(key, { mode: trial.mutex.mode });
+/** Creates a key that `manager` holds, and a second manager, `other`, whose claims do not expire during the case. */
+async function createHeldKey(
+  context: LockTestContext,
+): Promise<{ key: string; lock: Lock; manager: LockManager; other: LockManager }> {
+  const key = await context.createMutexKey();
+  const [manager, other] = [
+    await context.createManager(),
+    await context.createManager({ leaseMs: context.longLeaseMs }),
+  ];
+  const lock = await manager.acquire(key, { mode: context.mutex.mode });
   return { key, lock, manager, other };
 }
 
-function abortable(
-  trial: LockTrial,
+/** Starts to acquire the key. Returns the pending call, a function that aborts it, and the reason of that abort. */
+function startAbortableAcquire(
+  context: LockTestContext,
   manager: LockManager,
   key: string,
 ): { waiting: Promise<Lock>; abort: () => void; reason: Error } {
   const controller = new AbortController();
   const reason = new Error('aborted by the test');
-  const waiting = trial.inBackground(manager.acquire(key, { mode: trial.mutex.mode, signal: controller.signal }));
+  const waiting = context.awaitLater(manager.acquire(key, { mode: context.mutex.mode, signal: controller.signal }));
   return { waiting, abort: () => controller.abort(reason), reason };
 }

@@ -1,73 +1,76 @@
-import { mutexCase } from '../conformance-case.js';
+import { defineMutexCase } from '../conformance-case.js';
 
-/** Claims leave the queue, and other claims stay. */
+/** Tests that `withdraw` removes a claim from the queue, and that it does not affect other claims. */
 export const withdrawingCases = [
-  mutexCase('a withdrawal returns true the first time, and false when it is repeated', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const waiter = trial.claim(there, key);
-    await holder.holds();
-    await waiter.waits(1);
-    await waiter.withdraws();
-    await waiter.cannotWithdraw();
-    await holder.withdraws();
-    await holder.cannotWithdraw();
-    await trial.queueIs(key);
+  defineMutexCase('a withdrawal returns true the first time, and false when it is repeated', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const waiter = context.createClaim(clientB, key);
+    await holder.attemptAndExpectHeld();
+    await waiter.attemptAndExpectWaiting(1);
+    await waiter.withdrawAndExpectRemoved();
+    await waiter.withdrawAndExpectAbsent();
+    await holder.withdrawAndExpectRemoved();
+    await holder.withdrawAndExpectAbsent();
+    await context.waitForQueue(key);
   }),
 
-  mutexCase('the withdrawal of a claim that never joined removes no other claim', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const waiter = trial.claim(there, key);
-    await trial.claim(here, key).cannotWithdraw();
-    await holder.holds();
-    await waiter.waits(1);
-    for (const client of [here, there]) await trial.claim(client, key).cannotWithdraw();
-    await trial.queueIs(key, holder, waiter);
-    await holder.renews();
-    await waiter.waits(1);
+  defineMutexCase('the withdrawal of a claim that never joined removes no other claim', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const waiter = context.createClaim(clientB, key);
+    await context.createClaim(clientA, key).withdrawAndExpectAbsent();
+    await holder.attemptAndExpectHeld();
+    await waiter.attemptAndExpectWaiting(1);
+    for (const client of [clientA, clientB]) await context.createClaim(client, key).withdrawAndExpectAbsent();
+    await context.waitForQueue(key, holder, waiter);
+    await holder.renewAndExpectHeld();
+    await waiter.attemptAndExpectWaiting(1);
   }),
 
-  mutexCase('the withdrawal of a waiter does not affect the holder', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const holder = trial.claim(here, key);
-    const waiter = trial.claim(there, key);
-    await holder.holds();
-    await waiter.waits(1);
-    await waiter.withdraws();
-    await trial.queueIs(key, holder);
-    await trial.claim(there, key).isRefused();
-    await holder.renews();
-    await holder.withdraws();
+  defineMutexCase('the withdrawal of a waiter does not affect the holder', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const waiter = context.createClaim(clientB, key);
+    await holder.attemptAndExpectHeld();
+    await waiter.attemptAndExpectWaiting(1);
+    await waiter.withdrawAndExpectRemoved();
+    await context.waitForQueue(key, holder);
+    await context.createClaim(clientB, key).tryAndExpectRefused();
+    await holder.renewAndExpectHeld();
+    await holder.withdrawAndExpectRemoved();
   }),
 
-  mutexCase('the repeated withdrawal of a holder does not affect the next holder', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    const first = trial.claim(here, key);
-    const second = trial.claim(there, key);
-    await first.holds();
-    await second.waits(1);
-    await first.withdraws();
-    await second.holds();
-    await first.cannotWithdraw();
-    await trial.queueIs(key, second);
-    await trial.claim(here, key).isRefused();
-    await second.withdraws();
+  defineMutexCase('the repeated withdrawal of a holder does not affect the next holder', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const first = context.createClaim(clientA, key);
+    const second = context.createClaim(clientB, key);
+    await first.attemptAndExpectHeld();
+    await second.attemptAndExpectWaiting(1);
+    await first.withdrawAndExpectRemoved();
+    await second.attemptAndExpectHeld();
+    await first.withdrawAndExpectAbsent();
+    await context.waitForQueue(key, second);
+    await context.createClaim(clientA, key).tryAndExpectRefused();
+    await second.withdrawAndExpectRemoved();
   }),
 
-  mutexCase('a withdrawal that is sent before its attempt is answered leaves nothing in the queue', async (trial) => {
-    const key = await trial.mutexKey();
-    const [here, there] = await trial.connectTwo();
-    for (let times = 0; times < 5; times += 1) await trial.claim(here, key).withdrawsDuringAttempt();
-    await trial.queueIs(key);
-    const holder = trial.claim(there, key);
-    await holder.holds();
-    for (let times = 0; times < 5; times += 1) await trial.claim(here, key).withdrawsDuringAttempt();
-    await trial.queueIs(key, holder);
-    await holder.renews();
-  }),
+  defineMutexCase(
+    'a withdrawal that is sent before its attempt is answered leaves nothing in the queue',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const [clientA, clientB] = await context.connectTwo();
+      for (let round = 0; round < 5; round += 1) await context.createClaim(clientA, key).withdrawDuringAttempt();
+      await context.waitForQueue(key);
+      const holder = context.createClaim(clientB, key);
+      await holder.attemptAndExpectHeld();
+      for (let round = 0; round < 5; round += 1) await context.createClaim(clientA, key).withdrawDuringAttempt();
+      await context.waitForQueue(key, holder);
+      await holder.renewAndExpectHeld();
+    },
+  ),
 ];

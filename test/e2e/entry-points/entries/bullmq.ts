@@ -1,25 +1,25 @@
 import { BullModule, getQueueToken, Processor, WorkerHost } from '@nestjs/bullmq';
 import { Inject, type Type } from '@nestjs/common';
 import { type Job, type Queue, QueueEvents } from 'bullmq';
-import { type Cell, type EntryPoint } from '../cell.js';
-import { type made, Workshop } from '../workshop.js';
-import { compile, outcome } from './application.js';
+import { type Variant, type EntryPoint } from '../variant.js';
+import { type made, Workload } from '../workload.js';
+import { compileApp, captureOutcome } from './application.js';
 
 const QUEUE = 'items';
 
 type Work = Job<{ readonly item: number }>;
 
-const itemOf = ({ data: { item } }: Work): string => `item:${item}`;
+const getItem = ({ data: { item } }: Work): string => `item:${item}`;
 
-function processorOf(cell: Cell): Type {
-  @Processor({ name: QUEUE, ...cell.options }, { concurrency: 2 })
+function createProcessor(variant: Variant): Type {
+  @Processor({ name: QUEUE, ...variant.options }, { concurrency: 2 })
   class Items extends WorkerHost {
-    @Inject(Workshop) readonly workshop!: Workshop;
+    @Inject(Workload) readonly workload!: Workload;
 
-    @cell.locked(itemOf)
+    @variant.locked(getItem)
     override async process(_job: Work): Promise<typeof made> {
-      this.workshop.look(this);
-      return this.workshop.work();
+      this.workload.recordCall(this);
+      return this.workload.work();
     }
   }
   return Items;
@@ -27,11 +27,11 @@ function processorOf(cell: Cell): Type {
 
 export const bullmqEntryPoints: { 'BullMQ processor': EntryPoint } = {
   'BullMQ processor': {
-    open: async (cell, site) => {
-      const processor = processorOf(cell);
-      const { hostname: host, port } = new URL(site.redis);
+    open: async (variant, appContext) => {
+      const processor = createProcessor(variant);
+      const { hostname: host, port } = new URL(appContext.redis);
       const connection = { host, port: Number(port) };
-      const module = await compile(site, {
+      const module = await compileApp(appContext, {
         imports: [BullModule.forRoot({ connection }), BullModule.registerQueue({ name: QUEUE })],
         providers: [processor],
       });
@@ -43,7 +43,8 @@ export const bullmqEntryPoints: { 'BullMQ processor': EntryPoint } = {
       return {
         app,
         handler: [processor, 'process'],
-        call: () => outcome(async () => (await queue.add('work', { item: 7 })).waitUntilFinished(events, 20_000)),
+        call: () =>
+          captureOutcome(async () => (await queue.add('work', { item: 7 })).waitUntilFinished(events, 20_000)),
         close: async () => {
           await events.close();
           await app.close();

@@ -1,20 +1,20 @@
 import { type INestApplicationContext, type Type } from '@nestjs/common';
 import { CommandBus, CommandHandler, CqrsModule, EventBus, EventsHandler } from '@nestjs/cqrs';
 import { QueryBus, QueryHandler, UnhandledExceptionBus } from '@nestjs/cqrs';
-import { type Cell, type EntryPoint } from '../cell.js';
-import { type made, Worker } from '../workshop.js';
-import { compile, outcome } from './application.js';
+import { type Variant, type EntryPoint } from '../variant.js';
+import { type made, Worker } from '../workload.js';
+import { compileApp, captureOutcome } from './application.js';
 
 class Work {
   constructor(readonly item: number) {}
 }
 
-const itemOf = ({ item }: Work): string => `item:${item}`;
+const getItem = ({ item }: Work): string => `item:${item}`;
 
-function executorOf(cell: Cell, handler: ClassDecorator): Type {
+function createExecutor(variant: Variant, handler: ClassDecorator): Type {
   @handler
   class WorkHandler extends Worker {
-    @cell.locked(itemOf)
+    @variant.locked(getItem)
     async execute(_work: Work): Promise<typeof made> {
       return this.work();
     }
@@ -22,10 +22,10 @@ function executorOf(cell: Cell, handler: ClassDecorator): Type {
   return WorkHandler;
 }
 
-function listenerOf(cell: Cell): Type {
-  @EventsHandler(Work, cell.options)
+function createListener(variant: Variant): Type {
+  @EventsHandler(Work, variant.options)
   class WorkHandler extends Worker {
-    @cell.locked(itemOf)
+    @variant.locked(getItem)
     async handle(_work: Work): Promise<void> {
       await this.work();
     }
@@ -35,17 +35,17 @@ function listenerOf(cell: Cell): Type {
 
 function entryPoint(
   method: string,
-  handlerOf: (cell: Cell) => Type,
+  createHandler: (variant: Variant) => Type,
   call: (app: INestApplicationContext) => unknown,
 ): EntryPoint {
   return {
     // The buses create a context for each command, without the strategy for durable providers.
     workers: { durable: 2 },
-    open: async (cell, site) => {
-      const handler = handlerOf(cell);
-      const module = await compile(site, { imports: [CqrsModule.forRoot()], providers: [handler] });
+    open: async (variant, appContext) => {
+      const handler = createHandler(variant);
+      const module = await compileApp(appContext, { imports: [CqrsModule.forRoot()], providers: [handler] });
       const app = await module.createNestApplication().init();
-      app.get(UnhandledExceptionBus).subscribe(({ exception }) => site.log.error(exception));
+      app.get(UnhandledExceptionBus).subscribe(({ exception }) => appContext.log.error(exception));
       return { app, handler: [handler, method], call: async () => call(app), close: () => app.close() };
     },
   };
@@ -54,13 +54,13 @@ function entryPoint(
 export const cqrsEntryPoints = {
   'CQRS command handler': entryPoint(
     'execute',
-    (cell) => executorOf(cell, CommandHandler(Work, cell.options)),
-    (app) => outcome(() => app.get(CommandBus).execute(new Work(7))),
+    (variant) => createExecutor(variant, CommandHandler(Work, variant.options)),
+    (app) => captureOutcome(() => app.get(CommandBus).execute(new Work(7))),
   ),
   'CQRS query handler': entryPoint(
     'execute',
-    (cell) => executorOf(cell, QueryHandler(Work, cell.options)),
-    (app) => outcome(() => app.get(QueryBus).execute(new Work(7))),
+    (variant) => createExecutor(variant, QueryHandler(Work, variant.options)),
+    (app) => captureOutcome(() => app.get(QueryBus).execute(new Work(7))),
   ),
-  'CQRS event handler': entryPoint('handle', listenerOf, (app) => void app.get(EventBus).publish(new Work(7))),
+  'CQRS event handler': entryPoint('handle', createListener, (app) => void app.get(EventBus).publish(new Work(7))),
 };

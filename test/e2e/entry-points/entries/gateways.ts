@@ -7,24 +7,24 @@ import { MessageBody, SubscribeMessage, WebSocketGateway, WsException } from '@n
 import { io } from 'socket.io-client';
 import { WebSocket } from 'ws';
 import { LockErrorFilter } from 'nestjs-locked';
-import { close } from '../../../support/apps.js';
-import { type Cell, type EntryPoint, FriendsOnly, STRANGER } from '../cell.js';
-import { type made, Worker } from '../workshop.js';
-import { compile } from './application.js';
+import { closeApp } from '../../../support/apps.js';
+import { type Variant, type EntryPoint, CallerGuard, UNAUTHORIZED_CALLER } from '../variant.js';
+import { type made, Worker } from '../workload.js';
+import { compileApp } from './application.js';
 
 interface Order {
   readonly item: number;
   readonly by: string;
 }
 
-const itemOf = ({ item }: Order): string => `item:${item}`;
+const getItem = ({ item }: Order): string => `item:${item}`;
 
-function gatewayOf(cell: Cell): Type {
-  @Injectable(cell.options)
+function createGateway(variant: Variant): Type {
+  @Injectable(variant.options)
   @WebSocketGateway()
   @UseFilters(LockErrorFilter)
   class Items extends Worker {
-    @cell.locked(itemOf, SubscribeMessage('work'), FriendsOnly)
+    @variant.locked(getItem, SubscribeMessage('work'), CallerGuard)
     async handle(@MessageBody() _order: Order): Promise<{ event: string; data: typeof made }> {
       return { event: 'made', data: await this.work() };
     }
@@ -35,22 +35,22 @@ function gatewayOf(cell: Cell): Type {
 /** Connects, sends an order, and resolves with the first event that comes back. */
 type Send = (port: number, order: Order) => Promise<unknown>;
 
-function entryPoint(adapterOf: (app: INestApplication) => WebSocketAdapter, send: Send): EntryPoint {
+function entryPoint(createAdapter: (app: INestApplication) => WebSocketAdapter, send: Send): EntryPoint {
   return {
     failure: () => new WsException('mine'),
-    open: async (cell, site) => {
-      const gateway = gatewayOf(cell);
-      const module = await compile(site, { providers: [gateway] });
+    open: async (variant, appContext) => {
+      const gateway = createGateway(variant);
+      const module = await compileApp(appContext, { providers: [gateway] });
       const app = module.createNestApplication({ forceCloseConnections: true });
-      app.useWebSocketAdapter(adapterOf(app));
+      app.useWebSocketAdapter(createAdapter(app));
       await app.listen(0, '127.0.0.1');
       const port = Number(new URL(await app.getUrl()).port);
       return {
         app,
         handler: [gateway, 'handle'],
         call: () => send(port, { item: 7, by: 'friend' }),
-        callAsStranger: () => send(port, { item: 7, by: STRANGER }),
-        close: () => close(app),
+        callUnauthorized: () => send(port, { item: 7, by: UNAUTHORIZED_CALLER }),
+        close: () => closeApp(app),
       };
     },
   };

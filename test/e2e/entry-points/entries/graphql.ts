@@ -2,10 +2,10 @@ import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
 import { Injectable, type Type } from '@nestjs/common';
 import { Args, Field, GraphQLModule, Int, Mutation, ObjectType, Query, ResolveField, Resolver } from '@nestjs/graphql';
 import { GraphQLError } from 'graphql';
-import { close } from '../../../support/apps.js';
-import { type Cell, type EntryPoint, FriendsOnly, STRANGER } from '../cell.js';
-import { Worker } from '../workshop.js';
-import { compile } from './application.js';
+import { closeApp } from '../../../support/apps.js';
+import { type Variant, type EntryPoint, CallerGuard, UNAUTHORIZED_CALLER } from '../variant.js';
+import { Worker } from '../workload.js';
+import { compileApp } from './application.js';
 
 @ObjectType()
 class Made {
@@ -24,13 +24,13 @@ class Shelf {
 
 const by = { name: 'by', type: () => String, nullable: true };
 const id = { name: 'id', type: () => Int };
-const itemOf = (_by: string | undefined, item: number): string => `item:${item}`;
+const getItem = (_by: string | undefined, item: number): string => `item:${item}`;
 
-function root(cell: Cell, Operation: typeof Query | typeof Mutation): Type {
-  @Injectable(cell.options)
+function root(variant: Variant, Operation: typeof Query | typeof Mutation): Type {
+  @Injectable(variant.options)
   @Resolver()
   class Items extends Worker {
-    @cell.locked(itemOf, Operation(() => Made, { name: 'handle' }), FriendsOnly)
+    @variant.locked(getItem, Operation(() => Made, { name: 'handle' }), CallerGuard)
     async handle(@Args(by) _by: string | undefined, @Args(id) _id: number): Promise<Made> {
       return this.work();
     }
@@ -43,8 +43,8 @@ function root(cell: Cell, Operation: typeof Query | typeof Mutation): Type {
   return Items;
 }
 
-function field(cell: Cell): Type {
-  @Injectable(cell.options)
+function field(variant: Variant): Type {
+  @Injectable(variant.options)
   @Resolver(() => Shelf)
   class Shelves extends Worker {
     @Query(() => Shelf)
@@ -52,7 +52,7 @@ function field(cell: Cell): Type {
       return { id: 7 };
     }
 
-    @cell.locked(itemOf, ResolveField(() => Made, { name: 'handle' }), FriendsOnly)
+    @variant.locked(getItem, ResolveField(() => Made, { name: 'handle' }), CallerGuard)
     async handle(@Args(by) _by: string | undefined, @Args(id) _id: number): Promise<Made> {
       return this.work();
     }
@@ -62,12 +62,15 @@ function field(cell: Cell): Type {
 
 const handleBy = (caller: string): string => `handle(by: "${caller}", id: 7) { made empty }`;
 
-function entryPoint(resolverOf: (cell: Cell) => Type, documentOf: (caller: string) => string): EntryPoint {
+function entryPoint(
+  createResolver: (variant: Variant) => Type,
+  createDocument: (caller: string) => string,
+): EntryPoint {
   return {
     failure: () => new GraphQLError('mine', { extensions: { code: 'MINE', nested: [1, null] } }),
-    open: async (cell, site) => {
-      const resolver = resolverOf(cell);
-      const module = await compile(site, {
+    open: async (variant, appContext) => {
+      const resolver = createResolver(variant);
+      const module = await compileApp(appContext, {
         imports: [
           GraphQLModule.forRoot<ApolloDriverConfig>({
             driver: ApolloDriver,
@@ -84,28 +87,28 @@ function entryPoint(resolverOf: (cell: Cell) => Type, documentOf: (caller: strin
       return {
         app,
         handler: [resolver, 'handle'],
-        call: () => answerOf(url, documentOf('friend')),
-        callAsStranger: () => answerOf(url, documentOf(STRANGER)),
-        close: () => close(app),
+        call: () => fetchResponse(url, createDocument('friend')),
+        callUnauthorized: () => fetchResponse(url, createDocument(UNAUTHORIZED_CALLER)),
+        close: () => closeApp(app),
       };
     },
   };
 }
 
-async function answerOf(url: string, query: string): Promise<unknown> {
+async function fetchResponse(url: string, query: string): Promise<unknown> {
   const headers = { 'content-type': 'application/json' };
   const signal = AbortSignal.timeout(20_000);
-  const answer = await fetch(url, { method: 'POST', headers, body: JSON.stringify({ query }), signal });
-  return { status: answer.status, body: (await answer.json()) as unknown };
+  const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify({ query }), signal });
+  return { status: response.status, body: (await response.json()) as unknown };
 }
 
 export const graphqlEntryPoints = {
   'GraphQL query': entryPoint(
-    (cell) => root(cell, Query),
+    (variant) => root(variant, Query),
     (caller) => `{ ${handleBy(caller)} }`,
   ),
   'GraphQL mutation': entryPoint(
-    (cell) => root(cell, Mutation),
+    (variant) => root(variant, Mutation),
     (caller) => `mutation { ${handleBy(caller)} }`,
   ),
   'GraphQL field': entryPoint(field, (caller) => `{ shelf { id ${handleBy(caller)} } }`),

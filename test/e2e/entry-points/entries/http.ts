@@ -5,17 +5,17 @@ import { type AbstractHttpAdapter } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { concat, map, Observable, of } from 'rxjs';
-import { close } from '../../../support/apps.js';
-import { type Cell, type EntryPoint, FriendsOnly, STRANGER } from '../cell.js';
-import { type made, Worker, Workshop } from '../workshop.js';
-import { compile } from './application.js';
+import { closeApp } from '../../../support/apps.js';
+import { type Variant, type EntryPoint, CallerGuard, UNAUTHORIZED_CALLER } from '../variant.js';
+import { type made, Worker, Workload } from '../workload.js';
+import { compileApp } from './application.js';
 
-const itemOf = (id: number): string => `item:${id}`;
+const getItem = (id: number): string => `item:${id}`;
 
-function json(cell: Cell): Type {
-  @Controller({ path: 'items', ...cell.options })
+function json(variant: Variant): Type {
+  @Controller({ path: 'items', ...variant.options })
   class Items extends Worker {
-    @cell.locked(itemOf, Get(':id'), HttpCode(202), FriendsOnly)
+    @variant.locked(getItem, Get(':id'), HttpCode(202), CallerGuard)
     async handle(@Param('id', ParseIntPipe) _id: number): Promise<typeof made> {
       return this.work();
     }
@@ -23,10 +23,10 @@ function json(cell: Cell): Type {
   return Items;
 }
 
-function events(cell: Cell): Type {
-  @Controller({ path: 'items', ...cell.options })
+function events(variant: Variant): Type {
+  @Controller({ path: 'items', ...variant.options })
   class Items extends Worker {
-    @cell.locked(itemOf, Sse(':id'), FriendsOnly)
+    @variant.locked(getItem, Sse(':id'), CallerGuard)
     handle(@Param('id', ParseIntPipe) _id: number): Observable<{ data: unknown }> {
       // The first event starts the response, so that the failure occurs in the middle of it.
       return concat(of('first'), this.work()).pipe(map((data) => ({ data })));
@@ -35,53 +35,53 @@ function events(cell: Cell): Type {
   return Items;
 }
 
-function file(cell: Cell): Type {
-  @Controller({ path: 'items', ...cell.options })
+function file(variant: Variant): Type {
+  @Controller({ path: 'items', ...variant.options })
   class Items extends Worker {
-    @cell.locked(itemOf, Get(':id'), FriendsOnly)
+    @variant.locked(getItem, Get(':id'), CallerGuard)
     async handle(@Param('id', ParseIntPipe) _id: number): Promise<StreamableFile> {
-      this.workshop.look(this);
-      return new StreamableFile(Readable.from(linesOf(this.workshop)));
+      this.workload.recordCall(this);
+      return new StreamableFile(Readable.from(generateLines(this.workload)));
     }
   }
   return Items;
 }
 
 /** Yields the lines of a file. The second one is computed while the file is read. */
-async function* linesOf(workshop: Workshop): AsyncGenerator<string> {
+async function* generateLines(workload: Workload): AsyncGenerator<string> {
   yield 'first\n';
-  yield JSON.stringify(await workshop.work());
+  yield JSON.stringify(await workload.work());
 }
 
 function entryPoint(
-  controllerOf: (cell: Cell) => Type,
+  createController: (variant: Variant) => Type,
   adapter: () => AbstractHttpAdapter,
   shows?: string,
 ): EntryPoint {
   return {
     ...(shows !== undefined && { shows }),
     failure: () => new ConflictException('mine'),
-    open: async (cell, site) => {
-      const controller = controllerOf(cell);
-      const module = await compile(site, { controllers: [controller] });
+    open: async (variant, appContext) => {
+      const controller = createController(variant);
+      const module = await compileApp(appContext, { controllers: [controller] });
       const app = module.createNestApplication(adapter(), { forceCloseConnections: true });
       await app.listen(0, '127.0.0.1');
       const url = `${await app.getUrl()}/items/7`;
       return {
         app,
         handler: [controller, 'handle'],
-        call: () => answerOf(url),
-        callAsStranger: () => answerOf(`${url}?by=${STRANGER}`),
-        close: () => close(app),
+        call: () => fetchResponse(url),
+        callUnauthorized: () => fetchResponse(`${url}?by=${UNAUTHORIZED_CALLER}`),
+        close: () => closeApp(app),
       };
     },
   };
 }
 
-async function answerOf(url: string): Promise<unknown> {
-  const answer = await fetch(url, { signal: AbortSignal.timeout(20_000) });
-  const { status, headers } = answer;
-  const end = await answer.text().then(
+async function fetchResponse(url: string): Promise<unknown> {
+  const response = await fetch(url, { signal: AbortSignal.timeout(20_000) });
+  const { status, headers } = response;
+  const end = await response.text().then(
     (body) => ({ body }),
     (error: Error) => ({ error: error.message }),
   );

@@ -4,9 +4,16 @@ import { ClientRedis, ClientTCP, EventPattern, MessagePattern } from '@nestjs/mi
 import { type MicroserviceOptions, Payload, RpcException, Transport } from '@nestjs/microservices';
 import { lastValueFrom, timeout } from 'rxjs';
 import { until } from '../../../support/apps.js';
-import { type Cell, type Door, type EntryPoint, FriendsOnly, type Site, STRANGER } from '../cell.js';
-import { type made, Worker } from '../workshop.js';
-import { compile, outcome } from './application.js';
+import {
+  type Variant,
+  type RunningEntryPoint,
+  type EntryPoint,
+  CallerGuard,
+  type AppContext,
+  UNAUTHORIZED_CALLER,
+} from '../variant.js';
+import { type made, Worker } from '../workload.js';
+import { compileApp, captureOutcome } from './application.js';
 
 interface Order {
   readonly item: number;
@@ -14,13 +21,13 @@ interface Order {
 }
 
 const order: Order = { item: 7, by: 'friend' };
-const strangersOrder: Order = { item: 7, by: STRANGER };
-const itemOf = ({ item }: Order): string => `item:${item}`;
+const unauthorizedOrder: Order = { item: 7, by: UNAUTHORIZED_CALLER };
+const getItem = ({ item }: Order): string => `item:${item}`;
 
-function controllerOf(cell: Cell, Pattern: (pattern: string) => MethodDecorator): Type {
-  @Controller(cell.options)
+function createController(variant: Variant, Pattern: (pattern: string) => MethodDecorator): Type {
+  @Controller(variant.options)
   class Items extends Worker {
-    @cell.locked(itemOf, Pattern('work'), FriendsOnly)
+    @variant.locked(getItem, Pattern('work'), CallerGuard)
     async handle(@Payload() _order: Order): Promise<typeof made> {
       return this.work();
     }
@@ -31,33 +38,39 @@ function controllerOf(cell: Cell, Pattern: (pattern: string) => MethodDecorator)
 type Client = ClientTCP | ClientRedis;
 
 /** A transport: the options of a service, and a client for it. */
-interface Wire {
-  service(site: Site): MicroserviceOptions;
-  client(site: Site, port: () => number): Client;
+interface TransportFixture {
+  service(appContext: AppContext): MicroserviceOptions;
+  client(appContext: AppContext, port: () => number): Client;
 }
 
 const host = '127.0.0.1';
 
-const tcp: Wire = {
+const tcp: TransportFixture = {
   service: () => ({ transport: Transport.TCP, options: { host, port: 0 } }),
   client: (_site, port) => new ClientTCP({ host, port: port() }),
 };
 
-const redis: Wire = {
-  service: (site) => ({ transport: Transport.REDIS, options: addressOf(site) }),
-  client: (site) => new ClientRedis(addressOf(site)),
+const redis: TransportFixture = {
+  service: (appContext) => ({ transport: Transport.REDIS, options: getAddress(appContext) }),
+  client: (appContext) => new ClientRedis(getAddress(appContext)),
 };
 
-function addressOf({ redis: url }: Site): { host: string; port: number } {
+function getAddress({ redis: url }: AppContext): { host: string; port: number } {
   const { hostname, port } = new URL(url);
   return { host: hostname, port: Number(port) };
 }
 
-async function open(controller: Type, wire: Wire, site: Site): Promise<Omit<Door, 'call'> & { client: Client }> {
-  const app = (await compile(site, { controllers: [controller] })).createNestMicroservice(wire.service(site));
+async function open(
+  controller: Type,
+  wire: TransportFixture,
+  appContext: AppContext,
+): Promise<Omit<RunningEntryPoint, 'call'> & { client: Client }> {
+  const app = (await compileApp(appContext, { controllers: [controller] })).createNestMicroservice(
+    wire.service(appContext),
+  );
   await app.listen();
-  const portOf = (): number => (app.unwrap<Server>().address() as AddressInfo).port;
-  const client = wire.client(site, portOf);
+  const getPort = (): number => (app.unwrap<Server>().address() as AddressInfo).port;
+  const client = wire.client(appContext, getPort);
   await client.connect();
   const close = async (): Promise<void> => {
     await client.close();
@@ -68,38 +81,38 @@ async function open(controller: Type, wire: Wire, site: Site): Promise<Omit<Door
 
 const failure = (): Error => new RpcException('mine');
 
-function messages(wire: Wire): EntryPoint {
+function messages(wire: TransportFixture): EntryPoint {
   return {
     failure,
-    open: async (cell, site) => {
-      const { client, ...door } = await open(controllerOf(cell, MessagePattern), wire, site);
+    open: async (variant, appContext) => {
+      const { client, ...running } = await open(createController(variant, MessagePattern), wire, appContext);
       const send = (payload: Order): Promise<unknown> =>
-        outcome(() => lastValueFrom(client.send<unknown>('work', payload).pipe(timeout(20_000))));
-      return { ...door, call: () => send(order), callAsStranger: () => send(strangersOrder) };
+        captureOutcome(() => lastValueFrom(client.send<unknown>('work', payload).pipe(timeout(20_000))));
+      return { ...running, call: () => send(order), callUnauthorized: () => send(unauthorizedOrder) };
     },
   };
 }
 
-function events(wire: Wire): EntryPoint {
+function events(wire: TransportFixture): EntryPoint {
   return {
     failure,
-    open: async (cell, site) => {
-      const { client, ...door } = await open(
-        controllerOf(cell, EventPattern as (pattern: string) => MethodDecorator),
+    open: async (variant, appContext) => {
+      const { client, ...running } = await open(
+        createController(variant, EventPattern as (pattern: string) => MethodDecorator),
         wire,
-        site,
+        appContext,
       );
       const emit = async (payload: Order): Promise<void> => {
         await lastValueFrom(client.emit<unknown>('work', payload).pipe(timeout(20_000)), { defaultValue: undefined });
       };
       return {
-        ...door,
+        ...running,
         // An event has no answer.
         call: () => emit(order),
-        callAsStranger: async () => {
-          await emit(strangersOrder);
-          await until(() => site.log.errors.length > 0);
-          return String(site.log.errors);
+        callUnauthorized: async () => {
+          await emit(unauthorizedOrder);
+          await until(() => appContext.log.errors.length > 0);
+          return String(appContext.log.errors);
         },
       };
     },

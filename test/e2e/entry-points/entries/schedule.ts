@@ -1,19 +1,19 @@
 import { Injectable, type Type } from '@nestjs/common';
 import { Cron, CronExpression, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
-import { type Cell, type EntryPoint } from '../cell.js';
-import { KEY, Worker } from '../workshop.js';
-import { compile } from './application.js';
+import { type Variant, type EntryPoint } from '../variant.js';
+import { KEY, Worker } from '../workload.js';
+import { compileApp } from './application.js';
 
 /** Returns a class with two scheduled methods, because a timeout fires once. */
-function jobsOf(cell: Cell, scheduled: () => MethodDecorator): Type {
-  @Injectable(cell.options)
+function createJobs(variant: Variant, scheduled: () => MethodDecorator): Type {
+  @Injectable(variant.options)
   class Jobs extends Worker {
-    @cell.locked(KEY, scheduled())
+    @variant.locked(KEY, scheduled())
     async handle(): Promise<void> {
       await this.work();
     }
 
-    @cell.locked(KEY, scheduled())
+    @variant.locked(KEY, scheduled())
     async handleToo(): Promise<void> {
       await this.work();
     }
@@ -25,9 +25,9 @@ function entryPoint(scheduled: () => MethodDecorator): EntryPoint {
   return {
     // ScheduleModule ignores a provider that is not static, with a warning.
     scopes: ['singleton'],
-    open: async (cell, site) => {
-      const jobs = jobsOf(cell, scheduled);
-      const module = await compile(site, { imports: [ScheduleModule.forRoot()], providers: [jobs] });
+    open: async (variant, appContext) => {
+      const jobs = createJobs(variant, scheduled);
+      const module = await compileApp(appContext, { imports: [ScheduleModule.forRoot()], providers: [jobs] });
       const app = await module.createNestApplication().init();
       const registry = app.get(SchedulerRegistry);
       const cronJobs = [...registry.getCronJobs().values()];

@@ -1,20 +1,20 @@
 import { Injectable, Module, type Type } from '@nestjs/common';
 import { ContextIdFactory, NestFactory } from '@nestjs/core';
 import { LockModule } from 'nestjs-locked';
-import { type Cell, type EntryPoint } from '../cell.js';
-import { type made, Worker, Workshop } from '../workshop.js';
-import { outcome } from './application.js';
+import { type Variant, type EntryPoint } from '../variant.js';
+import { type made, Worker, Workload } from '../workload.js';
+import { captureOutcome } from './application.js';
 
 interface Handler {
   handle(item: number): Promise<typeof made>;
 }
 
-const itemOf = (item: number): string => `item:${item}`;
+const getItem = (item: number): string => `item:${item}`;
 
-function providerOf(cell: Cell): Type<Handler> {
-  @Injectable(cell.options)
+function createProvider(variant: Variant): Type<Handler> {
+  @Injectable(variant.options)
   class Items extends Worker implements Handler {
-    @cell.locked(itemOf)
+    @variant.locked(getItem)
     async handle(_item: number): Promise<typeof made> {
       return this.work();
     }
@@ -25,20 +25,20 @@ function providerOf(cell: Cell): Type<Handler> {
 export const standaloneEntryPoints: { 'standalone application': EntryPoint } = {
   'standalone application': {
     scopes: ['singleton', 'REQUEST', 'TRANSIENT', 'durable'],
-    open: async (cell, { workshop, log, locks = {} }) => {
-      const provider = providerOf(cell);
+    open: async (variant, { workload, log, locks = {} }) => {
+      const provider = createProvider(variant);
       @Module({
         imports: [LockModule.forRoot(locks)],
-        providers: [provider, { provide: Workshop, useValue: workshop }],
+        providers: [provider, { provide: Workload, useValue: workload }],
       })
       class Standalone {}
       const app = await NestFactory.createApplicationContext(Standalone, { logger: log });
       const built = async (): Promise<Handler> =>
-        cell.scope === 'singleton' ? app.get(provider) : app.resolve(provider, ContextIdFactory.getByRequest({}));
+        variant.scope === 'singleton' ? app.get(provider) : app.resolve(provider, ContextIdFactory.getByRequest({}));
       return {
         app,
         handler: [provider, 'handle'],
-        call: () => outcome(async () => (await built()).handle(7)),
+        call: () => captureOutcome(async () => (await built()).handle(7)),
         close: () => app.close(),
       };
     },

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { SharedMemoryBackend } from '../../../../lib/backends/shared-memory/index.js';
 import { LockManager } from '../../../../lib/core/index.js';
-import type { Job } from './rush.js';
+import type { Job } from './run-contention.js';
 
 const { buffer, results, thread, threads, callers, maxLocalHandOffs, leaseMs, forMs, sections, die } =
   workerData as Job;
@@ -16,12 +16,12 @@ const backend = new SharedMemoryBackend({ buffer });
 const locks = new LockManager({ backend, maxLocalHandOffs, leaseMs, waitMs: Infinity });
 
 let done = 0;
-let begun = 0;
+let startedCount = 0;
 let disorder = 0;
 
 async function call(untilMs: number): Promise<void> {
-  while (begun < sections && performance.now() < untilMs) {
-    begun += 1;
+  while (startedCount < sections && performance.now() < untilMs) {
+    startedCount += 1;
     const lock = await locks.acquire('counter');
     // Reads and writes the counter in two steps, so that updates are lost without a lock.
     const before = shared[0]!;
@@ -40,9 +40,9 @@ function report(message: unknown): void {
 }
 
 if (die === true) {
-  const askedAt = process.hrtime.bigint();
+  const requestedAt = process.hrtime.bigint();
   await locks.acquire('counter');
-  report(askedAt);
+  report(requestedAt);
 } else {
   // Waits for the other threads, because one that starts early would have the lock to itself.
   Atomics.add(shared, 2, 1n);

@@ -1,0 +1,58 @@
+import { LockConfigError } from '../../../errors/lock-config.error.js';
+import type { SqlBackendOptions } from '../sql-backend.options.js';
+import type { PoolSettings } from './sql-pool.js';
+
+/** The names of all `SqlBackendOptions`, for `assertKnownOptions`. */
+export const SQL_OPTION_NAMES = {
+  url: true,
+  pool: true,
+  table: true,
+  createTable: true,
+  commandTimeoutMs: true,
+  driftRatio: true,
+} as const;
+
+/**
+ * Validates the options of an SQL backend, and applies the defaults.
+ *
+ * @param protocols The URL protocols that the backend accepts, such as `'mysql:'`.
+ * @throws LockConfigError if an option is invalid.
+ */
+export function resolvePoolSettings<Pool>(
+  backendName: string,
+  { url, pool, createTable, commandTimeoutMs }: SqlBackendOptions<Pool>,
+  protocols: readonly string[],
+  createTableSql: string,
+): PoolSettings<Pool> {
+  if ((url === undefined) === (pool === undefined)) {
+    throw new LockConfigError(
+      `${backendName}: set exactly one of url and pool. Is a setting missing, such as DATABASE_URL?`,
+    );
+  }
+  const source = pool ?? validateUrl(backendName, url!, protocols);
+  return {
+    source,
+    timeoutMs: resolveTimeoutMs(backendName, commandTimeoutMs),
+    createTable: createTable ? createTableSql : undefined,
+  };
+}
+
+/**
+ * Returns the URL if it is valid and has one of the given protocols.
+ *
+ * @throws LockConfigError otherwise. The message does not quote the URL, because it may contain a password.
+ */
+export function validateUrl(backendName: string, url: string, protocols: readonly string[]): string {
+  if (URL.canParse(url) && protocols.includes(new URL(url).protocol)) return url;
+  throw new LockConfigError(`${backendName}: url must begin with ${protocols.join('// or ')}//. Is a setting missing?`);
+}
+
+/**
+ * Returns the command timeout in milliseconds, 3000 by default.
+ *
+ * @throws LockConfigError if the value is outside the range of Node's timers.
+ */
+export function resolveTimeoutMs(backendName: string, commandTimeoutMs = 3_000): number {
+  if (commandTimeoutMs >= 1 && commandTimeoutMs < 2 ** 31) return commandTimeoutMs;
+  throw new LockConfigError(`${backendName}: commandTimeoutMs must be 1 or more milliseconds, not ${commandTimeoutMs}`);
+}

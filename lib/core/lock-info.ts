@@ -1,0 +1,68 @@
+import { createFencingToken } from './fencing-token.js';
+import { getClaimName, type QueueEntry } from './lock-backend.interface.js';
+import type { LockOwner } from './lock-event.interface.js';
+import { parseOwner } from './lock-owner.js';
+
+/** Describes one claim in the queue of a key. A claim is the entry of one process, and is either held or waiting. */
+export interface ClaimInfo {
+  /**
+   * The end of the claim's ID. It is enough to identify the claim, for example in `forceRelease`, but not to send
+   * requests on its behalf.
+   */
+  readonly claim: string;
+  /** The position in the queue, counting the holders. The first claim has position 1. */
+  readonly position: number;
+  /** How many claims may hold the key at the same time as this one, including this one. */
+  readonly maxHolders: number;
+  /**
+   * The fencing token of the first caller that holds the claim, or undefined if it is not known yet. The tokens of
+   * later callers in the same process are larger by up to 1023.
+   */
+  readonly fencingToken: bigint | undefined;
+  /** The remaining time of the claim's lease, in milliseconds. */
+  readonly leaseLeftMs: number;
+  /** When the claim joined the queue, in milliseconds since 1970 on the backend's clock. */
+  readonly since: number | undefined;
+  /** The process that created the claim, or undefined if that process stored no description. */
+  readonly owner: LockOwner | undefined;
+  /** How many callers of this process wait in memory behind the claim. It is 0 for claims of other processes. */
+  readonly callersBehind: number;
+}
+
+/** The holders and waiters of a key, as `inspect` returns them. */
+export interface LockInfo {
+  readonly key: string;
+  readonly holders: readonly ClaimInfo[];
+  /** The waiting claims, in order of arrival. */
+  readonly waiters: readonly ClaimInfo[];
+}
+
+/**
+ * Converts the backend's queue of a key to the result of `inspect`.
+ *
+ * @param countLocalWaiters Returns how many callers of this process wait behind the claim with this ID.
+ */
+export function toLockInfo(
+  key: string,
+  queue: readonly QueueEntry[],
+  countLocalWaiters: (id: string) => number,
+): LockInfo {
+  const claims = queue.map((entry, index): ClaimInfo => {
+    const { id, maxHolders, sequence, ordinal = 0, leaseLeftMs, since, owner } = entry;
+    return {
+      claim: getClaimName(id),
+      position: index + 1,
+      maxHolders,
+      fencingToken: sequence === undefined ? undefined : createFencingToken(sequence, ordinal),
+      leaseLeftMs,
+      since,
+      owner: parseOwner(owner),
+      callersBehind: countLocalWaiters(id),
+    };
+  });
+  return {
+    key,
+    holders: claims.filter((_, index) => queue[index]!.held),
+    waiters: claims.filter((_, index) => !queue[index]!.held),
+  };
+}

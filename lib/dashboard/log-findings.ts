@@ -1,0 +1,67 @@
+import { channel } from 'node:diagnostics_channel';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Logger } from '@nestjs/common';
+import type { LockEvent } from '../core/lock-event.interface.js';
+import type { LockScanner } from './lock-scanner.js';
+
+/** A failed acquisition triggers a scan only if the caller waited at least this long. Shorter waits are normal. */
+const LONG_WAIT_MS = 5_000;
+/** A lost lock appears in the report of its process within this time. */
+const REPORT_DELAY_MS = 4_000;
+/** The same finding is logged at most once within this time. */
+const REPEAT_INTERVAL_MS = 600_000;
+
+/** Receives each finding that is logged, together with the name of its lock service. */
+const findingChannel = channel('nestjs-locked:finding');
+
+/**
+ * Logs the findings of a scanner, and publishes them on the diagnostics channel `nestjs-locked:finding`. Also starts a
+ * scan when a caller in this process times out after a long wait or loses a lock, even if nobody has the dashboard
+ * open. Otherwise, it sends no requests to the backend.
+ */
+export function logFindings(scanner: LockScanner): void {
+  const { locks, name: service } = scanner;
+  const logger = new Logger('LockDashboard');
+  const loggedAtById = new Map<string, number>();
+  let scanInProgress: Promise<void> | undefined;
+  scanner.onScanCompleted = logNewFindings;
+  locks.subscribe((event) => {
+    if (!shouldTriggerScan(event)) return;
+    // Catch all errors, so that an unexpected report from another process cannot crash this process.
+    scanInProgress ??= scanTwice()
+      .catch((error: unknown) => logger.error(error))
+      .finally(() => (scanInProgress = undefined));
+  });
+
+  /** Scans at once, because a deadlock may end soon, and again when the process reports include a lost lock. */
+  async function scanTwice(): Promise<void> {
+    if (!locks.isClosing) await scanner.refresh();
+    await sleep(REPORT_DELAY_MS, undefined, { ref: false });
+    if (!locks.isClosing) await scanner.refresh();
+  }
+
+  function logNewFindings(): void {
+    if (locks.isClosing) return;
+    const now = performance.now();
+    for (const [id, loggedAt] of loggedAtById) if (now - loggedAt >= REPEAT_INTERVAL_MS) loggedAtById.delete(id);
+    for (const finding of scanner.findings) {
+      const { keys, remedy, sentence } = finding;
+      // Identify a finding by its keys and its remedy, because the numbers in its sentence change between scans. A
+      // finding without keys may be about a process, so also use its sentence, without the digits.
+      const id = JSON.stringify([keys, remedy, keys.length === 0 && sentence.replace(/\d+/g, '')]);
+      if (loggedAtById.has(id) || finding.job !== undefined) continue;
+      loggedAtById.set(id, now);
+      logger.warn(`${sentence} ${remedy}`);
+      findingChannel.publish({ service, ...finding });
+    }
+  }
+}
+
+/**
+ * Returns whether a caller failed to acquire a lock after a long wait, or lost a lock because its lease expired or the
+ * backend no longer had its claim.
+ */
+function shouldTriggerScan(event: LockEvent): boolean {
+  if (event.type === 'acquire-failed') return event.waitedMs >= LONG_WAIT_MS;
+  return event.type === 'lost' && (event.reason === 'lease-expired' || event.reason === 'not-found');
+}

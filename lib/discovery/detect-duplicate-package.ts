@@ -1,0 +1,45 @@
+import 'reflect-metadata';
+import type { ModulesContainer } from '@nestjs/core';
+import { withDocsLink } from '../errors/messages.js';
+import { isLockServiceOfAnotherCopy } from '../lock.service.js';
+import { getInstanceWrappers } from './providers.util.js';
+
+/**
+ * Detects classes that inject the LockService of another copy of this package, which no module provides. This includes
+ * classes that use `@Locked` or another lock decorator of that copy, because the decorators inject the service.
+ *
+ * @returns The error message, or undefined if there is no such class.
+ */
+export function detectDuplicatePackage(modules: ModulesContainer): string | undefined {
+  const providedTokens = new Set<unknown>([...modules.values()].flatMap(({ providers }) => [...providers.keys()]));
+  const isMissing = (token: unknown): boolean => isLockServiceOfAnotherCopy(token) && !providedTokens.has(token);
+  const consumers = getInstanceWrappers(modules).filter(({ wrapper }) =>
+    (wrapper.inject ?? getInjectionTokens(wrapper.metatype)).some(isMissing),
+  );
+  if (consumers.length === 0) return undefined;
+  const moduleNames = [...new Set(consumers.map(({ module }) => module))];
+  return withDocsLink(
+    `Two copies of nestjs-locked are loaded. These modules use another one than LockModule, so they get no locks: ${moduleNames.join(', ')}. ` +
+      'Install one copy for both: `npm ls nestjs-locked` or `pnpm why nestjs-locked` shows where they come from. If there is ' +
+      'only one, Jest has loaded it twice.',
+    'two-copies',
+  );
+}
+
+/**
+ * Returns the tokens that Nest injects into a class: the tokens of `@Inject`, and the types of the other constructor
+ * parameters unless they are `@Optional`. A dependency with both `@Inject` and `@Optional` is included, because
+ * LockInterceptor declares its lock service that way.
+ */
+function getInjectionTokens(type: unknown): unknown[] {
+  if (typeof type !== 'function') return [];
+  const getList = <Item>(key: string): Item[] => (Reflect.getMetadata(key, type) as Item[] | undefined) ?? [];
+  const parameters = [...getList('design:paramtypes')];
+  for (const index of getList<number>('optional:paramtypes')) parameters[index] = undefined;
+  for (const { index, param } of getList<{ readonly index: number; readonly param: unknown }>('self:paramtypes'))
+    parameters[index] = param;
+  return [
+    ...parameters,
+    ...getList<{ readonly type: unknown }>('self:properties_metadata').map((property) => property.type),
+  ];
+}

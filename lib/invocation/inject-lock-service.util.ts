@@ -1,0 +1,89 @@
+import 'reflect-metadata';
+import { Inject, type OnApplicationBootstrap, Optional } from '@nestjs/common';
+import { LockManager } from '../core/lock-manager.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
+import { getLockServiceToken } from './get-lock-service-token.util.js';
+
+/** An instance with the lock services that Nest has injected into it. */
+type Instance = Readonly<Record<symbol, LockManager | undefined>> | undefined;
+
+/**
+ * Makes Nest inject a lock service into every instance of a class, as a symbol-keyed property. Each instance therefore
+ * uses the locks of its own application, even if several applications run in one process.
+ *
+ * @param name The name of the LockModule.
+ * @param operation The name of the decorated method, for error messages.
+ * @returns A function that returns the service of an instance, and throws LockConfigError if the instance has none.
+ */
+export function injectLockService(
+  prototype: object,
+  name: string,
+  operation: string,
+): (instance: unknown) => LockManager {
+  const property = getServiceProperty(name);
+  if (!Reflect.hasMetadata(property, prototype)) {
+    Reflect.defineMetadata(property, true, prototype);
+    Inject(getLockServiceToken(name))(prototype, property);
+    // The dependency is optional, so that the startup validation or the first call reports a missing service with the
+    // name of the method. Nest's own error would only name the symbol.
+    Optional()(prototype, property);
+  }
+  return (instance) => {
+    const service = (instance as Instance)?.[property];
+    if (service !== undefined) return service;
+    throw new LockConfigError(
+      `${describeMissingService(operation, name)} In a test, call attachLockService(instance, locks) of nestjs-locked/testing. A constructor ` +
+        'cannot call the method: call it in onModuleInit.',
+    );
+  };
+}
+
+/** Returns whether an instance has the lock service with this name. */
+export function hasLockService(instance: object, name: string): boolean {
+  return (instance as Instance)?.[getServiceProperty(name)] !== undefined;
+}
+
+/** Sets the lock service of an instance that Nest did not create. */
+export function setLockService(instance: object, name: string, service: LockManager): void {
+  Object.defineProperty(instance, getServiceProperty(name), { value: service, configurable: true, writable: true });
+}
+
+/** Returns the error message for a locked method whose instance has no lock service. */
+export function describeMissingService(operation: string, name: string): string {
+  return (
+    `${operation} needs the lock service '${name}', but its instance has none. Import ${formatModuleImport(name)} in the root module, ` +
+    'or with isGlobal: false in the module of the class. Its options must not depend on the class, and Nest must create ' +
+    'the instance: with new, useFactory or useValue it does not.'
+  );
+}
+
+/**
+ * Extends the `onApplicationBootstrap` hook of a class, so that it also calls `callback` with the instance and its lock
+ * service. The startup fails if the instance has no such service.
+ *
+ * @returns The same function as `injectLockService`.
+ */
+export function addBootstrapHook(
+  prototype: Partial<OnApplicationBootstrap>,
+  service: string,
+  operation: string,
+  callback: (instance: object, locks: LockManager) => void,
+): (instance: unknown) => LockManager {
+  const getLockService = injectLockService(prototype, service, operation);
+  const originalHook = prototype.onApplicationBootstrap;
+  prototype.onApplicationBootstrap = async function (this: OnApplicationBootstrap) {
+    await originalHook?.call(this);
+    callback(this, getLockService(this));
+  };
+  return getLockService;
+}
+
+function getServiceProperty(name: string): symbol {
+  return Symbol.for(`nestjs-locked:${name}`);
+}
+
+/** Returns the source text that imports the LockModule with this name, for error messages. */
+export function formatModuleImport(name: string): string {
+  return name === DEFAULT_MODULE_NAME ? 'LockModule.forRoot()' : `LockModule.forRoot({ name: '${name}', … })`;
+}

@@ -1,0 +1,62 @@
+import 'reflect-metadata';
+import type { LockConfigError } from '../errors/lock-config.error.js';
+import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interface.js';
+
+const LOCKED_METADATA = 'nestjs-locked:locked';
+const DECLARATIONS_METADATA = Symbol.for('nestjs-locked:declarations');
+
+/** Describes one `@Locked` decorator of a method. See `getLockedMetadata`. */
+export interface LockedMetadata {
+  /** The key as it was passed to `@Locked`: a string, a list of strings, or a function of the method's arguments. */
+  readonly key: unknown;
+  /** The options as they were passed to `@Locked`, without defaults. */
+  readonly options: LockedOptions<OnBusy, LockSignal>;
+  /** The name of the LockModule whose locks the method uses. It is `'default'` unless the `service` option is set. */
+  readonly service: string;
+}
+
+/**
+ * Returns the `@Locked` decorators of a method from bottom to top, or an empty list if it has none. It is meant for
+ * tools that inspect an application: `getLockedMetadata(Orders.prototype.ship)`.
+ */
+export function getLockedMetadata(method: object): readonly LockedMetadata[] {
+  return (Reflect.getOwnMetadata(LOCKED_METADATA, method) as LockedMetadata[] | undefined) ?? [];
+}
+
+/** Records one use of a lock decorator, such as `@Locked`, for the startup validation and for `attachLockService`. */
+export interface LockDeclaration {
+  /** The name of the decorated method. */
+  readonly name: string | symbol;
+  /** The names of the class and the method, such as `'Orders.ship'`. */
+  readonly operation: string;
+  /** The wrapper that acquires the lock. A decorator above the lock decorator may have wrapped it again. */
+  readonly method: object;
+  /** The method as it was before the lock decorator wrapped it. */
+  readonly originalMethod?: unknown;
+  /** The name of the LockModule whose locks the method uses. */
+  readonly service: string;
+  /** Whether the decorator has the option `transaction: true`. */
+  readonly transaction?: boolean;
+  /** Whether the method is a job without a `key` option, which is named after its class and method. */
+  readonly isNamedByClass?: boolean;
+  /** Whether the decorator is `@OnOneInstance`, which reads the ticks from the jobs of `@nestjs/schedule`. */
+  readonly needsTicks?: boolean;
+  /** The error for an invalid key or option, or undefined if all are valid. */
+  readonly configError: LockConfigError | undefined;
+}
+
+/**
+ * Records a lock decorator in the metadata of its class.
+ *
+ * @param metadata If given, it is stored on the method, where `getLockedMetadata` finds it.
+ */
+export function addLockDeclaration(prototype: object, declaration: LockDeclaration, metadata?: LockedMetadata): void {
+  const { method } = declaration;
+  if (metadata !== undefined) Reflect.defineMetadata(LOCKED_METADATA, [...getLockedMetadata(method), metadata], method);
+  Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(prototype), declaration], prototype);
+}
+
+/** Returns the lock decorators of a class, excluding those of its base classes. */
+export function getLockDeclarations(prototype: object): readonly LockDeclaration[] {
+  return (Reflect.getOwnMetadata(DECLARATIONS_METADATA, prototype) as LockDeclaration[] | undefined) ?? [];
+}

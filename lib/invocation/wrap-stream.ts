@@ -1,0 +1,190 @@
+import { finished, Readable } from 'node:stream';
+import { ReadableStream, TransformStream } from 'node:stream/web';
+import { StreamableFile } from '@nestjs/common';
+import { EMPTY, fromEvent, isObservable, map, NEVER, Observable, takeUntil } from 'rxjs';
+import { ignoreErrors, type StreamScope } from './stream-scope.js';
+
+type Step = IteratorResult<unknown, unknown>;
+type WrappedIterator = AsyncGenerator<unknown, unknown, unknown>;
+
+/**
+ * Makes a stream keep the scope open, and thus the lock held, until the stream has ended. Returns the stream itself or
+ * a wrapper with the same interface. A value that is not a stream is returned unchanged.
+ */
+export function wrapStream(scope: StreamScope, value: unknown): unknown {
+  return isObservable(value) ? wrapObservable(scope, value) : wrapUnlessObservable(scope, value);
+}
+
+/** Returns whether a value is read over time: an Observable, a StreamableFile, a stream or another async iterable. */
+export function isStream(value: unknown): boolean {
+  return isObservable(value) || value instanceof StreamableFile || isAsyncIterable(value);
+}
+
+export function isAsyncIterable(value: unknown): value is AsyncIterable<unknown> {
+  return typeof value === 'object' && value !== null && Symbol.asyncIterator in value;
+}
+
+/**
+ * Like `wrapStream`, but returns an Observable unchanged. It is also applied to the values that an Observable emits.
+ * Such a value may be an Observable with additional members, which a wrapper would not have.
+ */
+function wrapUnlessObservable(scope: StreamScope, value: unknown): unknown {
+  if (value instanceof StreamableFile || value instanceof Readable) {
+    trackReadable(scope, value instanceof Readable ? value : value.getStream());
+    return value;
+  }
+  if (value instanceof ReadableStream) return wrapWebStream(scope, value);
+  return isAsyncIterable(value) ? wrapIterable(scope, value) : value;
+}
+
+/**
+ * Returns an Observable that emits the same values as `source`. Each subscription keeps the scope open until it
+ * completes, fails or is unsubscribed. The subscriber receives the completion or the error after the lock is released.
+ */
+function wrapObservable(scope: StreamScope, source: Observable<unknown>): Observable<unknown> {
+  const startReader = scope.holdForFirstReader();
+  const lost = scope.lossSignal === undefined ? NEVER : fromEvent(scope.lossSignal, 'abort');
+  const wrapped = source.pipe(
+    takeUntil(lost),
+    map((value) => wrapUnlessObservable(scope, value)),
+  );
+  return new Observable((subscriber) => {
+    const endStream = startReader(() => scope.addStream());
+    const subscription = scope.runInLockContext(() =>
+      // If the subscriber unsubscribed just before the lock was granted, do not subscribe to the source.
+      (subscriber.closed ? EMPTY : wrapped).subscribe({
+        next: (value) => subscriber.next(value),
+        error: (error: unknown) => void ignoreErrors(endStream).then(() => subscriber.error(error)),
+        complete: () =>
+          void endStream().then(
+            () => subscriber.complete(),
+            (loss: unknown) => subscriber.error(loss),
+          ),
+      }),
+    );
+    return () => {
+      subscription.unsubscribe();
+      void ignoreErrors(endStream);
+    };
+  });
+}
+
+/** Keeps the scope open until a Node.js stream has ended. Destroys the stream if it is not read or the lock is lost. */
+function trackReadable(scope: StreamScope, stream: Readable): void {
+  const endStream = scope.addStream();
+  const destroy = (): void => void stream.destroy(scope.lossSignal?.reason as Error);
+  // The locked method may have read the first bytes itself, which does not count as a reader.
+  const { readableDidRead } = stream;
+  const isRead = (): boolean => {
+    // For a HEAD request, Fastify lets a stream flow without a reader.
+    if (stream.readableFlowing === true) return stream.listenerCount('data') > 0;
+    return stream.readableFlowing === false || stream.readableDidRead !== readableDidRead;
+  };
+  const cancelTimeout = scope.startReaderTimeout((reason) => isRead() || stream.destroy(reason));
+  scope.lossSignal?.addEventListener('abort', destroy, { once: true });
+  // `finished` also adds an error listener. Without one, a lost lock would crash the process if the stream has no
+  // reader.
+  finished(stream, { writable: false }, () => {
+    cancelTimeout();
+    scope.lossSignal?.removeEventListener('abort', destroy);
+    void ignoreErrors(endStream);
+  });
+}
+
+/** Wraps a web stream. It is piped with `lossSignal`, so that a lost lock also fails a read that is still pending. */
+function wrapWebStream(scope: StreamScope, stream: ReadableStream): ReadableStream {
+  const { lossSignal } = scope;
+  const source = stream.pipeThrough(new TransformStream(), lossSignal === undefined ? {} : { signal: lossSignal });
+  return ReadableStream.from(wrapIterator(scope, source[Symbol.asyncIterator]()));
+}
+
+/** Returns an async iterable with the same items. It keeps the scope open until its first iteration has ended. */
+function wrapIterable(scope: StreamScope, iterable: AsyncIterable<unknown>): AsyncIterable<unknown> {
+  const wrapped = isIterator(iterable) ? wrapIterator(scope, iterable) : wrapIteratorFactory(scope, iterable);
+  // A proxy cannot replace the properties of a frozen object.
+  if (Object.isFrozen(iterable)) return wrapped;
+  // Use a proxy, so that other methods remain available, such as `toArray` of a database cursor.
+  const proxy: AsyncIterable<unknown> = new Proxy(iterable, {
+    get(target, property) {
+      if (Object.hasOwn(wrapped, property)) return Reflect.get(wrapped, property) as unknown;
+      const value: unknown = Reflect.get(target, property, target);
+      if (typeof value !== 'function') return value;
+      return (...args: unknown[]) => {
+        const result: unknown = scope.runInLockContext(() => Reflect.apply(value, target, args));
+        // Chainable methods, such as `limit` of a cursor, must return the proxy instead of the original.
+        if (result === target) return proxy;
+        // Keep the lock for the reader timeout after this call has settled, because the reader may make another call.
+        scope.holdUntilSettled(result, (endStream) => scope.startReaderTimeout(endStream));
+        return result;
+      };
+    },
+  });
+  return proxy;
+}
+
+/**
+ * Returns whether an iterable is its own iterator, like a generator or the result of `events.on`. Some readers call
+ * `next` on such an object directly.
+ */
+function isIterator(iterable: AsyncIterable<unknown>): iterable is AsyncIterableIterator<unknown> {
+  return 'next' in iterable && iterable[Symbol.asyncIterator]() === iterable;
+}
+
+/** Wraps an iterable that creates a new iterator for each reader. */
+function wrapIteratorFactory(scope: StreamScope, iterable: AsyncIterable<unknown>): AsyncIterable<unknown> {
+  const startReader = scope.holdForFirstReader();
+  const iterate = (): WrappedIterator =>
+    wrapIterator(
+      scope,
+      scope.runInLockContext(() => iterable[Symbol.asyncIterator]()),
+    );
+  return { [Symbol.asyncIterator]: () => startReader(iterate) };
+}
+
+/** Wraps an iterator, so that each step runs in the lock context, and the scope stays open until the iterator ends. */
+function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown, unknown>): WrappedIterator {
+  const endStream = scope.addStream();
+  const stopSource = (): Promise<void> =>
+    ignoreErrors(async () => void (await scope.runInLockContext(() => source.return?.())));
+  const cancelTimeout = scope.startReaderTimeout(() => {
+    void ignoreErrors(endStream);
+    void stopSource();
+  });
+  // A source that is not a generator may run several steps concurrently. The stream ends when the last one settles.
+  let pendingSteps = 0;
+  let isDone = false;
+
+  const runStep = async (callSource: () => Step | Promise<Step>): Promise<Step> => {
+    cancelTimeout();
+    if (isDone) return { done: true, value: undefined };
+    pendingSteps += 1;
+    let hasFailed = false;
+    try {
+      scope.assertOpen();
+      const result = await scope.runInLockContext(callSource);
+      if (result.done) isDone = true;
+      else scope.assertOpen();
+      return result;
+    } catch (error) {
+      isDone = hasFailed = true;
+      // Stop the source, in case the error is a lost lock. If the source itself threw, it has ended and ignores this.
+      await stopSource();
+      throw error;
+    } finally {
+      pendingSteps -= 1;
+      if (isDone && pendingSteps === 0) await (hasFailed ? ignoreErrors(endStream) : endStream());
+    }
+  };
+
+  return {
+    next: (...args) => runStep(() => source.next(...args)),
+    return: (value) => runStep(async () => source.return?.(await value) ?? { done: true, value }),
+    throw: (error) => runStep(() => source.throw?.(error) ?? Promise.reject(error)),
+    [Symbol.asyncIterator]() {
+      return this;
+    },
+    async [Symbol.asyncDispose]() {
+      await this.return(undefined);
+    },
+  };
+}

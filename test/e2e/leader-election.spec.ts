@@ -1,0 +1,100 @@
+import { once } from 'node:events';
+import { beforeEach, describe, expect, it } from '@jest/globals';
+import { Injectable, type Type } from '@nestjs/common';
+import { LeaderElection, type Lock, LockModule, type OnLeadershipAcquired, type OnLeadershipLost } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { TestingBackend } from 'nestjs-locked/testing';
+import { flushEventLoop, LogCollector, startApp, until } from '../support/apps.js';
+
+let steps: string[] = [];
+beforeEach(() => {
+  steps = [];
+});
+
+describe('@LeaderElection', () => {
+  const replica = (backend: MemoryBackend, leader: Type, log?: LogCollector): ReturnType<typeof startApp> =>
+    startApp({ imports: [LockModule.forRoot({ backend })], providers: [leader] }, log);
+
+  it('lets the next replica lead when the hooks of the first one have ended', async () => {
+    @Injectable()
+    @LeaderElection('one')
+    class Leader implements OnLeadershipAcquired, OnLeadershipLost {
+      async onLeadershipAcquired({ signal }: Lock): Promise<void> {
+        steps.push('leads');
+        await once(signal, 'abort');
+      }
+
+      async onLeadershipLost(): Promise<void> {
+        await flushEventLoop();
+        steps.push('has stopped');
+      }
+    }
+    const backend = new MemoryBackend();
+    const first = await replica(backend, Leader);
+    await until(() => steps.length === 1);
+    await replica(backend, Leader);
+    await first.close();
+    await until(() => steps.length === 3);
+    expect(steps).toEqual(['leads', 'has stopped', 'leads']);
+  });
+
+  it('calls onLeadershipLost after onLeadershipAcquired has ended, although the lock was lost before', async () => {
+    const backend = new TestingBackend();
+    let connect = (): void => undefined;
+    @Injectable()
+    @LeaderElection('slow')
+    class Leader implements OnLeadershipAcquired, OnLeadershipLost {
+      async onLeadershipAcquired({ signal }: Lock): Promise<void> {
+        steps.push('connects');
+        await new Promise<void>((resolve) => (connect = resolve));
+        steps.push(signal.aborted ? 'is late' : 'leads');
+      }
+
+      onLeadershipLost(): void {
+        steps.push('stops');
+      }
+    }
+    await startApp({ imports: [LockModule.forRoot({ backend })], providers: [Leader] });
+    await until(() => steps.length === 1);
+    await backend.revoke('slow');
+    await flushEventLoop();
+    connect();
+    await until(() => steps.length === 4);
+    expect(steps).toEqual(['connects', 'is late', 'stops', 'connects']);
+    connect();
+  });
+
+  it('gives up a leadership whose hook failed, aborts its signal, and competes again', async () => {
+    const locks: Lock[] = [];
+    @Injectable()
+    @LeaderElection('failing')
+    class Leader implements OnLeadershipAcquired, OnLeadershipLost {
+      onLeadershipAcquired(lock: Lock): void {
+        locks.push(lock);
+        if (locks.length === 1) throw new Error('no mailbox');
+      }
+
+      onLeadershipLost(): void {
+        steps.push('lost');
+      }
+    }
+    const log = new LogCollector();
+    await replica(new MemoryBackend(), Leader, log);
+    await until(() => locks.length === 2);
+    expect(log.errors.map((error) => (error as Error).message)).toEqual(['no mailbox']);
+    expect([locks[0]!.signal.aborted, locks[1]!.signal.aborted, steps]).toEqual([true, false, ['lost']]);
+  });
+
+  it.each<[key: string, options: object, message: string]>([
+    ['', {}, 'Leader: key must not be an empty string'],
+    ['one', { leaseMs: -5 }, 'Leader: leaseMs must be'],
+    ['one', { ttl: 5_000 }, 'Leader: unknown option "ttl". The options are leaseMs, service.'],
+  ])('fails the start if the key or an option is wrong: %j, %j', async (key, options, message) => {
+    @Injectable()
+    @LeaderElection(key, options)
+    class Leader implements OnLeadershipAcquired {
+      onLeadershipAcquired(): void {}
+    }
+    await expect(replica(new MemoryBackend(), Leader)).rejects.toThrow(message);
+  });
+});

@@ -1,0 +1,39 @@
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
+import { CompiledSources } from '../../support/compiled-sources.js';
+import { TestProcess } from '../../support/test-process.js';
+import { until } from '../../support/until.js';
+import type { Command } from './replica.process.js';
+
+/** Compiles the replica once, because each process would take a second for that. */
+export function compileReplica(): CompiledSources {
+  const program = new CompiledSources('lib', 'test/integration/dashboard');
+  const page = 'lib/dashboard/public';
+  cpSync(join(import.meta.dirname, '../../..', page), program.getOutputPath(page), { recursive: true });
+  return program;
+}
+
+/** A replica of a shop in a process of its own. */
+export class Replica extends TestProcess {
+  url = '';
+  /** As the diagnosis names it, because all replicas are on one host. */
+  name = '';
+
+  static async start(program: CompiledSources, redisPort: number, prefix = 'lock'): Promise<Replica> {
+    const path = program.getOutputPath('test/integration/dashboard/replica.process.ts');
+    const replica = new Replica(path, [`redis://127.0.0.1:${redisPort}`, prefix]);
+    replica.onMessage((message) => Object.assign(replica, message));
+    await until('the replica listens', () => replica.url !== '' || !replica.isAlive);
+    if (!replica.isAlive) throw new Error(`The replica has ended:\n${replica.lines.join('\n')}`);
+    return replica;
+  }
+
+  execute(command: Command): void {
+    this.send(command);
+  }
+
+  /** Returns the CPU time of all its threads in milliseconds, and how many locks it has lost. */
+  async measureUsage(): Promise<{ readonly cpuMs: number; readonly lost: number }> {
+    return (await this.request({ type: 'costs' } satisfies Command)) as never;
+  }
+}

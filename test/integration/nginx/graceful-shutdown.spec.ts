@@ -1,0 +1,95 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { Controller, type INestApplication, Module, Param, Post } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Locked, LockManager, LockModule } from 'nestjs-locked';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { findFreePort } from '../../support/free-port.js';
+import { type NginxServer, startNginx } from '../../support/nginx-server.js';
+import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { until } from '../../support/until.js';
+
+/** The settings that the documentation shows, for replicas on these ports. */
+function documentedSettings(ports: readonly number[]): string {
+  const page = readFileSync(join(import.meta.dirname, '../../../docs/restarts.md'), 'utf8');
+  const [, settings] = /```nginx\n(.+?)```/s.exec(page)!;
+  return ports.reduce((text, port, n) => text.replace(`shop-${n + 1}:3000`, `127.0.0.1:${port}`), settings!);
+}
+
+describe('two replicas behind nginx, with the settings of the documentation', () => {
+  let redis: RedisServer;
+  let nginx: NginxServer;
+  let ports: readonly number[];
+  const replicas: INestApplication[] = [];
+  let bookings = 0;
+
+  @Controller()
+  class Rooms {
+    @Post('rooms/:id')
+    @Locked((id: string) => `room:${id}`)
+    async book(@Param('id') _id: string): Promise<void> {
+      await sleep(5);
+      bookings += 1;
+    }
+  }
+
+  const backend = () => new RedisBackend({ url: redis.url, onWarning: () => undefined });
+  const post = (path: string) => fetch(nginx.url + path, { method: 'POST', body: 'a body' });
+
+  async function start(port: number, drainMs?: number): Promise<INestApplication> {
+    @Module({ imports: [LockModule.forRoot({ backend: backend(), drainMs })], controllers: [Rooms] })
+    class AppModule {}
+    const app = await NestFactory.create(AppModule, { logger: false });
+    await app.listen(port, '127.0.0.1');
+    return app;
+  }
+
+  beforeAll(async () => {
+    redis = await startRedisServer();
+    ports = [await findFreePort(), await findFreePort()];
+    replicas.push(await start(ports[0]!), await start(ports[1]!));
+    nginx = await startNginx(documentedSettings(ports));
+  });
+  afterAll(async () => {
+    await nginx?.stop();
+    await Promise.all(replicas.map((app) => app.close()));
+    await redis?.stop();
+  });
+
+  it('loses no POST while each replica restarts twice', async () => {
+    const statuses: number[] = [];
+    const end = new AbortController();
+    const clients = Array.from({ length: 30 }, async (_, n) => {
+      while (!end.signal.aborted) statuses.push((await post(`/rooms/${n % 4}`)).status);
+    });
+    for (const n of [0, 1, 0, 1]) {
+      const before = statuses.length;
+      await until('the clients are busy', () => statuses.length > before + 60);
+      await replicas[n]!.close();
+      replicas[n] = await start(ports[n]!);
+    }
+    end.abort();
+    await Promise.all(clients);
+    expect(statuses.filter((status) => status !== 201)).toEqual([]);
+    expect(bookings).toBe(statuses.length);
+  });
+
+  it('repeats a POST on the other replica if the first one stops before it gets the lock', async () => {
+    await replicas[0]!.close();
+    // Long enough to close its port and its idle connections first. Otherwise nginx may ask the same replica again.
+    replicas[0] = await start(ports[0]!, 3_000);
+    const other = new LockManager({ backend: backend() });
+    const lock = await other.acquire('room:busy');
+    const before = bookings;
+    const answers = Promise.all([post('/rooms/busy'), post('/rooms/busy')]);
+    await until('both replicas wait', async () => (await other.inspect('room:busy')).waiters.length === 2);
+    await replicas[0].close();
+    await lock.release();
+    expect((await answers).map(({ status }) => status)).toEqual([201, 201]);
+    expect(bookings).toBe(before + 2);
+    await other.close();
+    replicas.shift();
+  });
+});

@@ -1,0 +1,29 @@
+import { posix } from 'node:path';
+import { expect, it } from '@jest/globals';
+import { readSourceFiles } from '../support/source.js';
+
+const files = [...readSourceFiles('lib')];
+
+/** Returns `file: text` for each match of a pattern in the files whose path starts with `folder`. */
+function findMatches(pattern: RegExp, folder = ''): string[] {
+  return files
+    .filter(([path]) => path.startsWith(folder))
+    .flatMap(([path, text]) => Array.from(text.matchAll(pattern), ([match]) => `${path}: ${match.trim()}`));
+}
+
+it('a file that exports classes is named after one of them', () => {
+  const misnamed = files.filter(([path, text]) => {
+    const words = posix.basename(path, '.ts').split(/[.-]/);
+    const classes = Array.from(text.matchAll(/^export (?:abstract )?class (\w+)/gm), ([, name]) => name!.toLowerCase());
+    return classes.length > 0 && !classes.some((name) => words.every((word) => name.includes(word)));
+  });
+  expect(misnamed.map(([path]) => path)).toEqual([]);
+});
+
+it('no comment is wider than the limit of the formatter, which does not wrap comments', () => {
+  expect(findMatches(/^(?=.{121}) *(\/\/|\/?\*|-- ).*/gm)).toEqual([]);
+});
+
+it('no class of the core has a field that another class could write', () => {
+  expect(findMatches(/^ {2}(public |protected )?\w+(: [^=;\n]+)? = .*|^ +public \w+:/gm, 'core/')).toEqual([]);
+});

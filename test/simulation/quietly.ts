@@ -1,9 +1,0 @@
-/**
- * Turns stack traces off, because a simulation creates errors by the hundred thousand. Returns a function that turns
- * them on again.
- */
-export function withoutStacks(): () => void {
-  const { stackTraceLimit } = Error;
-  Error.stackTraceLimit = 0;
-  return () => void (Error.stackTraceLimit = stackTraceLimit);
-}

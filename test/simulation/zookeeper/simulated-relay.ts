@@ -1,0 +1,105 @@
+import { type Relay } from '../../../lib/backends/zookeeper/session-dependencies.js';
+import { type Ensemble } from './ensemble.js';
+import { type ConnectRequest, type Request } from './member.js';
+import { type DriverEnd, type NetworkLink, Wire } from './wire.js';
+
+const RETRY_MS = 50;
+const READ_TIMEOUT_RATIO = 1 / 3;
+
+/**
+ * Behaves as `ZooKeeperRelay` does: tries one server after another, and leaves a server that is silent for too long.
+ */
+export class SimulatedRelay implements Relay {
+  handshakeSentAt: number;
+  private current: Wire | undefined;
+  /** When the driver connected. Infinity while it has no connection. */
+  private since = Infinity;
+  private closed = false;
+
+  constructor(
+    private readonly ensemble: Ensemble,
+    private readonly link: NetworkLink,
+    public timeoutMs: number,
+    private readonly address: string,
+    private next: number,
+  ) {
+    this.handshakeSentAt = link.clock.uptime();
+  }
+
+  get lastReceivedAt(): number {
+    return Math.max(this.since, this.current?.heardAt ?? 0);
+  }
+
+  async open(): Promise<string> {
+    return this.address;
+  }
+
+  async close(atOnce: boolean): Promise<void> {
+    this.closed = true;
+    if (atOnce) this.since = Infinity;
+    this.current?.send({ kind: 'close session' });
+    this.current?.close();
+  }
+
+  /**
+   * Connects the driver to a server. Reports the connection as lost if no server accepts it within a third of the
+   * session timeout.
+   */
+  connect(connectRequest: ConnectRequest, driver: DriverEnd): void {
+    const { clock } = this.link;
+    this.since = clock.now();
+    const until = clock.now() + this.readTimeoutMs;
+    const lost = (): void => {
+      this.since = Infinity;
+      driver.onLost();
+    };
+    const attempt = (): void => {
+      if (this.closed) return;
+      if (clock.now() >= until) return lost();
+      const { members } = this.ensemble;
+      const member = members[this.next++ % members.length]!;
+      this.handshakeSentAt = clock.uptime();
+      let welcome = false;
+      const wire: Wire = new Wire(this.link, member, {
+        ...driver,
+        onConnected: (session, timeoutMs) => {
+          welcome = true;
+          late.cancel();
+          this.listen(wire);
+          driver.onConnected(session, timeoutMs);
+        },
+        onLost: () => {
+          late.cancel();
+          if (welcome) lost();
+          else clock.setTimeout(attempt, RETRY_MS);
+        },
+      });
+      this.current = wire;
+      const late = clock.setTimeout(() => wire.lose(), until - clock.now());
+      wire.open(connectRequest);
+    };
+    attempt();
+  }
+
+  /** Sends a request of the driver. */
+  send(request: Request): void {
+    this.current?.send(request);
+  }
+
+  private get readTimeoutMs(): number {
+    return this.timeoutMs * READ_TIMEOUT_RATIO;
+  }
+
+  /** Leaves a server that is silent for too long. Sends pings, so that a live server always has something to answer. */
+  private listen(wire: Wire): void {
+    const { clock } = this.link;
+    const check = (): void => {
+      if (wire.isClosed) return;
+      const silentMs = clock.now() - wire.heardAt;
+      if (silentMs >= this.readTimeoutMs) return wire.lose();
+      if (silentMs >= this.readTimeoutMs / 2) wire.send({ kind: 'ping' });
+      clock.setTimeout(check, this.readTimeoutMs / 2);
+    };
+    clock.setTimeout(check, this.readTimeoutMs / 2);
+  }
+}

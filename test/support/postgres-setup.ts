@@ -1,0 +1,49 @@
+import { afterAll, beforeAll, jest } from '@jest/globals';
+import type pg from 'pg';
+import type { PostgresBackendOptions } from '../../lib/backends/postgres/index.js';
+import { PostgresStore } from '../../lib/backends/postgres/postgres.store.js';
+import { COMMAND_TIMEOUT_MS, useFakeTimeouts } from './fake-timeouts.js';
+import { type PostgresServer, startPostgres } from './postgres-server.js';
+import { afterTest, closeAfterTest } from './store-setup.js';
+import { until } from './until.js';
+
+export let server: PostgresServer;
+beforeAll(async () => void (server = await startPostgres()));
+afterAll(() => server.stop());
+
+/** Returns a pool of the application. It keeps idle connections, so their number does not depend on time. */
+export function createPool(config: pg.PoolConfig = {}): pg.Pool {
+  const made = server.pool({ idleTimeoutMillis: 0, ...config });
+  afterTest(() => made.end());
+  return made;
+}
+
+export function openStore(options: Partial<PostgresBackendOptions> = {}): PostgresStore {
+  const source = options.url === undefined ? { pool: options.pool ?? createPool() } : {};
+  return closeAfterTest(
+    new PostgresStore({ ...source, createTable: true, commandTimeoutMs: COMMAND_TIMEOUT_MS, ...options }),
+  );
+}
+
+/** Runs the statements in a transaction of another program, which stays open until the test ends it or is over. */
+export async function inOpenTransaction(sql: string): Promise<pg.PoolClient> {
+  const other = await server.admin.connect();
+  afterTest(() => other.release(true));
+  await other.query(`BEGIN; ${sql}`);
+  return other;
+}
+
+/** Stops the timers of stores and pools until the end of the test. Call it before any of them is created. */
+export function stopTimers(): void {
+  useFakeTimeouts();
+  afterTest(() => jest.useRealTimers());
+}
+
+/** Returns how many statements wait for a lock of the server. */
+export async function countBlocked(): Promise<number> {
+  return (await server.admin.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount!;
+}
+
+export async function waitForBlocked(count: number): Promise<void> {
+  await until(`${count} statements wait for a lock`, async () => (await countBlocked()) === count);
+}

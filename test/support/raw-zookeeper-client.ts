@@ -1,0 +1,69 @@
+import { once } from 'node:events';
+import { type DriverHandle, openDriver } from '../../lib/backends/zookeeper/zookeeper.driver.js';
+
+type Callback = (code: number, text: string, ...values: unknown[]) => void;
+
+/** The driver with a method that the backend does not use. */
+interface FullDriver extends DriverHandle {
+  a_set(path: string, data: string, version: number, done: Callback): number;
+}
+
+/** Another client of the same server, which changes nodes without regard to locks. */
+export class RawZooKeeperClient {
+  private constructor(private readonly driver: FullDriver) {}
+
+  static async connect(connect: string): Promise<RawZooKeeperClient> {
+    const driver = (await openDriver()) as FullDriver;
+    const connected = once(driver as unknown as NodeJS.EventEmitter, 'connect');
+    driver.init({
+      connect,
+      timeout: 10_000,
+      debug_level: 0,
+      host_order_deterministic: false,
+      response_counter_limit: 2 ** 31 - 1,
+    });
+    await connected;
+    return new RawZooKeeperClient(driver);
+  }
+
+  async children(path: string): Promise<readonly string[]> {
+    const [names] = await this.request<[string[]]>((done) => this.driver.a_get_children2(path, false, done as never));
+    return names;
+  }
+
+  async create(path: string): Promise<void> {
+    await this.request((done) => this.driver.a_create(path, '', 0, done));
+  }
+
+  async write(path: string, data: string): Promise<void> {
+    await this.request((done) => this.driver.a_set(path, data, -1, done));
+  }
+
+  async remove(path: string): Promise<void> {
+    // oxlint-disable-next-line no-underscore-dangle -- the driver's name
+    await this.request((done) => this.driver.a_delete_(path, -1, done));
+  }
+
+  async setPermissions(path: string, perms: number): Promise<void> {
+    const acl = [{ perms, scheme: 'world', auth: 'anyone' }];
+    await this.request((done) => this.driver.a_set_acl(path, -1, acl, done));
+  }
+
+  close(): Promise<void> {
+    return new Promise((resolve) => {
+      setImmediate(() => {
+        this.driver.close();
+        resolve();
+      });
+    });
+  }
+
+  private request<Values extends unknown[]>(send: (done: Callback) => number): Promise<Values> {
+    return new Promise((resolve, reject) => {
+      send((code, text, ...values) => {
+        if (code === 0) resolve(values as Values);
+        else reject(new Error(`${text} (${code})`));
+      });
+    });
+  }
+}

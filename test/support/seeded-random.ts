@@ -1,7 +1,0 @@
-import { seededChance } from '../../lib/testing/conformance/fault-plan.js';
-import { type Random, systemRandom } from '../../lib/core/clock.js';
-
-/** Returns random numbers whose fractions are the same in each run, so that jitter cannot decide a test. */
-export function createSeededRandom(seed = 1): Random {
-  return { id: () => systemRandom.id(), fraction: seededChance(seed) };
-}

@@ -1,0 +1,18 @@
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+
+interface RegisteredCase {
+  readonly name: string;
+  readonly run: () => Promise<void>;
+  readonly timeoutMs: number | undefined;
+}
+
+/** Returns the cases that the suite registers with a test runner. Runs none of them. */
+export function collectCases(...[fixture, selection]: Parameters<typeof describeBackendConformance>): RegisteredCase[] {
+  const registered: RegisteredCase[] = [];
+  describeBackendConformance(fixture, {
+    ...selection,
+    describe: (_, body) => body(),
+    it: (name, run, timeoutMs) => registered.push({ name, run, timeoutMs }),
+  });
+  return registered;
+}

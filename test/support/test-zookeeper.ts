@@ -1,0 +1,35 @@
+import { afterAll, beforeAll } from '@jest/globals';
+import { LockManager, type LockManagerOptions } from '../../lib/core/index.js';
+import { ZooKeeperBackend, type ZooKeeperBackendOptions } from '../../lib/backends/zookeeper/index.js';
+import { startZooKeeperServer, type ZooKeeperServer, type ZooKeeperServerOptions } from './zookeeper-server.js';
+
+type ManagerOptions = Partial<Omit<LockManagerOptions, 'backend'> & ZooKeeperBackendOptions>;
+
+/** Opens a lock manager with a session of its own, as a separate process has. */
+export function openManager(connect: string, given: ManagerOptions = {}): LockManager {
+  const { sessionTimeoutMs = 10_000, root, auth, ...options } = given;
+  const backend = new ZooKeeperBackend({ connect, sessionTimeoutMs, root, auth });
+  return new LockManager({ drainMs: 500, waitMs: 30_000, ...options, backend });
+}
+
+/** A server for the tests of the enclosing `describe`. Its managers are closed after the last test. */
+export class TestZooKeeper {
+  server!: ZooKeeperServer;
+  private readonly managers: LockManager[] = [];
+
+  constructor(options: ZooKeeperServerOptions = { config: { maxSessionTimeout: 600_000 } }) {
+    beforeAll(async () => {
+      this.server = await startZooKeeperServer(options);
+    });
+    afterAll(async () => {
+      await Promise.all(this.managers.map((manager) => manager.close()));
+      await this.server.stop();
+    });
+  }
+
+  manager({ connect = this.server.connect, ...options }: ManagerOptions = {}): LockManager {
+    const manager = openManager(connect, options);
+    this.managers.push(manager);
+    return manager;
+  }
+}

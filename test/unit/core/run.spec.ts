@@ -1,0 +1,124 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { LockManager } from '../../../lib/core/index.js';
+import { MemoryBackend } from '../../../lib/backends/memory/index.js';
+import { flushPromises } from '../../support/virtual-clock.js';
+import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/test-cluster.js';
+
+describe('run', () => {
+  it('returns the result without the answer to the release if the backend sends that at once, and close waits for it', async () => {
+    const world = new TestCluster();
+    const { locks, network, events } = world.process();
+    Object.assign(network, { flushesReleases: true });
+    let answer!: () => void;
+    const answered = new Promise<void>((resolve) => (answer = resolve));
+    network.fault = (call) => (call === 'withdraw' ? answered : 'none');
+    expect(await locks.run('a', () => 'value')).toBe('value');
+    const closed = trackPromise(locks.close());
+    await flushPromises();
+    expect(closed.state).toBe('pending');
+    answer();
+    await flushPromises();
+    expect(closed.state).toBe('fulfilled');
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+    expect(events.filter(({ type }) => type === 'released')).toHaveLength(1);
+  });
+
+  it('waits for the answer to the release while it is in doubt whether the lock was held', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ leaseMs: 1_000 });
+    Object.assign(network, { flushesReleases: true });
+    network.fault = (call) => (call === 'renew' ? 'not sent' : 'none');
+    const late = trackPromise(locks.run('a', () => world.after(2_000)));
+    const gone = trackPromise(locks.run('b', () => world.after(500)));
+    await world.clock.advance(100);
+    await world.dropQueue('b');
+    await world.clock.advance(2_000);
+    expect(late.error).toMatchObject({ reason: 'lease-expired' });
+    expect(gone.error).toMatchObject({ reason: 'not-found' });
+  });
+
+  it('rejects with the error of the body, although the lock was lost', async () => {
+    const world = new TestCluster();
+    const { locks } = world.process({ leaseMs: 1_000 });
+    const own = new Error('mine');
+    const failing = trackPromise(
+      locks.run('a', async () => {
+        await world.dropQueue('a');
+        await world.after(500);
+        throw own;
+      }),
+    );
+    await world.clock.advance(600);
+    expect(failing.error).toBe(own);
+  });
+
+  it('rejects with LockLostError when only the release shows the loss', async () => {
+    const world = new TestCluster();
+    const { locks, events } = world.process();
+    await expect(locks.run('a', () => world.dropQueue('a'))).rejects.toMatchObject({ reason: 'not-found' });
+    expect(events.filter(({ type }) => type === 'lost')).toHaveLength(1);
+  });
+
+  it('keeps the key for minHoldMs after the grant, even if the body ends sooner', async () => {
+    const world = new TestCluster();
+    const [one, two] = [world.process({ leaseMs: 1_000 }), world.process()];
+    expect(await one.locks.run('a', { minHoldMs: 5_000 }, () => 'done')).toBe('done');
+    const next = trackPromise(two.locks.acquire('a', { waitMs: Infinity }));
+    const local = trackPromise(one.locks.tryAcquire('a'));
+    await world.clock.advance(4_999);
+    expect(next.state).toBe('pending');
+    expect(local.value).toBeNull();
+    await world.clock.advance(1);
+    expect(next.state).toBe('fulfilled');
+  });
+
+  it('extends the lease to minHoldMs, so that the key stays locked even if the process dies', async () => {
+    const world = new TestCluster();
+    const { locks } = world.process({ leaseMs: 1_000 });
+    await locks.run('a', { minHoldMs: 5_000 }, () => undefined);
+    expect((await locks.inspect('a')).holders[0]!.leaseLeftMs).toBeGreaterThanOrEqual(5_000);
+  });
+});
+
+describe('run with a body that returns a lazy thenable, as a query builder does', () => {
+  it('executes the thenable under the lock', async () => {
+    const locks = new LockManager({ backend: new MemoryBackend() });
+    const value = (resolve: (key?: string) => void): void => resolve(LockManager.current()?.key);
+    // oxlint-disable-next-line unicorn/no-thenable -- a query builder is one
+    const query: unknown = { then: value };
+    expect(await locks.run('a', () => query as PromiseLike<string | undefined>)).toBe('a');
+    await locks.close();
+  });
+});
+
+describe('a backend that two lock managers share', () => {
+  it('is closed when the last of them closes', async () => {
+    let closed = 0;
+    const backend = Object.assign(new MemoryBackend(), { close: async () => void (closed += 1) });
+    const [one, two] = [new LockManager({ backend }), new LockManager({ backend })];
+    await one.close();
+    expect(closed).toBe(0);
+    await two.close();
+    expect(closed).toBe(1);
+  });
+});
+
+describe('one signal for many callers', () => {
+  const warnings: Error[] = [];
+  const warned = (warning: Error): void => void warnings.push(warning);
+  beforeEach(() => void process.on('warning', warned));
+  afterEach(() => void process.off('warning', warned));
+
+  it('causes no warning about a memory leak, whether it aborts their waits or reports a loss', async () => {
+    const locks = new LockManager({ backend: new MemoryBackend() });
+    const { signal } = new AbortController();
+    await Promise.all(Array.from({ length: 20 }, () => locks.run('a', { signal }, () => sleep(1))));
+    await locks.run('a', (lock) =>
+      Promise.all(Array.from({ length: 20 }, () => sleep(1, undefined, { signal: lock.signal }))),
+    );
+    await sleep(10);
+    expect(warnings).toEqual([]);
+    await locks.close();
+  });
+});

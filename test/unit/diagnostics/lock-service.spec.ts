@@ -1,0 +1,68 @@
+import { describe, expect, it, jest } from '@jest/globals';
+import { Test, type TestingModule } from '@nestjs/testing';
+import { LockModule, type LockModuleOptions, LockService } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { LogCollector, advanceSeconds, freezeTime } from '../../support/apps.js';
+import { until } from '../../support/until.js';
+import { trackPromise } from '../../support/test-cluster.js';
+import { triggerReporter } from './trigger-reporter.js';
+
+/** Remembers what it was asked, and answers reports only while it is not silent. */
+class WatchedBackend extends MemoryBackend {
+  readonly calls: string[] = [];
+  isSilent = false;
+
+  override async writeReport(id: string, report: string | undefined): Promise<void> {
+    if (this.isSilent) await new Promise(() => undefined);
+    this.calls.push(report === undefined ? 'delete' : 'publish');
+    return super.writeReport(id, report);
+  }
+
+  async close(): Promise<void> {
+    this.calls.push('close');
+  }
+}
+
+/** Starts an application without an HTTP server. */
+async function start(options: LockModuleOptions = {}): Promise<TestingModule> {
+  const module = await Test.createTestingModule({ imports: [LockModule.forRoot(options)] })
+    .setLogger(new LogCollector())
+    .compile();
+  return module.init();
+}
+
+describe('a lock service', () => {
+  it('reports while it has locks, and deletes its report before the backend is closed', async () => {
+    const backend = new WatchedBackend();
+    const app = await start({ backend, drainMs: 0 });
+    await app.get(LockService).acquire('a');
+    // The last look before the report is left to the timer of the service.
+    triggerReporter(app.get(LockService), 5);
+    await until('there is a report', async () => (await backend.readReports()).length === 1);
+    await app.close();
+    expect(await backend.readReports()).toEqual([]);
+    expect(backend.calls.slice(-2)).toEqual(['delete', 'close']);
+  });
+
+  it('closes in time if the backend does not answer', async () => {
+    freezeTime();
+    const backend = new WatchedBackend();
+    const app = await start({ backend, drainMs: 0 });
+    await app.get(LockService).acquire('a');
+    triggerReporter(app.get(LockService), 6);
+    expect(await backend.readReports()).toHaveLength(1);
+    backend.isSilent = true;
+    const closing = trackPromise(app.close());
+    await advanceSeconds(4);
+    expect(closing.state).toBe('fulfilled');
+    expect(backend.calls).toContain('close');
+  });
+
+  it('lets a test run all its timers', async () => {
+    jest.useFakeTimers();
+    const app = await start();
+    jest.runAllTimers();
+    expect(jest.getTimerCount()).toBe(0);
+    await app.close();
+  });
+});

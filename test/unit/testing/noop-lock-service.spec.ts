@@ -1,0 +1,151 @@
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { Injectable } from '@nestjs/common';
+import { Test } from '@nestjs/testing';
+import { getLockServiceToken, type Lock, LockConfigError, Locked, LockModule, LockService } from 'nestjs-locked';
+import { attachLockService, TestingBackend, NoopLockService } from 'nestjs-locked/testing';
+import { readSourceFiles } from '../../support/source.js';
+import { captureError, CriticalSection, startApp } from '../../support/apps.js';
+
+@Injectable()
+class Visits {
+  constructor(readonly room: CriticalSection) {}
+
+  @Locked('room', { waitMs: 0 })
+  async visit(): Promise<Lock | undefined> {
+    await this.room.run();
+    return LockService.current();
+  }
+
+  @Locked('room', { service: 'other', waitMs: 0 })
+  async visitOther(): Promise<void> {}
+
+  @Locked((key: string) => key)
+  async of(_key: string): Promise<void> {}
+}
+
+/** Makes two visits at once. With locks, one of them rejects with LockNotAcquiredError. */
+async function both(visits: Visits): Promise<(Lock | undefined)[]> {
+  const visiting = [visits.visit(), visits.visit()];
+  visits.room.open();
+  return Promise.all(visiting);
+}
+
+const environment = { ...process.env };
+afterEach(() => {
+  process.env = { ...environment };
+});
+
+describe('NoopLockService', () => {
+  it('runs all bodies at once, each with a lock object of its own', async () => {
+    const visits = attachLockService(new Visits(new CriticalSection()), new NoopLockService());
+    const [one, other] = await both(visits);
+    expect(visits.room.maxConcurrent).toBe(2);
+    expect([one?.key, other?.key]).toEqual(['room', 'room']);
+    expect(new Set([one?.fencingToken, other?.fencingToken]).size).toBe(2);
+  });
+
+  it('grants every call of acquire, tryAcquire and run, even nested ones', async () => {
+    const locks = new NoopLockService();
+    const held = [await locks.acquire('a'), await locks.tryAcquire('a'), await locks.acquire(['a', 'b'])];
+    expect(held.map((lock) => lock?.held)).toEqual([true, true, true]);
+    expect(await locks.run('a', () => locks.run('a', { waitMs: 0 }, ({ key }) => key))).toBe('a');
+    expect((await locks.inspect('a')).holders).toEqual([]);
+  });
+
+  it('runs code with transaction: true without a transaction', async () => {
+    expect(await new NoopLockService().run('a', { transaction: true }, () => 'done')).toBe('done');
+  });
+
+  it('gives fencing tokens that rise with every call', async () => {
+    const locks = new NoopLockService();
+    let last = 0n;
+    for (let count = 0; count < 1_000; count += 1) {
+      const { fencingToken } = await locks.acquire('a');
+      expect(fencingToken).toBeGreaterThan(last);
+      last = fencingToken;
+    }
+  });
+
+  it('rejects invalid keys and options, as LockService does', async () => {
+    const locks = new NoopLockService();
+    expect(await captureError(attachLockService(new Visits(new CriticalSection()), locks).of(''))).toBeInstanceOf(
+      LockConfigError,
+    );
+    expect(await captureError(locks.run('a', { waitMs: -1 }, () => undefined))).toBeInstanceOf(LockConfigError);
+  });
+
+  it('can replace the lock services of an application', async () => {
+    const module = await Test.createTestingModule({
+      imports: [LockModule.forRoot(), LockModule.forRoot({ name: 'other' })],
+      providers: [Visits, CriticalSection],
+    })
+      .overrideProvider(LockService)
+      .useValue(new NoopLockService())
+      .overrideProvider(getLockServiceToken('other'))
+      .useValue(new NoopLockService())
+      .compile();
+    const visits = module.get(Visits);
+    await both(visits);
+    expect(visits.room.maxConcurrent).toBe(2);
+    await module.close();
+  });
+});
+
+describe('a mock in the place of LockService', () => {
+  it('makes the call fail if it does not run the method', async () => {
+    const module = await Test.createTestingModule({ providers: [Visits, CriticalSection] })
+      .useMocker(() => ({ run: jest.fn() }))
+      .compile();
+    const error = await captureError(module.get(Visits).of('a'));
+    expect(error).toBeInstanceOf(LockConfigError);
+    expect((error as Error).message).toContain('nestjs-locked/testing');
+  });
+});
+
+describe('NoopLockService outside of tests', () => {
+  it('throws LockConfigError in production', () => {
+    process.env['NODE_ENV'] = 'production';
+    expect(() => new NoopLockService()).toThrow(LockConfigError);
+  });
+
+  it('is not mentioned in the rest of the package', () => {
+    const others = [...readSourceFiles('lib')].filter(([path]) => !path.startsWith('testing/'));
+    for (const [, text] of others) expect(text).not.toMatch(/testing\/|Unlocked[A-Z]\w*Service/);
+  });
+
+  it('cannot be enabled by the environment, because the package reads only NODE_ENV and npm_package_name', () => {
+    const read = [...readSourceFiles('lib').values()].flatMap((text) => text.match(/process\.env\W*\w*/g) ?? []);
+    expect(read.length).toBeGreaterThan(0);
+    expect(read.filter((name) => !/\b(NODE_ENV|npm_package_name)$/.test(name))).toEqual([]);
+  });
+
+  it('does not affect other services and applications', async () => {
+    attachLockService(new Visits(new CriticalSection()), new NoopLockService());
+    const app = await startApp({ imports: [LockModule.forRoot()] });
+    const visits = attachLockService(new Visits(new CriticalSection()), app.get(LockService));
+    expect(await captureError(both(visits))).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
+    expect(await captureError(new Visits(new CriticalSection()).visit())).toBeInstanceOf(LockConfigError);
+  });
+});
+
+describe('attachLockService', () => {
+  it('gives real locks to an instance that was created with new', async () => {
+    const backend = new TestingBackend();
+    const locks = new LockService({ backend });
+    const visits = attachLockService(new Visits(new CriticalSection()), locks);
+    const busy = await backend.hold('room');
+    for (const visiting of [visits.visit(), visits.visitOther()]) {
+      expect(await captureError(visiting)).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
+    }
+    await busy.release();
+    await visits.visitOther();
+    await locks.close();
+  });
+
+  it('accepts inherited @Locked methods, and rejects an instance without any', () => {
+    class Special extends Visits {}
+    const special = new Special(new CriticalSection());
+    expect(attachLockService(special, new NoopLockService())).toBe(special);
+    expect(() => attachLockService(new CriticalSection(), new NoopLockService())).toThrow(/CriticalSection has no @Locked method/);
+  });
+});
