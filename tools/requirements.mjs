@@ -4,13 +4,24 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 
+// This is the first module that every command loads, and the next statement already needs a recent version.
+if (process.features.require_module !== true) {
+  console.error(`This project needs Node.js 20.19, 22.12 or newer. This is Node.js ${process.version}.`);
+  process.exit(1);
+}
+
 export const ROOT = dirname(import.meta.dirname);
 
 /** The folder for everything that the set-up downloads or creates. `npm ci` removes it. */
 export const SETUP_FOLDER = join(ROOT, 'node_modules/.cache/setup');
 
-/** The folder of a second Node.js, for the tests of `node:sqlite` when the running version does not have that module. */
+/**
+ * The folder of a second Node.js, for the tests of `node:sqlite` when the running version does not have that module.
+ */
 export const SQLITE_NODE_FOLDER = join(SETUP_FOLDER, 'node-with-sqlite');
+
+/** The output of a failed compilation of the ZooKeeper driver. While this file exists, the set-up does not retry. */
+export const DRIVER_FAILURE_LOG = join(SETUP_FOLDER, `zookeeper-driver-${process.version}.log`);
 
 /** The class path of ZooKeeper. The default is that of the Debian package, with a logger for the server's errors. */
 export const zooKeeperClassPath =
@@ -18,6 +29,11 @@ export const zooKeeperClassPath =
 
 /** Whether this is a CI run, in which a missing server or a skipped test is a failure. */
 export const isCi = !['', '0', 'false'].includes(process.env.CI ?? '');
+
+// The names of the requirements that the set-up treats specially.
+export const SQLITE_NODE = 'Node.js with node:sqlite';
+export const ZOOKEEPER_DRIVER = 'the native ZooKeeper driver';
+export const ZOOKEEPER_SERVER = 'ZooKeeper 3.6 or newer with Java';
 
 /**
  * Everything that some test needs, by the name that messages use. `isMet` checks this machine. `apt` and `brew` are the
@@ -32,18 +48,20 @@ const REQUIREMENTS = {
     hint: 'Debian 12 and Ubuntu 24.04 are the first releases that have Redis 7.',
   },
   'PostgreSQL 14 or newer': { isMet: hasPostgres, apt: ['postgresql'], brew: ['postgresql@17'] },
-  'ZooKeeper and Java': {
+  [ZOOKEEPER_SERVER]: {
     isMet: hasZooKeeper,
     apt: ['libzookeeper-java', 'default-jre-headless'],
     hint: 'For a ZooKeeper that is not from a Debian package, set ZOOKEEPER_CLASSPATH to its jar files.',
   },
-  'the native ZooKeeper driver': {
+  [ZOOKEEPER_DRIVER]: {
     isMet: canLoadZooKeeperDriver,
     apt: ['python3', 'make', 'g++'],
-    hint: 'The set-up compiles the driver when ZooKeeper, python3, make and a C++ compiler are on the PATH.',
+    hint: existsSync(DRIVER_FAILURE_LOG)
+      ? `The ZooKeeper driver did not compile. To try again, read and then delete ${DRIVER_FAILURE_LOG}`
+      : 'The set-up compiles the ZooKeeper driver when ZooKeeper, python3, make and g++ are installed.',
   },
   'a C compiler': { isMet: () => hasPrograms('cc'), apt: ['g++'] },
-  'Node.js with node:sqlite': { isMet: () => findNodeWithSqlite() !== undefined, hint: 'Use Node.js 22.13 or newer.' },
+  [SQLITE_NODE]: { isMet: () => findNodeWithSqlite() !== undefined, hint: 'Use Node.js 22.13 or newer.' },
   MariaDB: { isMet: () => hasPrograms('mariadbd'), apt: ['mariadb-server'], brew: ['mariadb'] },
   etcd: { isMet: () => hasPrograms('etcd'), apt: ['etcd-server'], brew: ['etcd'] },
   PgBouncer: { isMet: () => hasPrograms('pgbouncer'), apt: ['pgbouncer'], brew: ['pgbouncer'] },
@@ -65,7 +83,7 @@ export const ALL_REQUIREMENTS = Object.keys(REQUIREMENTS);
 /** The requirements of the jest projects of `npm test` that need a server. */
 export const PROJECT_REQUIREMENTS = {
   redis: ['bash', 'Redis 7 or newer'],
-  zookeeper: ['bash', 'ZooKeeper and Java', 'the native ZooKeeper driver'],
+  zookeeper: ['bash', ZOOKEEPER_SERVER, ZOOKEEPER_DRIVER],
   postgres: ['bash', 'PostgreSQL 14 or newer'],
 };
 
@@ -122,7 +140,8 @@ function findProgram(name) {
   };
   const folders = [...(process.env.PATH ?? '').split(delimiter), ...(otherFolders[name] ?? [])];
   const path = folders.map((folder) => join(folder, name)).find((candidate) => existsSync(candidate));
-  // PostgreSQL's initdb is beside the real file. Other programs, such as redis-server, depend on the name of their link.
+  // PostgreSQL's initdb is beside the real file. Other programs, such as redis-server, depend on the name of their
+  // link.
   return name === 'postgres' && path !== undefined ? realpathSync(path) : path;
 }
 
@@ -151,10 +170,8 @@ function hasPostgres() {
 }
 
 function hasZooKeeper() {
-  // An entry that ends with "*" stands for all jar files of a folder.
-  const firstEntry = zooKeeperClassPath.split(delimiter)[0].replace(/\*$/, '');
-  // macOS has a program named java even without Java, so the check runs it.
-  return existsSync(firstEntry) && succeeds('java', '-version');
+  // This class, which prints the version, was added in ZooKeeper 3.6.
+  return succeeds('java', '-cp', zooKeeperClassPath, 'org.apache.zookeeper.version.VersionInfoMain');
 }
 
 function canLoadZooKeeperDriver() {

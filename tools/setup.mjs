@@ -6,13 +6,14 @@
 //   node tools/setup.mjs all         also the servers and programs of "npm run test:all"
 //
 // Only root on Debian or Ubuntu gets system packages installed. A missing server is an error only in CI.
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import {
   ALL_REQUIREMENTS,
   describeInstallation,
+  DRIVER_FAILURE_LOG,
   findMissing,
   hasPrograms,
   isCi,
@@ -20,7 +21,10 @@ import {
   PROJECT_REQUIREMENTS,
   ROOT,
   SETUP_FOLDER,
+  SQLITE_NODE,
   SQLITE_NODE_FOLDER,
+  ZOOKEEPER_DRIVER,
+  ZOOKEEPER_SERVER,
 } from './requirements.mjs';
 
 const TARGETS = {
@@ -29,8 +33,11 @@ const TARGETS = {
   test: Object.values(PROJECT_REQUIREMENTS).flat(),
   all: ALL_REQUIREMENTS,
 };
-/** No dependency needs its install script at this point, and one of the scripts would send usage data. */
-const NPM_OPTIONS = '--ignore-scripts --prefer-offline --no-audit --no-fund --loglevel=error';
+/**
+ * No dependency needs its install script at this point, and one of the scripts would send usage data. `--dry-run=false`
+ * overrides the setting that `npm pack --dry-run` passes to its scripts.
+ */
+const NPM_OPTIONS = '--ignore-scripts --dry-run=false --prefer-offline --no-audit --no-fund --loglevel=error';
 
 const target = process.argv[2];
 if (!Object.hasOwn(TARGETS, target)) {
@@ -38,12 +45,12 @@ if (!Object.hasOwn(TARGETS, target)) {
   process.exit(2);
 }
 
-let missing = findMissing(TARGETS[target]);
-const [hasPackages] = await Promise.all([installNpmPackages(), installSystemPackages()]);
+const required = TARGETS[target];
+const [hasPackages] = await Promise.all([installNpmPackages(), installSystemPackages(findMissing(required))]);
 if (!hasPackages) process.exit(1);
-await Promise.all([buildZooKeeperDriver(), installNodeWithSqlite()]);
+await Promise.all([compileZooKeeperDriver(), installNodeWithSqlite()]);
 
-if (missing.length > 0) missing = findMissing(missing);
+const missing = findMissing(required);
 if (missing.length > 0) {
   console.error([`setup: not installed: ${missing.join(', ')}`, ...describeInstallation(missing)].join('\n'));
   if (isCi) {
@@ -52,41 +59,52 @@ if (missing.length > 0) {
   }
 }
 
+function isRequiredAndMissing(name) {
+  return required.includes(name) && findMissing([name]).length > 0;
+}
+
 /** Runs `npm ci` unless it has already run for this lockfile. Returns whether the packages are installed. */
 async function installNpmPackages() {
   const lockfile = readFileSync(join(ROOT, 'package-lock.json'), 'utf8');
   const installedLockfile = join(SETUP_FOLDER, `package-lock.${process.platform}-${process.arch}.json`);
-  if (existsSync(installedLockfile) && readFileSync(installedLockfile, 'utf8') === lockfile) return true;
-  if (!(await runStep('installing the npm packages', `npm ci --include=dev ${NPM_OPTIONS}`))) return false;
+  // `npm prune` removes the development dependencies, but not the copy of the lockfile.
+  const isInstalled = [installedLockfile, join(ROOT, 'node_modules/jest')].every((path) => existsSync(path));
+  if (isInstalled && readFileSync(installedLockfile, 'utf8') === lockfile) return true;
+  const { isSuccess } = await runStep('installing the npm packages', `npm ci --include=dev ${NPM_OPTIONS}`);
+  if (!isSuccess) return false;
   mkdirSync(SETUP_FOLDER, { recursive: true });
   writeFileSync(installedLockfile, lockfile);
-  // npm ci has also removed the compiled driver and the second Node.js.
-  missing = findMissing(TARGETS[target]);
   return true;
 }
 
-async function installSystemPackages() {
+async function installSystemPackages(requirements) {
   if (process.getuid?.() !== 0 || !hasPrograms('apt-get')) return;
-  const packages = listPackages(missing, 'apt').filter((name) => !(isBuildTool(name) && hasPrograms(name)));
+  // A requirement can be unmet although its package is installed, for example if the package is too old.
+  const packages = listPackages(requirements, 'apt').filter((name) => !isDebianPackageInstalled(name));
   if (packages.length === 0) return;
   const install = 'apt-get install --yes --no-install-recommends -o DPkg::Lock::Timeout=600';
   const command = `apt-get update; ${install} ${packages.join(' ')}`;
   await runStep(`installing ${packages.join(', ')}`, command, { DEBIAN_FRONTEND: 'noninteractive' });
 }
 
-function isBuildTool(name) {
-  return listPackages(['the native ZooKeeper driver'], 'apt').includes(name);
+function isDebianPackageInstalled(name) {
+  const { stdout } = spawnSync('dpkg-query', ['--show', '--showformat=${db:Status-Status}', name], {
+    encoding: 'utf8',
+  });
+  return stdout === 'installed';
 }
 
-async function buildZooKeeperDriver() {
-  if (!missing.includes('the native ZooKeeper driver')) return;
-  if (!hasPrograms('python3', 'make', 'g++') || findMissing(['ZooKeeper and Java']).length > 0) return;
+async function compileZooKeeperDriver() {
+  if (!isRequiredAndMissing(ZOOKEEPER_DRIVER) || existsSync(DRIVER_FAILURE_LOG)) return;
+  if (!hasPrograms('python3', 'make', 'g++') || isRequiredAndMissing(ZOOKEEPER_SERVER)) return;
+  const command = 'npm rebuild zookeeper --foreground-scripts --ignore-scripts=false';
   const parallel = { JOBS: 'max', MAKEFLAGS: `-j${availableParallelism()}` };
-  await runStep('compiling the ZooKeeper driver', 'npm rebuild zookeeper --foreground-scripts', parallel);
+  const { isSuccess, output } = await runStep('compiling the ZooKeeper driver', command, parallel);
+  if (!isSuccess) writeFileSync(DRIVER_FAILURE_LOG, output);
 }
 
 async function installNodeWithSqlite() {
-  if (!missing.includes('Node.js with node:sqlite')) return;
+  if (!isRequiredAndMissing(SQLITE_NODE)) return;
   mkdirSync(SQLITE_NODE_FOLDER, { recursive: true });
   // The npm packages with these names contain the Node.js binaries.
   const name = `node@npm:node-${process.platform}-${process.arch}@24`;
@@ -94,7 +112,7 @@ async function installNodeWithSqlite() {
   await runStep('installing Node.js 24 for the tests on SQLite', command);
 }
 
-/** Runs a shell command, and resolves to whether it succeeded. Prints its output only if it fails. */
+/** Runs a shell command, and resolves to its success and its output. Prints its output only if it fails. */
 async function runStep(title, command, env = {}) {
   console.error(`setup: ${title}`);
   const options = { cwd: ROOT, shell: true, env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'pipe'] };
@@ -103,5 +121,5 @@ async function runStep(title, command, env = {}) {
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => output.push(chunk));
   const exitCode = await new Promise((resolve) => child.on('close', resolve));
   if (exitCode !== 0) console.error(`${Buffer.concat(output)}setup: this command failed: ${command}`);
-  return exitCode === 0;
+  return { isSuccess: exitCode === 0, output: Buffer.concat(output) };
 }

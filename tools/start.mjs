@@ -1,5 +1,5 @@
 // npm start: runs a compiled sample with the given arguments. The first argument may name the sample, and the default
-// is 01-ticket-sale. The script "prestart" has compiled the package and the samples before.
+// is 01-ticket-sale. The script "start" in package.json compiles the package and the samples first.
 import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';

@@ -21,11 +21,13 @@ jobs:
       options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5
+      # The workspace belongs to another user than the container's root, so git would refuse to read it.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
       - run: bash .ci/run
 
-  without-servers:
-    name: npm test without servers (${{ matrix.os }}, Node.js ${{ matrix.node }})
+  first-run:
+    name: npm test without root (${{ matrix.os }}, Node.js ${{ matrix.node }})
     strategy:
       fail-fast: false
       matrix:

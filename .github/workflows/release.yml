@@ -34,6 +34,7 @@ jobs:
       - name: Publish
         run: |
           npm config set "$(npm config get registry | sed 's/^https://'):_authToken" "$NPM_TOKEN"
-          npm publish --provenance --access public
+          case "$GITHUB_REF_NAME" in *-*) tag=next ;; *) tag=latest ;; esac
+          npm publish --provenance --access public --tag "$tag"
         env:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}

@@ -25,14 +25,14 @@ describe('npm test with only Node.js, npm and a shell on the PATH', () => {
     const { status, output } = runNpmTest('', 'unit/core/lease.spec', 'integration/redis/queues');
     const [, ending] = output.split('Test Suites: 1 passed, 1 total');
     expect(ending).toContain('test/integration/redis needs Redis 7 or newer');
-    expect(ending).toContain('test/integration/zookeeper needs ZooKeeper and Java');
+    expect(ending).toContain('test/integration/zookeeper needs ZooKeeper 3.6 or newer with Java');
     expect(ending).toMatch(/apt-get install redis-server libzookeeper-java|brew install redis/);
     expect(status).toBe(0);
   });
 
   it('fails in CI, and names the missing servers', () => {
     const { status, output } = runNpmTest('true', 'unit/core/lease.spec');
-    expect(output).toContain('not installed: Redis 7 or newer, ZooKeeper and Java');
+    expect(output).toContain('not installed: Redis 7 or newer, ZooKeeper 3.6 or newer with Java');
     expect(status).toBe(1);
   });
 

@@ -14,7 +14,7 @@ export class CompiledSources implements Disposable {
 
   constructor(...folders: readonly string[]) {
     cpSync(join(ROOT, 'package.json'), join(this.folder, 'package.json'));
-    symlinkSync(join(ROOT, 'node_modules'), join(this.folder, 'node_modules'));
+    symlinkSync(join(ROOT, 'node_modules'), join(this.folder, 'node_modules'), 'junction');
     for (const folder of folders) {
       for (const name of readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' })) {
         if (name.endsWith('.ts')) this.compile(join(folder, name));
