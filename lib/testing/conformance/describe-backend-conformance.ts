@@ -3,6 +3,7 @@ import type { BackendFixture } from './backend-fixture.interface.js';
 import { getTimeouts } from './timeouts.js';
 import { type CaseVariant, conformanceCases } from './cases/index.js';
 import { LockTestContext } from './lock-test-context.js';
+import { SafetyViolationError } from './safety-violation.error.js';
 import type { TestContext } from './test-context.js';
 
 /**
@@ -10,7 +11,7 @@ import type { TestContext } from './test-context.js';
  * fraction is small, because several delays can add up within one lease.
  */
 const SIGNIFICANT_DELAY_RATIO = 1 / 10;
-/** The longest lease of a timed case, as a multiple of the lease of the fixture. */
+/** The longest `shortLeaseMs` with which a timed case is retried, as a multiple of `fixture.leaseMs`. */
 const MAX_LEASE_FACTOR = 8;
 
 /** The functions of a test runner that the suite needs. Jest, Vitest, Mocha and `node:test` have them. */
@@ -35,7 +36,7 @@ export interface ConformanceSelection {
  * A skipped case is registered as a passing test whose name starts with `NOT RUN` and includes the reason. As a result,
  * every runner shows the case, and a build that forbids skipped tests does not fail.
  *
- * @throws Error if an entry of `fixture.skip` has no reason, or if such an entry or `options.only` matches no case.
+ * @throws Error if an entry of `fixture.skip` has no reason or matches no case, or if `options.only` matches no case.
  */
 export function describeBackendConformance(
   fixture: BackendFixture,
@@ -82,7 +83,8 @@ function isMatch({ part, name, title }: CaseVariant, test: string | RegExp): boo
 
 /**
  * Runs a timed case. If the case fails after a measured delay that was too long for its lease, the backend may not be
- * at fault, so the case is retried with twice the lease. An incorrect backend fails with every lease.
+ * at fault, so the case runs again with twice the lease, and a process warning reports the first failure. Two holders
+ * at once and a falling fencing token are never excused in this way.
  */
 async function runTimedCase(
   fixture: BackendFixture,
@@ -97,8 +99,11 @@ async function runTimedCase(
       return await context.delayMeter.recordPausesDuring(() => runCase(context, variant));
     } catch (error) {
       const wasDelayed = context.delayMeter.longestMs >= SIGNIFICANT_DELAY_RATIO * context.shortLeaseMs;
-      if (!wasDelayed || leaseFactor === MAX_LEASE_FACTOR || clock.now() - startedAt >= context.caseTimeoutMs)
-        throw error;
+      const isLastRun = leaseFactor === MAX_LEASE_FACTOR || clock.now() - startedAt >= context.caseTimeoutMs;
+      if (!wasDelayed || isLastRun || error instanceof SafetyViolationError) throw error;
+      const delay = `a delay of ${Math.round(context.delayMeter.longestMs)} ms`;
+      const message = `"${variant.title}" failed after ${delay}, and runs again with twice the lease: ${String(error)}`;
+      process.emitWarning(message, 'ConformanceWarning');
     }
   }
 }

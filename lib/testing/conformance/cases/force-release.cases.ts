@@ -3,6 +3,7 @@ import { LockLostError } from '../../../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../../../errors/lock-not-acquired.error.js';
 import type { LockManager } from '../../../core/lock-manager.js';
 import { defineTimedCase } from '../conformance-case.js';
+import { assertSafe } from '../safety-violation.error.js';
 import { type LockTestContext, captureRejection } from '../lock-test-context.js';
 
 /** Tests `forceRelease`, which revokes the lock of a holder or rejects a waiting caller. */
@@ -21,7 +22,7 @@ export const forceReleaseCases = [
       await context.waitUntil('the lock is lost', () => lock.signal.aborted);
       assert.ok(lock.signal.reason instanceof LockLostError);
       assert.equal(lock.signal.reason.reason, 'forced');
-      assert.ok(nextLock.fencingToken > lock.fencingToken, 'the fencing token of the next holder is larger');
+      assertSafe(nextLock.fencingToken > lock.fencingToken, 'the fencing token of the next holder is larger');
       assert.equal(await lock.release(), false, 'whether the lock was held until its release');
       assert.ok(nextLock.held, 'the next holder keeps the lock');
       await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
@@ -61,7 +62,7 @@ async function createThreeManagers(context: LockTestContext) {
 }
 
 /**
- * Removes the claim at this zero-based position of the queue with `forceRelease`. Background holders are not counted.
+ * Calls `forceRelease` for the claim at the zero-based `position` in the queue. Background holders are not counted.
  */
 async function forceReleaseAt(
   context: LockTestContext,
