@@ -13,8 +13,8 @@ export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 
   /**
    * Customizes the response that clients receive for a lock error, over HTTP and all other transports. The function
    * receives the error and the default response. It returns another response, or undefined to send the default one. Set
-   * it in only one LockModule, because it applies to the whole application. Default: the responses that are listed at
-   * LockErrorFilter.
+   * this option in only one LockModule, because it applies to the whole application. Default: the responses that are
+   * listed in the documentation of LockErrorFilter.
    */
   readonly errorResponseFactory?: LockErrorResponseFactory | undefined;
 }

@@ -1,4 +1,8 @@
-/** The injection token of the name of a LockModule. Only LockModules provide it, so it also identifies them. */
+/**
+ * The injection token of the name of a LockModule. It also identifies LockModules, because no other module provides it.
+ *
+ * @internal
+ */
 export const LOCK_MODULE_NAME = 'LOCK_MODULE_NAME';
 
 /**
@@ -11,8 +15,16 @@ export const LOCK_MODULE_NAME = 'LOCK_MODULE_NAME';
  */
 export const LOCK_MODULE_OPTIONS = 'LOCK_MODULE_OPTIONS';
 
-/** The metadata key that marks the LockService class. It is the same in every loaded copy of this package. */
+/**
+ * The metadata key that marks the LockService class. It is the same in every loaded copy of this package.
+ *
+ * @internal
+ */
 export const LOCK_SERVICE_METADATA = 'nestjs-locked:LockService';
 
-/** The name of a LockModule that does not set the `name` option. */
+/**
+ * The name of a LockModule that does not set the `name` option.
+ *
+ * @internal
+ */
 export const DEFAULT_MODULE_NAME = 'default';

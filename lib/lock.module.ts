@@ -11,8 +11,8 @@ import { LockDrainService } from './shutdown/lock-drain.service.js';
  * Drains the locks at shutdown. The module is global because Nest calls the shutdown hooks of global modules last, and
  * the hooks of the other modules may still need locks.
  *
- * LockCloseService belongs to LockCoreModule instead, which is not global. It must close the locks before a global
- * module closes a connection that a backend uses.
+ * LockCloseService belongs to the non-global LockCoreModule instead, because that service must close the lock services
+ * before a global module closes a connection that a backend uses.
  */
 @Global()
 @Module({ providers: [LockDrainService, ScheduleVersionCheck] })
@@ -27,8 +27,8 @@ class LockCoreModule {
   /**
    * Corrects the order of the shutdown hooks on Nest 10. That version calls them in startup order, from the module with
    * the greatest `distance` to the one with the smallest, and does not treat global modules specially. Without the
-   * correction, the locks would be drained before application hooks that need them, and might be closed after the
-   * connections that they use.
+   * correction, the locks would be drained while hooks of the application still need them. The lock services might also
+   * be closed later than the connections that their backends use.
    */
   constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
     const allModules = [...modules.values()];
@@ -55,8 +55,8 @@ class LockCoreModule {
 @Module({ imports: [LockCoreModule] })
 export class LockModule extends ConfigurableModuleClass {
   /**
-   * Configures the locks. Set `backend` to a server that all replicas share. Without it, the locks are kept in the
-   * memory of this process, and the application does not start if NODE_ENV is `production`.
+   * Configures the locks. Set `backend` to a server that all replicas share. Without a backend, the locks are kept in
+   * the memory of this process, and the application does not start if NODE_ENV is `production`.
    *
    * ```ts
    * LockModule.forRoot({ backend: new RedisBackend({ url: 'redis://localhost:6379' }), waitMs: 5_000 })

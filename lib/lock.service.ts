@@ -14,12 +14,12 @@ const logger = new Logger('LockService');
  * constructor(private readonly locks: LockService) {}
  *
  * async ship(id: string): Promise<void> {
- *   await this.locks.run(`order:${id}`, () => this.send(id)); // other calls for this order wait until it has finished
+ *   await this.locks.run(`order:${id}`, () => this.send(id)); // other calls for this order wait for this one
  * }
  * ```
  *
  * When the application shuts down, it stops accepting requests. Requests in flight can still acquire locks, and have
- * `drainMs` milliseconds to finish (default: 10,000). After that, their locks are revoked, and new calls fail with
+ * `drainMs` milliseconds to finish (default: 10,000). After that time, their locks are revoked, and new calls fail with
  * LockBackendError.
  */
 @SetMetadata(LOCK_SERVICE_METADATA, true)
@@ -37,7 +37,11 @@ export class LockService extends LockManager {
   }
 }
 
-/** Returns whether an injection token is the LockService class of another loaded copy of this package. */
+/**
+ * Returns whether an injection token is the LockService class of another loaded copy of this package.
+ *
+ * @internal
+ */
 export function isLockServiceOfAnotherCopy(token: unknown): boolean {
   return typeof token === 'function' && token !== LockService && Reflect.hasOwnMetadata(LOCK_SERVICE_METADATA, token);
 }

@@ -49,7 +49,10 @@ export interface ClaimSpec extends ClaimRequest {
   readonly operation: string | undefined;
 }
 
-/** Receives the events of a claim. A backend may respond synchronously, so any method of a claim may call these. */
+/**
+ * Receives the events of a claim. A backend may respond synchronously, so any method of a claim may call the listener
+ * before it returns.
+ */
 export interface ClaimListener<C> {
   /** The claim holds the key now. */
   onGranted(claim: C): void;
@@ -59,7 +62,7 @@ export interface ClaimListener<C> {
   onFailed(claim: C, error: unknown): void;
   /** The claim no longer holds the key. Called before the claim is withdrawn from the backend. */
   onLost(claim: C, reason: LossReason): void;
-  /** The withdrawal of a lost claim has started, so a new claim would be sent to the backend after it. */
+  /** The withdrawal of a lost claim has started, so a new claim will reach the backend after the withdrawal. */
   afterLoss(): void;
   /** The claim sends no more requests. Called exactly once. */
   onClosed(): void;
@@ -68,18 +71,26 @@ export interface ClaimListener<C> {
 /** Receives whether a claim was still held when it was released, or undefined if that is not known. */
 type ReleaseCallback = (wasHeld: boolean | undefined) => void;
 
-/** The shortest delay between two attempts. It prevents a busy loop if a backend notifies during every attempt. */
+/**
+ * The shortest delay between two attempts. The delay prevents a busy loop if a backend notifies during every attempt.
+ */
 const MIN_ATTEMPT_DELAY_MS = 1;
-/** A grant is ignored if this fraction of its lease has passed, because the rest may be too short for a renewal. */
-const MAX_GRANT_AGE = 0.75;
-/** A failed withdrawal is retried for this many leases. On Redis, a waiting claim stays queued for 1.6 leases. */
+/**
+ * A grant is ignored if this fraction of its lease has passed, because the remaining time may be too short for a
+ * renewal.
+ */
+const MAX_GRANT_AGE_FRACTION = 0.75;
+/**
+ * How long a failed withdrawal is retried, as a multiple of `leaseMs`. The retries must last until the claim has
+ * expired, which takes 1.6 times `leaseMs` for a waiting claim on Redis.
+ */
 const WITHDRAWAL_RETRY_LEASES = 2;
-/** The delay between retries of a withdrawal stops growing after this many failures, at 400 ms. */
+/** The number of failures after which the delay between retries of a withdrawal stops growing (at 400 ms). */
 const MAX_WITHDRAWAL_BACKOFF_STEPS = 4;
 
 /**
  * One entry of this process in the backend's queue of a key, from the first attempt to the withdrawal. A claim sends
- * the requests to the backend. It knows nothing about callers: `LocalQueue` decides which caller it is for.
+ * the requests to the backend. It knows nothing about callers: `LocalQueue` decides which caller gets the claim.
  *
  * A request that fails may still have taken effect. All requests are idempotent, so the claim retries until the backend
  * responds, reports a permanent error, or has failed for too long.
@@ -104,10 +115,10 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   private nextAttemptTimer: Timer | undefined = undefined;
   private wasNotifiedDuringAttempt = false;
   private attemptSentAt: Instant = NEVER;
-  /** When the last attempt that got a response was sent. The lease of a grant counts from that time. */
+  /** The send time of the last attempt that got a response. The lease of a grant counts from that time. */
   private successfulAttemptSentAt: Instant = NEVER;
   /** Whether the claim may be in the backend's queue, judging by the attempts that have ended. */
-  private mayBeQueued = false;
+  private mayBeInBackend = false;
   private consecutiveFailures = 0;
   private failingSince = 0;
 
@@ -138,7 +149,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     return this.attemptInFlight;
   }
 
-  /** Whether the backend removes the claim from its queue if the current attempt does not get the key. */
+  /** Whether the backend removes the claim from the queue if the current attempt does not get the key. */
   get isFinalAttempt(): boolean {
     return this.finalAttempt;
   }
@@ -181,9 +192,12 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     else attemptSemaphore.acquire(this, () => this.startAttempt());
   }
 
-  /** Sends the next attempt now instead of after its delay. Does nothing if an attempt is already in flight. */
+  /**
+   * Sends the next attempt now instead of after its delay. Does nothing if an attempt is already in flight, or if the
+   * claim is no longer pending.
+   */
   retryNow(isFinalAttempt = this.finalAttempt): void {
-    if (this.attemptInFlight) return;
+    if (this.attemptInFlight || !this.isPending) return;
     this.finalAttempt = isFinalAttempt;
     this.runtime.timers.cancel(this.nextAttemptTimer);
     this.attempt();
@@ -199,15 +213,15 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     onReleased?.(false);
     if (!this.isPending) return;
     this.startReleasing();
-    // If an attempt has been sent, its response decides whether there is anything to withdraw.
-    if (!this.attemptInFlight || this.runtime.attemptSemaphore?.cancel(this) === true) this.withdrawIfQueued();
+    // If an attempt is in flight, its response decides whether there is anything to withdraw.
+    if (!this.attemptInFlight || this.runtime.attemptSemaphore?.cancel(this) === true) this.withdrawIfInBackend();
   }
 
   /**
    * Reports a held claim as lost, and withdraws it.
    *
-   * @param keepLockedMs If above 0, the claim is renewed for this time instead, and then expires by itself. A process
-   * that shuts down uses this to honor `minHoldMs`, because it cannot send a withdrawal later.
+   * @param keepLockedMs If above 0, the claim is not withdrawn. It is renewed for `keepLockedMs`, and then expires by
+   * itself. A shutdown uses this parameter to honor `minHoldMs`, because the process cannot send a withdrawal later.
    */
   markLost(reason: LossReason, keepLockedMs = 0): void {
     if (this.state !== 'held') return;
@@ -218,7 +232,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.listener.afterLoss();
   }
 
-  // The next three methods implement BackendCall for an attempt, which saves an allocation for each attempt.
+  // The next three methods implement BackendCall for attempts, so that an attempt needs no separate object.
 
   send(): MaybePromise<ClaimStatus> {
     return this.backendClaim.attempt({ enqueue: !this.finalAttempt });
@@ -237,17 +251,17 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.successfulAttemptSentAt = attemptSentAt;
     this.lastError = undefined;
     this.consecutiveFailures = 0;
-    this.mayBeQueued = status.held || !this.finalAttempt;
-    if (this.state === 'releasing') this.withdrawIfQueued();
+    this.mayBeInBackend = status.held || !this.finalAttempt;
+    if (this.state === 'releasing') this.withdrawIfInBackend();
     else if (status.held) this.handleGrant(status, now);
     else this.handleRefusal(status);
   }
 
   onError(error: unknown): void {
-    if (!(error instanceof NotSentError)) this.mayBeQueued = true;
+    if (!(error instanceof NotSentError)) this.mayBeInBackend = true;
     this.finishAttempt();
     if (this.state === 'releasing') {
-      this.withdrawIfQueued();
+      this.withdrawIfInBackend();
       return;
     }
     this.lastError = error;
@@ -273,15 +287,15 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   }
 
   private finishAttempt(): void {
-    // Release the semaphore before the flag is cleared. The next claim's attempt may complete synchronously, and the
-    // flag prevents its listener from starting another attempt of this claim.
+    // Release the semaphore while `attemptInFlight` is still true. The next claim's attempt may complete synchronously,
+    // and that claim's listener must not start another attempt of this claim.
     this.runtime.attemptSemaphore?.release();
     this.attemptInFlight = false;
   }
 
   /**
    * Returns whether the claim should stop retrying. A single failure is never enough, because a blocked event loop may
-   * have caused it. A final attempt is retried until its caller's `backendTimeoutMs` ends the wait.
+   * have caused the failure. A final attempt is retried until its caller's `backendTimeoutMs` ends the wait.
    */
   private hasFailedForTooLong(): boolean {
     const failingMs = this.runtime.clock.now() - this.failingSince;
@@ -315,11 +329,12 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.wasNotifiedDuringAttempt = false;
     if (this.attemptInFlight || !this.isPending) return;
     const dueAt = runtime.clock.now() + (wasNotifiedDuringAttempt ? MIN_ATTEMPT_DELAY_MS : delayMs);
+    runtime.timers.cancel(this.nextAttemptTimer);
     this.nextAttemptTimer = runtime.timers.set(dueAt, true, () => this.attempt());
   }
 
   private onNotification(status?: ClaimStatus): void {
-    // A notification without a status may mean that a held claim was evicted. A renewal finds out.
+    // A notification without a status may mean that a held claim was evicted. Renew the lease to find out.
     if (status === undefined) this.lease.renewNow();
     if (!this.isPending) return;
     this.wasNotifiedDuringAttempt = this.attemptInFlight;
@@ -330,8 +345,9 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   }
 
   /**
-   * Returns whether a notification grants the claim without another request. It must name the current sequence number,
-   * because a late notification may be about an earlier entry of this claim that has expired since.
+   * Returns whether a notification grants the claim without another request. The notification must contain the claim's
+   * current sequence number. The claim may have expired and rejoined the backend's queue, and a late notification may
+   * be about the expired entry.
    */
   private isValidGrant(status: ClaimStatus | undefined): status is HeldStatus {
     const isCurrent = status?.held === true && status.sequence === this.lastPosition?.sequence;
@@ -353,25 +369,25 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
 
   /**
    * Withdraws a claim that was canceled before its grant. A semaphore limits these withdrawals, because thousands of
-   * callers may time out at once, and the renewals of held locks would have to wait behind them.
+   * callers may time out at once, and the renewals of held locks would have to wait behind the withdrawals.
    */
-  private withdrawIfQueued(): void {
+  private withdrawIfInBackend(): void {
     const { withdrawalSemaphore } = this.runtime;
-    if (!this.mayBeQueued) this.close();
+    if (!this.mayBeInBackend) this.close();
     else if (withdrawalSemaphore === undefined) this.withdraw();
     else withdrawalSemaphore.acquire(this, () => this.withdraw(() => withdrawalSemaphore.release()));
   }
 
   /**
-   * Removes the claim from the backend's queue, after the renewal that may be in flight. `onReleased` receives the
-   * result of the first request. If that request fails, the withdrawal is retried in the background until it succeeds,
-   * the backend reports a permanent error, or the claim has certainly expired.
+   * Removes the claim from the backend's queue. If a renewal is in flight, the withdrawal waits for it. `onReleased`
+   * receives the result of the first request. If that request fails, the withdrawal is retried in the background until
+   * it succeeds, the backend reports a permanent error, or the claim has certainly expired.
    */
   private withdraw(onReleased?: ReleaseCallback, keepLockedMs = 0): void {
     const { backendClaim, lease, runtime, spec, timeoutMs } = this;
     const { clock, events, timers } = runtime;
     const startedAt = clock.now();
-    // A claim in memory never expires, so it must be withdrawn in any case.
+    // A claim with an infinite lease never expires, so it must always be withdrawn.
     const shouldExpire = keepLockedMs > 0 && lease.durationMs !== Infinity;
     let failures = 0;
     const sendWithdrawal = (): void => callWithTimeout(runtime, withdrawal, clock.now(), timeoutMs);
@@ -400,5 +416,5 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
 }
 
 function isGrantTooOld({ leaseMs }: HeldStatus, sentAt: Instant, now: number): boolean {
-  return now >= getLeaseDeadline(sentAt, MAX_GRANT_AGE * leaseMs);
+  return now >= getLeaseDeadline(sentAt, MAX_GRANT_AGE_FRACTION * leaseMs);
 }

@@ -35,6 +35,7 @@ const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 /** The globals as they were when this module was loaded. A test may replace them with fakes later. */
 const originalGlobals = { Date, performance };
 
+/** @internal */
 export const systemClock: Clock = {
   now: () => performance.now(),
   // Use a fake `Date` only if `performance` has been replaced too. If a test fakes only `Date` or `Date.now`, the two
@@ -53,15 +54,22 @@ export const systemClock: Clock = {
 /**
  * One instant, read on both clocks. While the machine is suspended, the monotonic clock stops and the wall clock keeps
  * running. `getRemainingLeaseMs` detects a suspend by comparing how much time has passed on each clock.
+ *
+ * @internal
  */
 export interface Instant {
   readonly monotonic: number;
   readonly wall: number;
 }
 
-/** An instant before all others. It is the initial value for something that has not happened yet. */
+/**
+ * An instant before all others. It is the initial value for something that has not happened yet.
+ *
+ * @internal
+ */
 export const NEVER: Instant = { monotonic: -Infinity, wall: -Infinity };
 
+/** @internal */
 export function readClocks(clock: Clock): Instant {
   return { monotonic: clock.now(), wall: clock.wall() };
 }
@@ -74,6 +82,7 @@ export interface Random {
   fraction(): number;
 }
 
+/** @internal */
 export const systemRandom: Random = {
   id: () => randomUUID(),
   fraction: () => Math.random(),

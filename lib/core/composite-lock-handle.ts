@@ -4,8 +4,8 @@ import { LockHandle } from './lock-handle.js';
 import type { Runtime } from './runtime.js';
 
 /**
- * A lock that consists of other locks, and is held as long as all of them are. It has two uses: a lock on several keys,
- * and the lock of a nested call, whose only part is the lock of the outer call.
+ * A lock that consists of other locks, and is held as long as all of them are. It is used for a lock on several keys,
+ * and for the lock of a nested call. The lock of a nested call has only one part, which is the lock of the outer call.
  */
 export class CompositeLockHandle extends LockHandle {
   override readonly isReentered: boolean;
@@ -13,7 +13,8 @@ export class CompositeLockHandle extends LockHandle {
 
   /**
    * @param keys The keys that the caller requested. The outer lock of a nested call may have more keys.
-   * @param finishNestedCall Given for a nested call. A release then calls it instead of releasing the parts.
+   * @param finishNestedCall Set only for a nested call. A release then calls this function instead of releasing the
+   * parts.
    */
   constructor(
     runtime: Runtime,

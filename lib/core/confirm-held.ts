@@ -4,8 +4,8 @@ import type { Runtime } from './runtime.js';
 import { Waiter } from './waiter.js';
 
 /**
- * Renews a new lock that does not count as held, for example after a clock jump, and resolves if it is held after all.
- * So a clock jump alone does not fail a call whose body has not started.
+ * Renews a new lock that does not count as held, for example after a clock jump, and resolves if the renewal confirms
+ * the lock. As a result, a clock jump alone does not fail a call whose body has not started.
  *
  * @throws the reason of the signal if it aborts, or else the error of `createEarlyLossError` if the lock is lost or the
  * caller's time is over. The lock is released in both cases.

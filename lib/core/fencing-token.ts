@@ -12,7 +12,7 @@ export const MAX_HAND_OFFS = 2 ** 10 - 1;
  * A resource that stores the largest token it has seen can therefore reject a write from an earlier holder.
  *
  * @param offset The claim's ordinal plus its number of hand-offs so far. The ordinal distinguishes claims that joined
- * the queue in one write and got the same sequence. It is always 0 for an exclusive claim.
+ * the queue in one write and got the same sequence. The ordinal is always 0 for an exclusive claim.
  */
 export function createFencingToken(sequence: bigint, offset: number): bigint {
   return (sequence << 10n) | BigInt(offset);

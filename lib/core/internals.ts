@@ -1,8 +1,9 @@
 import type { LockLostError } from '../errors/lock-lost.error.js';
 
 /**
- * The key under which locks and lock managers expose their internals to other parts of this package. The members with
- * this key are not in the published declarations. `Symbol.for` makes it work across two copies of the package.
+ * The symbol under which locks and lock managers expose their internals to other parts of this package. The members
+ * with this symbol are not in the published declarations. `Symbol.for` makes the symbol the same in every copy of the
+ * package.
  */
 export const INTERNALS: unique symbol = Symbol.for('nestjs-locked:internals');
 

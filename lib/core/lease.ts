@@ -7,15 +7,15 @@ import { getRetryDelayMs } from './utils/backoff.js';
 import type { Timer } from './utils/timer-heap.js';
 
 const RENEWALS_PER_LEASE = 3;
-/** No further renewal is sent if less than this time is left of a lease, because it could not complete in time. */
+/** The minimum time that must be left of a lease to retry a renewal. A later retry could not complete in time. */
 const MIN_RENEWAL_TIME_MS = 20;
 
 /**
  * Returns the monotonic time at which this process treats a lease as expired.
  *
- * A lease counts from the moment **before** its request was sent, less a margin. So this process stops using the lock
- * before the backend grants it to another claim, however late the response arrived. The margin allows for clock drift:
- * 1 % plus 2 ms, as in the description of Redlock.
+ * A lease counts from the moment **before** its request was sent, and is shortened by a margin. This process therefore
+ * stops using the lock before the backend grants the key to another claim, no matter how late the response arrived. The
+ * margin allows for clock drift: 1 % plus 2 ms, as in the description of Redlock.
  */
 export function getLeaseDeadline(sentAt: Instant, leaseMs: number): number {
   return leaseMs === Infinity ? Infinity : sentAt.monotonic + leaseMs - leaseMs / 100 - 2;
@@ -35,7 +35,8 @@ export function getRemainingLeaseMs(clock: Clock, sentAt: Instant, leaseMs: numb
   for (let readings = 1; readings <= 2; readings += 1) {
     const now = clock.now();
     const suspendedMs = clock.wall() - sentAt.wall - (now - sentAt.monotonic);
-    // A small difference is either drift or a short suspend. Assume a suspend, and subtract it from the lease.
+    // A small difference is either drift or a short suspend. Assume a suspend, and subtract the difference from the
+    // lease.
     if (Math.abs(suspendedMs) <= marginMs) return Math.max(0, deadline - now - Math.max(0, suspendedMs));
   }
   return undefined;
@@ -52,13 +53,13 @@ interface LeasedClaim {
 }
 
 /**
- * Keeps the lease of a granted claim alive. It renews the lease after a third of its duration, retries a renewal that
+ * Keeps the lease of a granted claim alive. It renews the lease three times per lease duration, retries a renewal that
  * fails, and marks the claim as lost if the lease expires first.
  */
 export class Lease {
   private grantedMs = Infinity;
   private isRunning = false;
-  /** When the request was sent that last confirmed the lease. */
+  /** The send time of the last request that confirmed the lease. */
   private confirmedAt: Instant = NEVER;
   private deadline = Infinity;
   private timer: Timer | undefined = undefined;
@@ -83,7 +84,8 @@ export class Lease {
 
   /**
    * Whether there is no sign of trouble: the last renewal succeeded, no renewal is in flight, and at least a quarter of
-   * the lease is left. Renewals start after a third of the lease, so less than that means that they do not get through.
+   * the lease is left. Renewals start when two thirds of the lease are left, so if less than a quarter is left, the
+   * renewals are not reaching the backend.
    */
   get isHealthy(): boolean {
     return !this.isRenewing && this.consecutiveFailures === 0 && this.checkRemainingMs() >= this.grantedMs / 4;
@@ -111,9 +113,10 @@ export class Lease {
   }
 
   /**
-   * Returns how long the lease lasts if no renewal succeeds, in milliseconds. It reads the clocks, so the result is
-   * correct even after a blocked event loop. Returns 0 if the lease is suspect. If the two clocks disagree, it also
-   * returns 0, and starts a renewal to find out whether the lease is still valid.
+   * Returns how long the lease lasts if no renewal succeeds, in milliseconds. This method reads the clocks, so the
+   * result is correct even after a blocked event loop. Returns 0 if the lease is suspect (see `markSuspect`). If the
+   * monotonic clock and the wall clock disagree, the method also returns 0, and starts a renewal to find out whether
+   * the lease is still valid.
    */
   checkRemainingMs(): number {
     if (!this.isRunning || this.suspectSince > -Infinity) return 0;
@@ -128,7 +131,7 @@ export class Lease {
     if (this.isRunning && !this.isRenewing) this.renew();
   }
 
-  /** Treats the lease as invalid until a renewal that is sent after this call succeeds. */
+  /** Treats the lease as invalid until a new renewal succeeds. A renewal that is already in flight does not count. */
   markSuspect(): void {
     this.suspectSince = this.runtime.clock.now();
     this.renewNow();
@@ -155,14 +158,14 @@ export class Lease {
     this.confirmedAt = sentAt;
     if (grantedMs === Infinity) return;
     this.deadline = getLeaseDeadline(sentAt, grantedMs);
-    // Renewals are aligned to multiples of the period, so that a backend can batch those of many claims.
+    // Renewals are aligned to multiples of the period, so that a backend can batch the renewals of many claims.
     const periodMs = grantedMs / RENEWALS_PER_LEASE;
     const dueAt = (Math.floor(sentAt.monotonic / periodMs) + 1) * periodMs;
-    // If that time is very close, skip it, so that a lock which is held only briefly needs no renewal.
+    // If `dueAt` is very close, wait one more period, so that a lock which is held only briefly needs no renewal.
     this.scheduleRenewalAt(dueAt - sentAt.monotonic < periodMs / 4 ? dueAt + periodMs : dueAt);
   }
 
-  /** Sets the timer that renews the lease at this time, or that reports the loss if the deadline comes first. */
+  /** Sets the timer that renews the lease at `time`, or that reports the loss if the deadline comes first. */
   private scheduleRenewalAt(time: number): void {
     const { timers } = this.runtime;
     if (this.timer !== undefined) timers.cancel(this.timer);
@@ -187,8 +190,9 @@ export class Lease {
     this.scheduleRetry(Infinity);
     // The function is async, so that a synchronous error becomes a rejection.
     const send = async (): Promise<RenewResult> => claim.backendClaim.renew(claim.spec.leaseMs);
-    // The result is handled in the first promise callback, without further awaits. It may arrive together with the
-    // grant of another key, and a caller of both keys must learn of a loss before it gets that grant.
+    // The result is handled in the first promise callback, without further awaits. The result may arrive together with
+    // the grant of another key. A caller that needs both keys must learn that this key is lost before it gets the other
+    // key.
     const onSettled = (result: RenewResult | undefined, error?: unknown): void => {
       if (result !== undefined) runtime.recordResponse();
       if (this.renewalInFlight === renewal) this.renewalInFlight = undefined;

@@ -6,12 +6,16 @@ import type { Runtime } from './runtime.js';
 import type { Timer } from './utils/timer-heap.js';
 import { WaitGroup } from './utils/wait-group.js';
 
-// With these two timeouts, an application whose backend is down closes within the 5 s that test runners allow a hook.
-/** During a shutdown, the backend counts as unresponsive if it sends no response for this long. */
+// With these two timeouts, an application whose backend is down closes within 5 s, the default timeout of a test
+// runner's hook.
+/** How long a shutdown waits for a response before it treats the backend as unresponsive. */
 const PROBE_TIMEOUT_MS = 1_250;
 /** How long a shutdown waits for its last withdrawals and for the backend to close, if the backend is responsive. */
 const CLEANUP_TIMEOUT_MS = 2_500;
-/** A timer that runs this late shows that the event loop was blocked, so responses may be waiting in a socket. */
+/**
+ * How late a timer may fire before the event loop counts as blocked. After a block, responses may still be unread in a
+ * socket.
+ */
 const BLOCKED_THRESHOLD_MS = 50;
 
 /** The number of open lock managers that use each backend. The last one closes the backend. */
@@ -38,7 +42,7 @@ export class Lifecycle {
     backendUseCounts.set(backend, (backendUseCounts.get(backend) ?? 0) + 1);
   }
 
-  /** The wait group in which a call of `run` that starts now is counted. */
+  /** The wait group that counts new calls of `run`. */
   get calls(): WaitGroup {
     return this.runtime.stage === 'open' ? this.callsBeforeDrain : this.callsDuringDrain;
   }
@@ -68,7 +72,7 @@ export class Lifecycle {
     const { clock, timers } = this.runtime;
     const timeoutMs = acceptMs + this.drainMs;
     this.drainDeadline = clock.now() + timeoutMs;
-    // Shorten the cleanup by `acceptMs`, so that the whole shutdown does not take longer because of it.
+    // Shorten the cleanup by `acceptMs`, so that `acceptMs` does not make the whole shutdown longer.
     this.cleanupTimeoutMs = Math.max(PROBE_TIMEOUT_MS, CLEANUP_TIMEOUT_MS - acceptMs);
     this.drainTimer = timers.set(this.drainDeadline, false, () => this.revokeAll());
     this.runtime.advanceTo('draining');
@@ -76,8 +80,8 @@ export class Lifecycle {
   }
 
   /**
-   * Waits until these calls have finished or the drain deadline has passed. If the backend is unresponsive while no
-   * body is running, no call can make progress, so this rejects all waiters and returns early.
+   * Waits until the calls in `groups` have finished or the drain deadline has passed. If the backend is unresponsive
+   * while no body is running, no call can make progress, so this method rejects all waiters and returns early.
    */
   private async waitForCalls(groups: readonly WaitGroup[]): Promise<void> {
     const { drainDeadline, queues, runtime } = this;

@@ -12,8 +12,8 @@ import { Waiter } from './waiter.js';
 export type LocalLock = SingleLockHandle<LocalClaim>;
 
 /**
- * A claim together with the callers of this process that use it: one waiter before the grant, and locks after it. It
- * extends Claim instead of wrapping it, so that a claim is a single object (docs/adr/0024).
+ * A claim together with the callers of this process that use it: one waiter before the grant, and locks after the
+ * grant. This class extends Claim instead of wrapping it, so that a claim is a single object (docs/adr/0024).
  */
 export class LocalClaim extends Claim {
   /**
@@ -49,7 +49,10 @@ export class LocalClaim extends Claim {
     return this.ordinal + this.handOffs;
   }
 
-  /** Links this claim and a waiter in both directions, in place of the previous waiter. undefined removes the link. */
+  /**
+   * Links this claim and a waiter in both directions, and unlinks the previous waiter. Pass undefined to remove the
+   * link.
+   */
   assignTo(waiter: LocalWaiter | undefined): void {
     this.assignedWaiter?.setClaim(undefined);
     this.assignedWaiter = waiter;
@@ -60,7 +63,7 @@ export class LocalClaim extends Claim {
     this.handOffs += 1;
   }
 
-  /** Calls `callback` at the time from which the claim is no longer handed off. Later calls do nothing. */
+  /** Calls `callback` at `endsAt`, when the hand-off window ends. Later calls do nothing. */
   startHandOffWindowTimer(endsAt: number, callback: () => void): void {
     this.handOffWindowTimer ??= this.runtime.timers.set(endsAt, false, callback);
   }
@@ -89,7 +92,7 @@ export class LocalWaiter extends Waiter<LockHandle> {
     super(runtime, request, resolve, reject);
   }
 
-  /** The claim that is being acquired for this waiter, or undefined while the waiter is only queued in memory. */
+  /** The claim that is being acquired for this waiter, or undefined while the waiter is only in the local queue. */
   get claim(): LocalClaim | undefined {
     return this.assignedClaim;
   }
@@ -104,12 +107,12 @@ export class LocalWaiter extends Waiter<LockHandle> {
     return this.runtime.responseCount !== this.responseCountAtDeadline;
   }
 
-  /** How many claims and waiters were ahead when this waiter was queued, or undefined if it has not been queued. */
+  /** How many claims and waiters were ahead at this waiter's `queued` event, or undefined before that event. */
   get ahead(): number | undefined {
     return this.initialAhead;
   }
 
-  /** Only `LocalClaim.assignTo` calls this, which keeps both sides of the link in sync. */
+  /** Only `LocalClaim.assignTo` calls this method, so that both sides of the link stay in sync. */
   setClaim(claim: LocalClaim | undefined): void {
     this.assignedClaim = claim;
   }
@@ -119,7 +122,7 @@ export class LocalWaiter extends Waiter<LockHandle> {
     this.responseCountAtDeadline = this.runtime.responseCount;
   }
 
-  markQueued(ahead: number): void {
+  recordInitialAhead(ahead: number): void {
     this.initialAhead = ahead;
   }
 }

@@ -5,12 +5,15 @@ import type { Runtime } from './runtime.js';
 import { SharingSet } from './sharing-set.js';
 import { type LockReleaser, SingleLockHandle } from './single-lock-handle.js';
 
-/** Nobody intended these losses. After them, the next caller of this process still waits for the running body. */
+/**
+ * The reasons for which a lock is lost by accident. After an accidental loss, the next caller in this process waits
+ * until the body of the former holder has finished.
+ */
 const ACCIDENTAL_LOSSES: readonly LossReason[] = ['lease-expired', 'not-found'];
 
 /** The members of the local queue that the holders use. */
 export interface WaiterSource {
-  /** Removes and returns the next waiter if the claim can be handed off to it. */
+  /** Removes and returns the next waiter if the claim can be handed off to that waiter. */
   dequeueForHandOff(claim: LocalClaim): LocalWaiter | undefined;
   /** Lets waiters proceed after a lock was released. */
   dispatch(): void;
@@ -23,7 +26,7 @@ export interface WaiterSource {
  * has its own claim, because the backend has to count the holders.
  */
 export class LocalHolders implements LockReleaser<LocalClaim> {
-  /** A claim stays in this set until its last lock is removed, even if it has been lost. Only this class changes it. */
+  /** Even a lost claim stays in this set until its last lock is removed. Only this class changes the set. */
   readonly claims = new SharingSet<LocalClaim>();
 
   constructor(
@@ -32,7 +35,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     private readonly waiters: WaiterSource,
   ) {}
 
-  /** Returns whether the waiter has to wait for a body in this process that has lost its lock but is still running. */
+  /** Returns whether the waiter is blocked by a body that is still running in this process after losing its lock. */
   isBlockedByLostLock({ maxHolders }: LocalWaiter): boolean {
     return !this.claims.canAdmit(maxHolders) && [...this.claims].some(({ isHeld }) => !isHeld);
   }
@@ -43,7 +46,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     this.grant(claim, waiter, claim.grantedAt);
   }
 
-  /** Creates a lock on a held claim, and resolves the waiter with it. */
+  /** Creates a lock on a held claim, and resolves the waiter with that lock. */
   grant(claim: LocalClaim, waiter: LocalWaiter, now: number = this.runtime.clock.now()): void {
     const { events } = this.runtime;
     const waitedMs = now - waiter.startedAt;
@@ -70,8 +73,8 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
       const keepsBlocking = lock.request.hasBody && !lock.hasEnded && ACCIDENTAL_LOSSES.includes(reason);
       if (!keepsBlocking) claim.locks.delete(lock);
       lock.cancelDeferredRelease();
-      // A lock that only waits for the end of `minHoldMs` is lost too, because others can now get the key early. That
-      // does not apply to a shutdown, which keeps the key locked in the backend.
+      // A released lock whose `minHoldMs` is not over counts as lost too, because other callers can now get the key
+      // early. The exception is a shutdown, which keeps the key locked in the backend.
       if (!lock.isReleaseDeferred || reason !== 'closed') this.markLockLost(lock, reason);
     }
     if (claim.locks.size === 0) this.removeClaim(claim);

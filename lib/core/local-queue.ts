@@ -15,20 +15,27 @@ import type { Runtime } from './runtime.js';
 import { SharingSet } from './sharing-set.js';
 import type { Timer } from './utils/timer-heap.js';
 
-/** For this time after its grant, a claim may pass to other callers of this process. Then other processes go first. */
+/**
+ * The length of the hand-off window, which starts when a claim is granted. Within the window, the claim may pass to
+ * other callers of this process. After the window, other processes go first.
+ */
 const HAND_OFF_WINDOW_MS = 50;
-/** The delay before the next claim after a conflicting grant. It prevents a busy loop if the conflicts continue. */
+/**
+ * How long the queue waits after a conflicting grant before it creates the next claim. The delay prevents a busy loop
+ * if the conflicts continue. See `handleConflictingGrant`.
+ */
 const CONFLICT_BACKOFF_MS = 100;
 
 /**
- * The callers of this process that wait for one key. A waiter is either `acquiring`, which means that it has a claim in
- * the backend, or it is `queued` in memory, in order of arrival.
+ * The callers of this process that wait for one key. Each waiter is in one of two sets. An `acquiring` waiter has a
+ * pending claim in the backend. A `queued` waiter has no claim, and waits only in this local queue, in order of
+ * arrival.
  *
- * Most callers need no request of their own:
+ * Most callers do not need to send their own request to the backend:
  * - Shared callers join the claim of the first shared caller.
  * - An exclusive claim is handed off to the next caller, up to `maxLocalHandOffs` times.
- * - Both happen only within the hand-off window. After it, the next caller gets a new claim at the end of the backend's
- *   queue, so that other processes do not starve.
+ * - Both happen only within the hand-off window. After the window, the next caller gets a new claim at the end of the
+ *   backend's queue, so that other processes do not starve.
  *
  * Callers with `mode: { limit }` need one claim each, because the backend counts them. With `maxLocalHandOffs: 0`,
  * every caller has its own claim, and the backend orders the callers of all processes.
@@ -39,7 +46,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private readonly queued = new SharingSet<LocalWaiter>();
   /** The number of this queue's claims that are not closed yet. */
   private openClaims = 0;
-  /** Shared callers join only this claim, because a search through thousands of granted claims would be slow. */
+  /** The only claim that shared callers may join. A search through thousands of granted claims would be slow. */
   private lastGrantedClaim: LocalClaim | undefined = undefined;
   private isDispatching = false;
   private conflictBackoffTimer: Timer | undefined = undefined;
@@ -66,15 +73,18 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   /**
-   * Returns how many waiters are queued in memory behind the claim with this id. They all count as behind the first
-   * pending claim or, if there is none, behind the first holder.
+   * Returns how many queued waiters are behind the claim with this ID. All queued waiters are attributed to the first
+   * pending claim. If no claim is pending, they are attributed to the first granted claim.
    */
   countWaitersBehind(claimId: string): number {
     const claim = this.acquiring.first?.claim ?? this.holders.claims.first;
     return claim?.spec.id === claimId ? this.queued.size : 0;
   }
 
-  /** Acquires the key for a caller, and then calls `resolve` or `reject`. `context` has the locks that it holds. */
+  /**
+   * Acquires the key for a caller, and then calls `resolve` or `reject`. `context` lists the locks that the caller
+   * already holds.
+   */
   acquire(
     request: LockRequest,
     context: LockContext | undefined,
@@ -84,7 +94,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const waiter = new LocalWaiter(this.runtime, request, context, resolve, reject);
     this.addWaiter(waiter);
     // Fast path: the waiter needs no timer yet if its first attempt completes or times out before `waitMs` is over. If
-    // that attempt does not get the lock, the handler of the claim's event starts the timer.
+    // that attempt does not get the lock, `onRefused`, `onFailed` or `onGranted` starts the timer.
     const { claim } = waiter;
     const endsBeforeDeadline = request.signal === undefined && claim !== undefined && request.waitMs > claim.timeoutMs;
     if (!endsBeforeDeadline || this.runtime.attemptSemaphore !== undefined) this.startTimeout(waiter);
@@ -92,13 +102,15 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   /** Rejects the given waiters, or all of them, each with its own error. */
   rejectAll(createError: (waiter: LocalWaiter) => unknown, waiters = this.getWaiters()): void {
-    // Dequeue all of them first, so that no claim is reassigned to a waiter that is about to be rejected.
+    // Dequeue all of these waiters first, so that no claim is reassigned to a waiter that is about to be rejected.
     for (const waiter of waiters) this.queued.delete(waiter);
-    // Reject the last one first. Otherwise, withdrawing a claim could grant the key to the claim behind it.
+    // Reject them in reverse order. Otherwise, withdrawing a claim could grant the key to the claim behind it.
     for (const waiter of waiters.toReversed()) this.reject(waiter, createError(waiter));
   }
 
-  /** Makes every claim send a request now. A shutdown uses this to find out whether the backend still responds. */
+  /**
+   * Makes every claim send a request now. A shutdown calls this method to find out whether the backend still responds.
+   */
   probeBackend(): void {
     for (const { claim } of [...this.acquiring]) claim?.retryNow();
     for (const { lease } of this.holders.claims) lease.renewNow();
@@ -123,9 +135,9 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (waiter === undefined) return;
     const keepsWaiting = claim.isPending && !waiter.isPastDeadline;
     if (keepsWaiting) this.emitQueued(waiter, ahead);
-    // The key is taken, so also reject the queued waiters whose deadline has passed. There is one exception: if this
-    // claim stops waiting, a non-exclusive waiter with another mode gets its own attempt, because the holders may
-    // admit it.
+    // The key is taken, so also reject the queued waiters whose deadline has passed. There is one exception if this
+    // claim stops waiting. A non-exclusive waiter whose mode differs from the claim's mode then gets its own attempt,
+    // because the holders may admit that mode.
     const isAlsoRefused = ({ isPastDeadline, maxHolders }: LocalWaiter): boolean =>
       isPastDeadline && (keepsWaiting || maxHolders === 1 || maxHolders === waiter.maxHolders);
     const others = [...this.queued].filter(isAlsoRefused);
@@ -142,10 +154,10 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     } else if (isForcedRelease(error)) {
       this.reject(waiter, this.createNotAcquiredError(waiter, { reason: 'forced' }));
     } else {
-      // The queued waiters that relied on this claim fail with it. A final attempt was only for its own waiter.
-      const othersRelyOnIt = !claim.isFinalAttempt && this.options.maxLocalHandOffs > 0;
+      // The queued waiters that relied on this claim fail too. No queued waiter relies on a final attempt.
+      const othersRelyOnClaim = !claim.isFinalAttempt && this.options.maxLocalHandOffs > 0;
       const others = [...this.queued].filter(
-        ({ request }) => othersRelyOnIt && hasSameModeAndLease(request, waiter.request),
+        ({ request }) => othersRelyOnClaim && hasSameModeAndLease(request, waiter.request),
       );
       this.rejectAll(() => this.createBackendError(error), [waiter, ...others]);
     }
@@ -166,8 +178,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   /**
-   * Gives locks or claims to as many queued waiters as possible, and removes this queue if it is empty. A nested call
-   * returns at once and leaves the work to the running loop, because a synchronous backend would otherwise cause one
+   * Gives locks or claims to as many queued waiters as possible, and removes this queue if it is empty. A recursive
+   * call returns at once and leaves the work to the running loop. Otherwise, a synchronous backend would cause one
    * level of recursion for each waiter.
    */
   dispatch(): void {
@@ -186,15 +198,20 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   dequeueForHandOff(claim: LocalClaim): LocalWaiter | undefined {
     const next = this.queued.size === 0 ? undefined : this.queued.first;
-    if (next === undefined || this.hasQueuedClaim || !this.canHandOff(claim, next) || !claim.lease.isHealthy) {
+    if (
+      next === undefined ||
+      this.hasClaimWaitingInBackend ||
+      !this.canHandOff(claim, next) ||
+      !claim.lease.isHealthy
+    ) {
       return undefined;
     }
     this.queued.delete(next);
     return next;
   }
 
-  /** Whether a waiter has a claim that stays in the backend's queue until it is granted. */
-  private get hasQueuedClaim(): boolean {
+  /** Whether any pending claim will stay in the backend's queue if it is refused, unlike a final attempt. */
+  private get hasClaimWaitingInBackend(): boolean {
     for (const { claim } of this.acquiring) if (claim?.isFinalAttempt === false) return true;
     return false;
   }
@@ -209,7 +226,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const sharedClaim = queued.size === 0 ? this.findSharedClaim(waiter) : undefined;
     if (sharedClaim !== undefined) holders.grant(sharedClaim, waiter);
     else if (waiter.isPastDeadline) {
-      // This caller tries only once. If the holders in this process already exclude it, no request is needed.
+      // This caller tries only once. If the holders in this process already exclude the caller, no request is needed.
       if (holders.claims.canAdmit(waiter.maxHolders)) this.createClaim(waiter);
       else this.reject(waiter, this.createNotAcquiredError(waiter, { ahead }));
     } else if (acquiring.size + queued.size >= options.maxWaiters) {
@@ -251,13 +268,15 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   /**
-   * Handles a grant that conflicts with a holder in this process. The backend has then lost or expired that holder's
-   * claim, but the holder's body may still be running. The new claim is released, and its waiter is queued again.
+   * Handles a grant that conflicts with a holder in this process. Such a grant means that the backend has lost or
+   * expired the holder's claim, but the holder's body may still be running. The new claim is released, and its waiter
+   * is queued again.
    */
   private handleConflictingGrant(claim: LocalClaim, waiter: LocalWaiter): void {
     const { claims } = this.holders;
     const { clock, timers } = this.runtime;
-    // If the backend cannot have granted this claim beside all the held ones, renew them to find out which was lost.
+    // If the new claim and the held claims cannot all hold the key together, the backend has lost a held claim. Renew
+    // the held claims to find out which one.
     const held = [...claims].filter(({ isHeld }) => isHeld);
     if (countHolders([...held, claim]) <= held.length) for (const { lease } of held) lease.markSuspect();
     timers.cancel(this.conflictBackoffTimer);
@@ -279,12 +298,13 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   /**
-   * Handles a waiter whose `waitMs` is over. One more response of the backend decides whether it gets the lock:
+   * Handles a waiter whose `waitMs` is over. This method is called again every 100 ms until the waiter is settled. One
+   * more response from the backend decides whether the waiter gets the lock:
    * - A waiter with a claim retries at once. That attempt is final, unless a successor can take over the claim.
    * - A queued waiter depends on the next response to the first pending claim.
    * - A queued waiter behind a holder in this process needs no response, and is rejected at once.
    *
-   * @param isGraceOver Whether that response has not arrived within `backendTimeoutMs`.
+   * @param isGraceOver Whether `backendTimeoutMs` has also passed since the waiter's deadline.
    */
   private onDeadline(waiter: LocalWaiter, isGraceOver: boolean): void {
     const { claim } = waiter;
@@ -293,7 +313,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       waiter.markPastDeadline();
       claim?.retryNow(this.findSuccessor(waiter) === undefined);
     } else if (claim === undefined && decidingClaim?.error === undefined) {
-      // A queued waiter triggers the retry only at its second check, so that waiters with close deadlines share it.
+      // A queued waiter does not trigger a retry in the first call of this method, so that waiters with similar
+      // deadlines share one retry.
       decidingClaim?.retryNow();
     }
     if (isGraceOver || decidingClaim === undefined) {
@@ -302,8 +323,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   /**
-   * Returns the error for a waiter that has run out of time. It reports contention only if the backend has said that
-   * the key is taken, and still responds. Otherwise it reports a backend failure.
+   * Returns the error for a waiter that has run out of time. The error is a LockNotAcquiredError only if the key is
+   * known to be taken and the backend still responds. Otherwise the error reports a backend failure.
    */
   private createDeadlineError(waiter: LocalWaiter, claim: LocalClaim | undefined, isGraceOver: boolean): LockError {
     if (claim?.error !== undefined) return this.createBackendError(claim.error);
@@ -339,7 +360,10 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     this.dispatch();
   }
 
-  /** Passes the claim of a rejected waiter to a successor, which keeps its place in the backend, or releases it. */
+  /**
+   * Passes the claim of a rejected waiter to a successor, so that the claim keeps its place in the backend's queue. If
+   * there is no successor, the claim is released.
+   */
   private reassignOrRelease(waiter: LocalWaiter): void {
     const { claim } = waiter;
     if (claim === undefined) return;
@@ -362,11 +386,11 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private emitQueued(waiter: LocalWaiter, ahead: number): void {
     const { events } = this.runtime;
     if (waiter.ahead !== undefined) return;
-    waiter.markQueued(ahead);
+    waiter.recordInitialAhead(ahead);
     if (events.hasListeners) events.emit({ type: 'queued', key: this.key, operation: waiter.request.operation, ahead });
   }
 
-  /** Gives the first queued waiter a lock or a claim. Returns false if that waiter has to stay in the queue. */
+  /** Gives the first queued waiter a lock or a claim. Returns false if that waiter has to stay queued. */
   private dispatchNext(): boolean {
     const { acquiring, holders, options, queued } = this;
     const next = queued.first;
@@ -389,16 +413,17 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   /**
    * Returns whether the first queued waiter should get a claim now, instead of waiting for another claim of this
-   * process. If it waits for a hand-off, this method sets a timer that checks again when the hand-off window ends.
+   * process. If the waiter is to wait for a hand-off, this method sets a timer that checks again when the hand-off
+   * window ends.
    */
   private needsOwnClaim(next: LocalWaiter): boolean {
     const { acquiring } = this;
     const { claims } = this.holders;
     const { maxHolders } = next;
     const hasRoom = claims.canAdmit(maxHolders, acquiring.size) && acquiring.canAdmit(maxHolders, claims.size);
-    if (this.hasQueuedClaim) {
-      // One pending claim is normally enough. Waiters with a limit send as many claims as fit, but only after a first
-      // grant, and only while the backend has refused none of them.
+    if (this.hasClaimWaitingInBackend) {
+      // One pending claim is normally enough. Waiters with `mode: { limit }` get as many claims as the limit allows,
+      // but only while this process holds a claim and the backend has not refused the first pending claim.
       const wasRefused = acquiring.first?.claim?.position !== undefined;
       return hasRoom && claims.size > 0 && maxHolders !== Infinity && !wasRefused;
     }
@@ -410,7 +435,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   /** Returns a granted shared claim that a shared waiter may join without overtaking a pending claim. */
   private findSharedClaim({ request }: LocalWaiter): LocalClaim | undefined {
-    if (request.maxHolders !== Infinity || this.options.maxLocalHandOffs === 0 || this.hasQueuedClaim) return undefined;
+    if (request.maxHolders !== Infinity || this.options.maxLocalHandOffs === 0 || this.hasClaimWaitingInBackend)
+      return undefined;
     const claim = this.lastGrantedClaim;
     const isCompatible = claim?.maxHolders === Infinity && request.leaseMs <= claim.spec.leaseMs;
     return isCompatible && this.isInHandOffWindow(claim) && claim.lease.isHealthy ? claim : undefined;
@@ -418,7 +444,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   /**
    * Returns whether a granted claim may pass to this waiter. Only exclusive claims are handed off. With any other mode,
-   * the waiter could get a lower fencing token than a holder that acquired the key before it.
+   * the waiter could get a lower fencing token than an earlier holder of the key.
    */
   private canHandOff(claim: LocalClaim, { request }: LocalWaiter): boolean {
     if (claim.maxHolders > 1 || !hasSameModeAndLease(claim.spec, request)) return false;
@@ -432,7 +458,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 }
 
-/** A claim can pass only between requests with the same mode and the same lease. */
+/** A claim can pass only between requests with the same mode and the same `leaseMs`. */
 function hasSameModeAndLease(a: Pick<LockRequest, 'leaseMs' | 'maxHolders'>, b: LockRequest): boolean {
   return a.maxHolders === b.maxHolders && a.leaseMs === b.leaseMs;
 }

@@ -1,4 +1,7 @@
-/** A backend's response: a plain value if it is available synchronously, as in memory, and otherwise a promise. */
+/**
+ * A backend's response: a plain value if it is available synchronously, as with `MemoryBackend`, and otherwise a
+ * promise.
+ */
 export type MaybePromise<T> = T | Promise<T>;
 
 /**
@@ -23,16 +26,16 @@ export type MaybePromise<T> = T | Promise<T>;
  * - An attempt or a withdrawal rejects with a LockError only if a retry is pointless, for example because the server is
  *   out of memory or the password is wrong. It rejects with a NotSentError only if it had no effect. Any other
  *   rejection means that the outcome is unknown, and the core retries.
- * - The core retries a withdrawal for two leases. If a backend's claims do not expire by themselves, the backend must
- *   continue to retry after that.
+ * - The core retries a withdrawal for twice `leaseMs`. If a backend's claims do not expire by themselves, the backend
+ *   must continue to retry after that.
  */
 export interface LockBackend {
   /** The name of the backend in messages, events and metrics, such as `'redis'`. */
   readonly name: string;
 
   /**
-   * Warnings about settings of the connected servers that may cause lost locks, one sentence each. It is undefined or
-   * empty if none were found.
+   * Warnings about settings of the connected servers that may cause lost locks, one sentence each. The list is
+   * undefined or empty if there are no warnings.
    */
   readonly warnings?: readonly string[];
 
@@ -65,10 +68,10 @@ export interface LockBackend {
    * Removes a held or waiting claim from the queue, and grants the claims that can now hold the key. Returns false if
    * the claim was not in the queue. The call is idempotent, but a repeated call may return false.
    *
-   * The process that owns the claim finds out with its next call, or from a notification if the backend supports them.
-   * Until the claim is withdrawn or its lease would have expired, `renew` returns `'evicted'`, and `attempt` rejects
-   * with a LockLostError with the reason `'forced'`. This prevents an evicted claim from rejoining the queue unnoticed.
-   * `withdraw` returns false for an evicted claim.
+   * The process that owns the claim finds out with its next call, or from a notification if the backend sends
+   * notifications. Until the claim is withdrawn or its lease would have expired, `renew` returns `'evicted'`, and
+   * `attempt` rejects with a LockLostError with the reason `'forced'`. This prevents an evicted claim from rejoining
+   * the queue unnoticed. `withdraw` returns false for an evicted claim.
    */
   evict(key: string, id: string): Promise<boolean>;
 
@@ -89,7 +92,11 @@ export interface LockBackend {
   close?(): Promise<void>;
 }
 
-/** How long a report is kept after its process has written it, in milliseconds. */
+/**
+ * How long a report is kept after its process has written it, in milliseconds.
+ *
+ * @internal
+ */
 export const REPORT_LIFETIME_MS = 30_000;
 
 /** A process report, as `readReports` returns it. */
@@ -152,8 +159,9 @@ export interface BackendClaim {
    * Renews the lease of a held claim. It never adds a claim that is no longer in the queue. A rejection means that the
    * outcome is unknown.
    *
-   * @param leaseMs The duration of the lease from now on. Without `hasExactLease`, it differs from
-   * `ClaimRequest.leaseMs` only in the last call of a process that shuts down and keeps the key locked for `minHoldMs`.
+   * @param leaseMs The duration of the lease from now on. Without `hasExactLease`, it equals `ClaimRequest.leaseMs`,
+   * with one exception: during a shutdown, the last renewal may use another duration to keep the key locked for
+   * `minHoldMs`.
    */
   renew(leaseMs: number): MaybePromise<RenewResult>;
 
@@ -169,9 +177,9 @@ export interface BackendClaim {
    * unsubscribe. Notifications only save time, and safety never depends on them: they may be late, duplicated, spurious
    * or missing.
    *
-   * A notification with a `held` status grants the claim without another request. The core accepts it only if its
-   * sequence equals that of the latest response, because a late notification may be about an earlier entry of the claim
-   * in the queue. The lease then counts from the attempt that got that response.
+   * A notification with a `held` status grants the claim without another request. The core accepts the notification
+   * only if its sequence equals the sequence in the latest response, because a late notification may be about an
+   * earlier entry of the claim in the queue. The lease then counts from the attempt that got that response.
    */
   watch?(notify: (status?: ClaimStatus) => void): () => void;
 }
@@ -202,8 +210,8 @@ export interface HeldStatus {
    */
   readonly ordinal?: number;
   /**
-   * The lease duration that the backend granted, in milliseconds. It is Infinity if the claim is stored in this process
-   * and never expires.
+   * The lease duration that the backend granted, in milliseconds. It is Infinity if the claim never expires, as with
+   * `MemoryBackend`.
    */
   readonly leaseMs: number;
 }
@@ -215,7 +223,7 @@ export interface WaitingStatus {
   readonly ahead: number;
   /**
    * The sequence that the claim will have when it is granted, if the backend assigns sequences when claims join the
-   * queue. Without it, a notification cannot grant the claim, and only triggers another attempt.
+   * queue. Without a sequence, a notification cannot grant the claim, and only triggers another attempt.
    */
   readonly sequence?: bigint;
   /**
@@ -241,7 +249,11 @@ export interface QueueEntry {
   readonly owner?: string;
 }
 
-/** Returns the end of a claim's ID. It is enough to identify the claim, but not to send requests on its behalf. */
+/**
+ * Returns the end of a claim's ID. This name is enough to identify the claim, but not to send requests on its behalf.
+ *
+ * @internal
+ */
 export function getClaimName(id: string): string {
   return id.length <= 8 ? id : `…${id.slice(-8)}`;
 }

@@ -21,14 +21,14 @@ export class LockContext {
   }
 
   /**
-   * Drops the reference to the lock. On Node.js 20, a promise keeps the context in which it was created. Without this,
-   * a job that schedules its own next run would leak 3 kB with every run.
+   * Drops the reference to the lock. On Node.js 20, a promise keeps the context in which it was created. Without
+   * `clear`, a job that schedules its own next run would leak 3 kB with every run.
    */
   clear(): void {
     this.ownLock = undefined;
   }
 
-  /** Returns the innermost lock on this key that has not been released, even if it has been lost. */
+  /** Returns the innermost unreleased lock on this key, even if that lock has been lost. */
   findLock(backend: LockBackend, key: string): LockHandle | undefined {
     for (const context of this.walkOutward()) {
       const { lock } = context;
@@ -51,10 +51,10 @@ export class LockContext {
   }
 }
 
-/** Stores the context of the running code. Do not use `enterWith` on it, which would leak a lock to the caller. */
+/** Stores the context of the running code. Do not call `enterWith`, because that would leak a lock to the caller. */
 export const lockContextStorage = new AsyncLocalStorage<LockContext>();
 
-/** Runs `callback` without the current locks, so that it waits for them like any other caller. */
+/** Runs `callback` outside the current lock context, so that it waits for held locks like an unrelated caller. */
 export function runOutsideOfLocks<T>(callback: () => T): T {
   return lockContextStorage.exit(callback);
 }

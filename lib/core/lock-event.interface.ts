@@ -14,7 +14,7 @@ export interface EventOrigin {
 
 /** The fields of an event that depend on its type. */
 export type LockEventPayload =
-  /** The lock was not free, so the caller waits. `ahead` counts the claims and callers before it, including holders. */
+  /** The lock was not free, so the caller waits. `ahead` counts the claims and callers in front, including holders. */
   | (BaseEvent<'queued'> & { readonly ahead: number })
   /** The backend granted the lock. */
   | AcquiredEvent<'acquired'>
@@ -22,13 +22,13 @@ export type LockEventPayload =
   | AcquiredEvent<'handed-off'>
   /** The backend renewed the lease. */
   | (BaseEvent<'renewed'> & ClaimDetails)
-  /** A renewal failed, and its outcome is unknown. It is retried until the lease expires. */
+  /** A renewal failed, and its outcome is unknown. The renewal is retried until the lease expires. */
   | (BaseEvent<'renewal-failed'> & ClaimDetails & { readonly error: unknown })
   /** The lock was lost. Emitted once for each lock, even if the loss is only discovered by the release. */
   | (BaseEvent<'lost'> & ClaimDetails & HoldDetails & LossDetails & { readonly reason: LossReason })
   /** The caller released the lock. */
   | (BaseEvent<'released'> & ClaimDetails & HoldDetails)
-  /** A release failed, so the backend may still hold the lock. It is retried until the lease has expired. */
+  /** A release failed, so the backend may still hold the lock. The release is retried until the lease has expired. */
   | (BaseEvent<'release-failed'> & ClaimDetails & { readonly error: unknown })
   /** The caller did not get the lock. `error.code` distinguishes contention from a backend failure. */
   | (BaseEvent<'acquire-failed'> & { readonly waitedMs: number; readonly error: LockError })
@@ -99,5 +99,5 @@ export interface LockOwner {
   readonly operation: string | undefined;
 }
 
-/** Receives lock events. An error that it throws causes a process warning, and does not affect any lock. */
+/** Receives lock events. If a listener throws, the error causes a process warning and does not affect any lock. */
 export type LockListener = (event: LockEvent) => void;

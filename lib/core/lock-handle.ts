@@ -45,9 +45,9 @@ export abstract class LockHandle implements Lock, LockInternals {
   abstract setMinHold(minHoldMs: number): void;
   /** Whether the lock is held and its lease shows no sign of trouble. See `Lease.isHealthy`. */
   abstract get isHealthy(): boolean;
-  /** Returns the remaining time of the lease in milliseconds, or 0 if that is uncertain. */
+  /** Returns the remaining time of the lease in milliseconds, or 0 if the lease may no longer be valid. */
   protected abstract checkLeaseMs(): number;
-  /** Frees the key, and then calls `resolveRelease`. It is also called for a lock that was lost. */
+  /** Frees the key, and then calls `resolveRelease`. This method is also called for a lock that was lost. */
   protected abstract doRelease(): void;
 
   get [INTERNALS](): LockInternals {
@@ -102,7 +102,7 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.lossError !== undefined || (this.released && this.retainCount === 0);
   }
 
-  /** Returns the same as `remainingMs`, except that it ignores `release`, because a nested call may retain the lock. */
+  /** Returns the same as `remainingMs`, but also after `release`, because a nested call may retain the lock. */
   checkRemainingMs(): number {
     // If the process was paused, `maxHoldMs` may be over before its timer could run.
     if (this.maxHoldTimer !== undefined) this.runtime.timers.runOverdue();
@@ -114,11 +114,14 @@ export abstract class LockHandle implements Lock, LockInternals {
     throw this.lossError ?? new LockLostError(this.key, this.released ? 'released' : 'clock-jump');
   }
 
-  /** Returns the error for a lock that was lost before its body started. Its class tells that a retry is safe. */
+  /**
+   * Returns the error for a lock that was lost before its body started. The type of the error tells the caller that a
+   * retry is safe.
+   */
   createEarlyLossError(): LockError {
     const { loss = new LockLostError(this.key, 'clock-jump'), waitedMs } = this;
     const { key = this.key, reason } = loss;
-    // For a nested call, the outer body has already started, so the loss is reported as it is.
+    // For a nested call, the outer body has already started, so the LockLostError is returned unchanged.
     if (this.isReentered) return loss;
     if (reason === 'forced') return new LockNotAcquiredError(key, { waitedMs, ahead: 0, reason });
     return new LockBackendError(key, `it was lost before your code began, because ${LOSS_DESCRIPTIONS[reason]}`, loss);
@@ -144,7 +147,8 @@ export abstract class LockHandle implements Lock, LockInternals {
     if (this.lossError !== undefined) return;
     this.lossError = loss;
     const { abortController } = this;
-    // Abort in a microtask, because the signal's listeners may acquire and release locks while the core is mid-update.
+    // Abort in a microtask, because the signal's listeners may acquire and release locks while the core is still
+    // updating its state.
     if (abortController !== undefined) queueMicrotask(() => abortController.abort(loss));
     this.notifyEndListeners();
   }
@@ -157,7 +161,7 @@ export abstract class LockHandle implements Lock, LockInternals {
     return semaphore;
   }
 
-  /** Keeps the key locked, even after `release`, until the returned function is called. Call that exactly once. */
+  /** Keeps the key locked, even after `release`, until the returned function is called. Call it exactly once. */
   retain(): () => void {
     this.retainCount += 1;
     return () => {

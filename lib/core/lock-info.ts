@@ -25,7 +25,10 @@ export interface ClaimInfo {
   readonly since: number | undefined;
   /** The process that created the claim, or undefined if that process stored no description. */
   readonly owner: LockOwner | undefined;
-  /** How many callers of this process wait in memory behind the claim. It is 0 for claims of other processes. */
+  /**
+   * How many callers of this process wait behind the claim without a claim of their own. It is 0 for claims of other
+   * processes.
+   */
   readonly callersBehind: number;
 }
 
@@ -41,6 +44,7 @@ export interface LockInfo {
  * Converts the backend's queue of a key to the result of `inspect`.
  *
  * @param countLocalWaiters Returns how many callers of this process wait behind the claim with this ID.
+ * @internal
  */
 export function toLockInfo(
   key: string,

@@ -1,4 +1,4 @@
-import { markThrownByHandler } from '../errors/lock.error.js';
+import { markThrownByBody } from '../errors/lock.error.js';
 import { toLockError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
@@ -59,7 +59,7 @@ export class LockManager {
   /** @internal */
   readonly [INTERNALS]: LockManagerInternals;
   private readonly options: ResolvedManagerOptions;
-  /** The resolved options of `acquire` calls that pass none. They are cached, so that those locks share one object. */
+  /** The resolved options for `acquire` calls without options. The locks of all those calls share this object. */
   private readonly defaultAcquireRequest: LockRequest;
   /** The resolved options of `run`, cached for frozen option objects such as those of a `@Locked` method. */
   private readonly runRequestCache = new WeakMap<RunOptions, LockRequest>();
@@ -82,7 +82,9 @@ export class LockManager {
     this[INTERNALS] = { runtime: this.runtime, queues: this.queues, owner };
   }
 
-  /** Returns the innermost lock that the running code holds through `run` or `@Locked`, or undefined if it has none. */
+  /**
+   * Returns the innermost lock that the running code holds through `run` or `@Locked`, or undefined if there is none.
+   */
   static current(): Lock | undefined {
     for (const { lock } of lockContextStorage.getStore()?.walkOutward() ?? []) if (lock !== undefined) return lock;
     return undefined;
@@ -110,14 +112,14 @@ export class LockManager {
 
   /**
    * Waits for a lock on one key, or on all of several keys, and returns it. The lock is renewed until you release it,
-   * which `await using` does automatically. Prefer `run`: it always releases the lock, and it detects a nested call
+   * either explicitly or with `await using`. Prefer `run`, which always releases the lock and detects a nested call
    * that would deadlock.
    *
    * @throws LockNotAcquiredError if other callers held the lock for `waitMs`.
    * @throws LockBackendError if the backend did not respond, or the lock manager is closed.
    * @throws LockReentrancyError if the running code already holds the lock.
    * @throws LockConfigError if a key or an option is invalid.
-   * @throws the reason of `signal` if it aborts first.
+   * @throws the reason of `signal` if the signal aborts before the lock is acquired.
    */
   async acquire(keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
     const request =
@@ -158,7 +160,7 @@ export class LockManager {
     const request = this.runRequestCache.get(options) ?? this.resolveRunOptions(options);
     const normalizedKeys = normalizeKeys(keys);
     const { lifecycle } = this;
-    // A shutdown waits for this call. A call with `waitMs: Infinity` counts only once it has its lock.
+    // A shutdown waits for this call. With `waitMs: Infinity`, the shutdown waits only if the call has its lock.
     let waitGroup = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
     try {
       const lock = this.activate(await this.acquireWithTracing(normalizedKeys, request), request);
@@ -173,7 +175,7 @@ export class LockManager {
 
   /**
    * Runs `body` on one process at a time, the leader. Another process takes over immediately after a graceful
-   * shutdown, and within one lease after a crash.
+   * shutdown, and within `leaseMs` after a crash.
    *
    * `lock.signal` aborts when the leader has to stop: the lock was lost, `options.signal` aborted, or the lock manager
    * is closing. Stop your work then, and return from `body`. The next leader starts when `body` has returned or the
@@ -186,8 +188,8 @@ export class LockManager {
    * });
    * ```
    *
-   * Resolves when `body` returns while it is still the leader, when `options.signal` aborts, or when the lock manager
-   * closes. If the backend does not respond, this method keeps retrying.
+   * Resolves when `body` returns while this process is still the leader, when `options.signal` aborts, or when the lock
+   * manager closes. If the backend does not respond, this method keeps retrying.
    *
    * @throws the error of `body`.
    * @throws LockConfigError if the key or an option is invalid.
@@ -197,8 +199,8 @@ export class LockManager {
   }
 
   /**
-   * Returns the holders and the waiters of a key. Use it only for diagnostics, because the result may already be out of
-   * date when you receive it.
+   * Returns the holders and the waiters of a key. Use this method only for diagnostics, because the result may already
+   * be out of date when you receive it.
    *
    * @throws LockBackendError if the backend did not respond.
    */
@@ -209,8 +211,9 @@ export class LockManager {
   }
 
   /**
-   * Yields the keys that are held or waited for, in no particular order, optionally only those with a `prefix`. Use it
-   * only for diagnostics: it scans all keys of the backend, and may miss or repeat a key that changes during the scan.
+   * Yields the keys that are held or waited for, in no particular order, optionally only those with a `prefix`. Use
+   * this method only for diagnostics: it scans all keys of the backend, and may miss or repeat a key that changes
+   * during the scan.
    *
    * @throws LockBackendError if the backend did not respond.
    */
@@ -225,9 +228,9 @@ export class LockManager {
   }
 
   /**
-   * Removes a holder or a waiter from the queue of a key, even if its process is alive. Use it for a holder that hangs.
-   * `claim` is the name that `inspect` and events show for that holder or waiter. Returns false if it was no longer in
-   * the queue.
+   * Removes a holder or a waiter from the queue of a key, even if its process is alive. Use this method for a holder
+   * that hangs. `claim` is the name that `inspect` and events show for that holder or waiter. Returns false if the
+   * claim was no longer in the queue.
    *
    * A holder's `signal` aborts with a LockLostError whose reason is `'forced'`, at the latest at its next renewal. The
    * holder may be in the middle of a write, so the protected resource should check fencing tokens. A waiter gets a
@@ -260,14 +263,15 @@ export class LockManager {
   }
 
   /**
-   * Begins a graceful shutdown, and tells leaders to stop. Call it when your server stops accepting requests, and call
-   * `close` when the server has closed. Locks are still granted until then, but at most for `drainMs`.
+   * Begins a graceful shutdown, and tells leaders to stop. Call `drain` when your server stops accepting requests, and
+   * call `close` when the server has closed. Locks are still granted between the two calls, but at most for `drainMs`.
    *
-   * Resolves when `otherWork` has settled and the `run` calls that started earlier have finished. It does not wait for
-   * calls with `waitMs: Infinity` that have no lock yet. Do not await it inside a `run` callback, because it would wait
-   * for that callback.
+   * Resolves when `otherWork` has settled and the `run` calls that started earlier have finished. Calls that have no
+   * lock yet are not awaited if their `waitMs` is Infinity. Do not await `drain` inside a `run` callback, because
+   * `drain` would wait for that callback.
    *
-   * After `drainMs`, it resolves in any case. All waiters then get LockBackendError, and all holders lose their locks.
+   * After `drainMs`, the promise resolves in any case. All waiters then get LockBackendError, and all holders lose
+   * their locks.
    *
    * @param otherWork Something else to wait for, such as the responses to all open requests.
    * @param acceptMs How long your server may still accept requests, in milliseconds. `drainMs` starts after this time.
@@ -281,8 +285,8 @@ export class LockManager {
    * Shuts the lock manager down:
    * 1. It drains, and waits until no `run` call is left, at most for `drainMs`. If no callback is running and the
    *    backend does not respond for 1.25 s, the waiters get LockBackendError early.
-   * 2. It revokes the remaining locks, which aborts their signals. Except in memory, a key stays locked until its
-   *    `minHoldMs` is over.
+   * 2. It revokes the remaining locks, which aborts their signals. A key stays locked until its `minHoldMs` is over,
+   *    except with `MemoryBackend`.
    * 3. It closes the backend, unless another lock manager uses it.
    *
    * Settles within `drainMs` plus three seconds. If the backend is down and no callback is running, it settles within
@@ -318,11 +322,11 @@ export class LockManager {
     try {
       result = await lockContextStorage.run(context, invokeEagerly<T>, work, lock);
     } catch (error) {
-      markThrownByHandler(error);
+      markThrownByBody(error);
       throw error;
     } finally {
       runningBodies.done();
-      // Do not wait for the response to the release of a healthy lock, if the backend is sure to send the request.
+      // If the lock is healthy and the backend guarantees that the release is sent, do not wait for the response.
       if (backend.flushesReleases === true && lock.isHealthy) void lock.release();
       else await lock.release();
       context.clear();
@@ -335,11 +339,13 @@ export class LockManager {
   /**
    * Starts the `maxHoldMs` timer of a lock that was just acquired, and returns the lock.
    *
-   * @throws the reason of the caller's signal if it has aborted in the meantime. The lock is released then.
+   * @throws the reason of the caller's signal if the signal has aborted in the meantime. In that case, the lock is
+   * released.
    */
   private activate(lock: LockHandle, { maxHoldMs, signal }: LockRequest): LockHandle {
     if (signal?.aborted) {
-      // An earlier listener of the same signal may have released the key to this caller before its own listener ran.
+      // This can happen if one signal aborts both the holder and this caller. The holder's listener runs first and
+      // releases the lock, so this caller gets the lock although its signal has aborted.
       void lock.release();
       throw signal.reason;
     }
@@ -367,7 +373,8 @@ export class LockManager {
       if (outerLock === undefined) transactions?.assertNotInTransaction(key);
       else if (reentrant !== 'wait') assertCanReenter(outerLock, key, request, reentrant);
     }
-    // With `reentrant: 'wait'`, the call ignores the locks of the calling code, and waits for them like any other.
+    // With `reentrant: 'wait'`, the call does not re-enter the locks of the calling code. It waits for those locks like
+    // an unrelated caller.
     let context = reentrant === 'wait' ? undefined : currentContext;
     if (keys.length === 1) return this.acquireOne(context, keys[0]!, request);
     return acquireInOrder(runtime, keys, request, async (key, keyRequest) => {
@@ -380,7 +387,8 @@ export class LockManager {
 
   private acquireOne(context: LockContext | undefined, key: string, request: LockRequest): Promise<LockHandle> {
     const { runtime } = this;
-    // If the process was paused, leases may have expired. Run their timers first, which may also remove the queue.
+    // If the process was paused, leases may have expired. Run the overdue timers first. They may remove the local queue
+    // of this key.
     if (this.queues.has(key)) runtime.timers.runOverdue();
     request.signal?.throwIfAborted();
     if (this.isClosed) throw createClosedError(key);
@@ -405,8 +413,8 @@ function wrapInTransaction<T>(transactions: TransactionRunner, body: Body<T>): B
 }
 
 /**
- * Calls the body. If it returns a lazy thenable, such as a query builder, this also starts that thenable at once.
- * Otherwise the query would start only when it is awaited, outside of the lock's async context.
+ * Calls the body. If the body returns a lazy thenable, such as a query builder, this function starts the thenable at
+ * once. Otherwise the query would start only when it is awaited, outside of the lock's async context.
  */
 function invokeEagerly<T>(body: Body<T>, lock: Lock): T | PromiseLike<T> {
   const result = body(lock);

@@ -34,8 +34,8 @@ export interface AcquireOptions {
   readonly signal?: AbortSignal | undefined;
   /**
    * A name for the calling code, such as `'Orders.ship'`. It appears in events, metrics, `inspect` and the dashboard,
-   * so keep the number of different names small. Default: the names of the class and the method with `@Locked` and
-   * `LockInterceptor`, and otherwise none.
+   * so keep the number of different names small. Default: none, except that `@Locked` and `LockInterceptor` use the
+   * names of the class and the method.
    */
   readonly operation?: string | undefined;
 }
@@ -44,8 +44,8 @@ export interface AcquireOptions {
 export interface RunOptions extends AcquireOptions {
   /**
    * Keeps the key locked for at least this time after it was acquired, in milliseconds, even if the code ends sooner.
-   * Use it for a cron job that replicas start at nearly the same time. `leaseMs` is raised to this time if it is
-   * shorter. Default: 0.
+   * Use this option for a cron job that replicas start at nearly the same time. A shorter `leaseMs` is raised to
+   * `minHoldMs`. Default: 0.
    */
   readonly minHoldMs?: number | undefined;
   /**
@@ -119,8 +119,8 @@ export interface LockManagerOptions {
    */
   readonly maxWaiters?: number | undefined;
   /**
-   * How long a shutdown waits for requests and locked methods to finish, in milliseconds. They can still acquire locks
-   * during that time. Default: 10 000.
+   * How long a shutdown waits for requests and locked methods to finish, in milliseconds. The requests and methods can
+   * still acquire locks during that time. Default: 10 000.
    */
   readonly drainMs?: number | undefined;
   /**

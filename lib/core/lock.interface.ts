@@ -5,7 +5,7 @@ import type { INTERNALS, LockInternals } from './internals.js';
  *
  * The guarantee is that no other caller gets the key until the lease expires, provided that the clocks drift apart by
  * at most 1 %. No lock with an expiry can guarantee more, because the operating system may pause a process between any
- * two statements for longer than the lease. To protect against that:
+ * two statements for longer than the lease. To protect against such a pause:
  * - Check `held` before a step that must not happen twice.
  * - Pass `signal` to requests that can be canceled.
  * - Let the resource reject a `fencingToken` that is smaller than the largest one it has seen.
@@ -24,7 +24,7 @@ export interface Lock extends AsyncDisposable {
   readonly fencingToken: bigint;
   /** The fencing token of each key. */
   readonly fencingTokens: ReadonlyMap<string, bigint>;
-  /** Aborts when the lock is lost, with a LockLostError as its reason. A release does not abort it. */
+  /** Aborts when the lock is lost, with a LockLostError as its reason. A release does not abort the signal. */
   readonly signal: AbortSignal;
   /** Whether the lock is held now. It reads the clocks, so the value is correct even after a blocked event loop. */
   readonly held: boolean;
@@ -45,7 +45,7 @@ export interface Lock extends AsyncDisposable {
    * Releases the lock. Later calls return the same result. The promise never rejects: a release that fails is reported
    * as an event, and is retried until the lease has expired.
    *
-   * @returns true if the lock was held until now. false if it had been lost before, or if that is not known.
+   * @returns true if the lock was held until now. false if the lock had already been lost, or if its state is unknown.
    */
   release(): Promise<boolean>;
   /** @internal */

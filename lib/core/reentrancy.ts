@@ -7,7 +7,7 @@ import type { Runtime } from './runtime.js';
 import { Waiter } from './waiter.js';
 
 /**
- * Checks whether a nested call may use the lock that the calling code already holds on its key.
+ * Checks whether a nested call may use the lock that the calling code already holds on `key`.
  *
  * @throws LockReentrancyError if `reentrant` is false, or if the call needs a stricter mode than the held lock has.
  * @throws LockLostError if the held lock was lost.

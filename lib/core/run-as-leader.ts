@@ -15,8 +15,8 @@ const LEADER_OPTIONS: Record<keyof LeaderOptions, true> = { leaseMs: true, signa
 type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
 /**
- * How one term as the leader ended: the body returned while it was still the leader (`'completed'`), it returned after
- * the lock was lost or released (`'stopped'`), or it threw an error of its own.
+ * How one term as the leader ended: the body returned while this process was still the leader (`'completed'`), the body
+ * returned after the lock was lost or released (`'stopped'`), or the body threw an error of its own.
  */
 type TermResult = 'completed' | 'stopped' | { readonly error: unknown };
 
@@ -68,8 +68,8 @@ async function runTerm(lock: Lock, body: Body<unknown>, stopSignal: AbortSignal)
     // The body has released the lock to step down. The microtask lets `release` report first that the lock was held.
     if (loss === undefined) queueMicrotask(() => internals.markLost(new LockLostError(lock.key, 'released')));
   });
-  // Otherwise `await using` would release the lock just before the body returns. That looks like stepping down, so this
-  // process would compete again instead of finishing.
+  // Disable `await using`, which would release the lock just before the body returns. That would look like stepping
+  // down, so this process would compete again instead of finishing.
   internals.disableDispose();
   try {
     await body(lock);

@@ -29,8 +29,8 @@ export class SharingSet<T extends { readonly maxHolders: number }> implements It
    * @param otherCount The number of additional holders that are not in this set.
    */
   canAdmit(maxHolders: number, otherCount = 0): boolean {
-    // Shared and limited claims never hold a key together. A shared claim may serve any number of callers, so they
-    // could not be counted toward the limit.
+    // Shared and limited claims never hold a key together. A shared claim may serve any number of callers, so its
+    // callers could not be counted toward the limit.
     if (this.memberCount > 0 && (maxHolders === Infinity) !== (this.lowestLimit === Infinity)) return false;
     return this.memberCount + otherCount < Math.min(this.lowestLimit, maxHolders);
   }

@@ -14,7 +14,10 @@ export interface LockReleaser<C extends Claim> {
   revoke(lock: SingleLockHandle<C>, reason: LossReason): void;
 }
 
-/** One caller's lock on one key. Other callers of this process may use the same claim before, after or beside it. */
+/**
+ * One caller's lock on one key. Other callers of this process may use the same claim earlier, later or at the same
+ * time.
+ */
 export class SingleLockHandle<C extends Claim> extends LockHandle {
   readonly maxHolders: number;
   private minHoldDeadline = 0;
@@ -70,7 +73,8 @@ export class SingleLockHandle<C extends Claim> extends LockHandle {
 
   setMinHold(minHoldMs: number): void {
     this.minHoldDeadline = this.runtime.clock.now() + minHoldMs;
-    // Part of the lease may be used up. Renew it, so that the key stays locked for `minHoldMs` even after a crash.
+    // Part of the lease may be used up. Renew the lease, so that the key stays locked for `minHoldMs` even after a
+    // crash.
     if (this.claim.lease.checkRemainingMs() < minHoldMs) this.claim.lease.renewNow();
   }
 

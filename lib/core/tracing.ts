@@ -21,12 +21,15 @@ export interface LockTrace extends EventOrigin {
  * The two tracing channels of `node:diagnostics_channel`, for tools that create spans:
  * - `nestjs-locked:acquire` covers the time from the call until the lock is acquired or the call fails.
  * - `nestjs-locked:hold` covers a `run` call from the acquisition until the body has ended and the release has
- *   completed. If the call does not wait for the release, it ends when the release is sent.
+ *   completed. If the call does not wait for the release, the trace ends when the release is sent.
  *
- * Unlike a lock event, the `start` message is published in the async context of the caller. An AsyncLocalStorage that
- * is bound to the channel is therefore available during the whole call, and spans that a body starts become children of
- * the call's span.
+ * Unlike a lock event, the `start` event of a tracing channel is published in the async context of the caller. An
+ * AsyncLocalStorage that is bound to the channel is therefore available during the whole call, and spans that a body
+ * starts become children of the call's span.
+ *
+ * @internal
  */
 // Both type arguments are the same, because the type declarations of Node 26 swap the two type parameters.
 export const acquireChannel = tracingChannel<LockTrace, LockTrace>('nestjs-locked:acquire');
+/** @internal */
 export const holdChannel = tracingChannel<LockTrace, LockTrace>('nestjs-locked:hold');

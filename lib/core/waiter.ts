@@ -37,7 +37,8 @@ export class Waiter<T> {
    *
    * @param onAborted Called when the signal aborts, or at once if it has already aborted.
    * @param onDeadline Called when `waitMs` is over, and then at every check until the waiter is settled. `isGraceOver`
-   * says that the grace period `backendTimeoutMs`, in which a last response may arrive, is over too.
+   * is true when the grace period is over too. The grace period lasts for `backendTimeoutMs` after the deadline, and
+   * lets a last response arrive.
    */
   startTimeout(onAborted: (reason: unknown) => void, onDeadline: (isGraceOver: boolean) => void): void {
     const { clock, timers } = this.runtime;
@@ -47,7 +48,8 @@ export class Waiter<T> {
     if (signal !== undefined) this.removeAbortListener = onAbort(signal, onAborted);
     if (this.settled || waitMs === Infinity) return;
     // A check that runs late means that the event loop was blocked, so a response may be waiting in a socket. Such a
-    // check is skipped, and uses up only one interval of the grace period, however long the block lasted.
+    // check is skipped, and uses up only one interval of the grace period, no matter how long the event loop was
+    // blocked.
     const scheduleCheck = (dueAt: number, graceMs: number, wasNotified: boolean): void => {
       this.timer = timers.set(dueAt, true, () => {
         const wasBlocked = clock.now() - dueAt >= CHECK_INTERVAL_MS / 2;

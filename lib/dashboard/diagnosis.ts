@@ -15,7 +15,10 @@ export interface Finding {
   readonly keys: readonly string[];
   /** Whether a holder of the keys appears to hang, so that force-releasing one of the keys may help. */
   readonly isHanging: boolean;
-  /** The affected job. Such a finding is not logged, because a replica that runs the job has already logged it. */
+  /**
+   * The affected job. A finding about a job is not logged, because a replica that runs the job has already logged the
+   * problem.
+   */
   readonly job?: string;
 }
 
@@ -25,7 +28,7 @@ export interface ProcessSnapshot extends ProcessReport {
    * The age of the report in milliseconds. The durations in the report are relative to the time when it was written.
    */
   readonly ageMs: number;
-  /** The namespace in which the process stores its locks, or undefined if it is the namespace of this process. */
+  /** The namespace in which the reporting process stores its locks, or undefined if the dashboard uses the same one. */
   readonly namespace: string | undefined;
 }
 
@@ -55,20 +58,23 @@ export interface Snapshot {
   readonly runs: readonly RunSnapshot[];
 }
 
-/** A process counts as unresponsive after this time. It reports every 3 seconds, so it has missed two reports. */
+/**
+ * A process counts as unresponsive if its latest report is this old. Reports are due every 3 seconds, so two of them
+ * are then missing.
+ */
 const UNRESPONSIVE_AFTER_MS = 7_000;
 /**
- * The latency from which a single slow process is reported. It is higher than the threshold for a slow backend, because
- * one process may just be busy, for example with renewing thousands of locks.
+ * A single process is reported as slow if its latency is at least this high. The value exceeds `SLOW_BACKEND_MS`,
+ * because one process may just be busy, for example with renewing thousands of locks.
  */
 const SLOW_SINGLE_PROCESS_MS = 1_000;
 /** A holder counts as hanging if it has held its key for this long, and another claim has waited for this long. */
 const HANGING_AFTER_MS = 5_000;
 /** The maximum number of findings about hanging holders. Nobody reads more, and sending more would slow the process. */
 const MAX_HANGING_FINDINGS = 50;
-/** A report has room for more waiting callers than this, so a shorter list cannot have been truncated. */
+/** A `waiting` list with fewer entries than this cannot have been truncated, because a report has room for more. */
 const MIN_TRUNCATED_LIST_LENGTH = 10;
-/** A queue is reported as long from this number of waiting callers. */
+/** A queue is reported as long if at least this many callers wait. */
 const LONG_QUEUE_LENGTH = 100;
 /** A queue counts as not draining if its length has not fallen within this window. */
 const DRAIN_WINDOW_MS = 5_000;
@@ -172,7 +178,7 @@ function detectDeadlocks({ processes }: Snapshot): readonly Finding[] {
   });
 }
 
-/** Extends `path` by depth-first search until it leads back to its first caller. Returns undefined if it never does. */
+/** Extends `path` by depth-first search until it leads back to `path[0]`. Returns undefined if there is no cycle. */
 function findCycle(
   path: readonly BlockedCaller[],
   blockedCallers: readonly BlockedCaller[],
@@ -230,7 +236,7 @@ export function isInSameNamespace({ namespace }: ProcessSnapshot): boolean {
   return namespace === undefined;
 }
 
-/** Finds processes whose event loop was blocked, or that were paused, within the last five minutes. */
+/** Finds processes that were paused or had a blocked event loop within the last five minutes. */
 function detectPauses({ processes }: Snapshot): readonly Finding[] {
   const paused = processes.filter(
     (process) => isInSameNamespace(process) && process.pauses.count > 0 && !isUnresponsive(process),
@@ -247,8 +253,8 @@ function detectPauses({ processes }: Snapshot): readonly Finding[] {
 }
 
 /**
- * Reports a slow backend if most processes measure a high latency, and otherwise the slowest process, if it is very
- * slow.
+ * Reports a slow backend if most processes measure a high latency. Otherwise, reports the slowest process if its
+ * latency is at least `SLOW_SINGLE_PROCESS_MS`.
  */
 function detectSlowBackend({ backend, processes }: Snapshot): readonly Finding[] {
   const measured = processes.filter(({ latencyMs, namespace }) => latencyMs !== undefined && namespace === undefined);
@@ -312,8 +318,8 @@ export function hasOnlyLeaderCandidates(key: string, processes: readonly Process
   const peers = processes.filter(isInSameNamespace);
   const callers = peers.flatMap(({ waiting }) => waiting).filter((caller) => caller.key === key);
   if (callers.length > 0) return callers.every(({ isPatient }) => isPatient);
-  // No report mentions the key. Leader candidates come last in a report, so if a long list ends with one, the
-  // candidates for this key may have been truncated.
+  // No report lists a waiter for the key. Leader candidates come last in a `waiting` list. If a long list ends with a
+  // candidate, the candidates for this key may have been cut off.
   return peers.some(({ waiting }) => waiting.length >= MIN_TRUNCATED_LIST_LENGTH && waiting.at(-1)!.isPatient);
 }
 
@@ -361,7 +367,8 @@ function detectLongQueues(current: Snapshot, history: readonly Snapshot[]): read
 }
 
 /**
- * Returns when the waiters of a key were counted, which is earlier than the snapshot if the count comes from a report.
+ * Returns the time at which the waiters of a key were counted. If the count comes from a process report, that time is
+ * earlier than the snapshot.
  */
 function getCountTime(key: string, { at, processes }: Snapshot): number {
   return at - (processes.find(({ waiting }) => waiting.some((caller) => caller.key === key))?.ageMs ?? 0);
@@ -369,7 +376,7 @@ function getCountTime(key: string, { at, processes }: Snapshot): number {
 
 /**
  * Returns the number of callers that wait for a key. The process reports are needed for this, because the backend does
- * not know the callers that wait in memory without a claim.
+ * not know the callers that wait in the local queue of their process without a claim.
  */
 export function countWaiters(key: string, { processes, queues }: Pick<Snapshot, 'processes' | 'queues'>): number {
   const peers = processes.filter(isInSameNamespace);
@@ -379,8 +386,8 @@ export function countWaiters(key: string, { processes, queues }: Pick<Snapshot, 
 }
 
 /**
- * Finds the latest unsuccessful run of each job, unless it was retried or a later tick completed and it is no longer
- * recent.
+ * Finds the latest unsuccessful run of each job. A run is ignored if it was retried. It is also ignored if it ended
+ * more than `RECENT_FAILURE_MS` ago and a later tick has completed.
  */
 function detectUnsuccessfulRuns({ processes, runs }: Snapshot): readonly Finding[] {
   return [...new Set(runs.map(({ job }) => job))].flatMap((job) => {
@@ -405,13 +412,13 @@ function detectUnsuccessfulRuns({ processes, runs }: Snapshot): readonly Finding
   });
 }
 
-/** Finds replicas of the same application that use a different namespace, and so do not exclude each other. */
+/** Finds replicas of one application that use different namespaces, so that their locks do not exclude each other. */
 function detectNamespaceMismatch({ processes }: Snapshot): readonly Finding[] {
   const peers = processes.filter(isInSameNamespace);
   const isSameApplication = ({ owner }: ProcessSnapshot): boolean =>
     owner.application !== undefined && peers.some((peer) => peer.owner.application === owner.application);
-  // An application may have several lock modules with different namespaces. So a namespace is not a mismatch if a
-  // process of this namespace also uses it.
+  // An application may have several lock modules with different namespaces. So another namespace is not a mismatch if
+  // some process uses both that namespace and the namespace of the dashboard.
   const peerReports = processes.filter(({ owner }) => peers.some((peer) => isSameProcess(peer.owner, owner)));
   const knownNamespaces = new Set(peerReports.map(({ namespace }) => namespace));
   return processes
@@ -427,8 +434,8 @@ function detectNamespaceMismatch({ processes }: Snapshot): readonly Finding[] {
 }
 
 /**
- * Reports if incompatible versions of this package share a namespace: different major versions, or minor versions of
- * 0.x.
+ * Finds incompatible versions of this package that share a namespace. Versions are incompatible if their major versions
+ * differ, or, for 0.x, if their minor versions differ.
  */
 function detectVersionMismatch({ processes }: Snapshot): readonly Finding[] {
   const byVersion = new Map<string, ProcessSnapshot>();
@@ -463,7 +470,7 @@ function formatCaller(
   return owner === undefined ? name : `${name} on ${formatProcessName(owner, processes)}`;
 }
 
-/** Formats a key for a message. Quotes the key if it is long, or contains spaces or unusual characters. */
+/** Formats a key for the text of a finding. Quotes the key if it is long, or contains spaces or unusual characters. */
 function formatKey(key: string): string {
   return /^[\w:./@#-]{1,100}$/.test(key) ? key : quote(key);
 }

@@ -32,8 +32,8 @@ const MAX_NOTABLE_RUNS = 3;
 const MAX_JOBS = 100;
 
 /**
- * Separates the keys of job histories from all other keys. A key counts as that of a run only if its job also has
- * records, because an application key may have the same format by chance.
+ * Separates the keys of job histories from all other keys. An application key may have the format of a run key by
+ * chance, so a key counts as a run key only if its job also has records.
  */
 export function partitionKeys(keys: readonly string[]): { readonly jobKeys: string[]; readonly otherKeys: string[] } {
   const jobs = new Set(keys.map(getJobNameFromRecordKey));
@@ -79,7 +79,7 @@ export async function readJobRuns(
   return snapshots;
 }
 
-/** Reads the status of one run. Returns an empty array if its keys have expired since they were listed. */
+/** Reads the status of one run. Returns an empty array if the keys of the run have expired since they were listed. */
 async function readRun(runtime: Runtime, run: RunId): Promise<RunSnapshot | []> {
   const runClaim = await readRecord(runtime, getRunKey(run));
   const heartbeatAgeMs = await readHeartbeatAgeMs(runtime, getRunKey(run));

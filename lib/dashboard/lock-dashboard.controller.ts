@@ -48,7 +48,7 @@ export class LockDashboardController implements OnModuleInit {
 
   /**
    * Exempts the controller from all throttlers. This cannot be done with a static decorator, because the metadata key
-   * contains the name of each throttler, which the application chooses.
+   * contains the name of the throttler, and the application chooses these names.
    */
   onModuleInit(): void {
     for (const { name = 'default' } of getThrottlers(this.moduleRef)) {
@@ -57,8 +57,8 @@ export class LockDashboardController implements OnModuleInit {
   }
 
   /**
-   * Sends the HTML page. Its links are relative, because a proxy may have removed a prefix from the path:
-   * `locks/files/…` if the URL ends with `/locks`, and `files/…` if it ends with `/locks/`.
+   * Sends the HTML page. Its links are relative, because a proxy may have removed a prefix from the path. They have the
+   * form `locks/files/…` if the URL ends with `/locks`, and `files/…` if it ends with `/locks/`.
    */
   @Get()
   getPage(@Req() { originalUrl, url = '' }: FrameworkRequest, @Res() response: FrameworkResponse): void {
@@ -108,7 +108,7 @@ export class LockDashboardController implements OnModuleInit {
    */
   private async forceRelease(scanner: LockScanner, key: string, claim: string, user: string): Promise<boolean> {
     const { locks, name: service } = scanner;
-    // Read the holder before the release, because its owner is deleted together with the claim.
+    // Read the holder first, because the release deletes the `owner` description together with the claim.
     const holder = (await locks.inspect(key)).holders.find((entry) => entry.claim === claim);
     if (holder === undefined) return false;
     const wasReleased = await locks.forceRelease(key, { claim });

@@ -48,16 +48,16 @@ function createController(path = '/locks'): typeof LockDashboardController {
 
 /**
  * Adds the lock dashboard: a web page that shows what is wrong with the locks of the application, which process causes
- * it, and how to fix it. The page can also force-release the key of a holder that hangs. If a caller in this process
- * times out after a long wait or loses a lock, the findings are also logged.
+ * each problem, and how to fix the problem. The page can also force-release the key of a holder that hangs. If a caller
+ * in this process times out after a long wait or loses a lock, the findings are also logged.
  */
 @Module({})
 export class LockDashboardModule extends ConfigurableModuleClass {
   /**
    * Registers the dashboard at `path`, which defaults to `/locks`.
    *
-   * @throws LockConfigError immediately if `path` is invalid. At startup, if another option is invalid, if no
-   * LockModule is imported, or if NODE_ENV is `production` and neither `guard` nor `insecure: true` is set.
+   * @throws LockConfigError immediately if `path` is invalid. Also thrown at startup if another option is invalid, if
+   * no LockModule is imported, or if NODE_ENV is `production` and neither `guard` nor `insecure: true` is set.
    */
   static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
     const { guard } = options;

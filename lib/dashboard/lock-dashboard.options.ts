@@ -10,8 +10,8 @@ export interface LockDashboardOptions {
    * `basicAuth({ user, password })` for a simple one. The guard runs for every request, and an open page sends a
    * request every few seconds.
    *
-   * A guard class can inject global providers and the providers that the modules in `imports` export. A class that is
-   * returned by a factory cannot be request-scoped.
+   * A guard class can inject global providers, and providers exported by the modules in `imports`. If the factory of
+   * `forRootAsync` returns the class, the guard cannot be request-scoped.
    *
    * Default: no guard, which is an error if `NODE_ENV` is `production`.
    */
@@ -30,17 +30,21 @@ export interface LockDashboardOptions {
 }
 
 /**
- * Options that Nest needs before a factory runs. With `LockDashboardModule.forRootAsync`, set them next to
+ * Options that Nest needs before `useFactory` runs. With `LockDashboardModule.forRootAsync`, set them next to
  * `useFactory`.
  */
 export interface LockDashboardExtras {
   /** The path of the dashboard. The global prefix of the application is prepended to it. Default: `'/locks'`. */
   readonly path?: string | undefined;
-  /** The modules that export the providers that `guard` or the factory injects. Default: none. */
+  /** The modules whose exported providers `guard` or `useFactory` can inject. Default: none. */
   readonly imports?: ModuleMetadata['imports'] | undefined;
 }
 
-/** @throws LockConfigError if an option is invalid, or if the dashboard would be unprotected in production. */
+/**
+ * @throws LockConfigError if an option is invalid, or if the dashboard would be unprotected in production.
+ *
+ * @internal
+ */
 export function validateDashboardOptions(options: LockDashboardOptions & Partial<LockDashboardExtras>): void {
   assertFactoryOptions(options, 'LockDashboardModule');
   if (options.path !== undefined) {

@@ -20,7 +20,7 @@ export class LockDashboardService implements OnModuleInit {
    * One scanner for each service name. LockModules with the same name share a backend, so only the first is scanned.
    */
   readonly scanners: LockScanner[] = [];
-  /** Resolves in the turn of the event loop in which the most recently queued response is built. */
+  /** Resolves when it is the turn of the last pending `getState` call to build its response. */
   private lastResponseSlot: Promise<void> = Promise.resolve();
   /** The time of the latest poll that has been scheduled for any page. */
   private lastScheduledPollAt = 0;

@@ -8,7 +8,7 @@ import { readJobRuns, type RunSnapshot, partitionKeys } from './job-runs.js';
 
 /** The queue of a key as the scanner last read it. Times are in milliseconds by the monotonic clock. */
 export interface CachedQueue extends LockInfo {
-  /** Since when the first holder is known to hold the key. */
+  /** The time since which the first holder is known to have held the key. */
   readonly heldSince: number;
   readonly readAt: number;
 }
@@ -29,15 +29,15 @@ const MIN_LIST_INTERVAL_MS = 5_000;
 /** The dashboard counts as open for this long after a request. This is longer than the longest poll interval. */
 const VIEWER_TIMEOUT_MS = 30_000;
 /**
- * The interval between two listings is at least this multiple of their duration. Listing 20,000 keys is expensive, so
- * this limits it to 1 % of the time of the process and the backend.
+ * The interval between two listings is at least this factor times the duration of the last listing. Listing 20,000 keys
+ * is expensive, so the process and the backend spend at most 1 % of their time on it.
  */
 const LIST_INTERVAL_FACTOR = 100;
 /** The number of keys that are listed before the scanner yields to the event loop. A batch takes a few milliseconds. */
 const KEY_BATCH_SIZE = 500;
 /** The number of queues that are read before the scanner yields to the event loop. */
 const QUEUE_BATCH_SIZE = 10;
-/** The number of keys that a scan reads among those that are visible on a page, in addition to all contended keys. */
+/** The maximum number of visible keys (see `markVisible`) that a scan reads in addition to all contended keys. */
 const VISIBLE_KEYS_PER_SCAN = 50;
 /** The number of further keys that a scan reads. Successive scans go through all keys in round-robin order. */
 const OTHER_KEYS_PER_SCAN = 100;
@@ -52,7 +52,7 @@ export class LockScanner {
   findings: readonly Finding[] = [];
   /** Called after each scan, when `findings` has been updated. */
   onScanCompleted = (): void => undefined;
-  /** The locked keys, without those of job histories. Sorted, so that a prefix filter can use binary search. */
+  /** The locked keys, except the keys of job histories. They are sorted, so a prefix filter can use binary search. */
   keys: readonly string[] = [];
   /** Whether the backend has more than `MAX_KEYS` keys, so that `keys` is incomplete. */
   isTruncated = false;
@@ -86,14 +86,14 @@ export class LockScanner {
     return this.history.at(-1) ?? this.createSnapshot();
   }
 
-  /** Makes the next refresh scan at once, so that a viewer sees a change that was just made. */
+  /** Forces the next `refresh` to start a scan, so that a viewer sees a change that was just made. */
   invalidate(): void {
     this.lastScanEndedAt = -Infinity;
   }
 
   /**
-   * Gives keys priority in the next scan, because a page shows them. If there are too many such keys, those that were
-   * read most recently are left out.
+   * Gives keys priority in the next scan, because a page shows them. If more than `VISIBLE_KEYS_PER_SCAN` keys are
+   * marked, the most recently read keys are left out.
    */
   markVisible(keys: readonly string[]): void {
     for (const key of keys) this.visibleKeys.add(key);
@@ -147,8 +147,8 @@ export class LockScanner {
       backendError: this.lastError ?? (hasTimedOut ? `no answer within ${BACKEND_TIMEOUT_MS} ms` : undefined),
       processes: this.processes,
       runs: this.runs,
-      // Calculate the durations as of the time when each queue was read, because the holder may have changed since then
-      // if the backend is unavailable.
+      // Calculate the durations as of the time when each queue was read. If the backend is unavailable, the cached
+      // queue is outdated, and the holder may have changed.
       queues: contended.map(({ key, holders, waiters, heldSince, readAt }) => ({
         key,
         owner: holders[0]?.owner,
@@ -201,8 +201,8 @@ export class LockScanner {
     this.lastResponseAt = performance.now();
     const { jobKeys, otherKeys } = partitionKeys(sorted.toSorted());
     this.keys = otherKeys;
-    // Drop the cached queues of keys that are no longer listed. Contended queues stay, because every scan reads them,
-    // even if they did not fit into the list.
+    // Drop the cached queues of keys that are no longer listed. Keep contended queues, because every scan reads them,
+    // even if their keys are beyond the `MAX_KEYS` limit.
     for (const [key, { waiters }] of this.queues) if (waiters.length === 0 && !found.has(key)) this.queues.delete(key);
     const durationMs = this.lastResponseAt - startedAt;
     this.nextListAt = this.lastResponseAt + Math.max(MIN_LIST_INTERVAL_MS, LIST_INTERVAL_FACTOR * durationMs);
@@ -233,8 +233,8 @@ export class LockScanner {
 }
 
 /**
- * Returns since when the first holder is known to hold the key. The creation time of its claim is used only if there is
- * no sign that the claim had to wait. Otherwise a new holder counts from now.
+ * Returns the time since which the first holder is known to have held the key. The creation time of its claim is used
+ * only if there is no sign that the claim had to wait. For any other new holder, the result is `now`.
  */
 function estimateHeldSince(
   { holders: [holder], waiters }: LockInfo,

@@ -17,7 +17,7 @@ const findingChannel = channel('nestjs-locked:finding');
 /**
  * Logs the findings of a scanner, and publishes them on the diagnostics channel `nestjs-locked:finding`. Also starts a
  * scan when a caller in this process times out after a long wait or loses a lock, even if nobody has the dashboard
- * open. Otherwise, it sends no requests to the backend.
+ * open. Apart from these scans, this function sends no requests to the backend.
  */
 export function logFindings(scanner: LockScanner): void {
   const { locks, name: service } = scanner;
@@ -33,7 +33,10 @@ export function logFindings(scanner: LockScanner): void {
       .finally(() => (scanInProgress = undefined));
   });
 
-  /** Scans at once, because a deadlock may end soon, and again when the process reports include a lost lock. */
+  /**
+   * Scans at once, because a deadlock may end soon. Scans again after `REPORT_DELAY_MS`, because a lost lock takes that
+   * long to appear in the process reports.
+   */
   async function scanTwice(): Promise<void> {
     if (!locks.isClosing) await scanner.refresh();
     await sleep(REPORT_DELAY_MS, undefined, { ref: false });

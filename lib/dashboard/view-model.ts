@@ -57,14 +57,14 @@ function findMatchingKeys(scanner: LockScanner, prefix: string): { visibleKeys: 
   const otherKeys = keys.slice(from, Math.min(to, from + MAX_ROWS));
   const visibleKeys = [...new Set([...contended, ...otherKeys])].slice(0, MAX_ROWS);
   scanner.markVisible(visibleKeys);
-  // Also count contended keys that are missing from the list of keys, which may be a few seconds older than the queues.
+  // Also count the contended keys that are missing from `keys`. That list may be a few seconds older than the queues.
   const unlisted = contended.filter((key) => keys[countWhile(keys, (candidate) => candidate < key)] !== key);
   return { visibleKeys, count: to - from + unlisted.length };
 }
 
 /**
  * Returns the number of leading keys that satisfy the predicate, by binary search. The predicate must be false for all
- * keys after those.
+ * remaining keys.
  */
 function countWhile(keys: readonly string[], predicate: (key: string) => boolean): number {
   let [low, high] = [0, keys.length];
@@ -149,7 +149,7 @@ function buildCallerView({ queues, snapshot: { processes } }: LockScanner, key: 
   if (claim !== holders[0])
     return { process, operation: owner?.operation, forMs: since && Math.max(0, Date.now() - since) };
   // Prefer the process report, which names the current holder. The claim names only the caller that created it, and may
-  // have been handed off since then.
+  // have been handed off to another caller since then.
   const reported = findReportedHolder(key, owner, processes);
   return {
     process,

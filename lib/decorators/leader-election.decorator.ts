@@ -59,7 +59,7 @@ export function LeaderElection(
   };
 }
 
-/** Competes for leadership until the application shuts down. After an error, it logs the error and competes again. */
+/** Competes for leadership until the application shuts down. If an error occurs, logs it and competes again. */
 async function runElection(locks: LockManager, key: string, leader: Leader, options: LeaderOptions): Promise<void> {
   const logger = new Logger(leader.constructor.name);
   for (let isFinished = false; !isFinished;) {
@@ -74,8 +74,8 @@ async function runElection(locks: LockManager, key: string, leader: Leader, opti
 }
 
 /**
- * Calls `onLeadershipAcquired`, and waits until the signal of the lock aborts or that hook fails. Then calls
- * `onLeadershipLost`. The two hooks never overlap, so the second one can stop everything that the first one started.
+ * Calls `onLeadershipAcquired`, and waits until `lock.signal` aborts or the hook fails. Then calls `onLeadershipLost`.
+ * The two hooks never overlap, so the second one can stop everything that the first one started.
  */
 async function runLeadershipHooks(leader: Leader, lock: Lock, logger: Logger): Promise<void> {
   const key = quote(lock.key);
@@ -88,7 +88,7 @@ async function runLeadershipHooks(leader: Leader, lock: Lock, logger: Logger): P
     try {
       await leader.onLeadershipLost?.(lock);
     } catch (error) {
-      // Log the error instead of throwing it, because it would replace an error from `onLeadershipAcquired`.
+      // Only log the error. Throwing it would replace an error from `onLeadershipAcquired`.
       logger.error(error);
     }
     logger.log(`No longer leads ${key}`);

@@ -37,8 +37,8 @@ import type {
  *
  * @param key A string, a list of strings that are locked together, or a function that computes one of these from the
  * method's arguments. In a regular `function`, `this` is the instance.
- * @param options For example, `waitMs` is how long a call waits for the lock, in milliseconds (default: `waitMs` of
- * LockModule, 20,000), and `onBusy` is what happens after that time (default: `'throw'`).
+ * @param options The lock options. For example, `waitMs` sets how long a call waits for the lock, in milliseconds
+ * (default: `waitMs` of LockModule, 20,000). `onBusy` sets what happens after that time (default: `'throw'`).
  *
  * @throws LockNotAcquiredError from the method, if other callers held the lock for `waitMs`. The method did not run.
  * @throws LockBackendError from the method, if the backend did not respond or the application is shutting down. The
@@ -83,7 +83,7 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
     const wrapper: Method = function (...args) {
       // For an `@Sse` method, `wrapRouteHandlers` appends the client connection to the arguments.
       const client = args.at(-1) instanceof ClientConnection ? (args.pop() as ClientConnection) : undefined;
-      // Check this at the first call, because an `@OnEvent` above `@Locked` is applied after this decorator.
+      // Detect an event listener at the first call, because an `@OnEvent` above `@Locked` is applied after `@Locked`.
       lockedOptions ??= isEventListener(wrapper) ? applyListenerDefaults(declaredOptions) : declaredOptions;
       return resultHandler({ lockedOptions, operation, instance: this, getLockService, args, client }, () =>
         method.apply(this, args),

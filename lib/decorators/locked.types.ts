@@ -21,7 +21,10 @@ export type ResultValue<Method> = Method extends (...args: never[]) => infer Ret
 export type LockKeysOrResolver<Args extends readonly unknown[] = never[]> =
   LockKeys | ((this: never, ...args: Args) => LockKeys);
 
-/** Matches any value. As a constraint, it makes the compiler infer `'busy'` for `() => 'busy'` instead of `string`. */
+/**
+ * Matches any value. As a constraint, it makes the compiler infer the result of `() => 'busy'` as `'busy'` instead of
+ * `string`.
+ */
 export type AnyLiteral = string | number | bigint | boolean | {} | null | undefined | void;
 
 /** The default of the `Fallback` type parameter of `@Locked`. It means that `onBusy` is not a function. */
@@ -31,8 +34,8 @@ export interface NoFallback {
 
 /**
  * Reconstructs the type of the `onBusy` option from two inferred type parameters: `Policy` for a string, and `Fallback`
- * for the result of a function. If the compiler infers nothing for one of them, it may use the constraint of that
- * parameter, which counts as `'throw'`.
+ * for the result of a function. If the compiler infers nothing for a type parameter, it may use the constraint of that
+ * parameter. This case is treated as `'throw'`.
  */
 export type InferredOnBusy<Policy, Fallback> = [AnyLiteral] extends [Fallback]
   ? 'throw'
@@ -43,7 +46,10 @@ export type InferredOnBusy<Policy, Fallback> = [AnyLiteral] extends [Fallback]
 /** The values of `onBusy` that are compatible with the return type of a method. */
 export type AllowedOnBusy<Method> = 'throw' | AllowedSkip<Method> | AllowedFallback<Method>;
 
-/** `'skip'` if the method may return undefined, or returns an async iterable, which can end without an item. */
+/**
+ * Allows `'skip'` if the method may return undefined. Also allows it if the method returns an async iterable, because
+ * an iterable can end without an item.
+ */
 type AllowedSkip<Method> = Method extends (...args: never[]) => AsyncIterable<unknown>
   ? 'skip'
   : Returns<undefined> extends Returns<ResultValue<Method>>
@@ -104,7 +110,10 @@ interface OnBusyMustReturnTheResultOfTheMethod {
 /** The type of `this` in the key function or the signal function. */
 type RequiredThis<Resolver> = Resolver extends (this: infer This, ...args: never[]) => unknown ? This : unknown;
 
-/** The parameters that a method must have for the key function or the signal function. More may follow them. */
+/**
+ * The parameters that a method must have for the key function or the signal function. The method may have further
+ * parameters.
+ */
 type RequiredArguments<Resolver> = Resolver extends (this: never, ...args: infer Args) => unknown
   ? [...Args, ...unknown[]]
   : unknown[];

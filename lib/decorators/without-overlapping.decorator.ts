@@ -8,7 +8,7 @@ import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-j
  * This decorator does not select a replica. Add `@OnOneInstance()` if each tick should run only once.
  *
  * After a crash, ticks are skipped until the lease of the crashed replica has expired, because the other replicas
- * cannot know whether it is still running.
+ * cannot know whether that replica is still running the job.
  *
  * @throws LockConfigError at startup, in the same cases as `@OnOneInstance`.
  */

@@ -10,9 +10,9 @@ const MAX_REPORT_BYTES = 4_000;
 const FORMAT_VERSION = 1;
 
 /**
- * The diagnostics of one process that the backend's queues do not contain. The process stores them in the backend for
- * other processes to read. All times are in milliseconds and relative to when the report was written, so the readers do
- * not need synchronized clocks.
+ * Diagnostic data about one process. It adds what the queues in the backend do not show. The process stores the report
+ * in the backend for other processes to read. All times are in milliseconds and relative to when the report was
+ * written, so the readers do not need synchronized clocks.
  */
 export interface ProcessReport {
   readonly version: string;
@@ -34,7 +34,7 @@ export interface ProcessReport {
   readonly lossCount: number;
   /**
    * The number of long pauses of the process in the last five minutes, and the duration of the longest. A pause counts
-   * if it caused the loss of a lock or came close to that.
+   * if it caused the loss of a lock, or lasted at least half of the default lease duration.
    */
   readonly pauses: { readonly count: number; readonly longestMs: number };
   /**
@@ -78,7 +78,10 @@ export interface ReportedLoss extends Loss {
 const LIST_NAMES = ['waiting', 'holding', 'losses'] as const;
 type Lists = Pick<ProcessReport, (typeof LIST_NAMES)[number]>;
 
-/** Serializes a report as JSON. Drops the list entries that do not fit into the size limit, favoring earlier ones. */
+/**
+ * Serializes a report as JSON. Drops the list entries that do not fit into the size limit. Earlier entries have
+ * priority.
+ */
 export function serializeReport(report: ProcessReport): string {
   const lists: { [Name in keyof Lists]: Lists[Name][number][] } = { waiting: [], holding: [], losses: [] };
   const serialize = (): string => JSON.stringify({ format: FORMAT_VERSION, ...report, ...lists });

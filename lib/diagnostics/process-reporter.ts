@@ -20,7 +20,7 @@ const POLLS_PER_REPORT = 6;
 /** A waiter is reported after it has waited this long. Shorter waits are normal. */
 const MIN_REPORTED_WAIT_MS = 1_000;
 /**
- * A pause of at least this length, which is half of the default lease, is always reported. A shorter pause is reported
+ * A pause of at least this length (half of the default lease duration) is always reported. A shorter pause is reported
  * only if it caused the loss of a lock.
  */
 const MIN_REPORTED_PAUSE_MS = 5_000;
@@ -28,7 +28,7 @@ const MIN_REPORTED_PAUSE_MS = 5_000;
 export const SLOW_BACKEND_MS = 300;
 /** A report includes the pauses and losses within this time. */
 const HISTORY_WINDOW_MS = 300_000;
-/** The maximum length of each list. It is more than the number of entries that fit into a stored report. */
+/** The maximum length of each list in a report. Fewer entries than this fit into a stored report. */
 const MAX_ENTRIES = 40;
 
 /** The members of a lock service that the reporter uses. */
@@ -38,9 +38,9 @@ interface ReportSource extends LockManagerInternals {
 }
 
 /**
- * Polls the state of a lock service twice a second. It logs lost locks, and writes a process report every three seconds
- * while the service is in use. It only reads state that the core keeps anyway, so it adds no cost to acquiring or
- * releasing a lock.
+ * Polls the state of a lock service twice a second. The reporter logs lost locks, and writes a process report every
+ * three seconds while the service is in use. The reporter only reads state that the core keeps anyway, so it adds no
+ * cost to acquiring or releasing a lock.
  */
 export class ProcessReporter {
   private interval: NodeJS.Timeout | undefined = undefined;
@@ -62,8 +62,8 @@ export class ProcessReporter {
   }
 
   /**
-   * Starts polling. Polling ends with `stop`, or when the lock service is garbage collected, because tests often
-   * discard a service without closing it.
+   * Starts polling. Polling ends with `stop`. It also ends when the lock service is garbage collected, because tests
+   * often discard a service without closing it.
    */
   start(): this {
     const weakReporter = new WeakRef(this);
@@ -128,7 +128,10 @@ export class ProcessReporter {
     else if (this.reportId !== undefined) void this.sendReport(undefined);
   }
 
-  /** Stores the report in the backend, or deletes it if `report` is undefined. It also measures the latency. */
+  /**
+   * Stores the report in the backend, or deletes the stored report if `report` is undefined. Also measures the latency
+   * of the backend.
+   */
   private sendReport(report: string | undefined): Promise<void> {
     const { backend, clock, random } = this.source.runtime;
     const id = (this.reportId ??= random.id());
@@ -151,8 +154,8 @@ export class ProcessReporter {
   }
 
   /**
-   * The lower of the last two latencies. One slow write does not show a slow backend, because it may have been queued
-   * behind the renewals of thousands of locks.
+   * The lower of the last two latencies. One slow write does not prove that the backend is slow, because the write may
+   * have waited behind the renewals of thousands of locks.
    */
   private get latencyMs(): number | undefined {
     return this.latenciesMs.length < 2 ? undefined : Math.round(Math.min(...this.latenciesMs));
@@ -204,8 +207,8 @@ export class ProcessReporter {
       if (index > 0 && holds.length === 0) return [];
       const { onLost, operation, waitMs } = request;
       const forMs = Math.round(now - startedAt);
-      // `runAsLeader` uses these two options. `waitMs` alone is not enough to recognize it, because ordinary callers
-      // may also wait without a limit, and their long waits are a problem.
+      // `runAsLeader` sets `waitMs: Infinity` and `onLost: 'ignore'`. `waitMs` alone does not identify a leader
+      // candidate. Ordinary callers may also wait without a limit, and their long waits are a problem.
       const isPatient = waitMs === Infinity && onLost === 'ignore';
       return [{ key: queue.key, operation, forMs, callers: queue.size, holds, isPatient }];
     });
@@ -225,8 +228,8 @@ function formatLossWarning([first, ...others]: readonly Loss[]): string {
 }
 
 /**
- * Returns the keys that a context and its outer contexts hold on this backend. Keys with `mode: { limit }` above 1 are
- * left out, because they may still have room for a waiter.
+ * Returns the keys that a context and its outer contexts hold on this backend. Keys that are held with a `limit` above
+ * 1 are left out, because they may still have room for a waiter.
  */
 function getHeldKeys(context: LockContext, backend: LockBackend): readonly string[] {
   const keys: string[] = [];

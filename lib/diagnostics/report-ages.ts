@@ -1,6 +1,6 @@
 /**
- * Estimates the ages of process reports for a store that does not provide them. The age of a report is the time since
- * this process first saw it.
+ * Estimates the ages of process reports for a store that does not provide the ages. The age of a report is the time
+ * since this process first saw the report.
  */
 export class ReportAges {
   private firstSeen: ReadonlyMap<string, number> = new Map();

@@ -18,8 +18,9 @@ const QUEUE_LISTENER_METADATA = [
 
 /**
  * Wraps the methods that Nest and other libraries call without awaiting them: CQRS event handlers, gateway hooks and
- * queue listeners. A wrapped method runs outside the lock context of the code that triggered it. So it waits for a lock
- * like any other caller, even if that code holds the lock. A lock error is logged, and does not crash the process.
+ * queue listeners. A wrapped method runs outside the lock context of the code that triggered it. So the method waits
+ * for a lock like any other caller, even if the triggering code holds the lock. A lock error is logged, and does not
+ * crash the process.
  *
  * Call this function before Nest reads the methods from their classes.
  */

@@ -5,8 +5,9 @@ import { isLockServiceOfAnotherCopy } from '../lock.service.js';
 import { getInstanceWrappers } from './providers.util.js';
 
 /**
- * Detects classes that inject the LockService of another copy of this package, which no module provides. This includes
- * classes that use `@Locked` or another lock decorator of that copy, because the decorators inject the service.
+ * Detects classes that inject the LockService of another copy of this package, although no module provides that
+ * service. This includes classes that use `@Locked` or another lock decorator of the other copy, because the decorators
+ * inject the service.
  *
  * @returns The error message, or undefined if there is no such class.
  */

@@ -138,7 +138,7 @@ function getOverrideWarnings({ declaration, overriddenIn }: LockedMethod): strin
 }
 
 /**
- * Returns the `Class.method` name of a job that has no `key` option, or undefined for any other method. An inherited
+ * Returns the `Class.method` name of a job that has no `key` option, or undefined for all other methods. An inherited
  * job is named after the subclass.
  */
 function getDefaultJobName({ declaration, instance }: LockedMethod): string | undefined {
@@ -154,9 +154,9 @@ function getDuplicateJobErrors(methods: readonly LockedMethod[]): string[] {
     const name = getDefaultJobName(method);
     const type = method.instance?.constructor;
     if (name === undefined) return [];
-    const isFirst = (classesByJobName.get(name) ?? type) === type;
+    const isUnique = (classesByJobName.get(name) ?? type) === type;
     classesByJobName.set(name, type);
-    return isFirst ? [] : `Two classes have a job with the name ${name}. Set another key in one of them.`;
+    return isUnique ? [] : `Two classes have a job with the name ${name}. Set another key in one of them.`;
   });
 }
 
@@ -164,7 +164,8 @@ function getDuplicateJobErrors(methods: readonly LockedMethod[]): string[] {
 function getJobNameWarnings(method: LockedMethod): string[] {
   const name = getDefaultJobName(method);
   // A class name counts as minified if it has fewer than three characters, or if ScheduledJob was renamed too. esbuild
-  // may rename that class to _ScheduledJob without minifying. A bundle that excludes this package never renames it.
+  // may rename ScheduledJob to _ScheduledJob without minifying. The length check is needed because ScheduledJob keeps
+  // its name if the bundle excludes this package.
   const isMinified = name !== undefined && (name.indexOf('.') < 3 || !ScheduledJob.name.endsWith('ScheduledJob'));
   if (!isMinified) return [];
   return [
@@ -179,13 +180,13 @@ function hasTransactions(lockModules: readonly ImportedLockModule[], service: st
 }
 
 /**
- * Returns the lock decorators that are below a decorator that seems to open a transaction. Call this function before
- * `detachListeners` and `wrapRouteHandlers`, whose wrappers would hide that decorator.
+ * Returns the lock decorators that seem to have a transaction decorator above them. Call this function before
+ * `detachListeners` and `wrapRouteHandlers`, because their wrappers would hide the transaction decorator.
  *
- * Most such decorators, like that of `typeorm-transactional`, are recognized by the source text of their wrapper.
- * `@nestjs-cls/transactional` wraps the method in a Proxy, which has no source text. So a Proxy counts as a transaction
- * if the application has a TransactionHost. The exception is a method that also has a Proxy below the lock decorator:
- * then the lower Proxy is the transaction, and the upper one is `@UseCls`.
+ * Most transaction decorators, like that of `typeorm-transactional`, are recognized by the source text of their
+ * wrapper. `@nestjs-cls/transactional` wraps the method in a Proxy, which has no source text. So a Proxy counts as a
+ * transaction if the application has a TransactionHost. The exception is a method that also has a Proxy below the lock
+ * decorator: then the lower Proxy is the transaction, and the upper one is `@UseCls`.
  */
 function findLocksInTransactions(modules: ModulesContainer): readonly LockDeclaration[] {
   const hasTransactionHost = findProvidersWithMethods(modules, 'withoutTransaction').length > 0;

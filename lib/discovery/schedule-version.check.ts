@@ -5,8 +5,9 @@ import { hasOutdatedJob } from '../scheduling/schedule.adapter.js';
 import { findLockedMethods } from './find-locked-methods.js';
 
 /**
- * Fails the startup if a cron job with `@OnOneInstance` comes from `@nestjs/schedule` 3 or older, whose ticks cannot be
- * read. Those versions do not support Nest 11, and on Nest 10 this hook runs after the hook that registers the jobs.
+ * Fails the startup if a cron job with `@OnOneInstance` comes from `@nestjs/schedule` 3 or older, because this library
+ * cannot read the ticks of those versions. The check needs the jobs to be registered. On Nest 10, this hook runs after
+ * the hook that registers them. The order on Nest 11 does not matter, because the old versions do not support Nest 11.
  */
 @Injectable()
 export class ScheduleVersionCheck implements OnApplicationBootstrap {

@@ -16,8 +16,10 @@ export class LockBackendError extends LockError {
 }
 
 /**
- * Wraps the error of a failed backend request in a LockError. It always creates a new error, so that callers which
- * waited for the same request do not share one error object.
+ * Wraps the error of a failed backend request in a LockError. This function always creates a new error, so that callers
+ * that waited for the same request do not share one error object.
+ *
+ * @internal
  */
 export function toLockError(error: unknown, { key, backend }: { key: string | undefined; backend: string }): LockError {
   const description = getMessageWithoutDocsLink(error);

@@ -1,7 +1,11 @@
 import { isLockError, LockError } from './lock.error.js';
 import { withDocsLink, quote } from './messages.js';
 
-/** Returns whether the error reports that `forceRelease` removed the claim. */
+/**
+ * Returns whether the error reports that `forceRelease` removed the claim.
+ *
+ * @internal
+ */
 export function isForcedRelease(error: unknown): boolean {
   return isLockError(error) && (error as Partial<LockLostError>).reason === 'forced';
 }
@@ -31,14 +35,22 @@ export interface LossDetails {
   readonly unconfirmedMs: number;
 }
 
-/** Returns whether a lease expired because the process was paused, and not because the backend did not respond. */
+/**
+ * Returns whether a lease expired because the process was paused, and not because the backend did not respond.
+ *
+ * @internal
+ */
 export function wasPaused({ lateMs, unconfirmedMs }: LossDetails): boolean {
   // A pause never accounts for all of the unconfirmed time, because part of that time passed before the next renewal
-  // was due. More than half is enough to blame the pause.
+  // was due. The pause counts as the cause if it accounts for more than half.
   return lateMs > unconfirmedMs / 2;
 }
 
-/** Returns the part of an error message that explains why a lease was not renewed in time. */
+/**
+ * Returns the part of an error message that explains why a lease was not renewed in time.
+ *
+ * @internal
+ */
 export function describeLeaseExpiry(details: LossDetails): string {
   const { lateMs, unconfirmedMs } = details;
   const formatSeconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`;

@@ -10,7 +10,7 @@ export type LockErrorCode = 'LOCK_NOT_ACQUIRED' | 'LOCK_LOST' | 'LOCK_BACKEND' |
  */
 export abstract class LockError extends Error {
   abstract readonly code: LockErrorCode;
-  /** The key that the error is about, or undefined if it is not about one key. */
+  /** The key that the error is about, or undefined if the error is not about a specific key. */
   readonly key: string | undefined;
 
   constructor(message: string, key?: string, options?: ErrorOptions) {
@@ -31,15 +31,21 @@ export function isLockError(error: unknown): error is LockError {
 
 const errorsThrownByHandlers = new WeakSet<object>();
 
-/** Records that a lock error was thrown by code that ran under a lock, for example by a nested locked call. */
-export function markThrownByHandler(error: unknown): void {
+/**
+ * Records that a lock error was thrown by code that ran under a lock, for example by a nested locked call.
+ *
+ * @internal
+ */
+export function markThrownByBody(error: unknown): void {
   if (isLockError(error)) errorsThrownByHandlers.add(error);
 }
 
 /**
  * Returns whether the error was thrown by code that ran under a lock. In that case, part of the work may have been
  * done, even if the error itself says that a lock was not acquired.
+ *
+ * @internal
  */
-export function wasThrownByHandler(error: LockError): boolean {
+export function wasThrownByBody(error: LockError): boolean {
   return errorsThrownByHandlers.has(error);
 }

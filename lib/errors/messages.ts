@@ -1,4 +1,4 @@
-/** The documentation page for errors. The path starts with the package name, so that a log shows where to find it. */
+/** The documentation page for errors. The path starts with the package name, so that a log shows where the page is. */
 const ERRORS_PAGE = 'nestjs-locked/docs/errors.md';
 
 /** Formats a key for a message: in quotes, on one line, and truncated if it is long. */

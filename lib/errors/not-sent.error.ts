@@ -1,9 +1,9 @@
 import { isLockError } from './lock.error.js';
 
 /**
- * A request was not sent, so it had no effect. A backend should reject with this error when it is certain of that,
- * because the core then has nothing to withdraw. The caller of the lock gets a LockBackendError with the message of
- * this error.
+ * A request was not sent, so it had no effect. A backend should reject with this error when it is certain that the
+ * request was not sent, because the core then has nothing to withdraw. The caller of the lock gets a LockBackendError
+ * with the message of this error.
  */
 export class NotSentError extends Error {
   constructor(cause: Error) {
@@ -15,6 +15,8 @@ export class NotSentError extends Error {
 /**
  * Wraps the error of an unsent request in a NotSentError. A LockError is returned unchanged, because it marks a
  * permanent failure that must not be retried.
+ *
+ * @internal
  */
 export function toNotSentError(error: Error): Error {
   return isLockError(error) ? error : new NotSentError(error);

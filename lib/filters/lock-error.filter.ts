@@ -4,7 +4,7 @@ import { type Observable, throwError } from 'rxjs';
 import { getLockModules } from '../discovery/lock-modules.util.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { isLockError, type LockError, type LockErrorCode, wasThrownByHandler } from '../errors/lock.error.js';
+import { isLockError, type LockError, type LockErrorCode, wasThrownByBody } from '../errors/lock.error.js';
 import type { LockErrorResponse } from './lock-error-response.interface.js';
 
 /** The `HttpStatus` enum of Nest 10 does not have this status. */
@@ -21,7 +21,8 @@ const DEFAULT_RESPONSES: Record<LockErrorCode, Pick<LockErrorResponse, 'status' 
     status: HttpStatus.SERVICE_UNAVAILABLE,
     message: 'Locks are not available right now. Try again later.',
   },
-  // The status is not 503, because clients and proxies retry such a request, and its work may have been done.
+  // The status is not 503, because clients and proxies retry after a 503, and this request may already have taken
+  // effect.
   LOCK_LOST: {
     status: HttpStatus.INTERNAL_SERVER_ERROR,
     message: 'A lock was lost while the request was handled. The request may have taken effect, in part or in full.',
@@ -52,8 +53,8 @@ class AnyLockError {
  * | LockReentrancyError, LockConfigError: a programming error | 500 | |
  *
  * The `errorResponseFactory` option of LockModule customizes these responses. They are sent over HTTP, RPC, WebSockets
- * and GraphQL. On other transports, the caller receives the error itself. `docs/responses.md` describes each format,
- * where Nest needs `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
+ * and GraphQL. On other transports, the caller receives the error itself. `docs/responses.md` describes each format. It
+ * also explains where Nest needs `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
  *
  * LockBackendError is logged as a warning. LockNotAcquiredError is logged only for RPC, as a warning, because the
  * sender of an event receives no response. All other lock errors are logged as errors.
@@ -118,10 +119,10 @@ export class LockErrorFilter extends BaseExceptionFilter {
   }
 }
 
-/** Returns the response that is sent without `errorResponseFactory`. */
+/** Returns the response that is sent unless `errorResponseFactory` replaces it. */
 function createDefaultResponse(error: LockError): LockErrorResponse {
   const { code } = error;
-  if (code === 'LOCK_BACKEND' && wasThrownByHandler(error)) return { ...DEFAULT_RESPONSES.LOCK_LOST, code };
+  if (code === 'LOCK_BACKEND' && wasThrownByBody(error)) return { ...DEFAULT_RESPONSES.LOCK_LOST, code };
   // An error from another version of this package may have an unknown code.
   const response = { ...(DEFAULT_RESPONSES[code] ?? INTERNAL_ERROR_RESPONSE), code };
   if (code === 'LOCK_BACKEND') return { ...response, retryAfterSeconds: 1 };
@@ -134,7 +135,7 @@ function createDefaultResponse(error: LockError): LockErrorResponse {
 /**
  * Returns the result of `errorResponseFactory` if it is a valid response.
  *
- * @throws LockConfigError if it is not, or TypeError if its `details` cannot be serialized.
+ * @throws LockConfigError if the response is invalid, or TypeError if its `details` cannot be serialized.
  */
 function validateResponse(response: unknown): LockErrorResponse {
   const { status, code, message, retryAfterSeconds = 0, details = {} } = (response ?? {}) as LockErrorResponse;
@@ -160,7 +161,10 @@ interface WebSocketClient {
   emit?(event: string, data: unknown): void;
 }
 
-/** Sends an `exception` event to the client of a gateway. As in Nest's own events, `cause` is the failed message. */
+/**
+ * Sends an `exception` event to the client of a gateway. As in Nest's own events, `cause` holds the pattern and the
+ * data of the incoming message whose handler failed.
+ */
 function sendException(host: ArgumentsHost, payload: object): void {
   const ws = host.switchToWs();
   const client = ws.getClient<WebSocketClient | undefined>();

@@ -37,8 +37,8 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  *
  * @param key A string, a list of strings that are locked together, or a function that computes one of these from the
  * ExecutionContext.
- * @param options For example, `waitMs` is how long a request waits for the lock, in milliseconds. Default: `waitMs` of
- * LockModule, 20,000.
+ * @param options The lock options. For example, `waitMs` sets how long a request waits for the lock, in milliseconds.
+ * Default: `waitMs` of LockModule, 20,000.
  *
  * @throws LockConfigError immediately if a key or an option is invalid, and at startup if the LockModule is missing. A
  * request fails with the same errors as a method with `@Locked`, and LockErrorFilter converts them to responses.
@@ -54,7 +54,7 @@ export function LockInterceptor(
   const transaction = lockedOptions.options.transaction === true;
 
   class KeyedLockInterceptor implements NestInterceptor, OnApplicationBootstrap {
-    /** Fails the startup if the lock service is missing. Without a LockModule, nothing else would check this. */
+    /** Fails the startup if the lock service is missing. Without a LockModule, the startup validation does not run. */
     onApplicationBootstrap(): void {
       getLockService(this);
     }

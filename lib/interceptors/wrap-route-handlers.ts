@@ -16,7 +16,8 @@ const handlerScopeStorage = new AsyncLocalStorage<
 /**
  * Wraps route handlers for two purposes:
  * - An `@Sse` method with `@Locked` receives the connection of its client.
- * - If the application has a LockInterceptor, every handler is tracked, which `callHandlerInScope` relies on.
+ * - If the application has a LockInterceptor, every handler keeps the scopes of its LockInterceptors open until it has
+ *   finished. `callHandlerInScope` relies on this.
  *
  * Call this function before Nest reads the routes.
  */
@@ -27,7 +28,7 @@ export function wrapRouteHandlers(modules: ModulesContainer): void {
     if (Reflect.getOwnMetadataKeys(method).length === 0) continue;
     if (Reflect.hasMetadata('__sse__', method) && getLockedMetadata(method).length > 0)
       wrapMethod(prototype, name, 'client', (lockedMethod) => addClientArgument(lockedMethod, prototype, name));
-    // This must be the outermost wrapper, because `context.getHandler()` is compared with it.
+    // `trackHandler` must be applied last, because its wrapper compares itself with `context.getHandler()`.
     if (hasLockInterceptor) wrapMethod(prototype, name, 'track', trackHandler);
   }
 }
@@ -63,8 +64,8 @@ function trackHandler(method: Method): Method {
  * Makes Nest pass the request to an `@Sse` method as an additional argument, so that `@Locked` can stop waiting when
  * the client disconnects. Nest itself does not cancel an async method in that case.
  *
- * An interceptor cannot do this job: the response would start before the lock is acquired, so its status could not be
- * 423.
+ * An interceptor cannot pass the request instead: the response would start before the lock is acquired, so its status
+ * could not be 423.
  */
 function addClientArgument(lockedMethod: Method, prototype: object, name: string): Method {
   const parameters = Reflect.getMetadata('design:paramtypes', prototype, name) as readonly unknown[] | undefined;

@@ -14,7 +14,7 @@ type Instance = Readonly<Record<symbol, LockManager | undefined>> | undefined;
  *
  * @param name The name of the LockModule.
  * @param operation The name of the decorated method, for error messages.
- * @returns A function that returns the service of an instance, and throws LockConfigError if the instance has none.
+ * @returns A function that returns the lock service of an instance. It throws LockConfigError if the instance has none.
  */
 export function injectLockService(
   prototype: object,
@@ -60,7 +60,7 @@ export function describeMissingService(operation: string, name: string): string 
 
 /**
  * Extends the `onApplicationBootstrap` hook of a class, so that it also calls `callback` with the instance and its lock
- * service. The startup fails if the instance has no such service.
+ * service. The startup fails if the instance has no lock service.
  *
  * @returns The same function as `injectLockService`.
  */

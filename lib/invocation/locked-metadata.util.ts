@@ -16,14 +16,18 @@ export interface LockedMetadata {
 }
 
 /**
- * Returns the `@Locked` decorators of a method from bottom to top, or an empty list if it has none. It is meant for
- * tools that inspect an application: `getLockedMetadata(Orders.prototype.ship)`.
+ * Returns the `@Locked` decorators of a method from bottom to top, or an empty list if it has none. This function is
+ * meant for tools that inspect an application: `getLockedMetadata(Orders.prototype.ship)`.
  */
 export function getLockedMetadata(method: object): readonly LockedMetadata[] {
   return (Reflect.getOwnMetadata(LOCKED_METADATA, method) as LockedMetadata[] | undefined) ?? [];
 }
 
-/** Records one use of a lock decorator, such as `@Locked`, for the startup validation and for `attachLockService`. */
+/**
+ * Records one use of a lock decorator, such as `@Locked`, for the startup validation and for `attachLockService`.
+ *
+ * @internal
+ */
 export interface LockDeclaration {
   /** The name of the decorated method. */
   readonly name: string | symbol;
@@ -37,7 +41,7 @@ export interface LockDeclaration {
   readonly service: string;
   /** Whether the decorator has the option `transaction: true`. */
   readonly transaction?: boolean;
-  /** Whether the method is a job without a `key` option, which is named after its class and method. */
+  /** Whether the method is a job without a `key` option. In that case, the job is named after its class and method. */
   readonly isNamedByClass?: boolean;
   /** Whether the decorator is `@OnOneInstance`, which reads the ticks from the jobs of `@nestjs/schedule`. */
   readonly needsTicks?: boolean;
@@ -49,6 +53,7 @@ export interface LockDeclaration {
  * Records a lock decorator in the metadata of its class.
  *
  * @param metadata If given, it is stored on the method, where `getLockedMetadata` finds it.
+ * @internal
  */
 export function addLockDeclaration(prototype: object, declaration: LockDeclaration, metadata?: LockedMetadata): void {
   const { method } = declaration;
@@ -56,7 +61,11 @@ export function addLockDeclaration(prototype: object, declaration: LockDeclarati
   Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(prototype), declaration], prototype);
 }
 
-/** Returns the lock decorators of a class, excluding those of its base classes. */
+/**
+ * Returns the lock decorators of a class, excluding those of its base classes.
+ *
+ * @internal
+ */
 export function getLockDeclarations(prototype: object): readonly LockDeclaration[] {
   return (Reflect.getOwnMetadata(DECLARATIONS_METADATA, prototype) as LockDeclaration[] | undefined) ?? [];
 }

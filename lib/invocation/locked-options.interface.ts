@@ -24,8 +24,8 @@ export interface LockedOptions<OnBusyOption extends OnBusy = OnBusy, Signal = Ab
   readonly onBusy?: OnBusyOption | undefined;
   /**
    * Aborts the wait for the lock, so that the call fails with the signal's reason. It has no effect after the lock is
-   * acquired. To use a different signal for each call, pass a function. It receives the arguments of the method, or the
-   * ExecutionContext in the case of `LockInterceptor`. Default: none.
+   * acquired. To use a different signal for each call, pass a function. The function receives the arguments of the
+   * method, or the ExecutionContext in the case of `LockInterceptor`. Default: none.
    */
   readonly signal?: Signal | undefined;
   /** The name of the LockModule whose locks are used, if the application has several. Default: `'default'`. */
@@ -34,7 +34,7 @@ export interface LockedOptions<OnBusyOption extends OnBusy = OnBusy, Signal = Ab
 
 /** The argument of an `onBusy` function. It describes the call that did not acquire its lock. */
 export interface LockBusyContext {
-  /** The key of the lock. Several keys are joined with ` + `, for messages. */
+  /** The key of the lock. Several keys are joined with ` + `, for use in log and error messages. */
   readonly key: string;
   /** The keys of the lock, sorted. */
   readonly keys: readonly string[];

@@ -21,7 +21,7 @@ export interface ResolvedLockedOptions {
   readonly service: string;
   /** The keys that all calls use, or a function that computes the keys for each call. */
   readonly keys: readonly string[] | ResolverFunction;
-  /** Computes the signal for each call. If it is undefined, all calls use `options.signal`, if any. */
+  /** Computes the signal for each call. Without this function, all calls use `options.signal`, if that is set. */
   readonly getSignal?: ResolverFunction | undefined;
   /** The first error in the key or the options. If it is set, every call throws it. */
   readonly configError?: LockConfigError | undefined;
@@ -126,9 +126,9 @@ export function captureConfigError(operation: string, check: () => void): LockCo
 /**
  * Validates and normalizes the result of a key function.
  *
- * A key that has only `undefined` after its prefix, such as `order:undefined`, is rejected unless `input` contains that
- * text, because all calls without an id would share one lock. A key that also has another value, such as
- * `list:7:undefined`, is accepted, because the missing value may be an optional filter.
+ * A key that has only `undefined` after its prefix, such as `order:undefined`, is rejected, because all calls without
+ * an id would share one lock. The exception is a call whose `input` contains the text "undefined". A key that also has
+ * another value, such as `list:7:undefined`, is accepted, because the missing value may be an optional filter.
  *
  * @throws LockConfigError if a key is invalid.
  */

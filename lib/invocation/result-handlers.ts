@@ -8,13 +8,16 @@ import { type LockedCall, runLocked } from './run-locked.js';
 import { StreamScope } from './stream-scope.js';
 import { isAsyncIterable, isStream, wrapStream } from './wrap-stream.js';
 
-/** The work that runs under the lock. `getScope` returns the scope that can keep the lock held after it returns. */
+/**
+ * The work that runs under the lock. `getScope` returns the scope that can keep the lock held after the work has
+ * returned.
+ */
 type Body = (getScope: () => StreamScope) => unknown;
 
 /**
- * Runs `body` under the lock, and returns a promise, an Observable or an async generator of its result. The handler
- * must be selected before the method runs, because the caller receives that object while the call still waits for the
- * lock.
+ * Runs `body` under the lock, and returns a promise, an Observable or an async generator of its result. The result
+ * handler must be selected before the method runs, because the caller receives the promise, Observable or generator
+ * while the call still waits for the lock.
  */
 export type ResultHandler = (invocation: Invocation, body: Body) => unknown;
 
@@ -49,7 +52,8 @@ export function runAsPromise(
     const released = waitController
       ? runWithAbortableWait(call, runBody, waitController, invocation.client)
       : runLocked(call, runBody);
-    // If the promise has already resolved with a stream, this has no effect, and the stream reports any error.
+    // If the promise has already resolved with a stream, `resolve` and `reject` have no effect, and the stream reports
+    // any error.
     released.then(resolve, reject);
   });
 }

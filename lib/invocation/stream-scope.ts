@@ -44,8 +44,8 @@ export class StreamScope {
   /**
    * Adds a stream, which keeps the scope open.
    *
-   * @returns A function to call when the stream has ended. For the last stream, its promise resolves when the lock has
-   * been released, and rejects with LockLostError if the lock was lost.
+   * @returns A function to call when the stream has ended. For the last stream, the promise of that function resolves
+   * when the lock has been released, and rejects with LockLostError if the lock was lost.
    * @throws LockLostError in the same cases as `assertOpen`.
    */
   addStream(): () => Promise<void> {
@@ -57,7 +57,7 @@ export class StreamScope {
 
   /**
    * Starts a timer that calls `onTimeout` after `READER_TIMEOUT_MS`. If a client has disconnected, nothing ever reads
-   * its result, and without this timeout the lock would be held forever.
+   * the stream that the method returned. Without this timeout, the lock would then be held forever.
    *
    * @returns A function that cancels the timer.
    */
@@ -69,8 +69,8 @@ export class StreamScope {
   /**
    * Keeps the scope open until the first reader starts, but at most for `READER_TIMEOUT_MS`.
    *
-   * @returns A function to call when a reader starts. It calls `startReading`, which must add the reader's stream to
-   * the scope, and returns the result of that callback.
+   * @returns A function to call when a reader starts. It calls `startReading` and returns the result. `startReading`
+   * must add the reader's stream to the scope.
    */
   holdForFirstReader(): <T>(startReading: () => T) => T {
     const endStream = this.addStream();
@@ -86,10 +86,10 @@ export class StreamScope {
   }
 
   /**
-   * If `value` is a promise, keeps the scope open until it has settled, even if its caller no longer awaits it.
+   * If `value` is a promise, keeps the scope open until the promise has settled, even if nothing awaits it anymore.
    *
-   * @param onSettled Called when the promise has settled, with the function that stops keeping the scope open. By
-   * default, that function is called immediately.
+   * @param onSettled Called when the promise has settled. The scope stays open until `onSettled` calls its argument,
+   * `endStream`. The default calls `endStream` immediately.
    */
   holdUntilSettled(value: unknown, onSettled = (endStream: () => void): void => endStream()): void {
     if (!(value instanceof Promise) || this.isClosed || this.lossSignal?.aborted === true) return;

@@ -22,8 +22,8 @@ export function wrapMethod(prototype: object, name: string, purpose: string, wra
 
 /**
  * Copies the metadata and the own properties of a method, including its name and length, to its wrapper. Nest reads
- * guards, routes and schedules from the function that it finds on the class, and other decorators may have stored
- * properties on the method.
+ * guards, routes and schedules from the function that it finds on the class, which is now the wrapper. Other decorators
+ * may also have stored properties on the method.
  */
 export function copyMethodMetadata(wrapper: object, method: (...args: never[]) => unknown): void {
   for (const key of Reflect.getOwnMetadataKeys(method)) {

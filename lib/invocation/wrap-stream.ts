@@ -25,8 +25,9 @@ export function isAsyncIterable(value: unknown): value is AsyncIterable<unknown>
 }
 
 /**
- * Like `wrapStream`, but returns an Observable unchanged. It is also applied to the values that an Observable emits.
- * Such a value may be an Observable with additional members, which a wrapper would not have.
+ * Like `wrapStream`, but returns an Observable unchanged. This function is also applied to the values that an
+ * Observable emits. An emitted value may itself be an Observable with additional members, and a wrapper would lack
+ * those members.
  */
 function wrapUnlessObservable(scope: StreamScope, value: unknown): unknown {
   if (value instanceof StreamableFile || value instanceof Readable) {
@@ -73,7 +74,7 @@ function wrapObservable(scope: StreamScope, source: Observable<unknown>): Observ
 function trackReadable(scope: StreamScope, stream: Readable): void {
   const endStream = scope.addStream();
   const destroy = (): void => void stream.destroy(scope.lossSignal?.reason as Error);
-  // The locked method may have read the first bytes itself, which does not count as a reader.
+  // The locked method may have read the first bytes itself. Only later reads show that the stream has a reader.
   const { readableDidRead } = stream;
   const isRead = (): boolean => {
     // For a HEAD request, Fastify lets a stream flow without a reader.
@@ -113,7 +114,7 @@ function wrapIterable(scope: StreamScope, iterable: AsyncIterable<unknown>): Asy
         const result: unknown = scope.runInLockContext(() => Reflect.apply(value, target, args));
         // Chainable methods, such as `limit` of a cursor, must return the proxy instead of the original.
         if (result === target) return proxy;
-        // Keep the lock for the reader timeout after this call has settled, because the reader may make another call.
+        // Keep the lock for `READER_TIMEOUT_MS` after this call has settled, because the reader may make another call.
         scope.holdUntilSettled(result, (endStream) => scope.startReaderTimeout(endStream));
         return result;
       };
@@ -150,7 +151,7 @@ function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown
     void ignoreErrors(endStream);
     void stopSource();
   });
-  // A source that is not a generator may run several steps concurrently. The stream ends when the last one settles.
+  // A source that is not a generator may run several steps concurrently. The stream ends when the last step settles.
   let pendingSteps = 0;
   let isDone = false;
 
@@ -167,7 +168,8 @@ function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown
       return result;
     } catch (error) {
       isDone = hasFailed = true;
-      // Stop the source, in case the error is a lost lock. If the source itself threw, it has ended and ignores this.
+      // Stop the source, in case the error comes from a lost lock. If the source itself threw, it has already ended,
+      // and stopping it has no effect.
       await stopSource();
       throw error;
     } finally {

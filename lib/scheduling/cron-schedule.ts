@@ -38,8 +38,8 @@ export function getTimeZone({ timeZone, utcOffset }: Pick<CronTime, 'timeZone' |
  * Creates the schedule of a cron job.
  *
  * When daylight saving time ends, one hour occurs twice. `cron` runs a 02:30 job once in that night, but runs it a
- * second time in a process that starts between the two occurrences. To prevent that second run, the schedule returns,
- * during the repeated hour, the ticks of a process that was already running before it.
+ * second time in a process that starts between the two occurrences. This schedule prevents the second run. During the
+ * repeated hour, it returns the same ticks as in a process that started before that hour.
  */
 export function createCronSchedule(cronTime: CronTime): CronSchedule {
   // `cron` treats an offset of 0 as if no offset were set, so pass the name of the zone instead.
@@ -65,7 +65,7 @@ export function createCronSchedule(cronTime: CronTime): CronSchedule {
 
 /**
  * Returns the time of the latest tick at or before `time`. `cron` can only search forward, so this function doubles the
- * lookback period until it contains a tick, and then narrows it down by binary search.
+ * lookback period until the period contains a tick. It then finds the latest tick by binary search.
  */
 export function findLatestTick({ getNextTick }: CronSchedule, time: number): number {
   let lookbackMs = SECOND_MS;

@@ -8,7 +8,8 @@ import { sleep } from '../core/utils/sleep.js';
 
 /**
  * The history of a job is stored in keys that stay locked for a retention period. The key of a run is an ordinary lock.
- * The other keys are records: claims with a long lease, whose owner has a short value in its `operation` field.
+ * The other keys are records. A record is a claim with a long lease. It stores a short value in the `operation` field
+ * of its owner.
  *
  * ```text
  * KEY                               MEANING                                      VALUE
@@ -16,9 +17,9 @@ import { sleep } from '../core/utils/sleep.js';
  * <job>@<tick>#2                    the same for the first retry
  * <run>/running                     the replica of the run is alive (heartbeat)
  * <run>/ended                       the method has ended, or was skipped         completed|failed|skipped <ms>
- * <run>/unfinished                  a replica has reported that it did not end   crashed|missed|unknown <ms>
+ * <run>/unfinished                  a replica reported that the run did not end  crashed|missed|unknown <ms>
  * <job>@schedule/<schedule>/<week>  a replica used this schedule in that week    since when, in Unix milliseconds
- * <job>@schedule/changed/<week>     the application changed the schedule         the same
+ * <job>@schedule/changed/<week>     the application changed the schedule         since when, in Unix milliseconds
  * ```
  */
 const RUN_KEY_PATTERN = /^(.+)@(\d{4}-[\dT:.-]+Z|start)(?:#(\d+))?(?:\/(running|ended|unfinished))?$/s;
@@ -49,7 +50,7 @@ export function parseRunKey(key: string): (RunId & { readonly recordType: string
     : { job, tick, attemptNumber: Number(attemptNumber), recordType };
 }
 
-/** Returns the key of the record that says that a job had this schedule in this week, counted from the Unix epoch. */
+/** Returns the key that records that a job had this schedule in this week. Weeks are counted from the Unix epoch. */
 export function getScheduleKey(job: string, scheduleName: string, week: number): string {
   return `${job}@schedule/${scheduleName}/${week}`;
 }
@@ -97,7 +98,7 @@ export function writeRunResult(
   return writeRecord(runtime, `${runKey}/unfinished`, value, retentionMs);
 }
 
-/** A record, or the first claim on any other key. */
+/** The first claim on a key. The key may belong to a record or to an ordinary lock. */
 export interface JobRecord {
   readonly owner: LockOwner | undefined;
   /** When the claim was created, by the clock of the backend. */
@@ -139,8 +140,8 @@ export async function writeRecord(
 }
 
 /**
- * Withdraws a record at the end of its retention period, because claims do not expire by themselves in memory and on
- * ZooKeeper.
+ * Withdraws a record at the end of its retention period, because claims do not expire by themselves in the memory
+ * backend and in ZooKeeper.
  */
 async function withdrawAfterRetention(
   runtime: Runtime,
@@ -161,8 +162,8 @@ export const HEARTBEAT_TIMEOUT_MS = 30_000;
 /**
  * Sends heartbeats for a run until the signal aborts. A run that ends within the first interval sends none.
  *
- * The heartbeat is a bare claim and not a lock, so it cannot be lost for good: after a pause or an outage, the next
- * attempt restores the claim.
+ * The heartbeat is a plain backend claim and not a lock, so it cannot be lost permanently: after a pause or an outage,
+ * the next `claim.attempt` restores the claim.
  */
 export async function sendHeartbeats(runtime: Runtime, runKey: string, signal: AbortSignal): Promise<void> {
   if (!(await sleep(runtime, HEARTBEAT_INTERVAL_MS, signal))) return;

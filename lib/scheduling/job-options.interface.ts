@@ -14,9 +14,9 @@ export interface OnOneInstanceOptions extends JobOptions {
   /**
    * How late the latest missed tick of a `@Cron` job may still start, in milliseconds, up to 7 days. Ticks can be
    * missed during a deployment, a crash of all replicas or a backend outage. Catching up after a restart does not work
-   * with the memory and ZooKeeper backends.
+   * with the memory backend or the ZooKeeper backend.
    *
-   * A tick may always start up to 30 seconds late. Set this option to allow more. Default: 30,000.
+   * A tick may always start up to 30 seconds late. Set this option to allow a longer delay. Default: 30,000.
    */
   readonly catchUpMs?: number | undefined;
   /**

@@ -28,24 +28,34 @@ export interface Tick {
   readonly dueAt: number;
   /** The latest time at which a run may start. After that time, the tick counts as missed. */
   readonly startDeadline: number;
-  /** For how long after `dueAt` a free key proves that no replica has started the tick. */
+  /**
+   * The length of the history window, which begins at `dueAt`. Within this window, a free key proves that no replica
+   * has started the tick.
+   */
   readonly historyWindowMs: number;
   /**
    * How long the key of the tick stays locked. Longer than `historyWindowMs`, because other replicas may be due later.
    */
   readonly retentionMs: number;
-  /** Checks whether the backend still has the data that it had before the tick. If omitted, that is not known. */
+  /**
+   * Checks whether the backend still has the data that it had before the tick. If this function is omitted, the data is
+   * not assumed to be intact.
+   */
   readonly isHistoryIntact?: () => Promise<boolean>;
 }
 
-/** How late any tick may still start, and by how much the clocks of two replicas may differ. */
+/**
+ * The delay that is allowed for the start of every tick. It is also the largest clock difference that is allowed
+ * between two replicas.
+ */
 export const GRACE_PERIOD_MS = 30_000;
 /** The interval at which a replica polls the status of a run on another replica. */
 const POLL_INTERVAL_MS = 5_000;
 /**
  * A run counts as crashed after this many consecutive polls that find no heartbeat. The normal limit is low, because
- * this replica may not live long either. The extended limit applies after a failed poll, because the other replica may
- * also have lost its connection, and while the run is too young to be sure of a heartbeat.
+ * the polling replica may soon stop too. The extended limit applies after a failed poll, because the other replica may
+ * also have lost its connection. It also applies while the run is younger than `HEARTBEAT_TIMEOUT_MS`, because the
+ * first heartbeat may not have arrived yet.
  */
 const MAX_POLLS_WITHOUT_HEARTBEAT = { normal: 2, extended: 7 };
 
@@ -58,9 +68,12 @@ export interface Job {
   readonly crashRetries: number;
   /** Whether the scheduler skips ticks while an earlier run of this process is still in progress. */
   readonly waitsForCompletion: boolean;
-  /** Returns false while the application has stopped the job, or has replaced the schedule with this name. */
+  /**
+   * Returns false if the application has stopped the job, or if `scheduleName` is given and is no longer the name of
+   * its schedule.
+   */
   isActive(scheduleName?: string): boolean;
-  /** Calls the method for a catch-up or a retry, which the scheduler does not start. */
+  /** Calls the method for a catch-up or a retry. The scheduler does not start these runs. */
   call(): unknown;
   log(error: unknown): void;
 }
@@ -125,7 +138,7 @@ export class JobRunner {
   }
 
   /**
-   * Competes in the background for a tick that the scheduler did not start, or for a retry. Does nothing if the job is
+   * Competes in the background for a retry, or for a tick that the scheduler did not start. Does nothing if the job is
    * stopped or the lock service is closing.
    */
   catchUp(tick: Tick, attemptNumber = 1): void {
@@ -141,7 +154,7 @@ export class JobRunner {
   /**
    * Tries to acquire the key of an attempt, and retries after backend errors until the history window has passed.
    *
-   * @param body The call from the scheduler. Without it, the method is called through `Job.call`.
+   * @param body Continues the call from the scheduler. Without `body`, the method is called through `Job.call`.
    */
   private async competeForTick(attempt: Attempt, body?: () => unknown): Promise<unknown> {
     const { locks, runtime } = this;
@@ -158,8 +171,8 @@ export class JobRunner {
     } as const;
     for (let failures = 1; runtime.clock.wall() <= historyDeadline; failures += 1) {
       const now = runtime.clock.wall();
-      // `backendTimeoutMs` does not count the time in which this process is busy. So once an attempt has started in
-      // time, only a slow backend can make it miss the start deadline.
+      // `backendTimeoutMs` does not count the time in which this process is busy. So if `locks.run` is called before
+      // the start deadline, only a slow backend can make the tick miss that deadline.
       const isInTime = now < startDeadline;
       const backendTimeoutMs = (isInTime ? Math.min(startDeadline, historyDeadline) : historyDeadline) - now;
       let isGranted = false;
@@ -214,8 +227,8 @@ export class JobRunner {
   }
 
   /**
-   * Records the result of an attempt whose key this replica holds, and then stops its heartbeat. The caller does not
-   * wait for the write, but a shutdown does.
+   * Records the result of an attempt, and then stops the heartbeat. This replica must hold the key of the attempt. The
+   * caller does not wait for the write, but a shutdown does.
    */
   private finish(attempt: Attempt, result: RunResult, heartbeat?: AbortController): void {
     const pendingWrite = this.runtime.pendingWork.add();
@@ -276,8 +289,8 @@ export class JobRunner {
   private async pollRun(attempt: Attempt, knownRunClaim: JobRecord | undefined) {
     const { runtime } = this;
     const key = this.getKey(attempt, attempt.attemptNumber);
-    // Read the heartbeat before the result. A run records its result before it stops its heartbeat, so in this order a
-    // finished run never appears to have neither.
+    // Read the heartbeat before the result. A run records its result before it stops its heartbeat. So in this order, a
+    // poll of a finished run always finds the heartbeat or the result.
     const ageMs = await readHeartbeatAgeMs(runtime, key);
     const result = await readRunResult(runtime, key);
     if (ageMs !== undefined && knownRunClaim !== undefined)

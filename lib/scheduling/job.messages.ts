@@ -11,7 +11,7 @@ interface OutcomeDetails {
   readonly replica: string | undefined;
 }
 
-/** Returns a message that says what went wrong with a tick, and a remedy. Used by the log and the lock dashboard. */
+/** Returns two texts: what went wrong with a tick, and what to do about it. Used by the log and the lock dashboard. */
 export function describeOutcome({
   job,
   tick,

@@ -6,8 +6,8 @@ export interface OnLeadershipAcquired {
    * Called when this replica has become the leader.
    *
    * `lock.signal` aborts when the replica must stop leading. A long-running hook must return at that point, because
-   * `onLeadershipLost` is called only after it has returned. If the hook throws or calls `lock.release()`, the
-   * leadership ends: another replica takes over, and this one becomes a candidate again.
+   * `onLeadershipLost` is called only after this hook has returned. If the hook throws or calls `lock.release()`, the
+   * leadership ends: another replica takes over, and this replica becomes a candidate again.
    */
   onLeadershipAcquired(lock: Lock): unknown;
 }

@@ -8,8 +8,8 @@ const SECOND_MS = 1_000;
 const DAY_MS = 86_400_000;
 const WEEK_MS = 7 * DAY_MS;
 /**
- * The history window of a tick lasts for this many further ticks, but at least `minMs` and at most `maxMs`. The maximum
- * exists because backends do not accept much longer leases.
+ * The history window of a tick lasts until `ticks` further ticks have become due, but at least `minMs` and at most
+ * `maxMs`. The maximum exists because backends do not accept much longer leases.
  */
 const HISTORY = { ticks: 10, minMs: 300 * SECOND_MS, maxMs: 12 * DAY_MS };
 /** The largest allowed value of the `catchUpMs` option. */
@@ -20,12 +20,12 @@ const CHANGED_SCHEDULE_NAME = 'changed';
 /**
  * Detects the ticks of a cron job for which the scheduler does not call the method, and passes them to the `JobRunner`.
  * These are the ticks before this replica started, and the ticks that the scheduler skips while the event loop is
- * blocked or while it waits for an earlier call to complete.
+ * blocked or while the scheduler waits for an earlier call to complete.
  */
 export class MissedTickDetector {
   /**
-   * The upcoming ticks that the scheduler is expected to call. Undefined while the job is stopped, so that the ticks
-   * before its next call do not count as missed.
+   * The upcoming ticks for which the scheduler is expected to call the method. Undefined while the job is stopped, so
+   * that the ticks during that time do not count as missed.
    */
   private expected: { readonly scheduleName: string; readonly ticks: readonly number[] } | undefined;
   /** The name of the schedule with which the job started. */
@@ -41,8 +41,8 @@ export class MissedTickDetector {
   ) {}
 
   /**
-   * Returns the time of the latest tick at or before `now`. Uses the expected ticks if possible, because `cron` needs
-   * about a millisecond for each date of a search.
+   * Returns the time of the latest tick at or before `now`. Uses the expected ticks if possible, because
+   * `findLatestTick` calculates many dates, and `cron` needs about a millisecond for each.
    */
   getLatestDueTime(schedule: CronSchedule, now: number): number {
     const [next = Infinity, afterNext = 0] = this.getExpectedTicks(schedule);
@@ -61,7 +61,7 @@ export class MissedTickDetector {
       runDetached(() => this.catchUpBetween(schedule, expectedAt, dueAt - 1)).catch(runner.job.log);
     }
     // The application has called `setTime`. After a restart, the job begins with its original schedule again. Record
-    // the change, so that the ticks of the original schedule do not count as missed then.
+    // the change, so that the restarted application does not count the ticks of the original schedule as missed.
     if (initialScheduleName !== undefined && initialScheduleName !== schedule.name && !this.hasScheduleChanged) {
       this.hasScheduleChanged = true;
       void runDetached(() => this.writeScheduleRecord(CHANGED_SCHEDULE_NAME));
@@ -99,9 +99,10 @@ export class MissedTickDetector {
   /**
    * Stores the upcoming ticks, and sets a timer for one second after the first of them.
    *
-   * The timer of the scheduler is due earlier, and its call replaces the stored ticks. If they are unchanged when this
-   * timer fires, the scheduler has skipped the tick. Either the job was stopped, or it waits for an earlier call to
-   * complete, which may itself be waiting for the backend. Only in the second case is the tick caught up.
+   * The timer of the scheduler is due earlier, and its call replaces the stored ticks. If the ticks are unchanged when
+   * this method's timer fires, the scheduler has skipped the tick. Either the job was stopped, or the job is waiting
+   * for an earlier call to complete. (That call may itself be waiting for the backend.) Only in the second case is the
+   * tick caught up.
    */
   private expectTicks(schedule: CronSchedule, ticks: readonly number[]): void {
     const { job, runtime } = this.runner;
@@ -136,9 +137,10 @@ export class MissedTickDetector {
   }
 
   /**
-   * Reads since when the backend has recorded that the job has this schedule. Returns Infinity if there is no record,
-   * or if the backend drops the keys of a process that exits. Only later ticks can count as missed, so a new job, a new
-   * expression or a backend that has lost its data never causes a tick to run again.
+   * Returns the earliest time at which, according to the records in the backend, the job had this schedule. Returns
+   * Infinity if there is no record, or if the backend drops the keys of a process that exits. Only ticks after the
+   * returned time can count as missed, so a new job, a new expression or a backend that has lost its data never causes
+   * a tick to run again.
    */
   private async readScheduleKnownSince(scheduleName: string): Promise<number> {
     const { job, runtime } = this.runner;
@@ -152,8 +154,8 @@ export class MissedTickDetector {
   }
 
   /**
-   * Reads the history of the ticks before `startedAt`, newest first, and passes those without a result, or with a
-   * recent crash, to the runner.
+   * Reads the history of the ticks before `startedAt`, newest first. Passes a tick to the runner if the tick has no
+   * result or has crashed recently.
    */
   private async scanMissedTicks(schedule: CronSchedule, startedAt: number): Promise<void> {
     const { runner } = this;
@@ -181,7 +183,8 @@ export class MissedTickDetector {
       }
       const now = runtime.clock.wall();
       let needsCatchUp = result === undefined;
-      // The keys of this tick may have expired. It counts as missed only if the tick after it has no history either.
+      // The keys of this tick may have expired. The tick counts as missed only if the following tick has no history
+      // either.
       if (now > tick.dueAt + tick.historyWindowMs) needsCatchUp &&= hasNoHistory;
       // Do not retry a crash after the start deadline, because an operator may have done the work by hand since then.
       else if (result?.outcome === 'crashed') needsCatchUp = now < tick.startDeadline;

@@ -99,7 +99,8 @@ export class ScheduleAdapter {
         ? Number(job.cronTime.source)
         : this.missedTickDetector.getLatestDueTime(schedule, referenceTime);
     // The cron job calls the method once per tick, so a further call for the same tick comes from the application. The
-    // exception is a call during the callback of the job, which repeats a tick if the system clock was set back.
+    // exception is a call during the callback of the cron job, because the cron job repeats a tick if the system clock
+    // was set back.
     if (!job.isCallbackRunning && (this.lastCronCall?.dueAt === dueAt || this.lastCronCall?.calledAt === calledAt))
       return undefined;
     this.lastCronCall = { dueAt, calledAt };
@@ -109,14 +110,14 @@ export class ScheduleAdapter {
   }
 
   /**
-   * Returns the planned time of an `@Interval` tick, which is a multiple of the interval since the Unix epoch. The
-   * phase of this replica is subtracted before rounding, so that timer jitter does not move a call to a neighboring
+   * Returns the planned time of an `@Interval` tick, which is a multiple of the interval since the Unix epoch. This
+   * replica's `intervalPhase` is subtracted before rounding, so that timer jitter does not move a call to a neighboring
    * tick.
    */
   private getIntervalTickTime(intervalMs: number, now: number): number {
     this.intervalPhase ??= (now / intervalMs) % 1;
     // A job that is registered twice has two timers, so calls within half an interval belong to the same tick. The
-    // threshold is not a full interval, because the calls of one timer may be slightly less than that apart.
+    // threshold is not a full interval, because two calls of one timer may be slightly less than an interval apart.
     if (Math.abs(now - this.lastIntervalCallAt) >= intervalMs / 2) {
       const index = Math.round(now / intervalMs - this.intervalPhase);
       this.lastIntervalIndex = index === this.lastIntervalIndex ? index + 1 : index;
@@ -127,8 +128,9 @@ export class ScheduleAdapter {
 }
 
 /**
- * Creates a tick that has no cron schedule: that of a `@Timeout`, an `@Interval`, or a `@Cron` with a date. Its key
- * stays locked long enough for replicas that are due up to 30 seconds plus `spreadMs` later, and then start late.
+ * Creates a tick that has no cron schedule: that of a `@Timeout`, an `@Interval`, or a `@Cron` with a date. Another
+ * replica may be due up to `GRACE_PERIOD_MS + spreadMs` later, and may then start up to `GRACE_PERIOD_MS` late. The key
+ * of the tick stays locked long enough to cover both delays.
  */
 function createStandaloneTick(name: string, dueAt: number, spreadMs = 0): Tick {
   const retentionMs = Math.min(2 * GRACE_PERIOD_MS + spreadMs, MAX_RETENTION_MS);
@@ -186,10 +188,11 @@ function getScheduleMetadata(method: object): ScheduleMetadata {
 }
 
 /**
- * Returns the cron job that is making the current call, or that fired within the last 30 seconds. Returns undefined if
- * there is none, which means that the application itself is calling the method.
+ * Returns the cron job that is making the current call, or that fired within the last 30 seconds. If there is no such
+ * job, returns undefined, which means that the application itself is calling the method.
  *
- * For a job with `waitForCompletion`, the limit is one second, because its `lastDate()` may be that of a skipped tick.
+ * For a job with `waitForCompletion`, the limit is one second instead of 30, because its `lastDate()` may be the time
+ * of a skipped tick.
  */
 function findCallingJob(
   cron: NonNullable<ScheduleMetadata['cron']>,
@@ -207,8 +210,8 @@ function findCallingJob(
 }
 
 /**
- * Returns whether the job is calling its method now, regardless of when it fired, because this process may have been
- * paused since then. With `waitForCompletion`, `isCallbackRunning` stays true for the whole run, so it does not
+ * Returns whether the job is calling its method now, regardless of when the job fired, because this process may have
+ * been paused since then. With `waitForCompletion`, `isCallbackRunning` stays true for the whole run, so it does not
  * identify the caller.
  */
 function isCalling({ isCallbackRunning = false, waitForCompletion = false }: CronJob): boolean {
@@ -231,9 +234,9 @@ function findCronJobs(cron: NonNullable<ScheduleMetadata['cron']>, modules: Modu
 }
 
 /**
- * Adds `isCallbackRunning` to a cron job of `@nestjs/schedule` 4, which lacks that property. Without it, a second call
- * for one tick would be treated as a call from the application, and run without the lock. Such a call occurs if a job
- * is registered twice, or if the system clock is set back.
+ * Adds `isCallbackRunning` to a cron job of `@nestjs/schedule` 4, which lacks that property. Without the property, a
+ * second call for one tick would be treated as a call from the application, and would run without the lock. A second
+ * call occurs if a job is registered twice, or if the system clock is set back.
  */
 function trackCallback(job: CronJob): CronJob {
   if (job.isCallbackRunning !== undefined) return job;

@@ -68,10 +68,12 @@ const logger = new Logger('LockModule');
 /**
  * The operation names of the scheduled methods that use a lock, such as `'Reports.send'`. The metrics use this set to
  * distinguish a skipped job from lock contention.
+ *
+ * @internal
  */
 export const jobOperations = new Set<string>();
 
-/** Maps the wrapper that replaces a method to its job, so that both decorators on one method share the job. */
+/** The job of each wrapped method, keyed by the wrapper, so that both decorators on one method share the job. */
 const jobsByMethod = new WeakMap<object, ScheduledJob>();
 
 /** A decorator for methods that return nothing or a promise. */
@@ -91,7 +93,11 @@ export function currentTick(): Date | undefined {
   return getCurrentRun()?.plannedAt;
 }
 
-/** Creates the `@OnOneInstance` or `@WithoutOverlapping` decorator. */
+/**
+ * Creates the `@OnOneInstance` or `@WithoutOverlapping` decorator.
+ *
+ * @internal
+ */
 export function createJobDecorator(decorator: DecoratorName, options: OnOneInstanceOptions): JobDecorator {
   return (target, name, descriptor) => {
     ScheduledJob.getOrCreate(target, name, descriptor).addDecorator(decorator, target, descriptor.value!, options);
@@ -111,7 +117,11 @@ function validateOptions(decorator: DecoratorName, options: OnOneInstanceOptions
     throw new LockConfigError(`crashRetries must be a whole number from 0, not ${formatValue(crashRetries)}`);
 }
 
-/** A scheduled method with `@OnOneInstance`, `@WithoutOverlapping` or both. */
+/**
+ * A scheduled method with `@OnOneInstance`, `@WithoutOverlapping` or both.
+ *
+ * @internal
+ */
 export class ScheduledJob {
   private oneInstance: DecoratorConfig | undefined;
   private withoutOverlapping: DecoratorConfig | undefined;
@@ -207,7 +217,7 @@ export class ScheduledJob {
 
   /**
    * Handles a call of the method. Acquires the lock of the tick before the lock of `@WithoutOverlapping`, so that a
-   * replica that loses the tick cannot prevent the winner from running the job.
+   * replica that does not get the tick cannot block the replica that does.
    */
   private async run(instance: ScheduledInstance, args: unknown[]): Promise<unknown> {
     const { oneInstance, withoutOverlapping } = this;
@@ -223,8 +233,8 @@ export class ScheduledJob {
     }
     const resolveTick = (): Tick | undefined =>
       adapter.resolveTick(instance[this.name] as object, instance[MODULES], Date.now());
-    // A job that is due while the application starts is called just before it is registered, so try again one microtask
-    // later.
+    // If a job is due during startup, the scheduler calls the method just before it registers the job. So try again one
+    // microtask later.
     const tick = resolveTick() ?? (await Promise.resolve().then(resolveTick));
     if (tick === undefined) return guardedBody();
     return (await shouldCompete(oneInstance.getLockManager(instance))) ? runner.run(tick, guardedBody) : undefined;
@@ -255,8 +265,8 @@ export class ScheduledJob {
   }
 
   /**
-   * Runs `body` unless an earlier run is still in progress. In that case, logs and emits when and where that run
-   * started.
+   * Runs `body` unless an earlier run is still in progress. In that case, reports the start time and the host of the
+   * earlier run, in the log and in a `'tick'` event.
    */
   private async runWithoutOverlap(
     instance: ScheduledInstance,

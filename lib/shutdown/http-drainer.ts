@@ -6,15 +6,15 @@ import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promi
 type Response = ServerResponse | Http2ServerResponse;
 
 /**
- * Idle connections are closed when no request has arrived for this time. Closing a connection resets a request that is
- * sent at the same moment, and requests often come in bursts, so the drainer waits for a gap.
+ * Idle connections are closed when no request has arrived for this many milliseconds. Closing a connection resets a
+ * request that is sent at the same moment, and requests often come in bursts, so the drainer waits for a gap.
  */
 const IDLE_TIMEOUT_MS = 100;
 /** How long a new connection may stay open before its first request. Browsers open connections in advance. */
 const FIRST_REQUEST_TIMEOUT_MS = 1_000;
 /** The server stops listening when this many polls in a row have found no new connection. */
 const REQUIRED_EMPTY_POLLS = 5;
-/** The server stops listening after this time, even if new connections keep arriving. */
+/** The server stops listening after this many milliseconds, even if new connections keep arriving. */
 const ACCEPT_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 5;
 
@@ -22,15 +22,15 @@ const POLL_INTERVAL_MS = 5;
  * Drains an HTTP server without dropping a request. The server stops accepting connections, responds to all requests on
  * its open connections, and signals to the clients that they should close those connections.
  *
- * Nest itself closes the server only later in the shutdown, and clients would keep sending requests on open
- * connections.
+ * Nest itself closes the server only later in the shutdown. Without the drainer, clients would keep sending requests on
+ * open connections.
  */
 export class HttpDrainer {
   private readonly responses = new Set<Response>();
   private readonly sockets = new Set<Socket>();
   private readonly sessions = new Set<ServerHttp2Session>();
   private isDraining = false;
-  /** The time at which idle connections are closed. Each new request moves it. */
+  /** The time at which idle connections are closed. Each new request resets this deadline. */
   private idleDeadline = 0;
 
   constructor(private readonly server: Server) {
@@ -46,8 +46,8 @@ export class HttpDrainer {
   }
 
   /**
-   * Drains the server. Resolves when all requests have received their responses, or when `signal` aborts. It does not
-   * wait for the end of streamed responses.
+   * Drains the server. Resolves when all requests have received their responses, or when `signal` aborts. Does not wait
+   * for the end of streamed responses.
    *
    * @param nextRequestMs How long idle connections stay open for another request, in milliseconds. The response to that
    * request has the header `Connection: close`.
@@ -59,7 +59,8 @@ export class HttpDrainer {
     // Use `close` of net.Server, because `close` of http.Server also closes idle connections immediately.
     Server.prototype.close.call(this.server);
     for (const response of this.responses) setConnectionCloseHeader(response);
-    // GOAWAY stops an HTTP/2 client from opening streams. With the highest stream ID, those in flight are still served.
+    // GOAWAY stops an HTTP/2 client from opening streams. It carries the highest possible stream ID, so that the
+    // streams in flight are still served.
     for (const session of this.sessions) session.goaway(0, 2 ** 31 - 1);
     this.idleDeadline = performance.now() + nextRequestMs;
     while (!signal.aborted && this.hasPendingRequests) {

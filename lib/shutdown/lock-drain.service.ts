@@ -12,9 +12,9 @@ import { findProvidersWithMethods, getInstanceWrappers } from '../discovery/prov
 import { HttpDrainer } from './http-drainer.js';
 
 /**
- * How long keep-alive connections stay open for another request after a shutdown signal. Most clients send one within
- * this time, and its response makes them close the connection. A direct `app.close()`, as in tests, does not use this
- * longer timeout.
+ * How long keep-alive connections stay open for another request after a shutdown signal. Most clients send a request
+ * within this time, and the response tells them to close the connection. A direct `app.close()`, as in tests, uses the
+ * shorter default of HttpDrainer.
  */
 const NEXT_REQUEST_TIMEOUT_MS = 1_250;
 /** How long to wait for the error responses to the requests that were rejected after `drainMs`. */
@@ -23,7 +23,7 @@ const LAST_RESPONSES_TIMEOUT_MS = 400;
 /** The metadata key of the `@Processor` decorator of `@nestjs/bullmq`. */
 const BULLMQ_PROCESSOR_METADATA = 'bullmq:processor_metadata';
 
-/** The part of `WorkerHost`, the base class of BullMQ processors, that is used here. */
+/** The members that this file uses of `WorkerHost`, the base class of BullMQ processors. */
 interface WorkerHost {
   readonly _worker?: { close(): Promise<void> };
 }
@@ -68,7 +68,8 @@ async function closeBullMqWorkers(modules: ModulesContainer): Promise<void> {
   const explorers = findProvidersWithMethods(modules, 'registerWorkers', 'onApplicationShutdown');
   await Promise.all(explorers.map(({ instance }) => (instance as OnApplicationShutdown).onApplicationShutdown()));
   if (explorers.length > 0) return;
-  // In early releases of `@nestjs/bullmq` 10, the explorer has no such hook, and each processor closes its own worker.
+  // In early releases of `@nestjs/bullmq` 10, the explorer has no `onApplicationShutdown` hook, and each processor
+  // closes its own worker.
   const processors = getInstanceWrappers(modules).filter(
     ({ wrapper: { metatype } }) =>
       typeof metatype === 'function' && Reflect.hasMetadata(BULLMQ_PROCESSOR_METADATA, metatype),

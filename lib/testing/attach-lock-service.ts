@@ -4,9 +4,9 @@ import { walkPrototypeChain } from '../invocation/wrap-method.util.js';
 import { setLockService } from '../invocation/inject-lock-service.util.js';
 
 /**
- * Attaches a LockService to an instance that a test creates with `new`, and returns the instance. Without it, the
- * `@Locked` methods of that instance fail, because Nest has not injected a LockService. All `@Locked` methods of the
- * instance use the given service, regardless of their `service` option.
+ * Attaches a LockService to an instance that a test creates with `new`, and returns the instance. Without this call,
+ * the `@Locked` methods of that instance fail, because Nest has not injected a LockService. All `@Locked` methods of
+ * the instance use the given service, regardless of their `service` option.
  *
  * ```ts
  * const orders = attachLockService(new Orders(), new NoopLockService());

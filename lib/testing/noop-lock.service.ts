@@ -58,8 +58,9 @@ const noopTransactions: TransactionRunner = { assertNotInTransaction: () => unde
 
 let lastWallTime = 0;
 /**
- * A clock whose wall time advances by at least two microseconds on each read, or by one after rounding. Fencing tokens
- * are derived from the wall time, so two calls never get the same token, although their backends are separate.
+ * A clock whose wall time advances by at least two microseconds on each read, so that at least one microsecond remains
+ * after rounding. Fencing tokens are derived from the wall time, so two calls never get the same token, although their
+ * backends are separate.
  */
 const strictlyIncreasingClock = {
   ...systemClock,

@@ -15,17 +15,18 @@ interface ObservedClaim {
 }
 
 /**
- * An in-memory backend for tests: `LockModule.forRoot({ backend: new TestingBackend() })`. Its locks really exclude
- * each other. In addition, a test can hold a key itself, revoke or expire a lock, and list the locked keys.
+ * An in-memory backend for tests: `LockModule.forRoot({ backend: new TestingBackend() })`. Unlike the locks of
+ * `NoopLockService`, its locks exclude each other. In addition, a test can hold a key itself, revoke or expire a lock,
+ * and list the locked keys.
  */
 export class TestingBackend extends MemoryBackend {
   override readonly name = 'testing';
   /** Simulates another replica. It owns the locks that `hold` acquires. */
   private otherReplica: LockManager;
-  /** The queued claims of the application, by claim id. */
+  /** The application's claims, held or waiting, by claim id. */
   private readonly claims = new Map<string, ObservedClaim>();
 
-  /** @param dependencies A replacement for the clock, for simulations. */
+  /** @param dependencies Lets a simulation replace the clock. */
   constructor(private readonly dependencies: { readonly clock?: Clock } = {}) {
     super({ ...dependencies, expires: true });
     this.otherReplica = this.createOtherReplica();

@@ -5,7 +5,7 @@ const ERROR_CODES = {
   /** The transaction was rolled back because of a serialization failure or a deadlock. */
   conflict: ['40001', '40P01', 'ER_LOCK_DEADLOCK', 'ER_CHECKREAD', 'P2034', '1213', '1020'],
   missingTable: ['42P01', 'ER_NO_SUCH_TABLE', '1146'],
-  /** The user may not create the table. PostgreSQL reports 3F000 if the user may not even use the schema. */
+  /** The user is not allowed to create the table. PostgreSQL reports 3F000 if the user cannot even use the schema. */
   creationDenied: ['42501', '3F000', 'ER_TABLEACCESS_DENIED_ERROR', 'ER_DBACCESS_DENIED_ERROR', '1142', '1044'],
   /** An earlier statement has failed, so PostgreSQL rejects all statements until the end of the transaction. */
   aborted: ['25P02'],
@@ -13,9 +13,9 @@ const ERROR_CODES = {
   staleToken: [],
 };
 
-/** Parts of the messages of errors that have no specific code. All clients preserve these parts. */
+/** Message fragments that identify the errors without a specific code. All clients preserve these fragments. */
 const MESSAGE_FRAGMENTS: Partial<Record<keyof typeof ERROR_CODES, string>> = {
-  // This is the message of SQLite.
+  // SQLite reports a missing table with this message.
   missingTable: 'no such table: ',
   staleToken: STALE_TOKEN_CONSTRAINT,
 };
@@ -39,8 +39,8 @@ interface ErrorLike {
 }
 
 /**
- * Returns the code of an error. If Prisma's `$queryRawUnsafe` fails (P2010), the code of the database is only in the
- * message.
+ * Returns the code of an error. If Prisma's `$queryRawUnsafe` fails (P2010), the database's error code appears only in
+ * the message.
  */
 function getErrorCode({ code, message }: ErrorLike): unknown {
   return code === 'P2010' ? /Code: `(\w+)`/.exec(String(message))?.[1] : code;

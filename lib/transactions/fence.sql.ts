@@ -4,9 +4,14 @@
  */
 export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
 
-/** The name of the CHECK constraint that rejects stale tokens. It appears in the error message of the database. */
+/**
+ * The name of the CHECK constraint that rejects stale tokens. The name appears in the error message of the database.
+ *
+ * @internal
+ */
 export const STALE_TOKEN_CONSTRAINT = 'nestjs_locked_stale_token';
 
+/** @internal */
 export const DEFAULT_TABLE = 'nestjs_locked_fences';
 
 /**
@@ -15,8 +20,8 @@ export const DEFAULT_TABLE = 'nestjs_locked_fences';
  * @param table The name of the table. Default: `'nestjs_locked_fences'`.
  */
 export function fenceTableSql(dialect: SqlDialect, table: string = DEFAULT_TABLE): string {
-  // 1375 is the longest result of `encodeKey` for a key of 1024 bytes. The collation is binary, because MySQL's default
-  // collations ignore case.
+  // `encodeKey` returns at most 1375 characters for a key of 1024 bytes. The collation is binary, because MySQL's
+  // default collations ignore case.
   const keyType = dialect === 'mysql' ? 'varchar(1375) CHARACTER SET ascii COLLATE ascii_bin' : 'text';
   return (
     `CREATE TABLE IF NOT EXISTS ${table} (lock_key ${keyType} NOT NULL, mode varchar(9) NOT NULL, ` +
@@ -29,6 +34,8 @@ export function fenceTableSql(dialect: SqlDialect, table: string = DEFAULT_TABLE
  * Returns the key in the form in which the table stores it. A key is encoded as Base64 unless it consists of printable
  * ASCII characters without spaces, quotes and backslashes. Clients and servers may convert or escape other characters
  * differently on each connection, which could merge two keys or split one key into two.
+ *
+ * @internal
  */
 export function encodeKey(key: string): string {
   return /^(?!base64:|.*['"\\])[!-~]+$/.test(key) ? key : `base64:${Buffer.from(key).toString('base64')}`;
@@ -37,12 +44,15 @@ export function encodeKey(key: string): string {
 /**
  * Builds the statements of `fence` for one dialect.
  *
- * Each key has two rows: the exclusive row stores its largest exclusive token, and the shared row its largest shared
- * token. A transaction with an exclusive lock locks both rows until its commit. Transactions with shared locks do not
- * wait for each other: they write their token before they begin, and later take only a read lock on the exclusive row.
+ * Each key has two rows: the exclusive row stores the key's largest exclusive token, and the shared row stores the
+ * key's largest shared token. A transaction with an exclusive lock locks both rows until its commit. Transactions with
+ * shared locks do not wait for each other: they write their token before they begin, and later take only a read lock on
+ * the exclusive row.
  *
  * Each method returns one statement for `keyCount` keys. The keys must always be passed in the same order, because two
  * transactions could otherwise deadlock.
+ *
+ * @internal
  */
 export interface FenceSql {
   /**
@@ -50,8 +60,8 @@ export interface FenceSql {
    * which violates the CHECK constraint. A stale token therefore causes an error with every client, regardless of how
    * the client reports affected rows.
    *
-   * Parameters for each key: key, token, writer, key, token - 1. The last one is the largest shared token that is
-   * allowed to be stored already.
+   * Parameters for each key: key, token, writer, key, token - 1. The last parameter is the largest token that the
+   * shared row may already contain.
    */
   raiseExclusive(keyCount: number): string;
   /**
@@ -62,15 +72,16 @@ export interface FenceSql {
    */
   raiseShared(keyCount: number): string;
   /**
-   * Selects the exclusive rows that this writer has raised, which shows whether the transaction has been rolled back. A
-   * savepoint could show that too, but Prisma sends prepared statements, in which MySQL does not allow savepoints.
+   * Selects the exclusive rows that the given writer has raised. A missing row means that the transaction has been
+   * rolled back. A savepoint could also detect a rollback, but Prisma sends prepared statements, in which MySQL does
+   * not allow savepoints.
    *
    * Parameters for each key: key, writer.
    */
   findRowsByWriter(keyCount: number): string;
   /**
-   * Selects the exclusive row of each key, and its shared row if that has at least the given token. Two rows for a key
-   * mean that `raiseShared` is not needed.
+   * Selects the exclusive row of each key. Also selects the shared row if its token is at least the given token. Two
+   * rows for a key mean that `raiseShared` is not needed.
    *
    * Parameters for each key: key, token.
    */
@@ -84,6 +95,7 @@ export interface FenceSql {
   lockExclusiveRows(keyCount: number): string;
 }
 
+/** @internal */
 export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
   const isMySql = dialect === 'mysql';
   /** Repeats `text` for each key. For PostgreSQL, it replaces the question marks with numbered parameters. */

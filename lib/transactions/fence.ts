@@ -36,14 +36,15 @@ export interface FenceOptions {
  * await fence(lock, (sql, values) => transaction.query(sql, values));
  * ```
  *
- * It stores the lock's fencing token in a row for the key. From then on, the database rejects any transaction with an
- * older token, and the row lock makes transactions for the same key wait for each other. This costs one statement.
+ * `fence` stores the lock's fencing token in a row for the key. From then on, the database rejects any transaction with
+ * an older token, and the row lock makes transactions for the same key wait for each other. Fencing costs one
+ * statement.
  *
  * With a shared lock, call `fence` before the transaction begins, and again as its last statement. Transactions with
  * shared locks then do not wait for each other.
  *
- * Only transactions that call `fence` are protected. With an exclusive lock, it must be the first statement, because
- * under REPEATABLE READ an earlier statement would take the snapshot before the previous holder has committed.
+ * Only transactions that call `fence` are protected. With an exclusive lock, `fence` must be the first statement,
+ * because under REPEATABLE READ an earlier statement would take the snapshot before the previous holder has committed.
  *
  * @throws LockLostError with the reason `'fenced'` if a later holder has already stored its token. Roll back the
  * transaction in that case.
@@ -56,7 +57,11 @@ export async function fence(lock: Lock, query: Query, options: FenceOptions = {}
   await fence.checkShared();
 }
 
-/** Creates the error for a database that does not have the table of fencing tokens. */
+/**
+ * Creates the error for a database that does not have the table of fencing tokens.
+ *
+ * @internal
+ */
 export function createMissingTableError(options: FenceOptions, advice: string, cause: unknown): LockConfigError {
   const { dialect = 'postgres', table = DEFAULT_TABLE } = options;
   return new LockConfigError(
@@ -74,6 +79,8 @@ type KeyValuePairs = readonly (readonly [encodedKey: string, value: bigint | str
 /**
  * Runs the fencing statements for one lock. The `Exclusive` methods handle the keys that are locked exclusively, and
  * the `Shared` methods handle all other keys. A method does nothing if the lock has no such keys.
+ *
+ * @internal
  */
 export class Fence {
   private readonly sql: FenceSql;
@@ -103,7 +110,7 @@ export class Fence {
 
   /**
    * Stores the exclusive tokens. This must be the first statement of the transaction. Later transactions for the same
-   * keys wait for its commit.
+   * keys wait until this transaction commits.
    */
   async raiseExclusive(): Promise<void> {
     if (this.exclusiveTokens.length === 0) return;
@@ -122,9 +129,9 @@ export class Fence {
   }
 
   /**
-   * Stores the shared tokens, so that the database rejects earlier exclusive holders. It runs before the transaction,
-   * because inside it the rows would stay locked until the commit. It skips the write if another caller of the shared
-   * claim has already stored the token in this database.
+   * Stores the shared tokens, so that the database rejects earlier exclusive holders. Call this method before the
+   * transaction begins, because inside the transaction the rows would stay locked until the commit. The write is
+   * skipped if another caller that shares the claim has already stored the token in this database.
    */
   async raiseShared(): Promise<void> {
     try {
@@ -137,8 +144,8 @@ export class Fence {
   }
 
   /**
-   * Fails if a later exclusive holder has stored its token, and otherwise makes such holders wait for the commit. This
-   * must be the last statement of the transaction.
+   * Fails if a later exclusive holder has stored its token, and otherwise makes later exclusive holders wait for the
+   * commit. This must be the last statement of the transaction.
    */
   async checkShared(): Promise<void> {
     if ((await this.countRows(this.sql.lockExclusiveRows, this.sharedTokens)) < this.sharedTokens.length)
@@ -152,7 +159,8 @@ export class Fence {
   }
 
   /**
-   * Runs the final checks of a transaction. They also detect a body that caught a database error and continued:
+   * Runs the final checks of a transaction. These checks also detect a transaction body that caught a database error
+   * and continued:
    * - After an error, PostgreSQL rejects all further statements, including these checks. A commit would silently become
    *   a rollback, which most clients do not report.
    * - After a deadlock, MySQL has rolled back the write of `raiseExclusive`, and runs further statements outside a

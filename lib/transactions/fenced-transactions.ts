@@ -12,7 +12,7 @@ import { getCauseChain, isDatabaseError } from './database-errors.js';
 import { Fence, type FenceOptions, createMissingTableError, type Query } from './fence.js';
 import { fenceTableSql } from './fence.sql.js';
 
-/** Options of FencedTransactions. They connect it to the transaction handling of your application. */
+/** Options of FencedTransactions. The options connect the class to the transaction handling of your application. */
 export interface FencedTransactionsOptions extends FenceOptions {
   /** Runs `body` in a new transaction. It must commit if `body` resolves, and roll back if `body` rejects. */
   readonly run: <T>(body: () => Promise<T>) => Promise<T>;
@@ -20,8 +20,8 @@ export interface FencedTransactionsOptions extends FenceOptions {
   readonly query: Query;
   /**
    * Returns whether the calling code is inside an open transaction, regardless of concurrent transactions. After a
-   * transaction has ended, it must return false even in code that the transaction started and did not await, such as an
-   * event listener.
+   * transaction has ended, the function must return false. This also applies in code that the transaction started and
+   * did not await, such as an event listener.
    */
   readonly isActive: () => boolean;
   /**
@@ -31,8 +31,8 @@ export interface FencedTransactionsOptions extends FenceOptions {
    */
   readonly retries?: number | undefined;
   /**
-   * Creates the table of fencing tokens when a transaction finds that its database does not have it. The database user
-   * needs the privilege to create tables. Default: false.
+   * Creates the table of fencing tokens when a transaction finds that the table is missing. The database user needs the
+   * privilege to create tables. Default: false.
    */
   readonly createTable?: boolean | undefined;
   /**
@@ -48,7 +48,7 @@ export interface FencedTransactionsOptions extends FenceOptions {
 
 const ADVICE_FOR_LISTENERS = 'If an event has called this code, emit the event after the commit.';
 
-/** How long a SQLite transaction waits for earlier transactions. This equals the default of `waitMs`. */
+/** How long an SQLite transaction waits for earlier transactions. The value equals the default of `waitMs`. */
 const SQLITE_WAIT_MS = 20_000;
 
 const KNOWN_OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
@@ -71,7 +71,7 @@ const KNOWN_OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
  * 2. The first statement of the transaction stores the fencing token. It fails if a later holder has stored its token.
  * 3. The locked code runs.
  * 4. The last statement checks whether the database has rolled back the transaction after an error that the code
- * caught.
+ *    caught.
  * 5. The lock is checked once more, the transaction is committed, and the lock is released.
  *
  * With SQLite, transactions run one at a time. A call that has waited 20 seconds for earlier transactions, or has lost
@@ -91,7 +91,7 @@ export class FencedTransactions implements TransactionRunner {
    * SELECT before its body, so that a wrong `query` fails before any work is done.
    */
   private isQueryVerified = false;
-  /** Provides the in-memory lock that serializes SQLite transactions. */
+  /** Provides the lock that serializes SQLite transactions within this process, on a private `MemoryBackend`. */
   private readonly sqliteLocks = new LockManager({ backend: new MemoryBackend(), name: 'sqlite' });
 
   constructor(private readonly options: FencedTransactionsOptions) {
@@ -169,7 +169,8 @@ export class FencedTransactions implements TransactionRunner {
       const tokens = new Map(lock.fencingTokens);
       const value = await this.transactionTokens.run(tokens, body).finally(() => tokens.clear());
       await fence.checkAll();
-      // A clock jump makes `held` false until the next renewal. Renew first, so that a jump alone causes no rollback.
+      // A clock jump makes `held` false until the next renewal. Renew the lock first, so that a clock jump alone causes
+      // no rollback.
       if (!lock.held) await lock[INTERNALS].renewAndWait();
       lock.assertHeld();
       return value;
@@ -186,16 +187,16 @@ export class FencedTransactions implements TransactionRunner {
   /** Returns whether the enclosing transaction is already fenced with this lock, so that the body can join it. */
   private canJoinTransaction(lock: Lock): boolean {
     const storedTokens = this.transactionTokens.getStore();
-    // Equal tokens are not enough. Another caller of a shared claim has the same token, but the transaction does not
-    // wait for that caller.
+    // Equal tokens are not enough. Another caller that shares the claim has the same token, but the transaction does
+    // not wait for that caller.
     return (
       lock[INTERNALS].isReentered && [...lock.fencingTokens].every(([key, token]) => storedTokens?.get(key) === token)
     );
   }
 
   /**
-   * Runs `attempt`. If the fence finds no table and the `createTable` option is set, it creates the table and runs
-   * `attempt` again. That is safe, because the fence fails before the body runs.
+   * Runs `attempt`. If the fence finds no table and the `createTable` option is set, this method creates the table and
+   * runs `attempt` again. That is safe, because the fence fails before the body runs.
    */
   private async retryIfTableMissing<T>(fence: Fence, attempt: () => Promise<T>): Promise<T> {
     try {
@@ -208,13 +209,13 @@ export class FencedTransactions implements TransactionRunner {
     return attempt();
   }
 
-  /** Creates the table. It uses a transaction, because the `run` option may select the database or the schema. */
+  /** Creates the table inside a transaction, because the `run` option may select the database or the schema. */
   private async createTable(): Promise<void> {
     const { run, query, dialect = 'postgres', table } = this.options;
     const create = (): Promise<unknown> => run(() => query(fenceTableSql(dialect, table), []));
     try {
-      // If several processes create the table at the same time, PostgreSQL rejects all but one. The table exists by
-      // then, so a second try succeeds.
+      // If several processes create the table at the same time, PostgreSQL rejects all statements but one. The table
+      // exists by then, so a second try succeeds.
       await create().catch(create);
     } catch (error) {
       if (!isDatabaseError(error, 'creationDenied')) throw error;

@@ -24,9 +24,9 @@ groups:
 
       - alert: LockBackendFails
         expr: >-
-          sum by (lock_service) (lock_unavailable_total{error_type="backend"})
-          > (sum by (lock_service) (last_over_time(lock_unavailable_total{error_type="backend"}[2m] offset 1m))
-          or 0 * sum by (lock_service) (lock_unavailable_total{error_type="backend"}))
+          sum by (lock_service) (lock_not_acquired_total{error_type="backend"})
+          > (sum by (lock_service) (last_over_time(lock_not_acquired_total{error_type="backend"}[2m] offset 1m))
+          or 0 * sum by (lock_service) (lock_not_acquired_total{error_type="backend"}))
         annotations:
           summary: Callers get no locks, because the server with the locks does not answer.
           action: Check that server. Locked methods fail with status 503 until it answers.

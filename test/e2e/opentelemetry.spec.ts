@@ -63,7 +63,7 @@ describe('LockTelemetryModule', () => {
     });
     const reports = app.get(Reports);
     await Promise.all([reports.send(), reports.send()]);
-    const failures = await telemetry.points('lock.unavailable');
+    const failures = await telemetry.points('lock.not_acquired');
     expect(failures.map(({ attributes, value }) => [attributes['error.type'], value])).toEqual([['skipped', 1]]);
   });
 

@@ -204,6 +204,17 @@ describe('the published package', () => {
     expect(read('dist/decorators/locked.decorator.d.ts')).toMatch(/\*\/\nexport declare function Locked/);
   });
 
+  it('declares no internal member, and no class or function that users cannot reach', () => {
+    const text = packed
+      .filter((path) => path.endsWith('.d.ts') && !path.includes('/commonjs/'))
+      .map((path) => read(path).replace(/\/\*\*.*?\*\//gs, ''))
+      .join('\n');
+    expect(text.match(/.*(INTERNALS|\bprivate |\bprotected ).*/g)).toBeNull();
+    const names = Array.from(text.matchAll(/^export declare (?:abstract )?\w+ (\w+)/gm), ([, name]) => name!);
+    expect(names).toContain('LockManager');
+    expect(names.filter((name) => text.split(new RegExp(`\\b${name}\\b`)).length < 3)).toEqual([]);
+  });
+
   describe('has pages', () => {
     const pages = (): string[] => packed.filter((path) => path.endsWith('.md'));
 

@@ -6,7 +6,7 @@ import { type BackendFixture } from '../../lib/testing/conformance/index.js';
 /** Returns the fixture of the memory backend. All its clients share one object, as the callers of one process do. */
 export function createMemoryFixture(name = 'memory', { clock }: { readonly clock?: Clock } = {}): BackendFixture {
   const store = new MemoryBackend(clock === undefined ? { expires: true } : { clock, expires: true });
-  const fixture = { name, connect: () => store, residue: () => countKeys(store) };
+  const fixture: BackendFixture = { name, connect: () => store, countLeftovers: () => countKeys(store) };
   return clock === undefined ? fixture : { ...fixture, clock };
 }
 

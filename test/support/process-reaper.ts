@@ -14,7 +14,7 @@ export class ProcessReaper {
   constructor(pid: number, folder = '') {
     const script = `${CLOSE_INHERITED} read -r _ || kill -9 "$1"; read -r _ || /bin/rm -rf "$2"`;
     // The reaper has a session of its own, because Ctrl+C must not end it first.
-    this.shell = spawn(requireProgram('bash'), ['-c', script, 'guard', String(pid), folder], {
+    this.shell = spawn(requireProgram('bash'), ['-c', script, 'process-reaper', String(pid), folder], {
       stdio: ['pipe', 'ignore', 'ignore'],
       detached: true,
     });

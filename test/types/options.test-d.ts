@@ -1,5 +1,5 @@
-// `npm run typecheck` compiles this file, which is never run. It sets exactOptionalPropertyTypes, with which an optional
-// property accepts undefined only if its type says so.
+// `npm run typecheck` compiles this file, which is never run. It sets exactOptionalPropertyTypes, with which an
+// optional property accepts undefined only if its type says so.
 import {
   type AcquireOptions,
   type JobOptions,

@@ -10,27 +10,28 @@ import type { ResultFactory, QueueWriter, WritingClaim } from './queue-writer.js
 import { countRequiredDepartures, WakeupFilter } from './wakeup-filter.js';
 
 /**
- * The time between two heartbeats of a waiting claim is a random fraction of its lease in this range. With a fixed
+ * A waiting claim writes each heartbeat after a random fraction of its `leaseMs`, between `min` and `max`. With a fixed
  * interval, claims that joined together would always write at the same time.
  */
 const HEARTBEAT_INTERVAL = { min: 0.35, max: 0.6 };
 /**
  * A claim backs off after `threshold` consecutive write conflicts, for at most `maxLeaseFraction` of its lease. The
- * limits differ between the heartbeat of a queued claim and the write that adds a claim to the queue.
+ * `heartbeat` limits apply to a claim that is already in the stored queue, and the `joining` limits to a claim that is
+ * being added.
  */
 const CONFLICT_BACKOFF = {
   heartbeat: { threshold: 2, maxLeaseFraction: 1 / 10 },
   joining: { threshold: 16, maxLeaseFraction: 1 / 5 },
 };
-/** The core shortens `retryAfterMs` with jitter, so the next attempt may start after this fraction of it. */
+/** The smallest fraction of `retryAfterMs` that the core waits for, because it shortens the delay with jitter. */
 const MIN_RETRY_FRACTION = 0.9;
-/** How long after its request has failed a write may still take effect, in milliseconds. See `CasStore`. */
+/** How long a write may still take effect after its request has failed, in milliseconds. See `CasStore`. */
 const MAX_WRITE_DELAY_MS = 250;
 /**
- * How often a waiting claim polls a store that has no notifications. The average delay of the first waiter is
- * `waitFraction` of the time since a claim ahead of it last left, but between `minMs` and `maxMs`. So a lock that was
- * held briefly is also handed off quickly. If _n_ claims must leave before a claim is granted, its delay is _n_ times
- * as long.
+ * How often a waiting claim polls a store that has no notifications. For the first waiter, the average delay is
+ * `waitFraction` of the time since the waiter last moved up in the queue. That average is kept between `minMs` and
+ * `maxMs`. So a lock that was held briefly is also handed off quickly. If _n_ claims must leave before a waiter is
+ * granted the key, the waiter's delay is _n_ times as long.
  */
 const POLL = { waitFraction: 1 / 2, minMs: 5, maxMs: 100 };
 
@@ -44,9 +45,9 @@ export interface CasContext {
 }
 
 /**
- * One claim of this process on a compare-and-swap store. Each method submits an operation to the `QueueWriter`, which
- * calls one of the `decide…` methods to apply the operation to a draft of the queue. After a write conflict, the writer
- * calls that method again with the newer queue.
+ * One claim of this process on a compare-and-swap store. `attempt`, `renew` and `withdraw` each submit an operation to
+ * the `QueueWriter`. The writer calls one of the `decide…` methods to apply the operation to a draft of the queue.
+ * After a write conflict, the writer calls the same `decide…` method again with the newer queue.
  */
 export class CasClaim implements BackendClaim, WritingClaim {
   /** The number of writes for this claim that got no response. Each may have taken effect, or may still do so. */
@@ -59,9 +60,9 @@ export class CasClaim implements BackendClaim, WritingClaim {
   private heartbeatDueAt = -Infinity;
   /** The number of attempts that have started. Attempts are numbered from 1. */
   private attemptCount = 0;
-  /** The highest number of an attempt that has returned a status. */
+  /** The number of the newest attempt that has returned a status. */
   private lastCompletedAttempt = 0;
-  /** How many consecutive writes of this claim's attempts conflicted with a write of another process. */
+  /** How many times in a row an attempt of this claim has had a write conflict with another process. */
   private consecutiveConflicts = 0;
   /** The sequence number that the last completed attempt returned. */
   private sequence: Version | undefined;
@@ -86,8 +87,8 @@ export class CasClaim implements BackendClaim, WritingClaim {
     const attempt = (this.attemptCount += 1);
     this.wakeupFilter.onAttemptStarted();
     const decide = (draft: QueueDraft): ResultFactory<ClaimStatus> | 'postponed' => {
-      // A later attempt may have queued the expired claim again, with its response still in flight. This older attempt
-      // must not remove that new entry (found by simulation seed 84065138).
+      // A later attempt may have added the expired claim to the queue again, and may still be waiting for the response.
+      // This older attempt must not remove that new entry (found by simulation seed 84065138).
       if (attempt < this.attemptCount && this.hasExpired()) throw new Error('a later attempt has replaced this one');
       return this.decideAttempt(draft, enqueue, startedAt);
     };
@@ -112,7 +113,8 @@ export class CasClaim implements BackendClaim, WritingClaim {
   }
 
   /**
-   * Concurrent calls share one withdrawal. A second withdrawal would not find the claim, and would report it as lost.
+   * Removes the claim from the queue. Concurrent calls share one withdrawal. A second withdrawal would not find the
+   * claim, and would report it as lost.
    */
   withdraw(): Promise<boolean> {
     const decide = (draft: QueueDraft): ResultFactory<boolean> => this.decideRemoval(draft, (wasQueued) => wasQueued);
@@ -167,7 +169,8 @@ export class CasClaim implements BackendClaim, WritingClaim {
   }
 
   /**
-   * Adds the claim to the draft if it is not queued yet, and adds a heartbeat if the claim is granted or one is due.
+   * Adds the claim to the draft if it is not in the queue yet. Also adds a heartbeat if the claim is granted, or if its
+   * next heartbeat is due.
    */
   private decideAttempt(
     draft: QueueDraft,
@@ -219,7 +222,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
 
   /**
    * Handles a write conflict with another process. A claim that has to wait anyway backs off for a random time, which
-   * grows with each conflict. The time is proportional to the duration of the failed write, because the store slows
+   * grows with each conflict. The backoff is proportional to the duration of the failed write, because the store slows
    * down when many processes write.
    *
    * @returns A waiting status if the claim could not join and should try again with its next attempt, or undefined if
@@ -232,7 +235,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
     const isJoining = current.get(id) === undefined;
     const { threshold, maxLeaseFraction } = isJoining ? CONFLICT_BACKOFF.joining : CONFLICT_BACKOFF.heartbeat;
     // Back off only after every second conflict. The first write after a backoff is based on an old queue and mostly
-    // serves to fetch the current one. Only a write that follows it immediately is likely to succeed.
+    // serves to fetch the current one. Only an immediate second write is likely to succeed.
     if (this.consecutiveConflicts < threshold || this.consecutiveConflicts % 2 === 1 || current.isHeld(id))
       return undefined;
     const backoffMs =
@@ -253,8 +256,8 @@ export class CasClaim implements BackendClaim, WritingClaim {
     if (draft.isEvicted(id)) return () => 'evicted';
     const entry = draft.get(id);
     if (entry === undefined || this.hasExpired() || entry.sequence !== this.sequence) {
-      // A different sequence number means that a delayed write queued the claim again after it had been removed. Other
-      // claims may have held the key in between.
+      // A different sequence number means that a delayed write added the claim again after the claim had been removed.
+      // Other claims may have held the key in between.
       draft.remove(id);
       return () => 'lost';
     }
@@ -283,7 +286,8 @@ export class CasClaim implements BackendClaim, WritingClaim {
   }
 
   /**
-   * Returns whether the lease has expired by this process's clock. Other processes never consider it expired earlier.
+   * Returns whether the lease has expired by this process's clock. Other processes never consider the lease expired
+   * before this process does.
    */
   private hasExpired(): boolean {
     return this.heartbeat !== undefined && this.context.clock.now() - this.heartbeat.sentAt >= this.heartbeat.leaseMs;

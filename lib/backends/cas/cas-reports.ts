@@ -20,8 +20,8 @@ export class CasReports {
 
   /** Stores a report, or deletes it if `report` is undefined. */
   async write(id: string, report: string | undefined): Promise<void> {
-    // Read the reports once, which deletes those of crashed processes. Otherwise they would stay until someone opens
-    // the dashboard.
+    // Call `read` once, because it deletes the reports of crashed processes. Otherwise those reports would stay until
+    // someone opens the dashboard.
     if (!this.hasRead) void this.read().catch(() => undefined);
     const value = report === undefined ? null : Buffer.from(report);
     let expected = this.versions.get(id) ?? null;

@@ -1,29 +1,29 @@
 /**
- * The storage that `CasBackend` needs: compare-and-swap on single keys. The backend implements everything else in the
- * same way for every store, such as queues, leases and the expiry of claims.
+ * The storage that `CasBackend` needs: compare-and-swap on single keys. The backend implements everything else, such as
+ * queues, leases and the expiry of claims, in the same way for every store.
  *
  * A store must guarantee the following:
  * - `read` and `write` are linearizable for each key. A read never comes from a database replica that may lag behind.
  * - Every call settles in bounded time. A LockError is permanent and is not retried. A NotSentError means that the call
  *   had no effect. After any other error the outcome is unknown: the write may have taken effect, or may still do so
  *   within 250 ms.
- * - It accepts any key of 1 to 1024 bytes of well-formed UTF-8, and never treats two different keys as equal.
+ * - The store accepts any key of 1 to 1024 bytes of well-formed UTF-8, and never treats two different keys as equal.
  */
 export interface CasStore {
   /** The name of the backend in messages, events and metrics, such as `'postgres'`. */
   readonly name: string;
 
-  /** Returns the value of a key, or null if it has none. */
+  /** Returns the value of a key, or null if the key has no value. */
   read(key: string): Promise<VersionedValue | null>;
 
   /**
-   * Writes the value of a key if its current version is `expected`. Otherwise changes nothing, and returns the current
-   * value.
+   * Writes the value of a key if the key's current version is `expected`. Otherwise changes nothing, and returns the
+   * current value.
    *
    * @param next The new value, or null to delete the key.
    * @param expected The version that the key must have, or null if the key must not exist.
    * @param notify Whether watchers need to be notified. It is false for the many writes that do not affect other
-   * processes, such as heartbeats and uncontended locks. Default: true.
+   * processes, such as heartbeats and the writes for uncontended locks. Default: true.
    * @param deadAfterMs If the key is not written again for this many milliseconds, all its claims have expired. A store
    * that cannot report `ageMs` may then delete the value. By default, the value never expires.
    */
@@ -53,7 +53,11 @@ export interface CasStore {
   close?(): Promise<void>;
 }
 
-/** The prefix of the keys that store process reports for the lock dashboard. All other keys store queues. */
+/**
+ * The prefix of the keys that store process reports for the lock dashboard. All other keys store queues.
+ *
+ * @internal
+ */
 export const REPORT_PREFIX = '\0report:';
 
 /**
@@ -68,10 +72,10 @@ export interface VersionedValue {
   readonly value: Uint8Array;
   /**
    * How long ago this version was written, in milliseconds, measured by a clock that all processes share, such as the
-   * server's. It may be too low, but must never exceed the time since `write` was called.
+   * server's. The age may be too low, but must never exceed the time since `write` was called.
    *
-   * With the age, the lock of a crashed process is free after two leases, even for a process that makes only one
-   * attempt. Without it, each process must observe the claim for a whole lease first.
+   * With the age, the lock of a crashed process is free after twice `leaseMs`, even for a process that makes only one
+   * attempt. Without the age, each process must observe the claim for a whole lease first.
    */
   readonly ageMs?: number | undefined;
 }

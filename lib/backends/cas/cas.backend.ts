@@ -9,7 +9,10 @@ import { QueueDraft } from './queue-draft.js';
 import { QueueWriter } from './queue-writer.js';
 import { CasReports } from './cas-reports.js';
 
-/** A process that writes reports also deletes expired queues: first after this delay, then at the interval below. */
+/**
+ * The delay before the first `sweep`, which deletes expired queues. Later sweeps follow every `SWEEP_INTERVAL_MS`. Only
+ * a process that writes reports runs sweeps.
+ */
 const FIRST_SWEEP_DELAY_MS = 60_000;
 const SWEEP_INTERVAL_MS = 3_600_000;
 
@@ -30,17 +33,17 @@ export interface CasBackendOptions extends ClockDriftOptions {
 
 /**
  * Stores locks in any store that supports compare-and-swap, such as PostgreSQL and etcd. The queue of a key is stored
- * as one value. A process writes the queue on the condition that it still has the version that the process last saw. If
- * another process wrote first, the change is applied again to the newer queue.
+ * as one value. A process writes the queue on the condition that the stored value still has the version that the
+ * process last saw. If another process wrote first, the change is applied again to the newer queue.
  *
- * A claim stays alive by writing heartbeats. Another process may remove the claim after it has seen the same heartbeat
- * for longer than the lease. By then the claim's own process considers the lock lost, unless a clock drifts by more
- * than `driftRatio`. A claim may also be removed if the store reports that its heartbeat is two leases old. So the lock
- * of a crashed process is free after two leases at most.
+ * A claim stays alive by writing heartbeats. If another process sees the same heartbeat for longer than the lease, that
+ * process may remove the claim. By then the claim's own process considers the lock lost, unless a clock drifts by more
+ * than `driftRatio`. A claim may also be removed if the store reports that its heartbeat is twice as old as `leaseMs`.
+ * So the lock of a crashed process is free after twice `leaseMs` at most.
  *
  * Limitations: if the store loses confirmed writes, two processes may hold the same lock, and fencing tokens may
- * decrease. Two processes may also hold a lock for a part of a lease if the store's clock is set forward by more than a
- * lease.
+ * decrease. Two processes may also hold the same lock for part of a lease if the store's clock is set forward by more
+ * than `leaseMs`.
  */
 export class CasBackend implements LockBackend {
   readonly name: string;
@@ -62,7 +65,7 @@ export class CasBackend implements LockBackend {
     const writer = new QueueWriter(store, leaseExpiry, clock);
     this.name = store.name;
     this.context = { store, writer, leaseExpiry, clock, random };
-    // Reports need `list`. Without it, no process could find them, or delete those of crashed processes.
+    // Reports need `store.list`. Without that method, no process could find the reports or delete outdated ones.
     if (store.list === undefined) return;
     const reports = new CasReports(store, clock);
     let nextSweepAt = clock.now() + FIRST_SWEEP_DELAY_MS;
@@ -100,8 +103,8 @@ export class CasBackend implements LockBackend {
   }
 
   /**
-   * Marks a claim as evicted, and returns whether it was queued. If the claim's process has crashed, the entry stays in
-   * the store until it has expired and another process writes the queue.
+   * Marks a claim as evicted, and returns whether it was in the queue, as a holder or a waiter. If the claim's process
+   * has crashed, the entry stays in the store until its lease has expired and another process writes the queue.
    */
   evict(key: string, id: string): Promise<boolean> {
     const decide = (draft: QueueDraft): (() => boolean) => {

@@ -3,12 +3,12 @@ import { type ClaimEntry, PENDING_VERSION } from './queue-codec.js';
 import type { RoundTrip, CachedQueue } from './queue-cache.js';
 
 /**
- * Defines when a lease expires, for the process that owns the claim and for the processes that observe it. Mutual
- * exclusion on a compare-and-swap store depends entirely on this rule. See
+ * Defines when a lease expires, for the process that owns the claim and for the processes that observe the claim.
+ * Mutual exclusion on a compare-and-swap store depends entirely on this rule. See
  * docs/adr/0010-one-value-for-the-queue-of-a-key.md for the proof.
  *
  * A heartbeat is stored after the owner sends it, and before any observer receives it. So the owner counts the lease
- * from the time of sending, and observers count it from the time of receipt. To allow for clock drift, the owner
+ * from the time of sending, and observers count the lease from the time of receipt. To allow for clock drift, the owner
  * shortens the lease by `driftRatio`, and observers lengthen it by the same ratio.
  */
 export const leaseRule = {
@@ -17,18 +17,18 @@ export const leaseRule = {
     sentAt + leaseMs * (1 - driftRatio),
 
   /**
-   * Returns the time from which an observer may remove a claim whose heartbeat has not changed, given the request in
-   * which it first saw that heartbeat.
+   * Returns the time from which an observer may remove a claim whose heartbeat has not changed. The first parameter is
+   * the request in which the observer first saw that heartbeat.
    *
    * `heartbeatAgeMs` is the age of the heartbeat at that request, by the store's clock. That clock may be set forward
-   * at any time, so the age alone expires a claim only when it reaches two leases.
+   * at any time, so the age alone expires a claim only when the age reaches twice `leaseMs`.
    */
   getObserverDeadline({ receivedAt }: RoundTrip, heartbeatAgeMs: number, leaseMs: number, driftRatio: number): number {
     const waitMs = leaseMs * (1 + driftRatio);
     return receivedAt + Math.min(waitMs, 2 * waitMs - heartbeatAgeMs);
   },
 
-  /** Like `getObserverDeadline`, but for an exact lease, which expires when the age reaches one lease. */
+  /** Like `getObserverDeadline`, but for an exact lease, which expires when `heartbeatAgeMs` reaches `leaseMs`. */
   getExactObserverDeadline: (
     { receivedAt }: RoundTrip,
     heartbeatAgeMs: number,

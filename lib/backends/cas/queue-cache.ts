@@ -8,7 +8,10 @@ export interface RoundTrip {
   readonly receivedAt: number;
 }
 
-/** The size limit of the cache. Queues with waiting local claims may exceed it. A cache miss costs one more request. */
+/**
+ * The maximum number of cached queues. The cache may exceed it to keep the queues in which claims of this process wait.
+ * A cache miss costs one more request.
+ */
 const MAX_QUEUES = 10_000;
 
 /** A queue as this process last saw it. */
@@ -25,7 +28,7 @@ interface Observation {
   readonly heartbeat: Version;
   /** The request that returned or wrote the heartbeat. */
   readonly roundTrip: RoundTrip;
-  /** The minimum age of the heartbeat at that time, in milliseconds. */
+  /** The minimum age of the heartbeat when it was first seen, in milliseconds. */
   readonly heartbeatAgeMs: number;
 }
 
@@ -64,8 +67,8 @@ export class QueueCache {
       entries.map(({ id, hasExactLease, heartbeat, heartbeatAgeMs, since }) => {
         const observation = previous.get(id);
         if (observation?.heartbeat === heartbeat) return [id, observation];
-        // A heartbeat cannot be older than its claim. This limit keeps recently queued claims from expiring when the
-        // store's clock is set forward.
+        // A heartbeat cannot be older than its claim. Capping the age keeps new claims from expiring when the store's
+        // clock is set forward.
         const cappedAgeMs = hasExactLease ? heartbeatAgeMs : Math.min(heartbeatAgeMs, wall - since);
         return [id, { heartbeat, roundTrip, heartbeatAgeMs: cappedAgeMs }];
       }),
@@ -78,8 +81,8 @@ export class QueueCache {
   }
 
   /**
-   * Drops the least recently updated queue, unless a local claim waits in it. Without its observations, that claim
-   * would start to count the lease of a crashed holder from zero again.
+   * Drops the least recently updated queue, unless a claim of this process waits in it. Without the queue's
+   * observations, the waiting claim would start to count the lease of a crashed holder from zero again.
    */
   private dropOldest(): void {
     const [key, queue] = this.queues.entries().next().value!;

@@ -23,16 +23,17 @@ export interface ClaimEntry {
   /** A human-readable description of the claim's process. */
   readonly owner: string | undefined;
   /**
-   * Whether the claim was evicted. An evicted claim no longer counts as queued. Its entry stays until its process has
-   * seen it or its lease has expired, because that process would otherwise queue the claim again.
+   * Whether the claim was evicted. An evicted claim neither holds the key nor waits for it. The entry stays until the
+   * claim's process has seen the eviction or the lease has expired. Otherwise that process would add the claim to the
+   * queue again.
    */
   readonly evicted: boolean;
 }
 
 /**
- * A placeholder for the version of the write that is being prepared, which is only known from its response. The
- * placeholder is stored as it is, and readers replace it with the version of the value. No real version has more
- * digits, so the queue does not grow beyond a store's size limit when another process writes it.
+ * A placeholder for the version of the write that is being prepared. The real version is only known from the store's
+ * response. The placeholder is stored as it is, and readers replace it with the version of the value. No real version
+ * has more digits than the placeholder, so replacing it never makes the queue grow beyond a store's size limit.
  */
 export const PENDING_VERSION: Version = BigInt(Number.MAX_SAFE_INTEGER);
 
@@ -41,7 +42,7 @@ export const PENDING_VERSION: Version = BigInt(Number.MAX_SAFE_INTEGER);
  * - `maxHolders` is 0 for Infinity.
  * - `leaseMs` is negative for an exact lease.
  * - `heartbeatAgeMs` is padded to a fixed length, so that a heartbeat never makes the queue longer.
- * - `ownerOrFlag` is the owner, 0 if there is no owner, or 1 for an evicted claim, whose owner is not needed.
+ * - `ownerOrFlag` is the owner, 0 if there is no owner, or 1 if the claim was evicted. An evicted claim needs no owner.
  */
 type EncodedEntry = [
   id: string,
@@ -87,11 +88,11 @@ export function encodeQueue(
   return Buffer.from(JSON.stringify(encodedEntries));
 }
 
-/** The length to which the age of a heartbeat is padded. It is enough for twice the longest lease. */
+/** The number of characters to which `heartbeatAgeMs` is padded. It is enough for twice the largest `leaseMs`. */
 const HEARTBEAT_AGE_DIGITS = 10;
 const MAX_HEARTBEAT_AGE_MS = 10 ** HEARTBEAT_AGE_DIGITS - 1;
 
-/** Returns the entry with each `PENDING_VERSION` replaced by the version of the write that stored it. */
+/** Returns the entry with each `PENDING_VERSION` replaced by the version of the write that stored the entry. */
 export function resolvePendingVersions(entry: ClaimEntry, version: Version): ClaimEntry {
   const { sequence, heartbeat } = entry;
   if (sequence !== PENDING_VERSION && heartbeat !== PENDING_VERSION) return entry;

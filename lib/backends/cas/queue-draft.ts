@@ -8,8 +8,8 @@ import type { LeaseExpiry } from './lease-expiry.js';
 const MAX_ORDINAL = 1023;
 
 /**
- * A mutable copy of a key's queue. The operations of one batch are applied to it in order, and then it is written to
- * the store. Expired claims are left out. The cost of an operation does not grow with the number of holders.
+ * A mutable copy of a key's queue. The operations of one batch are applied to the draft in order, and then the draft is
+ * written to the store. Expired claims are left out. The cost of an operation does not grow with the number of holders.
  */
 export class QueueDraft {
   /** Whether the draft must be written. Setting it for an unchanged queue forces a new version. */
@@ -45,12 +45,12 @@ export class QueueDraft {
     return this.affectsOtherClaims && this.queued.size + this.evicted.size > 0;
   }
 
-  /** The entries to store: the queued claims, followed by the evicted ones. */
+  /** The entries to store: the holders and waiters, followed by the evicted claims. */
   get entries(): readonly ClaimEntry[] {
     return [...this.queued.values(), ...this.evicted.values()];
   }
 
-  /** The claims in the queue, front first. */
+  /** The claims in the queue, both holders and waiters, from front to back. */
   get claims(): readonly ClaimEntry[] {
     return [...this.queued.values()];
   }
@@ -80,8 +80,8 @@ export class QueueDraft {
 
   /**
    * Returns the ordinal for a new claim, or undefined if the claim must wait for the next write. An exclusive claim
-   * never joins in the same write as another claim, because its fencing token uses the bits of the ordinal to count
-   * hand-offs.
+   * never joins in the same write as another claim, because the fencing token of an exclusive claim uses the bits of
+   * the ordinal to count hand-offs.
    */
   getNextOrdinal(maxHolders: number): number | undefined {
     const { count, hasExclusive } = this.joining;
@@ -121,7 +121,7 @@ export class QueueDraft {
     this.affectsOtherClaims ||= leaseMs !== entry.leaseMs;
   }
 
-  /** Removes a claim, even an expired or evicted one. Returns whether the queue contained it. */
+  /** Removes a claim, even an expired or evicted one. Returns whether the draft had an entry for it. */
   remove(id: string): boolean {
     const wasQueued = this.queued.delete(id);
     if (wasQueued) this.holders = undefined;
@@ -139,7 +139,8 @@ export class QueueDraft {
 
   /**
    * Forces a write if the draft has left out expired claims. A result that relies on their expiry is only safe after
-   * that write: if one of them has sent a heartbeat in the meantime, either that heartbeat or this write fails.
+   * that write: if one of those claims has sent a heartbeat in the meantime, either the heartbeat or the forced write
+   * fails.
    */
   removeExpired(): void {
     this.needsWrite ||= this.expired.size > 0;

@@ -8,18 +8,18 @@ import { type RoundTrip, type CachedQueue, QueueCache } from './queue-cache.js';
 import type { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
 
-/** An operation waits for the request in flight on its key for at most this fraction of its claim's lease. */
+/** How long an operation waits at most for the request in flight on its key, as a fraction of the claim's `leaseMs`. */
 const MAX_BATCH_WAIT_FRACTION = 1 / 20;
-/** Stands in for the lease in that limit if an operation has no local claim, such as an eviction. */
+/** The `leaseMs` that is used with `MAX_BATCH_WAIT_FRACTION` for an operation without a claim, such as an eviction. */
 const FALLBACK_LEASE_MS = 10_000;
 
 /**
- * Creates the result of an operation once the store has confirmed the queue on which the operation was decided.
+ * Creates the result of an operation. It is called once the store has confirmed the queue that `decide` relied on.
  * `version` is the version of the write, or 0 if nothing was written.
  */
 export type ResultFactory<T> = (version: Version) => T;
 
-/** The callbacks through which `QueueWriter` informs a claim about the writes that it makes for that claim. */
+/** The callbacks through which `QueueWriter` informs a claim about the writes for that claim. */
 export interface WritingClaim {
   readonly request: ClaimRequest;
   onWriteSent(): void;
@@ -35,7 +35,7 @@ export interface WritingClaim {
 export interface QueueOperation<T> {
   /** Determines the order within a batch: withdrawals are decided first, then renewals, then attempts. */
   readonly kind: 'withdraw' | 'renew' | 'attempt';
-  /** The local claim that the operation is for. An eviction or a sweep has no such claim. */
+  /** The claim of this process that the operation is for. An eviction or a sweep has no such claim. */
   readonly claim?: WritingClaim;
   /**
    * Applies the operation to the draft. It is called again whenever the draft turns out to be stale. Returns
@@ -43,8 +43,9 @@ export interface QueueOperation<T> {
    */
   readonly decide: (draft: QueueDraft) => ResultFactory<T> | 'postponed';
   /**
-   * Called after a write conflict, with the current queue and the duration of the failed write. It may return a result
-   * to end the operation, which reduces contention between processes. Otherwise the operation is decided again.
+   * Called after a write conflict, with the current queue and the duration of the failed write. The callback may return
+   * a result to end the operation, which reduces contention between processes. Otherwise the operation is decided
+   * again.
    */
   readonly onConflict?: ((current: QueueDraft, roundTripMs: number) => T | undefined) | undefined;
 }
@@ -92,11 +93,11 @@ const OPERATION_ORDER = { withdraw: 0, renew: 1, attempt: 2 };
 
 /**
  * Writes the queues for all claims of this process, with one write in flight for each key. Operations that are
- * submitted during a write are batched into the next one. So local claims do not conflict with each other, and many
- * operations cost one write.
+ * submitted during a write are batched into the next one. So the claims of this process do not conflict with each
+ * other, and many operations cost one write.
  *
- * An operation that changes the queue is decided on the cached queue, because the write fails if the cache is stale. An
- * operation that changes nothing only completes on a queue that the store returned after the operation was submitted.
+ * An operation that changes the queue can rely on the cached queue, because the write fails if the cache is stale. An
+ * operation that changes nothing needs a fresh queue: one that the store returned after the operation was submitted.
  */
 export class QueueWriter {
   private readonly backlogs = new Map<string, Backlog>();
@@ -117,7 +118,7 @@ export class QueueWriter {
     return this.cache.setFromStore(key, current, { sentAt, receivedAt: this.clock.now() });
   }
 
-  /** Adds an operation to the next batch of its key, and returns its result. Rejects if the outcome is unknown. */
+  /** Adds an operation to the next batch of its key, and returns the result. Rejects if the outcome is unknown. */
   submit<T>(key: string, operation: QueueOperation<T>): Promise<T> {
     return new Promise<T>((resolve) => {
       const pendingOperation = new PendingOperation(operation, resolve as (result: Promise<unknown>) => void);
@@ -125,7 +126,7 @@ export class QueueWriter {
       if (backlog === undefined) return this.startWriteLoop(key, [pendingOperation]);
       backlog.operations.push(pendingOperation);
       const leaseMs = operation.claim?.request.leaseMs ?? FALLBACK_LEASE_MS;
-      // If this timer fires, two writes are in flight. If they conflict, the batch that lost is decided again.
+      // If this timer fires, two writes are in flight. If they conflict, the batch whose write failed is decided again.
       backlog.flushTimer ??= this.clock.setTimeout(
         () => this.startWriteLoop(key, drainBacklog(backlog)),
         leaseMs * MAX_BATCH_WAIT_FRACTION,
@@ -173,8 +174,8 @@ export class QueueWriter {
   }
 
   /**
-   * Decides the operations, and writes the queue if one of them changed it. Otherwise reads the queue, if an operation
-   * still needs a fresh one. Returns the latest known queue.
+   * Decides the operations, and writes the queue if any operation changed it. Otherwise reads from the store if an
+   * operation still needs a fresh queue. Returns the latest known queue.
    */
   private async processBatch(
     key: string,
@@ -266,7 +267,7 @@ function applyToDraft(
 
 /**
  * Rejects the operations of a batch whose write or read failed. After a LockError, such as for a queue that is too
- * large for the store, only the last operation is rejected, because the others may succeed without it.
+ * large for the store, only the last operation is rejected, because the others may succeed without that operation.
  */
 function rejectAffected(batch: readonly PendingOperation[], error: unknown): void {
   const affected = isLockError(error) ? batch.filter(({ isSettled }) => !isSettled).slice(-1) : batch;

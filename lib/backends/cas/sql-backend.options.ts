@@ -8,8 +8,8 @@ export interface SqlBackendOptions<Pool> extends ClockDriftOptions {
    */
   readonly url?: string | undefined;
   /**
-   * An existing pool of `pg`, `mysql2` or `mysql2/promise`. The backend does not reconfigure or end it. End it yourself
-   * after the application has closed.
+   * An existing pool of `pg`, `mysql2` or `mysql2/promise`. The backend does not reconfigure or end the pool. End it
+   * yourself after the application has closed.
    *
    * If your code holds a connection while it waits for a lock, use a separate pool for the locks. Otherwise the backend
    * may find no free connection.

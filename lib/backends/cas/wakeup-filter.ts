@@ -1,6 +1,6 @@
 import type { TimerHandle, Clock } from '../../core/clock.js';
 
-/** How long a notification may be held back, in milliseconds for each claim that still has to leave the queue. */
+/** How long a notification may be delayed for each claim that still has to leave the queue, in milliseconds. */
 const WAKEUP_DELAY_PER_DEPARTURE_MS = 100;
 
 /**

@@ -21,15 +21,18 @@ interface GatewayRequest {
   readonly path: string;
   readonly body: object;
   readonly signal: AbortSignal;
-  /** Receives each message of a streaming response. A stream only ends with an error. */
+  /** Receives each JSON object of a streaming response. A stream only ends with an error. */
   readonly onMessage?: (message: never) => void;
 }
 
-/** An idle connection is closed after this time, before etcd or a proxy closes it. */
+/** How long an idle connection stays open. The client closes the connection before etcd or a proxy does. */
 const IDLE_TIMEOUT_MS = 30_000;
-/** The idle time after which TCP keep-alive probes a connection. A crashed machine does not close its connections. */
+/**
+ * The idle time after which TCP keep-alive probes a connection. Probes are needed because a crashed machine does not
+ * close its connections.
+ */
 const KEEP_ALIVE_MS = 5_000;
-/** The maximum number of connections to one member. More connections did not increase the throughput. */
+/** The maximum number of connections to one cluster member. More connections did not increase the throughput. */
 const MAX_CONNECTIONS = 64;
 
 const PERMANENT_ERRORS: PermanentErrors = {
@@ -67,21 +70,21 @@ export class EtcdGateway {
   }
 
   /**
-   * Sends a request and returns its response. Rejects after `timeoutMs` at the latest. Other errors are converted by
-   * `classifyError`.
+   * Sends a request and returns its response. Rejects after `timeoutMs` at the latest. Errors other than that timeout
+   * are converted by `classifyError`.
    */
   async call<Result>(path: string, body: object): Promise<Result> {
     const { timeoutMs } = this.settings;
     const signal = AbortSignal.timeout(timeoutMs);
     try {
-      if (this.isClosed) throw new Error('the store is closed');
+      if (this.isClosed) throw new Error('the backend is closed');
       return (await this.send({ path, body, signal })) as Result;
     } catch (error) {
       // Close the idle connections. They may be dead as well, and each would cost another `timeoutMs`.
       for (const socket of Object.values(this.agent.freeSockets).flat()) socket?.destroy();
       if (signal.aborted) throw new Error(`etcd did not answer within ${timeoutMs} ms`, { cause: error });
       const classifiedError = classifyError('etcd', PERMANENT_ERRORS, error);
-      // etcd does not apply a write whose lease has expired. The retry uses a new lease.
+      // etcd does not apply a write whose etcd lease has expired. The retry uses a new etcd lease.
       const hadNoEffect = wasNeverSent(error) || classifiedError.message.includes('requested lease not found');
       throw hadNoEffect ? toNotSentError(classifiedError) : classifiedError;
     }
@@ -114,8 +117,8 @@ export class EtcdGateway {
   }
 
   /**
-   * Sends a request to the current member, and switches to the next member if it fails. The request is only retried on
-   * that member if it was never sent, because otherwise it may already have taken effect.
+   * Sends a request to the current member, and switches to the next member if the request fails. The request is only
+   * retried on the next member if it was never sent. Otherwise it may already have taken effect.
    */
   private async sendWithFailover(request: GatewayRequest, token?: string): Promise<unknown> {
     const { endpoints } = this.settings;
@@ -165,7 +168,7 @@ export class EtcdGateway {
 
 /**
  * Reads a response and returns its JSON body. For a stream, passes each line to `onMessage` instead. Rejects with
- * etcd's message if the response is an error.
+ * etcd's error message if the response is an error.
  */
 async function readResponse(response: IncomingMessage, { onMessage }: GatewayRequest): Promise<unknown> {
   const { statusCode = 0 } = response;

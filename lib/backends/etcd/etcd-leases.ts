@@ -8,12 +8,12 @@ const MIN_LIFETIME_FACTOR = 1.25;
 
 /**
  * Provides the etcd leases that remove the queues of crashed processes. etcd does not report when a key was written,
- * but it deletes a key when the attached lease expires. It measures leases with a monotonic clock, and restarts them
- * when a new leader is elected.
+ * but it deletes a key when the attached lease expires. etcd measures its leases with a monotonic clock, and restarts
+ * them when a new leader is elected.
  *
- * Each write attaches the queue to an etcd lease that outlasts its claims and is never renewed. So a queue is only
- * deleted when no process writes it anymore. An etcd lease lasts about twice as long as the claims, and is shared by
- * many writes.
+ * Each write attaches the queue to an etcd lease that outlasts the claims in the queue. An etcd lease is never renewed.
+ * So a queue is only deleted when no process writes it anymore. An etcd lease lasts about twice as long as the claims,
+ * and is shared by many writes.
  */
 export class EtcdLeases {
   /** The most recent etcd lease for each duration in seconds. */
@@ -24,11 +24,12 @@ export class EtcdLeases {
     private readonly clock: Clock = systemClock,
   ) {}
 
-  /** Returns the id of an etcd lease that lasts longer than `deadAfterMs`. Requests a new lease if necessary. */
+  /** Returns the id of an etcd lease that lasts longer than `deadAfterMs`. Requests a new one if necessary. */
   getLeaseId(deadAfterMs: number): Promise<string> {
     const seconds = Math.max(1, Math.round((2 * deadAfterMs) / 1_000));
     const cached = this.leases.get(seconds);
-    // A lease is not reused if this machine may have been suspended, because it kept running on the server.
+    // An etcd lease is not reused if this machine may have been suspended, because the lease kept running on the
+    // server.
     const remainingMs = cached && getRemainingLeaseMs(this.clock, cached.requestedAt, 1_000 * seconds);
     if (cached !== undefined && remainingMs !== undefined && remainingMs > deadAfterMs * MIN_LIFETIME_FACTOR)
       return cached.id;
@@ -44,7 +45,7 @@ export class EtcdLeases {
     return id;
   }
 
-  /** Clears the cached leases after an error, because etcd may have lost them. */
+  /** Clears the cached etcd leases after an error, because etcd may have lost them. */
   clear(): void {
     this.leases.clear();
   }

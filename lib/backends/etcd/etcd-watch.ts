@@ -25,10 +25,11 @@ export class EtcdWatch {
   receive: ChangeReceiver = async (connection, onConnected, notify) => {
     this.connection = connection;
     this.lastRevision = 0n;
-    // Every message has a revision of at least 1, so this sets a timeout for etcd's confirmation of the watch.
+    // Set a timeout for etcd's confirmation of the watch. Every `WatchMessage` has a revision of at least 1.
     this.expectRevision(1n);
     const onMessage = ({ result }: WatchMessage): void => {
-      // etcd refuses a watch with an expired auth token, for example. The claims then poll, which renews the token.
+      // etcd may refuse a watch, for example if the auth token has expired. The claims then poll, and their requests
+      // renew the token.
       if (result === undefined || result.canceled) throw new Error('the watch was refused');
       this.lastRevision = BigInt(result.header?.revision ?? 0n);
       if (result.created) onConnected();
@@ -39,8 +40,8 @@ export class EtcdWatch {
   };
 
   /**
-   * Aborts the connection unless the watch receives this revision within `timeoutMs`. The store calls this after its
-   * own writes, because a member that is partitioned from its cluster stays connected but sends nothing.
+   * Aborts the connection unless the watch receives `revision` within `timeoutMs`. The store calls this method after
+   * its own writes, because a member that is partitioned from its cluster stays connected but sends nothing.
    */
   expectRevision(revision: bigint): void {
     const { connection } = this;

@@ -33,9 +33,10 @@ interface Queue {
 
 /**
  * Stores locks in the memory of this process. Other processes do not see them, so use this backend only in tests, or if
- * the application runs as a single process. LockModule uses it if you do not set `backend`.
+ * the application runs as a single process. `LockModule` uses this backend if you do not set `backend`.
  *
- * The locks never expire, regardless of `leaseMs`, because a holder cannot crash without the backend ending too.
+ * The locks never expire, regardless of `leaseMs`, because the backend and the holders run in the same process and can
+ * only crash together.
  */
 export class MemoryBackend implements LockBackend {
   readonly name: string = 'memory';
@@ -50,7 +51,7 @@ export class MemoryBackend implements LockBackend {
 
   /**
    * @param dependencies Settings for tests and simulations. `clock` replaces the system clock. With `expires: true`,
-   * claims expire after their lease, as they do on a server. By default they never expire.
+   * claims expire after their lease, as they do on a server. By default, claims never expire.
    */
   constructor(dependencies: { readonly clock?: Clock; readonly expires?: boolean } = {}) {
     this.clock = dependencies.clock ?? systemClock;
@@ -186,7 +187,8 @@ export class MemoryBackend implements LockBackend {
     if (queue === undefined || !this.shouldExpire) return queue;
     const now = this.clock.now();
     for (const entry of queue.entries.values()) if (entry.expiresAt <= now) this.removeEntry(queue, entry);
-    // Read the map again. The queue may have been deleted, and a notified claim may have created a new one.
+    // Look the key up in `queues` again. The queue may have been deleted, and a notified claim may have created a new
+    // one.
     return this.queues.get(key);
   }
 
@@ -195,8 +197,8 @@ export class MemoryBackend implements LockBackend {
     if (holders.has(entry)) return { held: true, sequence, leaseMs: this.getGrantedLeaseMs(request.leaseMs) };
     const now = this.clock.now();
     let ahead = 0;
-    // A waiting claim expires without further attempts. Let it retry after half of its lease, or sooner if a claim
-    // ahead of it expires before then.
+    // A waiting claim expires unless it makes further attempts. So let the claim retry after half of its lease, or
+    // sooner if a claim ahead expires before then.
     let retryAfterMs = request.leaseMs / 2;
     for (const other of entries.values()) {
       if (other === entry) break;

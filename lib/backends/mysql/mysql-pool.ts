@@ -14,8 +14,8 @@ import {
 
 /**
  * Configures the connections of the backend's own pool. Each statement is a separate transaction that reads committed
- * data. A statement waits for a database lock for at most one second, so that it cannot take effect long after its
- * caller has given up.
+ * data. A statement waits for a database lock for at most one second, so that the statement cannot take effect long
+ * after its caller has given up.
  */
 const SESSION_SETUP_SQL = [
   "SET SESSION autocommit = 1, innodb_lock_wait_timeout = 1, lock_wait_timeout = 1, sql_mode = 'STRICT_ALL_TABLES'",
@@ -27,20 +27,20 @@ const SHORTEN_TIMEOUTS_SQL =
   'SET @nestjs_locked_rows = @@innodb_lock_wait_timeout, @nestjs_locked_tables = @@lock_wait_timeout, ' +
   'innodb_lock_wait_timeout = 1, lock_wait_timeout = 1';
 /**
- * Restores the saved timeouts. The variables are NULL if the pool provided the connection too late, so that it was
- * never used.
+ * Restores the saved timeouts. The variables are NULL if `SHORTEN_TIMEOUTS_SQL` never ran, which happens when the pool
+ * provides the connection after `commandTimeoutMs`.
  */
 const RESTORE_TIMEOUTS_SQL =
   'SET innodb_lock_wait_timeout = CAST(IFNULL(@nestjs_locked_rows, @@innodb_lock_wait_timeout) AS UNSIGNED), ' +
   'lock_wait_timeout = CAST(IFNULL(@nestjs_locked_tables, @@lock_wait_timeout) AS UNSIGNED)';
 
-/** Flags of `serverStatus`. */
+/** The bit flags of the `serverStatus` field in a response. */
 const IN_TRANSACTION = 1;
 const AUTOCOMMIT = 2;
 
 /**
  * Overrides the settings of the application's pool that would change the format of results. `typeCast` must be a
- * function, because no other value overrides the pool's function.
+ * function, because only a function overrides a `typeCast` function of the pool.
  */
 const RESULT_OPTIONS: Partial<QueryOptions> = {
   typeCast: (_field, next) => next(),
@@ -108,8 +108,8 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
   }
 
   /**
-   * On the application's pool, shortens the lock timeouts, and reads the transaction status from the response to that
-   * statement. The backend's own pool never has an open transaction.
+   * On the application's pool, shortens the lock timeouts, and reads the transaction status from the response to
+   * `SHORTEN_TIMEOUTS_SQL`. The backend's own pool never has an open transaction.
    */
   protected async isOutsideTransaction(connection: PoolConnection): Promise<boolean> {
     if (this.ownsPool) return true;
@@ -132,7 +132,8 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
 
   protected releaseConnection(connection: PoolConnection, isUsable: boolean): void {
     if (isUsable) {
-      // There is no need to wait for the response, because the statements of the next user are queued behind this one.
+      // There is no need to wait for the response, because the connection runs `RESTORE_TIMEOUTS_SQL` before any later
+      // statement.
       if (!this.ownsPool) connection.query(RESTORE_TIMEOUTS_SQL, (error) => error && connection.destroy());
       connection.release();
       return;
@@ -147,7 +148,10 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
     return new Promise((resolve) => this.pool.end(() => resolve()));
   }
 
-  /** Sends several statements in one request. Each is a separate transaction, and an error skips the remaining ones. */
+  /**
+   * Sends several statements in one request. Each statement is a separate transaction. After an error, the server skips
+   * the remaining statements.
+   */
   private async sendBatch(statements: readonly Statement[]): Promise<readonly ResultSetHeader[]> {
     if (statements.length === 1) return [await this.run<ResultSetHeader>(statements[0]!)];
     const text = statements.map((statement) => statement.text).join(';');
@@ -155,8 +159,9 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
     try {
       return await this.run<ResultSetHeader[]>({ text, values });
     } catch (error) {
-      // Do not let the caller treat this as a conflict, because earlier statements of the batch may have taken effect.
-      if (isRolledBack(error)) throw new Error(`one of ${statements.length} writes failed`, { cause: error });
+      // Do not let the caller treat the deadlock as a conflict, because earlier statements of the batch may have taken
+      // effect.
+      if (isDeadlock(error)) throw new Error(`one of ${statements.length} writes failed`, { cause: error });
       throw error;
     }
   }
@@ -175,12 +180,12 @@ function createPool(uri: string, connectTimeout: number): Pool {
   return pool;
 }
 
-/** Returns the socket of a connection, which is missing from the types of mysql2. */
+/** Returns the socket of a connection. The `stream` property is missing from the types of mysql2. */
 function getSocket(connection: PoolConnection): Socket {
   return (connection as unknown as { stream: Socket }).stream;
 }
 
 /** Returns whether a statement was rolled back because of a deadlock with a concurrent statement. */
-export function isRolledBack(error: unknown): boolean {
+export function isDeadlock(error: unknown): boolean {
   return getErrorDetails(error).code === 'ER_LOCK_DEADLOCK';
 }

@@ -15,7 +15,11 @@ export function mysqlTableSql(table?: string): string {
   return `CREATE TABLE IF NOT EXISTS ${quoteTableName(table)} (${columns.join(', ')}) ENGINE=InnoDB;`;
 }
 
-/** Validates the name of the table, and returns it quoted for use in a statement. */
+/**
+ * Validates the name of the table, and returns it quoted for use in a statement.
+ *
+ * @internal
+ */
 export function quoteTableName(table = 'nestjs_locks'): string {
   if (!/^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$/.test(String(table))) {
     throw new LockConfigError(

@@ -3,7 +3,7 @@ import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { resolvePoolSettings, SQL_OPTION_NAMES } from '../cas/utils/resolve-options.js';
-import { isRolledBack, MysqlPool } from './mysql-pool.js';
+import { isDeadlock, MysqlPool } from './mysql-pool.js';
 import type { MysqlBackendOptions } from './mysql.options.js';
 import { mysqlTableSql, quoteTableName } from './mysql.schema.js';
 
@@ -78,14 +78,14 @@ export class MysqlStore implements CasStore {
     try {
       return await (expected === null ? this.insert(key, next!) : this.update(key, next, expected));
     } catch (error) {
-      if (isRolledBack(error)) return undefined;
+      if (isDeadlock(error)) return undefined;
       throw error;
     }
   }
 
   /**
    * Inserts a row, or reuses the row of a deleted key. Returns the new version, or undefined if the key already has a
-   * value. The statement passes the version back through LAST_INSERT_ID, which it sets to 0 after a conflict. See
+   * value. The statement passes the version back through LAST_INSERT_ID, or passes 0 after a conflict. See
    * `removeDeleted` for how the version is chosen.
    */
   private async insert(key: string, value: Uint8Array): Promise<Version | undefined> {
@@ -114,14 +114,14 @@ export class MysqlStore implements CasStore {
    * Removes the rows of deleted keys, including those that a crashed process left behind.
    *
    * **The versions of a key must increase in the order of its writes, even across a deletion.** So a deletion keeps the
-   * row with the value NULL, and the next insertion continues from its version. Two rules make it safe to remove such
-   * rows later:
+   * row with the value NULL, and the next insertion continues from the version of that row. Two rules make it safe to
+   * remove such rows later:
    *
    * 1. The row with the empty key stores a version floor. Before rows are removed, the floor is raised to at least
    *    their highest version.
-   * 2. An insertion that finds no row for its key uses the floor plus one. It locks the floor row until it commits, so
-   *    no other row can be removed in the meantime. If there is no floor row yet, the current time is used instead. So
-   *    versions also increase after the table is emptied, or dropped and created again.
+   * 2. An insertion that finds no row for its key uses the floor plus one. The insertion locks the floor row until the
+   *    commit, so no other row can be removed in the meantime. If there is no floor row yet, the current time is used
+   *    instead. So versions also increase after the table is emptied, or dropped and created again.
    */
   private async removeDeleted(): Promise<void> {
     const { pool, table } = this;

@@ -10,8 +10,8 @@ const PROBE_PAYLOAD = 'probe';
  * Listens for the notifications of a table on a dedicated connection, until that connection is lost.
  *
  * The function regularly sends itself a probe notification, and fails if the probe does not arrive. This detects two
- * problems: a connection that was dropped silently, and a pooler in transaction mode, behind which LISTEN succeeds but
- * no notification ever arrives.
+ * problems: a connection that was dropped silently, and a pooler in transaction mode. Behind such a pooler, LISTEN
+ * succeeds but no notification ever arrives.
  */
 export async function receiveNotifications(
   pool: PostgresPool,

@@ -16,7 +16,8 @@ const TEXT_TYPE_PARSERS = { getTypeParser: () => String };
 
 /**
  * Configures a connection for prepared statements that the server plans only once. Sequential scans are disabled,
- * because a plan that was made for a nearly empty table would still scan the whole table when it has thousands of rows.
+ * because a plan that was made for a nearly empty table would still scan the whole table after the table has grown to
+ * thousands of rows.
  *
  * The statement returns a row only on a direct connection. Behind a pooler such as PgBouncer, the client's process id
  * differs from the server's, so the statement changes nothing. This is intended, because a pooler shares its server
@@ -58,8 +59,8 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
   }
 
   /**
-   * Gets a connection for long-term use. Rejects if the pool is too small for that: after every store on the pool has
-   * taken such a connection, one must be left for the lock statements and one for the application.
+   * Gets a connection for long-term use. Rejects if the pool is too small. The pool needs one dedicated connection for
+   * each store that uses it, one connection for the lock statements and one for the application.
    */
   async acquireDedicatedConnection(): Promise<PoolClient> {
     const storeCount = this.pool.listeners('release').filter((listener) => listener === onRelease).length;
@@ -94,7 +95,7 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
 
   /**
    * Starts to record the transaction status that the server sends after each response on this connection. Sends an
-   * empty statement to get the current status, and returns it. Releases the connection before it rejects.
+   * empty statement, and returns the status from its response. On an error, releases the connection and rejects.
    */
   private async trackTransactionStatus(client: PoolClient): Promise<string | undefined> {
     const { connection } = client as { readonly connection?: EventEmitter };
@@ -116,8 +117,8 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
   }
 
   /**
-   * An SQLSTATE shows that the server responded, so the connection works. The exception is 25006, with which a standby
-   * refuses writes: a new connection to the same host name may reach the primary.
+   * An SQLSTATE shows that the server responded, so the connection works. The exception is 25006, which a standby
+   * returns for a write: a new connection to the same host name may reach the primary.
    */
   protected isConnectionUsableAfter(sqlState: string): boolean {
     return /^(?!25006)\d/.test(sqlState);
@@ -136,8 +137,8 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
 }
 
 /**
- * Creates the backend's own pool. It needs a connection timeout, because ten connection attempts to an unresponsive
- * server would otherwise exhaust the pool forever.
+ * Creates the backend's own pool. The pool needs a connection timeout, because ten connection attempts to an
+ * unresponsive server would otherwise exhaust the pool forever.
  */
 function createPool(connectionString: string, connectionTimeoutMillis: number): Pool {
   const onConnect = async (client: ClientBase): Promise<void> => {
@@ -145,7 +146,7 @@ function createPool(connectionString: string, connectionTimeoutMillis: number): 
     const { rowCount } = await client.query(SESSION_SETUP_SQL, [processID]);
     if (rowCount === 1) directConnections.add(client);
   };
-  // With this option, the pool calls `unref` on its clients. That method does not exist before pg 8.7.
+  // With `allowExitOnIdle`, the pool calls `unref` on its clients. That method does not exist before pg 8.7.
   const allowExitOnIdle = 'unref' in pg.Client.prototype;
   return new pg.Pool({ connectionString, connectionTimeoutMillis, allowExitOnIdle, onConnect });
 }
@@ -157,7 +158,7 @@ function isIdle(status: unknown): boolean {
 
 /** Lets the process exit while the connection is open. The timer of a waiting caller still keeps the process alive. */
 function unrefConnection(client: PoolClient): void {
-  // The method is missing from the types of pg, and does not exist before pg 8.7.
+  // `unref` is missing from the types of pg, and does not exist before pg 8.7.
   (client as PoolClient & { unref?(): void }).unref?.();
 }
 

@@ -4,8 +4,8 @@ import { quote } from '../../errors/messages.js';
 /**
  * Returns the SQL that creates the table of a `PostgresBackend`, for use in a migration. The SQL is idempotent.
  *
- * It also creates the sequence that provides the versions. The table does not own that sequence, so fencing tokens keep
- * increasing even if the table is dropped and created again.
+ * The SQL also creates the sequence that provides the versions. The table does not own that sequence, so fencing tokens
+ * keep increasing even if the table is dropped and created again.
  *
  * @param table The same value as the backend's `table` option. Default: `'nestjs_locks'`.
  * @throws LockConfigError if the name is invalid.
@@ -19,11 +19,15 @@ export function postgresTableSql(table?: string): string {
   ].join('\n');
 }
 
-/** Returns the quoted names of the table and its sequence, and the name of its notification channel. */
+/**
+ * Returns the quoted names of the table and its sequence, and the name of its notification channel.
+ *
+ * @internal
+ */
 export function resolveObjectNames(table = 'nestjs_locks'): Readonly<Record<'name' | 'sequence' | 'channel', string>> {
-  // The limit is 51 characters, because the longer names of the sequence and the channel must fit into 63 bytes. The
-  // names always include the schema, because connections with different search paths would otherwise use different
-  // tables.
+  // The table name is limited to 51 characters, because the longer names of the sequence and the channel must fit into
+  // 63 bytes. The names always include the schema, because connections with different search paths would otherwise use
+  // different tables.
   const [, schema = 'public', tableName] = /^(?:([A-Za-z_]\w{0,62})\.)?([A-Za-z_]\w{0,50})$/.exec(String(table)) ?? [];
   if (tableName === undefined) {
     throw new LockConfigError(

@@ -11,9 +11,14 @@ import { receiveNotifications } from './postgres-listener.js';
 import type { PostgresBackendOptions } from './postgres.options.js';
 import { resolveObjectNames, postgresTableSql } from './postgres.schema.js';
 
-/** The maximum number of keys that one statement writes. Larger batches would only delay their first keys. */
+/**
+ * The maximum number of keys that one statement writes. A larger batch would only delay the first keys in the batch.
+ */
 const MAX_BATCH_SIZE = 32;
-/** The columns that a batched write returns for each row: the 1-based index of its key in $1, and its version. */
+/**
+ * The columns that a batched write returns for each row: the 1-based index of the row's key in $1, and the row's
+ * version.
+ */
 const RETURNED_COLUMNS = 'array_position($1::bytea[], key)::text AS key_index, version::text AS version';
 
 /** The result of any statement in this file. Each statement returns only some of these columns. */
@@ -104,7 +109,7 @@ export class PostgresStore implements CasStore {
   }
 
   /**
-   * Creates a batcher for insertions or deletions, which acquire and release uncontended locks. They send no
+   * Creates a batcher for insertions or deletions, which acquire and release uncontended locks. These writes send no
    * notifications, because no other process is waiting.
    */
   private createBatcher(name: string, text: string): Batcher<BatchedWrite, Version | undefined> {
@@ -117,7 +122,7 @@ export class PostgresStore implements CasStore {
     return new Batcher(sendBatch, MAX_BATCH_SIZE, (error) => getErrorDetails(error).code === '55P03');
   }
 
-  /** Runs a write, and returns the versions by the 1-based index of their keys. Keys with a conflict are missing. */
+  /** Runs a write, and returns the versions by the 1-based index of their keys. Keys with a conflict are left out. */
   private async runWrite(statement: Statement): Promise<ReadonlyMap<string, Version>> {
     const { rows } = await this.pool.run<Rows>(statement).catch((error: unknown): Rows => {
       // Treat a serialization failure or a deadlock as a conflict. Concurrent writes fail in this way if the isolation
@@ -131,13 +136,13 @@ export class PostgresStore implements CasStore {
 
 /**
  * Returns an SQL condition that takes an advisory lock for each key in $1 before the first row is written. All
- * statements take the locks in the same order, which prevents deadlocks. The statement fails if it waits for a lock for
- * half of the command timeout, so that it does not take effect after its caller has given up.
+ * statements take the locks in the same order, which prevents deadlocks. The statement fails after waiting half of
+ * `commandTimeoutMs` for a database lock, so that the write does not take effect after its caller has given up.
  *
  * **The versions of a key must increase in the order of its writes.** An insertion takes its version from the sequence
  * before it writes the row. If another insertion and a deletion happened in between, the delayed row would have a lower
  * version than the deleted one. The advisory lock prevents this by serializing the insertions and deletions of a key.
- * An update needs no such lock, because it takes its version after it has found the row with the expected version.
+ * An update needs no advisory lock, because it takes its version after finding the row with the expected version.
  */
 function buildAdvisoryLocksSql(table: string, commandTimeoutMs: number): string {
   return `(SELECT count(pg_advisory_xact_lock(lock_id)::text)

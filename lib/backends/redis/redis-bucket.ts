@@ -9,8 +9,8 @@ import type { RedisTransport } from './redis-transport.interface.js';
  */
 const MAX_CALLS_PER_COMMAND = 32;
 /**
- * Renewals may fill a larger batch, because callers rarely wait for them. An even larger batch would block the server
- * for its other clients.
+ * The maximum size to which renewals may fill a batch. It is larger than `MAX_CALLS_PER_COMMAND`, because callers
+ * rarely wait for renewals. An even larger batch would block the server for its other clients.
  */
 const MAX_RENEWALS_PER_COMMAND = 250;
 
@@ -43,8 +43,8 @@ interface Batch {
 const unsentBatches = new Map<Batch, RedisBucket>();
 
 /**
- * Sends the pending withdrawals if the process exits before their batches are sent. Otherwise the keys of methods that
- * have just returned would stay locked until their leases expire.
+ * Sends the pending withdrawals if the process exits before their batches are sent. Otherwise the key of a locked
+ * method that has just returned would stay locked until the lease expires.
  */
 function sendWithdrawalsOnExit(): void {
   for (const [batch, bucket] of unsentBatches) bucket.sendWithdrawals(batch);
@@ -104,7 +104,7 @@ export class RedisBucket {
   }
 
   private createBatch(): Batch {
-    // Send the batch after the pending microtasks, so that all callers which one reply has resumed share the next
+    // Send the batch after the pending microtasks, so that all callers that were resumed by the same reply share one
     // batch.
     const nextTick = new Promise((resolve) => process.nextTick(resolve));
     const batch: Batch = {
@@ -118,7 +118,10 @@ export class RedisBucket {
     return batch;
   }
 
-  /** Sends only the withdrawals of a batch, when the process exits. An attempt would leave a claim behind. */
+  /**
+   * Sends the withdrawals of a batch when the process exits. The other calls are skipped, because an attempt would
+   * leave a claim behind.
+   */
   sendWithdrawals({ keys, verbs, payloads }: Batch): void {
     const indexes = payloads.flatMap((_, index) => (verbs[index] === VERB_CODES.withdraw ? index : []));
     if (indexes.length === 0) return;
@@ -134,8 +137,8 @@ export class RedisBucket {
     const sentAt = this.clock.now();
     const keys = /[jt]/i.test(batch.verbs) ? [...batch.keys, `${this.keyPrefix}last`] : batch.keys;
     // `notAfter` is the server time after which the script rejects the attempts of this batch, because the command has
-    // timed out here. It is an upper bound: the server read its clock after `serverTimeRequestedAt`, so its clock has
-    // advanced since then by no more than the local clock.
+    // timed out in this process. The value is an upper bound: the server read its clock after `serverTimeRequestedAt`,
+    // so the server's clock has advanced since then by no more than the local clock.
     const offsetMicros = (sentAt - this.serverTimeRequestedAt + this.commandTimeoutMs) * 1_000;
     const notAfter = this.serverTimeMicros === 0 ? 0 : Math.ceil(this.serverTimeMicros + offsetMicros);
     const replies = await this.transport.runScript(keys, [notAfter, batch.verbs, ...batch.payloads]);

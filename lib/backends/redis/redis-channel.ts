@@ -3,7 +3,7 @@ import type { RedisTransport } from './redis-transport.interface.js';
 
 /** Receives the notifications for one claim. */
 interface ChannelListener {
-  /** With arguments, the claim was granted in that epoch. Without arguments, the claim should query the server. */
+  /** If `held` is set, the claim was granted in `epoch`. Otherwise the claim should query the server. */
   onNotification(held?: HeldStatus, epoch?: string): void;
 }
 
@@ -21,8 +21,8 @@ export class RedisChannel {
   ) {}
 
   /**
-   * Subscribes to the channel, unless that is done or in progress. A claim must not join a queue as a waiter before
-   * this resolves, because the script treats a process without a subscription as dead.
+   * Subscribes to the channel, unless a subscription exists or is pending. A claim must not join a queue as a waiter
+   * before the returned promise resolves, because the script treats a process without a subscription as dead.
    */
   subscribe(): Promise<void> {
     if (this.subscription !== undefined) return this.subscription;
@@ -61,7 +61,7 @@ export class RedisChannel {
 
   /**
    * Checks that the subscriber connection is alive, after a notification was missed. A dead connection goes unnoticed
-   * while it is idle. So this repeats the subscription, and the transport replaces the connection if no response
+   * while it is idle. So this method repeats the subscription, and the transport replaces the connection if no response
    * arrives.
    */
   checkConnection(): void {
@@ -69,8 +69,8 @@ export class RedisChannel {
   }
 
   /**
-   * Passes a message on to its claim. A grant has the format `<id> <sequence> <lease in ms> <epoch>`. A message with
-   * only an id means that the claim should query the server.
+   * Passes a pub/sub message on to its claim. A grant has the format `<id> <sequence> <lease in ms> <epoch>`. A message
+   * with only an id means that the claim should query the server.
    */
   onMessage(message: string): void {
     // Ignore malformed messages, because other clients of the server can publish anything on the channel.

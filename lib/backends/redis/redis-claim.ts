@@ -8,7 +8,10 @@ import type {
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import type { RedisBucket } from './redis-bucket.js';
 
-/** The longest delay between the attempts of a waiting claim, in leases. The script keeps it queued for 1.6 leases. */
+/**
+ * The longest delay between the attempts of a waiting claim, as a multiple of the lease duration. The Lua script keeps
+ * a waiting claim in the queue for 1.6 times the lease duration.
+ */
 const LEASES_PER_RETRY = 1.1;
 
 type NotificationCallback = (status?: ClaimStatus) => void;
@@ -30,11 +33,14 @@ export class RedisClaim implements BackendClaim {
    * too, so that all requests are sent in order.
    */
   private pendingSubscription: Promise<void> | undefined = undefined;
-  /** The number of the latest attempt or withdrawal that was sent. They are numbered from 1. */
+  /** The serial number of the latest attempt or withdrawal that was sent. The first request has the number 1. */
   private lastSentNumber = 0;
-  /** The number of the latest attempt whose reply contained a sequence. */
+  /** The serial number of the latest attempt whose reply contained a sequence. */
   private lastRespondedNumber = 0;
-  /** The sequence from that reply. It is recorded even if the core has already timed out the attempt. */
+  /**
+   * The sequence from the reply to attempt `lastRespondedNumber`. It is recorded even if that attempt has already timed
+   * out in the core.
+   */
   private sequence = 0;
   /**
    * The sequence and the epoch of the last `waiting` reply. The epoch is empty once the claim has given up that
@@ -64,7 +70,7 @@ export class RedisClaim implements BackendClaim {
     const { channel } = this.bucket;
     const subscription = channel.isSubscribed ? undefined : channel.subscribe();
     if (enqueue) this.pendingSubscription = subscription;
-    // An attempt that does not enqueue need not wait for the subscription, which it needs only to learn of an eviction.
+    // Without `enqueue`, do not wait for the subscription. The claim then needs it only to learn of an eviction.
     else subscription?.catch(() => undefined);
     if (this.pendingSubscription === undefined) return this.sendAttempt(enqueue);
     const ready = enqueue ? this.pendingSubscription : this.pendingSubscription.catch(() => undefined);
@@ -94,10 +100,10 @@ export class RedisClaim implements BackendClaim {
   }
 
   /**
-   * Handles a notification from the channel. It counts as a grant only if it has the current sequence of the claim and
-   * comes from the epoch in which the claim was queued. It never counts while an attempt has no reply, because that
-   * reply may bring a different sequence. Any other notification is passed on without a status, so the core queries the
-   * server.
+   * Handles a notification from the channel. The notification counts as a grant only if it has the current sequence of
+   * the claim and comes from the epoch in which the claim joined the queue. No notification counts as a grant while an
+   * attempt is waiting for its reply, because that reply may bring a different sequence. A notification that does not
+   * count as a grant is passed on without a status, so the core queries the server.
    */
   onNotification(held?: HeldStatus, epoch?: string): void {
     const { sequence, queuedAs } = this;
@@ -118,7 +124,7 @@ export class RedisClaim implements BackendClaim {
     const attemptNumber = (this.lastSentNumber += 1);
     const parseReply = (reply: unknown): ClaimStatus | Promise<ClaimStatus> => {
       if (typeof reply === 'number') {
-        // The claim was granted while it was queued, but no notification said so. The subscriber connection may be
+        // The claim was granted while it was waiting, but no notification arrived. The subscriber connection may be
         // dead.
         if (reply === this.queuedAs.sequence) bucket.channel.checkConnection();
         this.recordSequence(attemptNumber, reply);
@@ -136,7 +142,8 @@ export class RedisClaim implements BackendClaim {
   }
 
   /**
-   * Returns whether the attempt should be sent again at once. Gives up the sequence if the server called it outdated.
+   * Returns whether the attempt should be sent again at once. If the reply is `outdated`, also gives up the sequence of
+   * the claim.
    */
   private prepareResend(attemptNumber: number, [outcome]: Exclude<AttemptReply, number>): boolean {
     // Do not resend if a later attempt has superseded this one, or if the claim has been withdrawn since.
@@ -171,7 +178,10 @@ export class RedisClaim implements BackendClaim {
     }
   }
 
-  /** Records the sequence from a reply, unless a later attempt has already got its reply. Returns whether it did. */
+  /**
+   * Records the sequence from a reply, unless a later attempt has already got its reply. Returns whether the sequence
+   * was recorded.
+   */
   private recordSequence(attemptNumber: number, sequence: number): boolean {
     if (attemptNumber < this.lastRespondedNumber) return false;
     this.lastRespondedNumber = attemptNumber;
@@ -181,8 +191,8 @@ export class RedisClaim implements BackendClaim {
 }
 
 /**
- * Returns the delay until the next attempt of a waiting claim, in milliseconds. The default is about one lease. A claim
- * retries as soon as the holder's lease expires, if that is earlier, in two cases:
+ * Returns the delay until the next attempt of a waiting claim, in milliseconds. The default is about one lease
+ * duration. In two cases, the claim retries earlier if the holder's lease expires before then:
  *
  * - The claim is next in the queue. If the holder is dead, no notification will arrive.
  * - Less than 60 % of the holder's lease is left. A live holder renews after a third of its lease, so this holder may

@@ -3,7 +3,10 @@ import { toNotSentError } from '../../errors/not-sent.error.js';
 import { classifyError } from './redis.errors.js';
 import type { CommandArguments, DriverClient, RedisDriver } from './drivers/redis-driver.interface.js';
 
-/** After a failed connect, requests to that server fail at once for this long, instead of connecting again. */
+/**
+ * How long the pool waits before it connects to a server again after a failure to connect. Requests to that server fail
+ * immediately during this time.
+ */
 const RECONNECT_DELAY_MS = 250;
 
 interface PoolListeners {
@@ -25,7 +28,10 @@ export class RedisConnectionPool {
     private readonly listeners: PoolListeners,
   ) {}
 
-  /** Sends a command, without retries. If the connection is ready, the client gets the command before this returns. */
+  /**
+   * Sends a command, without retries. If the connection is ready, the command is passed to the client library
+   * synchronously.
+   */
   send(address: string, command: string, args: CommandArguments): Promise<unknown> {
     const connection = this.connectionsByAddress.get(address);
     if (connection !== undefined) return connection.send(command, args);
@@ -81,7 +87,10 @@ class ServerConnection {
   private requestsInFlight = 0;
   /** Closes the connection if the login takes too long, or if no response arrives while requests are in flight. */
   private responseTimer: NodeJS.Timeout | undefined;
-  /** Why the connection was closed. Requests reject with this error, because those of the client omit the reason. */
+  /**
+   * Why the connection was closed. Requests reject with this error, because the errors of the client library omit the
+   * reason.
+   */
   private closeReason: Error | undefined;
 
   constructor(

@@ -113,7 +113,7 @@ export class RedisRouter implements RedisTransport {
 
   /**
    * Sends a command to the server that stores the key, and follows one redirect. If that server is known and connected,
-   * the client gets the command before this returns.
+   * the command is passed to the client library synchronously.
    */
   private sendRouted(key: string, command: string, args: CommandArguments, pool = this.commandPool): Promise<unknown> {
     // All keys and channels with the same hash tag are on the same server.
@@ -126,7 +126,8 @@ export class RedisRouter implements RedisTransport {
     return response.catch((error: Error) => {
       const [, redirectType, redirectAddress] = /^(MOVED|ASK) \d+ (\S+)/.exec(error.message) ?? [];
       if (redirectAddress === undefined) {
-        // After any error but these two, forget the address, because the bucket may have moved to another server.
+        // After any error except NOSCRIPT and TRYAGAIN, forget the address, because the bucket may have moved to
+        // another server.
         const isAddressValid = /^(NOSCRIPT|TRYAGAIN)/.test(error.message);
         if (!isAddressValid && this.addressByBucket.delete(bucket)) this.primaries = undefined;
         throw error;

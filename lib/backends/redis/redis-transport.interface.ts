@@ -6,11 +6,14 @@ export interface RedisTransport {
   readonly isCluster: boolean;
   /** Whether `runScript` would currently write to the socket before it returns. */
   readonly writesSynchronously: boolean;
-  /** Runs the script of `calls.lua.ts`, without retries. If this rejects, the script may have run or may still run. */
+  /**
+   * Runs the script of `calls.lua.ts`, without retries. If the promise rejects, the script may have run or may still
+   * run.
+   */
   runScript(keys: readonly string[], args: CommandArguments): Promise<unknown>;
   /**
-   * Subscribes to the channel, and resolves when the server has confirmed that. Waits for a response even if the
-   * channel is already subscribed. If the server does not respond, the connection is replaced.
+   * Subscribes to the channel, and resolves when the server has confirmed the subscription. Waits for a response even
+   * if the channel is already subscribed. If the server does not respond, the connection is replaced.
    */
   subscribe(channel: string): Promise<void>;
   /** Replaces the subscriber connections. Used when such a connection still leads to a former primary. */
@@ -26,7 +29,9 @@ export interface RedisTransport {
 export interface RedisTransportListeners {
   /** Called for each pub/sub message. */
   readonly onMessage: (channel: string, message: string) => void;
-  /** Called when a subscription was lost, for example with its connection. The backend should subscribe again. */
+  /**
+   * Called when a subscription was lost, for example because its connection closed. The backend should subscribe again.
+   */
   readonly onUnsubscribed: (channel: string) => void;
   /** Called whenever a command connection becomes ready, including after a reconnect. */
   readonly onCommandConnectionReady: () => void;

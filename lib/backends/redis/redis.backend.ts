@@ -23,11 +23,12 @@ import { RedisRouter } from './redis-router.js';
 const PROCESS_ID_CHARACTERS = 12;
 
 /**
- * Stores locks on Redis or Valkey: a standalone server, a primary managed by Sentinel, or a Cluster. A release notifies
- * the process of the next waiter, which then holds the lock without another request. A lost notification only causes a
- * delay, because waiters also poll about once per lease and after every reconnect.
+ * Stores locks on Redis or Valkey: a standalone server, a primary managed by Sentinel, or a Cluster. When a lock is
+ * released, the server notifies the next waiter. That waiter then holds the lock without sending another request. A
+ * lost notification only causes a delay, because waiters also poll about once per lease duration and after every
+ * reconnect.
  *
- * Limitation: Redis replicates asynchronously, so a failover can lose a lock that was granted just before it. The
+ * Limitation: Redis replicates asynchronously, so a lock that was granted just before a failover can be lost. The
  * holder finds out at its next renewal. Fencing tokens keep increasing across a failover.
  */
 export class RedisBackend implements LockBackend {
@@ -152,8 +153,8 @@ export class RedisBackend implements LockBackend {
 
   /** Checks the server settings and the permission to subscribe, and reports each new warning to `onWarning`. */
   private async checkServer(): Promise<void> {
-    // Try to subscribe, because a new ACL user of Redis 7 may not use any channel. Without this warning, the
-    // application would start normally and fail at its first lock.
+    // Try to subscribe, because a new ACL user of Redis 7 may not use any channel. Without a warning about that missing
+    // permission, the application would start normally and fail at its first lock.
     const subscriptionWarnings = this.buckets[0]!.channel.subscribe().then(
       () => [],
       (error: unknown) =>

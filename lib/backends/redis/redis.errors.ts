@@ -23,8 +23,8 @@ const CONFIG_ERRORS = [
 ] as const;
 
 /**
- * Replacements for messages of the client libraries that refer to options which this backend sets itself, and which the
- * user cannot change.
+ * Replacements for misleading error messages of the client libraries. These messages refer to options that the user
+ * cannot change, because this backend sets them.
  */
 const MESSAGE_REPLACEMENTS = [
   [/HELLO must be called.* at the same time/, 'Authentication required.'],
@@ -40,7 +40,7 @@ const MESSAGE_REPLACEMENTS = [
  * - The command may or may not have run: the connection was closed, or the response timed out.
  *
  * Only the name and the message of the original error are kept, because ioredis attaches the command arguments to its
- * errors, and those contain claim ids and passwords.
+ * errors, and the arguments contain claim ids and passwords.
  */
 export function classifyError(error: unknown, isCluster: boolean): Error {
   if (isLockError(error)) return error;
@@ -55,7 +55,8 @@ export function classifyError(error: unknown, isCluster: boolean): Error {
     (text, [pattern, replacement]) => text.replace(pattern, replacement),
     message,
   );
-  // A redirect to another node is a configuration error unless the client is a Cluster client, which follows it.
+  // A redirect to another node is a configuration error unless the client is a Cluster client. With a Cluster client,
+  // `RedisRouter` follows the redirect.
   const isRedirected = !isCluster && /^(MOVED|ASK) /.test(message);
   const advice = isRedirected
     ? 'this server belongs to a Cluster. Set client to a Cluster client'

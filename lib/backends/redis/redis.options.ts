@@ -3,14 +3,15 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 
 /**
- * How to connect to the server. If you pass a client, the backend opens its own connections with the same settings. It
- * does not send commands through your client, change it or close it.
+ * How to connect to the server. If you pass a client, the backend opens its own connections with the same settings. The
+ * backend never changes or closes your client, and sends no commands through it.
  */
 export type RedisConnection =
   | IoredisConnection
   /**
    * A client of the `redis` package, created with `createClient`, `createSentinel` or `createCluster`. A Sentinel
-   * client must be connected, because it cannot be duplicated and the backend reads the address of the primary from it.
+   * client must already be connected: the backend cannot duplicate a Sentinel client, so it asks your client for the
+   * address of the primary.
    */
   | { readonly client: NodeRedisClient };
 
@@ -39,8 +40,8 @@ export type RedisBackendOptions = RedisConnection & {
   /** Prefix of all keys and channels. Applications that share locks need the same prefix. Default: `'lock'`. */
   readonly prefix?: string | undefined;
   /**
-   * How long a connection with requests in flight may go without a response before it is replaced, in milliseconds.
-   * Must be between 10 and 60,000. Default: 1000.
+   * How long the backend waits for a response, in milliseconds. If a connection has requests in flight and receives no
+   * response for this long, the backend replaces the connection. Must be between 10 and 60,000. Default: 1000.
    */
   readonly commandTimeoutMs?: number | undefined;
   /**
@@ -54,9 +55,10 @@ const OPTION_NAMES = { url: true, options: true, client: true, prefix: true, com
 
 /**
  * Validates the options and fills in the defaults. The returned `prefix` starts with the `keyPrefix` option of ioredis,
- * if that is set.
+ * if that option is set.
  *
  * @throws LockConfigError if an option is invalid. The message never quotes the URL, which may contain a password.
+ * @internal
  */
 export function resolveOptions(options: RedisBackendOptions) {
   assertKnownOptions(options ?? {}, OPTION_NAMES);
@@ -113,7 +115,11 @@ function getKeyPrefix(connection: RedisConnection): string {
   return isIoredis(connection.client) ? (connection.client.options.keyPrefix ?? '') : '';
 }
 
-/** Returns whether the client is a `Redis` or `Cluster` client of ioredis. */
+/**
+ * Returns whether the client is a `Redis` or `Cluster` client of ioredis.
+ *
+ * @internal
+ */
 export function isIoredis(client: object): client is Redis | Cluster {
   const { duplicate, defineCommand } = client as Partial<Redis>;
   return typeof duplicate === 'function' && typeof defineCommand === 'function';

@@ -19,7 +19,11 @@ export interface SharedMemorySize {
   readonly bytesPerBucket?: number | undefined;
 }
 
-/** A key and its value in a bucket. */
+/**
+ * A key and its value in a bucket.
+ *
+ * @internal
+ */
 export interface BucketEntry {
   readonly key: Buffer;
   readonly version: bigint;
@@ -28,7 +32,11 @@ export interface BucketEntry {
   readonly value: Buffer;
 }
 
-/** A consistent copy of a bucket: its head, and the entries in the block that the head points to. */
+/**
+ * A consistent copy of a bucket: its head, and the entries in the block that the head points to.
+ *
+ * @internal
+ */
 export interface BucketSnapshot {
   readonly head: bigint;
   readonly entries: readonly BucketEntry[];
@@ -47,7 +55,7 @@ enum Header {
   magic,
   buckets,
   blockBytes,
-  /** All versions are larger than this one. */
+  /** The base of all versions. Every write gets a larger version. */
   firstVersion,
   /** The index of the first head, which follows the header. */
   heads,
@@ -60,7 +68,10 @@ const BLOCK_BITS = 16n;
 const BLOCK_MASK = (1n << BLOCK_BITS) - 1n;
 /** Extra blocks for writes in progress. A worker that is terminated during a write leaks one block permanently. */
 const SPARE_BLOCKS = 1_024;
-/** Process reports have separate buckets after those of the queues, so that they never take space from a queue. */
+/**
+ * The number of buckets for process reports. They follow the buckets for queues, and are separate so that a report
+ * never takes space from a queue.
+ */
 const REPORT_BUCKETS = 64;
 const REPORT_PREFIX_BYTES = Buffer.from(REPORT_PREFIX);
 /** The size of an entry's header: version (8 bytes), write time (8), key length (4) and value length (4). */
@@ -70,6 +81,7 @@ const ENTRY_HEADER_BYTES = 24;
  * Creates the shared buffer for a `Buckets` table, with all buckets empty.
  *
  * @throws LockConfigError if a size is out of range.
+ * @internal
  */
 export function allocateBuffer({ keys = 1_024, bytesPerBucket = 8_192 }: SharedMemorySize): SharedArrayBuffer {
   const isInRange = (size: number, min: number, max: number): boolean =>
@@ -104,9 +116,11 @@ function computeLayout(buckets: number): {
  * A lock-free hash table in shared memory. The head of a bucket points to the block with the bucket's entries, and that
  * block is never modified while it is in use. A write stores the new entries in a free block, and then replaces the
  * head with one atomic compare-and-exchange. As a result, no thread reads a partially written value, and a terminated
- * thread never blocks the others. At worst, it leaks one block.
+ * thread never blocks the others. At worst, a terminated thread leaks one block.
  *
- * Every write also increments the counter in the head, so two equal heads of a bucket always mean the same entries.
+ * Every write also increments the counter in the head, so a bucket whose head is unchanged still has the same entries.
+ *
+ * @internal
  */
 export class Buckets {
   readonly words: BigInt64Array;
@@ -114,8 +128,8 @@ export class Buckets {
   private readonly bucketCount: number;
   private readonly blockBytes: number;
   /**
-   * The slot of the free list at which this thread starts searching, which is the slot that it used last. This keeps
-   * threads from competing for the same slots.
+   * The slot of the free list that this thread used last. The next search starts there, which keeps threads from
+   * competing for the same slots.
    */
   private freeListCursor = 0;
 
@@ -152,8 +166,9 @@ export class Buckets {
     for (;;) {
       const head = Atomics.load(words, index);
       const packed = this.copyBlock(Number(head & BLOCK_MASK));
-      // Retry if the head has changed, because another thread may have reused the block during the copy. The check uses
-      // `compareExchange` instead of `load`, so that the reads above cannot be reordered after it.
+      // Retry if the head has changed, because another thread may have reused the block during the copy. Use
+      // `compareExchange` instead of `load`, so that the reads of `copyBlock` cannot be reordered after this
+      // comparison.
       if (Atomics.compareExchange(words, index, head, head) === head) return { head, entries: unpackEntries(packed) };
     }
   }

@@ -9,7 +9,7 @@ import { type SharedMemoryBackendOptions, SharedMemoryStore } from './shared-mem
  * `new SharedMemoryBackend({ buffer })`.
  *
  * The locks of a terminated worker stay held until their leases expire, like those of a crashed process. Choose a short
- * `leaseMs` to free them quickly.
+ * `leaseMs` to free those locks quickly.
  */
 export class SharedMemoryBackend extends CasBackend {
   /** @throws LockConfigError if an option is invalid. */

@@ -12,10 +12,17 @@ export interface SharedMemoryBackendOptions extends ClockDriftOptions {
   readonly buffer: SharedArrayBuffer;
 }
 
-/** The timeout of `Atomics.waitAsync`. That wait cannot be canceled, so it may outlast a watch by this much. */
+/**
+ * The timeout of `Atomics.waitAsync`. The wait cannot be canceled, so it may continue for up to `MAX_WAIT_MS` after a
+ * watch has stopped.
+ */
 const MAX_WAIT_MS = 1_000;
 
-/** The compare-and-swap store of `SharedMemoryBackend`. */
+/**
+ * The compare-and-swap store of `SharedMemoryBackend`.
+ *
+ * @internal
+ */
 export class SharedMemoryStore implements CasStore {
   readonly name = 'shared-memory';
   private readonly buckets: Buckets;
@@ -43,8 +50,8 @@ export class SharedMemoryStore implements CasStore {
       const writtenAt = process.hrtime.bigint();
       const entries =
         next === null ? others : [...others, { key: keyBytes, version, writtenAt, value: Buffer.from(next) }];
-      // Retry if another thread has changed the bucket. It may have written a different key, so this write may still
-      // succeed.
+      // Retry if another thread has changed the bucket. That thread may have written a different key, so this write may
+      // still succeed.
       if (!this.buckets.compareAndSwap(index, snapshot, entries)) continue;
       Atomics.notify(this.buckets.words, index);
       return { ok: true, version };
@@ -60,8 +67,8 @@ export class SharedMemoryStore implements CasStore {
         await Atomics.waitAsync(buckets.words, index, head, MAX_WAIT_MS).value;
         const previousHead = head;
         head = Atomics.load(buckets.words, index);
-        // Call the listener once per change, because waiting claims count the calls. The bucket may have changed
-        // several times before this thread woke up.
+        // Call `onChange` once per change, because waiting claims count the calls. The bucket may have changed several
+        // times before this thread woke up.
         const changes = Number(buckets.getNextVersion(head) - buckets.getNextVersion(previousHead));
         for (let calls = 0; calls < changes && !watch.isStopped; calls += 1) onChange();
       }

@@ -13,8 +13,8 @@ const APPLICATION_ID = 0x6e6c636b;
 const NETWORK_FILE_SYSTEMS = [0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400, 0x5346414f, 0x6b414653, 0x7461636f];
 /**
  * How far the version counter is advanced each time the file is opened. This exceeds the number of writes that a power
- * failure can undo: SQLite syncs its write-ahead log after 1,000 pages, and concurrent writes of 100 processes may add
- * some more.
+ * failure can undo: SQLite syncs its write-ahead log after 1,000 pages, and the concurrent writes of 100 processes may
+ * add some more pages.
  */
 const SKIPPED_VERSIONS = 2 ** 17;
 
@@ -25,7 +25,7 @@ const SKIPPED_VERSIONS = 2 ** 17;
  */
 const RESERVED_BYTES = 5 * 2 ** 20;
 /**
- * New claims may need more than the preallocated space, so they are refused while less disk space than this is free.
+ * The free disk space below which new claims are refused. New claims may need more than the preallocated space.
  */
 const MIN_FREE_BYTES = 2 ** 24;
 
@@ -46,8 +46,8 @@ const SCHEMA_SQL = `
  * Writes are not synced to the disk, because that would block the event loop for several milliseconds. A process crash
  * loses no data, but a power failure may undo the last writes, including their increments of the counter. That is safe,
  * because a power failure also ends all processes that held those locks, and opening the file skips more versions than
- * can have been lost. In a new file, the counter starts at the current time, so that versions also keep increasing if
- * the file is deleted.
+ * the failure can have undone. In a new file, the counter starts at the current time, so that versions also keep
+ * increasing if the file is deleted.
  */
 export class SqliteFile {
   private readonly database: SqliteDatabase;
@@ -57,7 +57,7 @@ export class SqliteFile {
   private localWriteCount = 0;
 
   /**
-   * Opens the file, and creates it if it does not exist. Its directory must exist.
+   * Opens the file, and creates it if it does not exist. The directory must exist.
    *
    * @throws LockConfigError if the file belongs to another application, or is on a network file system.
    */
@@ -78,8 +78,8 @@ export class SqliteFile {
   }
 
   /**
-   * Whether the file was deleted or replaced after it was opened. This connection must not be used then, because other
-   * processes would grant locks in the new file.
+   * Whether the file was deleted or replaced after it was opened. If so, this connection must not be used anymore,
+   * because other processes would grant locks in the new file.
    */
   get isReplaced(): boolean {
     return getFileId(this.path) !== this.fileId;
@@ -88,7 +88,7 @@ export class SqliteFile {
   /** A number that changes with every write to any key. Reading it takes a few microseconds. */
   get changeCounter(): number {
     // `data_version` changes only with the writes of other connections, so add the writes of this connection.
-    return this.statements.latestWrite.get()!.data_version + this.localWriteCount;
+    return this.statements.dataVersion.get()!.data_version + this.localWriteCount;
   }
 
   read(key: string): VersionedValue | null {
@@ -128,8 +128,8 @@ export class SqliteFile {
     // Do not let SQLite wait for other writers, which would block the event loop. `SqliteStore` retries instead.
     database.exec('PRAGMA busy_timeout = 0');
     const queryValue = (sql: string): unknown => Object.values(database.prepare(sql).get() as object)[0];
-    // Check for tables before reading the application id. Another process may be creating the tables right now, and it
-    // sets the id in the same transaction.
+    // Check for tables before reading the application id. Another process may be creating the tables right now, and
+    // that process sets the id in the same transaction.
     const isNew = queryValue('SELECT count(*) FROM sqlite_schema') === 0;
     if (!isNew && queryValue('PRAGMA application_id') !== APPLICATION_ID) {
       throw new LockConfigError(
@@ -160,7 +160,7 @@ export class SqliteFile {
 
   /**
    * Runs the callback in a transaction that takes SQLite's write lock at the start. A deferred transaction could fail
-   * to get that lock after it has already read data.
+   * to get that lock after having already read data.
    */
   private runInTransaction<T>(callback: () => T): T {
     const { database } = this;
@@ -186,7 +186,7 @@ function prepareStatements(database: SqliteDatabase) {
     read: prepare<{ version: number; value: Uint8Array; writtenAt: number }>(
       'SELECT version, value, written_at AS writtenAt FROM locks WHERE key = ?',
     ),
-    latestWrite: prepare<{ data_version: number }>('PRAGMA data_version'),
+    dataVersion: prepare<{ data_version: number }>('PRAGMA data_version'),
     // The driver may bind an empty buffer as NULL, so `list` and `put` convert it back with `ifnull`.
     list: prepare<{ key: Uint8Array }>(
       `SELECT key FROM locks WHERE key >= ifnull(?, x'') AND key < ? ORDER BY key LIMIT ?`,
@@ -197,7 +197,7 @@ function prepareStatements(database: SqliteDatabase) {
   };
 }
 
-/** Returns the time since the machine booted. All processes on the machine share this clock, and none can set it. */
+/** Returns the time since the machine booted. All its processes share this clock, and no process can set it. */
 function getUptimeMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }

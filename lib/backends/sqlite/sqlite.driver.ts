@@ -21,7 +21,10 @@ export type OpenSqlite = (path: string) => SqliteDatabase;
 
 type DatabaseClass = new (path: string) => SqliteDatabase;
 
-/** The driver is cached, because a store may reopen its file between two tests, when Jest does not allow an import. */
+/**
+ * The loaded driver. It is cached because a store may reopen its file between two tests, and Jest does not allow an
+ * import at that time.
+ */
 let cachedOpen: OpenSqlite | undefined;
 
 /**
@@ -67,7 +70,7 @@ async function loadInstalledDriver(): Promise<OpenSqlite> {
 
 /**
  * Checks that this version of Node can run the installed `better-sqlite3`. Version 13 crashes the process unless Node
- * supports Node-API 10. That version is recognized by its new method `explain`.
+ * supports Node-API 10. Version 13 is recognized by its new method `explain`.
  *
  * @throws LockConfigError if the versions are incompatible.
  */

@@ -16,15 +16,15 @@ import { SqliteFile } from './sqlite-file.js';
 export interface SqliteBackendOptions extends ClockDriftOptions {
   /**
    * The path of the database file, such as `'/var/lib/shop/locks.sqlite'`. All processes must use the same file. The
-   * backend creates the file, but not its directory. Do not store anything else in the file. It must be on a local
-   * disk, not on a network drive.
+   * backend creates the file, but not its directory. Do not store anything else in the file. The file must be on a
+   * local disk, not on a network drive.
    */
   readonly file: string;
 }
 
 /** How long a call is retried while other processes hold the write lock. Each of their writes takes about 0.1 ms. */
 const BUSY_TIMEOUT_MS = 1_000;
-/** The upper limit of the exponential backoff between those retries. */
+/** The upper limit of the exponential backoff between the retries of a call that finds the file locked. */
 const MAX_RETRY_DELAY_MS = 10;
 /** How long consecutive calls may run before the store yields to the event loop. */
 const YIELD_INTERVAL_MS = 5;
@@ -39,7 +39,7 @@ interface Watcher {
 }
 
 /** The errors that a retry cannot fix. They are matched by SQLite's messages, which are the same with both drivers. */
-const FINAL_ERRORS: PermanentErrors = {
+const PERMANENT_ERRORS: PermanentErrors = {
   config: [
     [
       /unable to open|directory does not exist/,
@@ -54,7 +54,11 @@ const FINAL_ERRORS: PermanentErrors = {
   ],
 };
 
-/** The compare-and-swap store of `SqliteBackend`. */
+/**
+ * The compare-and-swap store of `SqliteBackend`.
+ *
+ * @internal
+ */
 export class SqliteStore implements CasStore {
   readonly name = 'sqlite';
   private readonly path: string;
@@ -97,7 +101,7 @@ export class SqliteStore implements CasStore {
   watch(key: string, onChange: () => void): () => void {
     const watcher = { key, onChange, version: this.tryReadVersion(key) };
     this.watchers.add(watcher);
-    // The timer does not keep the process alive, because a waiting caller has its own timers that do.
+    // The timer does not keep the process alive, because the timers of a waiting caller already do that.
     this.pollTimer ??= setInterval(() => this.poll(), POLL_INTERVAL_MS).unref();
     return () => {
       this.watchers.delete(watcher);
@@ -164,7 +168,7 @@ export class SqliteStore implements CasStore {
       try {
         return callback(await this.open());
       } catch (error) {
-        if (!isBusyError(error)) throw classifyError(`sqlite ${quote(this.path)}`, FINAL_ERRORS, error);
+        if (!isBusyError(error)) throw classifyError(`sqlite ${quote(this.path)}`, PERMANENT_ERRORS, error);
       }
       if (performance.now() >= deadline) {
         throw new NotSentError(new Error(`sqlite: other processes have locked the file for ${BUSY_TIMEOUT_MS} ms`));
@@ -176,7 +180,7 @@ export class SqliteStore implements CasStore {
   /** Returns the open file. Reopens it if it was deleted or replaced, because other processes use the new file. */
   private async open(): Promise<SqliteFile> {
     const open = await loadSqlite();
-    if (this.isClosed) throw new LockBackendError(undefined, 'sqlite: the store is closed');
+    if (this.isClosed) throw new LockBackendError(undefined, 'sqlite: the backend is closed');
     if (this.file?.isReplaced) {
       this.file.close();
       this.file = undefined;
@@ -185,7 +189,10 @@ export class SqliteStore implements CasStore {
   }
 }
 
-/** Returns whether a statement failed because another process was writing. It had no effect, and can be retried. */
+/**
+ * Returns whether a statement failed because another process was writing. Such a statement had no effect, and can be
+ * retried.
+ */
 function isBusyError(error: unknown): boolean {
   return /database is locked|locking protocol/.test((error as Error).message);
 }

@@ -1,4 +1,4 @@
-/** The parsed name of a claim's node, which has the format `<id>,<max holders>,<number>`. */
+/** The parsed name of a claim's node. The name has the format `<id>,<max holders>,<number>`. */
 export interface ClaimNodeName {
   /** The complete name of the node, without the path of its queue. */
   readonly name: string;

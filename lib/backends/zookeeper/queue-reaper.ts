@@ -10,13 +10,13 @@ const CLOSE_TIMEOUT_MS = 1_000;
 
 /**
  * Deletes the nodes of empty queues that this process has used. Otherwise every key that was ever locked would keep its
- * node until the server deletes it, and by default the server deletes only 10,000 container nodes per minute.
+ * node until the server deletes the node. By default, the server deletes only 10,000 container nodes per minute.
  *
  * A queue is deleted if this process has not used it between two sweeps. A key that is locked often therefore keeps its
- * queue, which saves the round trip that creates it. The deletion is safe: the server refuses to delete a queue that
- * contains claims, and a claim that arrives just after the deletion creates the queue again.
+ * queue, which saves the round trip that creates the queue. The deletion is safe: the server refuses to delete a queue
+ * that contains claims, and a claim that arrives just after the deletion creates the queue again.
  *
- * The queues of processes that crashed or lost their connection are deleted by the server.
+ * If a process crashes or loses its connection, the server deletes the empty queues of that process.
  */
 export class QueueReaper {
   /** The paths of the queues that were used since the last sweep. */

@@ -36,7 +36,8 @@ export interface Relay {
   /** Starts listening, and resolves to the `host:port` address that the driver must connect to. */
   open(): Promise<string>;
   /**
-   * Ends the session if a server is reachable, and closes the driver's connection. Resolves when it is closed.
+   * Ends the session if a server is reachable, and closes the driver's connection. Resolves when the connection is
+   * closed.
    *
    * @param immediately Whether to destroy the driver's connection instead of closing it gracefully.
    */
@@ -45,17 +46,23 @@ export interface Relay {
 
 /**
  * The fraction of the session timeout for which the driver's connection may be idle. After two thirds of the timeout
- * without a message, the driver closes its socket without unregistering it from the event loop. To prevent that, the
- * relay or the session always closes the connection earlier.
+ * with no data from the server, the driver closes its socket without unregistering the socket from the event loop. To
+ * prevent that, the relay or the session always closes the connection earlier.
+ *
+ * @internal
  */
 export const MAX_IDLE_RATIO = 0.6;
 
-/** The default dependencies that use the real clocks and the real event loop. */
+/**
+ * The default dependencies that use the real clocks and the real event loop.
+ *
+ * @internal
+ */
 export const systemDependencies: Pick<SessionDependencies, 'clock' | 'defer'> = {
   clock: {
     ...systemClock,
-    // Systems other than Linux may report the uptime in whole seconds. Their monotonic clock is used instead, because
-    // it keeps advancing during a suspend.
+    // Systems other than Linux may report the uptime in whole seconds. On those systems, use the monotonic clock
+    // instead, which also keeps advancing during a suspend.
     uptime: process.platform === 'linux' ? () => uptime() * 1_000 : systemClock.now,
   },
   defer: setImmediate,
@@ -66,6 +73,7 @@ export const systemDependencies: Pick<SessionDependencies, 'clock' | 'defer'> = 
  *
  * @param message The beginning of the timeout error's message, which says what did not happen.
  * @throws Error if the promise does not settle in time.
+ * @internal
  */
 export async function waitWithTimeout<T>(
   clock: Clock,

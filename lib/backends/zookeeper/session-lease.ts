@@ -14,13 +14,13 @@ export const HEARTBEATS_PER_TIMEOUT = 16;
  *
  * The ZooKeeper leader expires a session after one session timeout without activity. A request to a follower does not
  * count as activity until the follower reports its live clients to the leader. The follower does that every half
- * `tickTime`, and `tickTime` is at most half a session timeout. Its messages reach the leader in order. A heartbeat is
- * therefore confirmed (known to have been reported to the leader) when a later heartbeat gets a response, provided that
- * the later one was sent at least a quarter of a timeout after the response to the first.
+ * `tickTime`, and `tickTime` is at most half a session timeout. The follower's messages reach the leader in order. A
+ * heartbeat is called confirmed once it is known to have been reported to the leader. Heartbeat A is therefore
+ * confirmed when heartbeat B gets a response, if B was sent at least a quarter of a timeout after the response to A.
  *
  * A lease lasts half a timeout, and is granted only while the last confirmed heartbeat is less than 7/16 of a timeout
  * old. Ages are measured with `uptime`, which advances during a suspend and cannot be set. The monotonic clock and the
- * wall clock both miss a suspend if the wall clock is set back right after it (simulation seed 70045038).
+ * wall clock both miss a suspend if the wall clock is set back right after the suspend (simulation seed 70045038).
  */
 export class SessionLease {
   /** The monotonic time of the last response to a heartbeat. Initially, the time at which this object was created. */
@@ -28,7 +28,10 @@ export class SessionLease {
   /** The heartbeats that got a response but are not confirmed yet, oldest first. Times are measured with `uptime`. */
   private readonly unconfirmedHeartbeats: { readonly sentAt: number; readonly respondedAt: number }[] = [];
 
-  /** @param confirmedAt An `uptime` after which the leader is known to have created or refreshed the session. */
+  /**
+   * @param confirmedAt A reading of `clock.uptime()` that was taken before the leader created or last refreshed the
+   * session.
+   */
   constructor(
     private readonly clock: Pick<SessionClock, 'now' | 'uptime'>,
     readonly timeoutMs: number,
@@ -41,12 +44,12 @@ export class SessionLease {
     return this.timeoutMs * LEASE_RATIO;
   }
 
-  /** Whether the session is guaranteed to stay alive for at least one more lease. */
+  /** Whether the session is guaranteed to stay alive for at least another `leaseMs`. */
   get canGrant(): boolean {
     return this.clock.uptime() - this.confirmedAt < this.timeoutMs * MAX_CONFIRMATION_AGE_RATIO;
   }
 
-  /** Whether no heartbeat got a response for a whole timeout, so that the server has probably expired the session. */
+  /** Whether no heartbeat got a response for a whole timeout. If so, the server has probably expired the session. */
   get hasExpired(): boolean {
     return this.clock.now() - this.lastResponseAt >= this.timeoutMs;
   }

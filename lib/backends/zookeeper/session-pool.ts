@@ -4,7 +4,7 @@ import { ZooKeeperSession } from './zookeeper-session.js';
 
 /**
  * The maximum total length of a session's node paths, and also of its watched paths. Most paths have about 100 bytes,
- * and the longest have 3,000. The limit keeps two messages below one megabyte:
+ * and the longest have 3,000. The limit keeps two ZooKeeper protocol messages below one megabyte:
  *
  * - The server ends a session with one transaction that lists all its nodes. A transaction of more than a megabyte
  *   stops the whole ensemble (ZOOKEEPER-4306).
@@ -34,8 +34,8 @@ export class SessionPool {
    * Returns a session that has enough capacity, and reserves that capacity. Opens a new session if necessary, so the
    * returned session may not be connected yet.
    *
-   * @param bytes The length of the path of the node that the caller will create and watch. The default, 0, is for
-   * requests that create no claim.
+   * @param bytes The path length of the node that the caller will create and watch. The default, 0, is for requests
+   * that create no claim.
    */
   async reserve(bytes = 0): Promise<ZooKeeperSession> {
     for (;;) {

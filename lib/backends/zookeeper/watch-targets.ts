@@ -1,12 +1,13 @@
 import type { ClaimNodeName, Queue } from './node-names.js';
 
 /**
- * Returns the names of the nodes that a waiting claim must watch. The list is as short as possible, but the claim
- * cannot be granted until at least one of these nodes is deleted.
+ * Returns the names of the nodes that a waiting claim must watch. The claim cannot be granted until at least one of
+ * these nodes is deleted, and the list is the shortest one with that guarantee.
  *
- * A claim waits because of a blocker: a claim ahead of it, or the claim itself, whose `maxHolders` is at most the
- * number of claims ahead. The blocker stops blocking when it is withdrawn, or when fewer than its `maxHolders` claims
- * are ahead. It is therefore enough to watch `maxHolders` nodes: the blocker and the nearest other claims ahead.
+ * A claim waits because of a blocker. A blocker is a claim whose `maxHolders` is at most `ahead`. It can be the waiting
+ * claim itself or an earlier claim. The blocker stops blocking when it is withdrawn, or when `ahead` drops below the
+ * blocker's `maxHolders`. It is therefore enough to watch `maxHolders` nodes: the blocker and the nearest other claims
+ * ahead.
  *
  * The blocker with the lowest `maxHolders` needs the fewest watches, so an exclusive claim watches one node. If there
  * are several such blockers, the nearest one is chosen. It is likely to be withdrawn last, and so causes the fewest

@@ -28,7 +28,7 @@ export class ZooKeeperClaim implements BackendClaim {
   readonly nodeSpec: NodeSpec;
   private notify: (() => void) | undefined;
   private node: ZooKeeperNode | undefined;
-  /** The paths that the claim watches: its own node and, while it waits, some of the nodes ahead of it. */
+  /** The paths that the claim watches: its own node and, while the claim waits, some of the nodes ahead. */
   private readonly watchedPaths = new Set<string>();
   /** Whether another client has deleted the claim's node. The claim creates no new node until it is withdrawn. */
   private isEvicted = false;
@@ -74,8 +74,8 @@ export class ZooKeeperClaim implements BackendClaim {
       if (this.isEvicted) return 'evicted';
       if (node?.path === undefined) return 'lost';
       const { path, session } = node;
-      // A different duration means that the claim should expire after that time. A node lives as long as its session,
-      // so a timer has to withdraw the claim instead.
+      // If `leaseMs` differs from the lease of the request, the claim should expire after `leaseMs`. A node lives as
+      // long as its session, so a timer has to withdraw the claim instead.
       if (leaseMs !== this.request.leaseMs) session.retainFor(leaseMs, this.withdrawInBackground);
       await session.confirm();
       // The first renewal sets a watch on the claim's node. The holder is then notified of an eviction immediately, and
@@ -91,7 +91,7 @@ export class ZooKeeperClaim implements BackendClaim {
   withdraw(): Promise<boolean> {
     return this.runSerially(async () => {
       const { node, context } = this;
-      // If the backend is closed, the claim counts as withdrawn, because ending the session deletes its node.
+      // If the backend is closed, the claim counts as withdrawn, because ending the session deletes the claim's node.
       const isBackendClosed = (): boolean => context.sessions.closeReason !== undefined;
       try {
         return (await this.deleteNode()) || isBackendClosed();
@@ -141,7 +141,7 @@ export class ZooKeeperClaim implements BackendClaim {
     return this.node;
   }
 
-  /** Deletes the claim's node, and clears the eviction flag. Returns false if the node did not exist. */
+  /** Deletes the claim's node, and resets `isEvicted`. Returns false if the node did not exist. */
   private async deleteNode(): Promise<boolean> {
     const node = this.getLiveNode();
     const wasDeleted = (await node?.delete()) === true;

@@ -49,11 +49,11 @@ export function* splitIntoBatches<T>(items: readonly T[], size: number): Iterabl
  * - The driver connects only to `ZooKeeperRelay`. The driver would otherwise resolve host names after every response,
  *   and its connection must always be closed gracefully.
  * - Listeners and callbacks are deferred until the driver has returned, and keep their order. While the driver reports
- *   a lost connection, it still polls the file descriptor of its closed socket, and a socket that a listener opened at
- *   that moment would reuse that descriptor.
+ *   a lost connection, it still polls the file descriptor of its closed socket. If a listener opened a socket at that
+ *   moment, the new socket would reuse that descriptor.
  *
- * The driver never completes requests of a closed session, nor requests that are made while it receives no data.
- * `rejectAll` rejects those requests.
+ * The driver never completes requests of a closed session, nor requests that are made while the driver receives no
+ * data. `rejectAll` rejects those requests.
  *
  * A request rejects with a LockConfigError if a retry cannot succeed. After any other error, it is unknown whether the
  * request took effect.
@@ -104,7 +104,7 @@ export class ZooKeeperClient {
     return this.handle.timeout;
   }
 
-  // The next methods are reads. The connected server handles them alone, and its data may lag behind the leader's.
+  // The next methods are reads. The connected server handles reads without the leader, so the data may be out of date.
 
   /** Returns the metadata and the data of a node, or undefined if it does not exist or this client may not read it. */
   async read(path: string): Promise<(Stat & { readonly data: string }) | undefined> {
@@ -125,7 +125,8 @@ export class ZooKeeperClient {
     const [, names, stat] = await this.send<Values>([NO_NODE], (done) =>
       this.handle.a_get_children2(path, watch, done),
     );
-    // Copy the array, because the driver's array may belong to another JavaScript realm, as would any derived array.
+    // Copy the array, because the driver's array may belong to another JavaScript realm. The results of its `map` and
+    // `filter` would then belong to that realm, too.
     return names === null || stat === null ? undefined : { ...stat, names: [...names] };
   }
 

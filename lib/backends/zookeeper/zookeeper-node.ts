@@ -70,7 +70,8 @@ export class ZooKeeperNode {
     const claims =
       this.createdName === undefined ? await this.createAndReadQueue(this.expectsQueue) : await this.readQueue();
     const name = this.createdName;
-    // The claim may have a stale node from a session that this process has ended, but the server has not expired yet.
+    // The claim may have a stale node from an earlier session. This process has ended that session, but the server has
+    // not expired it yet.
     const isStale = (claim: Queue[number]): boolean => claim.id === this.spec.id && claim.name !== name;
     const queue = claims.filter((claim) => !isStale(claim));
     const ahead = queue.findIndex((claim) => claim.name === name);
@@ -98,11 +99,11 @@ export class ZooKeeperNode {
   }
 
   /**
-   * If it is unknown whether the node exists, searches the queue for it.
+   * If it is unknown whether the node exists, searches the queue for the node.
    *
-   * Before the read, this method tries to delete a path that cannot exist. That write needs a quorum of the servers,
-   * and so makes all earlier changes visible. A `sync` would not be enough, because a former leader still responds to
-   * it.
+   * Before it reads the queue, this method tries to delete a path that cannot exist. That write needs a quorum of the
+   * servers, and so makes all earlier changes visible. A `sync` would not be enough, because a former leader still
+   * responds to a `sync`.
    */
   private async resolveExistence(): Promise<void> {
     if (!this.isExistenceUnknown) return;
@@ -162,7 +163,7 @@ export class ZooKeeperNode {
   /**
    * Reads the current claims in the queue.
    *
-   * @param barrier Sends a request before the read, which makes earlier changes visible to that read.
+   * @param barrier Sends a request that makes earlier changes visible. It is called before the queue is read.
    */
   private readQueue(
     barrier: (client: ZooKeeperClient) => Promise<unknown> = (client) => client.sync(),
@@ -175,9 +176,9 @@ export class ZooKeeperNode {
 }
 
 /**
- * Infers the sequence number of a new claim, which is the id of the transaction that created its node. The response to
- * the creation does not contain that id. But if the creation is the only change between two reads of the queue, the id
- * is that of the queue's last change. Returns undefined if there were other changes.
+ * Infers the sequence number of a new claim. That number is the id of the transaction that created the claim's node.
+ * The response to the creation does not contain that id. But if the creation is the only change between two reads of
+ * the queue, the id is that of the queue's last change. Returns undefined if there were other changes.
  *
  * @param before The queue's metadata just before the creation, or undefined if the queue was created in the same
  * pipeline.

@@ -18,10 +18,10 @@ const CLOSE_SESSION_REQUEST = Buffer.from('000000087ffffffefffffff5', 'hex');
  * A TCP proxy between the driver and one of the ZooKeeper servers. The driver connects to this relay on the loopback
  * interface, and never directly to a server.
  *
- * The relay works around a bug. In four cases, the driver closes its socket without unregistering the file descriptor
- * from the event loop: the connection is refused immediately, it is reset during a write, it is idle for too long, or
- * the server addresses change. The next socket of the process reuses the descriptor, and then that socket receives no
- * data or the process crashes.
+ * The relay works around a bug in the driver. In four cases, the driver closes its socket without unregistering the
+ * file descriptor from the event loop: the connection is refused immediately, the connection is reset during a write,
+ * the connection is idle for too long, or the server addresses change. The next socket of the process reuses the
+ * descriptor, and then that socket receives no data or the process crashes.
  *
  * The relay therefore accepts every connection, and closes it gracefully before the driver would abandon it. For each
  * connection, the relay resolves the host names again and chooses a server.
@@ -59,7 +59,10 @@ export class ZooKeeperRelay implements Relay {
     return `127.0.0.1:${port}`;
   }
 
-  /** Ends the session on behalf of the driver, whose own `close` blocks the event loop until the server responds. */
+  /**
+   * Ends the session on behalf of the driver, because the driver's `close` blocks the event loop until the server
+   * responds.
+   */
   async close(immediately: boolean): Promise<void> {
     this.isClosed = true;
     this.listener.close();
@@ -67,7 +70,8 @@ export class ZooKeeperRelay implements Relay {
     const closeEvents = [driverSocket, serverSocket].map(
       (socket) => socket && !socket.destroyed && once(socket, 'close'),
     );
-    // Do not send the request in the middle of another one, because the server would read it as part of that request.
+    // Do not send `CLOSE_SESSION_REQUEST` in the middle of another request, because the server would read the bytes as
+    // part of that request.
     if (serverSocket?.writable === true && this.partialRequest.length === 0) serverSocket.write(CLOSE_SESSION_REQUEST);
     if (immediately) driverSocket?.destroy();
     else driverSocket?.end();
@@ -161,7 +165,8 @@ export class ZooKeeperRelay implements Relay {
       server.once('data', () => {
         this.handshakeChunks = undefined;
         this.startIdleTimer(server);
-        // Close the driver's connection gracefully, because a reset could trigger the bug that is described above.
+        // Close the driver's connection gracefully, because a reset could trigger the driver bug that the class comment
+        // describes.
         server.on('close', () => driver.end());
         resolve(true);
       });

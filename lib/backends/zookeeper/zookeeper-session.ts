@@ -7,7 +7,8 @@ import { HEARTBEATS_PER_TIMEOUT, SessionLease } from './session-lease.js';
 import { SessionWatches } from './session-watches.js';
 
 /**
- * One ZooKeeper session. The nodes of its claims are deleted when it ends, and no other session takes them over.
+ * One ZooKeeper session. When the session ends, the nodes of its claims are deleted. No other session takes the nodes
+ * over.
  *
  * | State        | Entered when                                               | New requests          |
  * | ------------ | ---------------------------------------------------------- | --------------------- |
@@ -17,7 +18,7 @@ import { SessionWatches } from './session-watches.js';
  * | ended        | the session expires, is closed, or is no longer needed     | are rejected          |
  *
  * The driver keeps the session alive, but does not report whether its pings succeed, and reports an expired session
- * only after it has reconnected. This class therefore sends its own heartbeats, and ends the session if none of them
+ * only after it has reconnected. This class therefore sends its own heartbeats, and ends the session if no heartbeat
  * gets a response for a whole session timeout.
  */
 export class ZooKeeperSession {
@@ -40,9 +41,12 @@ export class ZooKeeperSession {
   private heartbeatTimer: TimerHandle | undefined;
   /** The monotonic time of the last `checkAlive` or connect. A long gap means that the event loop was blocked. */
   private lastLivenessCheckAt: number;
-  /** Wake up the calls of `waitUntil` when the session connects, gets a heartbeat response, or ends. */
+  /**
+   * The callbacks that resume the pending calls of `waitUntil` when the session connects, gets a heartbeat response, or
+   * ends.
+   */
   private readonly stateChangeResolvers: (() => void)[] = [];
-  /** The confirmation that calls of `confirm` currently share. Cleared when its request is made. */
+  /** The confirmation that calls of `confirm` currently share. Cleared when its `sync` request starts. */
   private scheduledConfirmation: Promise<void> | undefined;
 
   /**
@@ -100,12 +104,12 @@ export class ZooKeeperSession {
   }
 
   /**
-   * Returns whether the session is alive. First ends the session if it has expired according to the clock, even if no
-   * timer has fired yet, or if the event loop was blocked for too long.
+   * Returns whether the session is alive. Before that, ends the session in two cases: the session has expired according
+   * to the clock (even if no timer has fired yet), or the event loop was blocked for too long.
    *
-   * After such a block, a timer in the driver would soon close its socket without unregistering it from the event loop.
-   * The next socket of the process would then receive no data, or the process would crash. Ending the session loses no
-   * lock, because all its leases have already expired.
+   * After a long block of the event loop, a timer in the driver would soon close the driver's socket without
+   * unregistering it from the event loop. The next socket of the process would then receive no data, or the process
+   * would crash. Ending the session loses no lock, because all leases of the session have already expired.
    */
   checkAlive(): boolean {
     if (this.hasEnded) return false;
@@ -135,7 +139,7 @@ export class ZooKeeperSession {
   }
 
   /**
-   * Like `request`, but also waits until the session is guaranteed to stay alive for one more lease. The caller may
+   * Like `request`, but also waits until the session is guaranteed to stay alive for another `leaseMs`. The caller may
    * therefore grant or renew a lease based on the response.
    */
   async requestWithLease<T>(send: (client: ZooKeeperClient) => Promise<T>): Promise<T> {
@@ -146,9 +150,9 @@ export class ZooKeeperSession {
   }
 
   /**
-   * Confirms that the session is alive and that its watches are up to date. This takes a request to the leader, because
-   * a follower that is cut off from the leader would still report deleted nodes as existing. All claims that are
-   * renewed in the same turn of the event loop share one request.
+   * Confirms that the session is alive and that its watches are up to date. The confirmation needs a request to the
+   * leader, because a follower that is cut off from the leader would still report deleted nodes as existing. All claims
+   * that are renewed in the same turn of the event loop share one request.
    */
   confirm(): Promise<void> {
     this.scheduledConfirmation ??= Promise.resolve().then(() => {
@@ -160,7 +164,7 @@ export class ZooKeeperSession {
 
   /**
    * Runs the callback after `ms` milliseconds. If `close` is called earlier, the session stays alive until that time,
-   * but for at most one lease.
+   * but for no longer than `leaseMs`.
    */
   retainFor(ms: number, callback: () => void): void {
     const { clock } = this.dependencies;
@@ -170,7 +174,7 @@ export class ZooKeeperSession {
 
   /**
    * Rejects new requests, and ends the session. If a claim is retained (see `retainFor`), this method returns
-   * immediately, and the session ends when the retention is over, or after one lease at the latest. The connection
+   * immediately, and the session ends when the retention is over, or after `leaseMs` at the latest. The connection
    * keeps the process alive until then.
    */
   async close(reason: Error): Promise<void> {
@@ -208,7 +212,7 @@ export class ZooKeeperSession {
   }
 
   /**
-   * Waits for a response for half the session timeout, but for at least 1 and at most 4 seconds.
+   * Waits for a response. The request timeout is half the session timeout, but at least 1 and at most 4 seconds.
    *
    * @param timeoutMessage The beginning of the timeout error's message, which says what did not happen.
    * @throws Error if the response does not arrive in time.
@@ -222,7 +226,7 @@ export class ZooKeeperSession {
     const { clock } = this.dependencies;
     const { timeoutMs } = this.client;
     this.relay.timeoutMs = timeoutMs;
-    // During the handshake, the server had the leader create or revalidate the session, so the session is confirmed.
+    // During the handshake, the leader created or revalidated the session, so the session is confirmed.
     this.lease = new SessionLease(clock, timeoutMs, this.relay.handshakeSentAt);
     // An earlier block of the event loop does not affect the new connection.
     this.lastLivenessCheckAt = clock.now();

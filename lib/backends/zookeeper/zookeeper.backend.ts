@@ -27,7 +27,7 @@ const REPORTS_NODE = ',reports';
 /**
  * Stores locks on a ZooKeeper server or ensemble, version 3.5.3 or newer. The queue of a key is a container node, and
  * each claim is an ephemeral child of that node. Acquiring a free lock takes one round trip. A waiter watches the
- * claims that block it, and is notified when one of them is removed.
+ * claims that block it, and is notified when one of those claims is removed.
  *
  * Claims live as long as the ZooKeeper session of this process, so `leaseMs` has no effect. The lease of every lock is
  * half of the session timeout, which you set with `sessionTimeoutMs`.
@@ -38,7 +38,7 @@ export class ZooKeeperBackend implements LockBackend {
   readonly name = 'zookeeper';
   /**
    * The driver reads only one response per turn of the event loop, so renewals and releases wait behind all earlier
-   * requests. A higher limit would delay them without making attempts faster.
+   * requests. A higher limit would delay renewals and releases without making attempts faster.
    */
   readonly maxConcurrentAttempts = 100;
   private readonly context: ZooKeeperContext;
@@ -61,13 +61,14 @@ export class ZooKeeperBackend implements LockBackend {
     };
     this.clock = resolvedDependencies.clock;
     const sessions = new SessionPool(settings, resolvedDependencies);
-    const unusedQueues = new QueueReaper(sessions, resolvedDependencies.clock);
-    this.context = { root: settings.root, sessions, queueReaper: unusedQueues, claims: new Map() };
+    const queueReaper = new QueueReaper(sessions, resolvedDependencies.clock);
+    this.context = { root: settings.root, sessions, queueReaper, claims: new Map() };
   }
 
   claim(request: ClaimRequest): BackendClaim {
     const claim = new ZooKeeperClaim(request, this.context);
-    // If a claim with the same key, id and `maxHolders` may still be in the queue, return that claim instead.
+    // If a claim with the same key, id and `maxHolders` may still be in the queue, return the existing claim instead of
+    // the new one.
     return this.context.claims.get(claim.nodeSpec.pathPrefix) ?? claim;
   }
 
@@ -116,7 +117,7 @@ export class ZooKeeperBackend implements LockBackend {
   }
 
   /**
-   * Stores a process report as a new ephemeral node, which is deleted when the session ends. The previous report is
+   * Stores a process report as a new ephemeral node. The node is deleted when the session ends. The previous report is
    * kept until the next write, because another process may be about to read it. If `report` is undefined, deletes all
    * reports of the process.
    */

@@ -1,7 +1,7 @@
 import { isMainThread } from 'node:worker_threads';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 
-/** The metadata of a node. Transaction ids are 64-bit integers, which a number represents exactly below 2^53. */
+/** The metadata of a node. Transaction ids are 64-bit integers. A `number` represents them exactly below 2^53. */
 export interface Stat {
   /** The id of the transaction that created the node. */
   readonly czxid: number;
@@ -57,6 +57,7 @@ let loadedDriver: DriverClass | undefined;
  * applications that do not use ZooKeeper need not install it.
  *
  * @throws LockConfigError if the package cannot be loaded, or if this is a worker thread.
+ * @internal
  */
 export const openDriver: OpenDriver = async () => {
   // The driver has process-wide state, and loading it in a second thread would crash the process.
@@ -73,6 +74,7 @@ export const openDriver: OpenDriver = async () => {
  * Imports the driver with `load`, and returns its class.
  *
  * @throws LockConfigError with advice on the fix if the package is missing, was not built, or cannot be loaded.
+ * @internal
  */
 export async function loadDriver(load: () => Promise<unknown>): Promise<DriverClass> {
   try {

@@ -11,8 +11,8 @@ export interface ZooKeeperBackendOptions {
   readonly connect: string;
   /**
    * How long ZooKeeper keeps the session and its locks after this process stops responding, in milliseconds. The
-   * minimum is 100. The server may grant a different value: by default, it allows 2 to 20 times its `tickTime`. The
-   * lease of every lock is half of the granted timeout.
+   * minimum is 100. The server may grant a different value: by default, the server allows 2 to 20 times its `tickTime`.
+   * The lease of every lock is half of the granted timeout.
    *
    * @default 10000
    */
@@ -52,6 +52,7 @@ const CONNECT_EXAMPLE = 'host:2181,host:2181/chroot';
  * Validates the options, and applies the defaults.
  *
  * @throws LockConfigError if an option is invalid.
+ * @internal
  */
 export function resolveOptions(options: ZooKeeperBackendOptions): ZooKeeperSettings {
   assertKnownOptions(options ?? {}, { connect: true, sessionTimeoutMs: true, root: true, auth: true });

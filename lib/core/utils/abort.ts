@@ -4,7 +4,8 @@ import { setMaxListeners } from 'node:events';
  * Calls `listener` with the reason when the signal aborts, or at once if it has already aborted. Returns a function
  * that removes the listener.
  *
- * The core uses this instead of `AbortSignal.any`, which leaks memory on Node.js 20 if a source signal is long-lived.
+ * The core uses this function instead of `AbortSignal.any`, which leaks memory on Node.js 20 if a source signal is
+ * long-lived.
  */
 export function onAbort(signal: AbortSignal, listener: (reason: unknown) => void): () => void {
   if (signal.aborted) {

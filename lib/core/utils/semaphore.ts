@@ -23,7 +23,10 @@ export class Semaphore {
     this.dispatch();
   }
 
-  /** Hands out free permits. A nested call returns at once, because callbacks that release synchronously would recurse. */
+  /**
+   * Hands out free permits. A recursive call returns at once. Otherwise, callbacks that call `release` synchronously
+   * would cause one level of recursion for each waiter.
+   */
   private dispatch(): void {
     if (this.isDispatching) return;
     this.isDispatching = true;

@@ -9,18 +9,18 @@ export interface Timer {
   callback: (() => void) | undefined;
 }
 
-/** The heap is rebuilt without its canceled timers when they exceed this number and are the majority. */
+/** The heap is rebuilt when it contains more than `MAX_CANCELED` canceled timers, and they are the majority. */
 const MAX_CANCELED = 1_000;
 
 /**
  * Keeps all timers of one lock manager in a binary heap, and sets a single system timer for the earliest of them. A
- * Node.js timer for each lock took between 6 µs and 200 µs (docs/adr/0003).
+ * separate Node.js timer for each lock cost between 6 µs and 200 µs (docs/adr/0003).
  *
  * Most timers are canceled long before they are due. Canceling therefore only removes the callback, and leaves the
- * system timer as it is, even if it then fires too early.
+ * system timer as it is, even if the system timer then fires too early.
  *
- * A timer keeps the process alive only if a caller waits for it. The renewal of a lease does not, so a process that has
- * nothing else to do can exit, and its locks expire.
+ * A timer keeps the process alive only if a caller waits for it. No caller waits for the renewal timer of a lease, so a
+ * process that has nothing else to do can exit, and its locks expire.
  */
 export class TimerHeap {
   private heap: Timer[] = [];
@@ -30,7 +30,7 @@ export class TimerHeap {
   private systemTimer: TimerHandle | undefined;
   private systemTimerDueAt = Infinity;
   private isFiring = false;
-  private lastDelayMs = 0;
+  private lastLateMs = 0;
 
   /** @param runDetached Runs the callbacks of the timers. See `Runtime.runDetached`. */
   constructor(
@@ -40,7 +40,7 @@ export class TimerHeap {
 
   /** How late the system timer last fired, in milliseconds. The process was paused or blocked for that long. */
   get lateMs(): number {
-    return this.lastDelayMs;
+    return this.lastLateMs;
   }
 
   /** Calls `callback` at the monotonic time `dueAt`. */
@@ -78,7 +78,7 @@ export class TimerHeap {
     this.fireDetached();
   }
 
-  /** Lets the process exit from now on, whatever timers are set. */
+  /** Lets the process exit from now on, even if timers are pending. */
   unref(): void {
     this.refCount = -Infinity;
     this.systemTimer?.unref();
@@ -90,7 +90,7 @@ export class TimerHeap {
 
   private fireDueTimers(): void {
     const now = this.clock.now();
-    this.lastDelayMs = Math.max(0, now - this.systemTimerDueAt);
+    this.lastLateMs = Math.max(0, now - this.systemTimerDueAt);
     this.systemTimer = undefined;
     this.systemTimerDueAt = Infinity;
     this.isFiring = true;

@@ -6,7 +6,7 @@ import { validateDashboardOptions, type LockDashboardOptions } from '../lock-das
 
 /** An Express or Fastify request. */
 export type FrameworkRequest = IncomingMessage & {
-  /** Missing in the Fastify version of early Nest 10 releases, which has only `url`. */
+  /** Early Nest 10 releases use a version of Fastify that lacks this property and has only `url`. */
   readonly originalUrl?: string;
   readonly body?: unknown;
   /**
@@ -37,9 +37,9 @@ export async function createAccessConfig(options: LockDashboardOptions, moduleRe
 
 /**
  * Rejects requests whose host name is not in the `hosts` option, to prevent DNS rebinding. In that attack, a website
- * resolves its own name to the address of the application. The browser then treats both as one origin, so the site
- * could read the dashboard and release locks. `localhost` and IP addresses are always allowed, because no other site
- * can use them as its name.
+ * resolves its own name to the address of the application. The browser then treats the website and the application as
+ * one origin, so the site could read the dashboard and release locks. `localhost` and IP addresses are always allowed,
+ * because no other site can use them as its name.
  *
  * If the host is allowed, this guard delegates to the `guard` option. That option cannot always be applied with
  * `@UseGuards`, because a factory may return it after Nest has read the guards of the controller.

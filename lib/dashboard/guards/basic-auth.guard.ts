@@ -13,13 +13,13 @@ export interface BasicAuthOptions {
   readonly password: string;
 }
 
-/** After a wrong password, further passwords from the same IP address are rejected unchecked for this time. */
+/** After a wrong password, all logins from the same IP address are rejected for this long, without being checked. */
 const LOCKOUT_MS = 1_000;
 
 /**
  * Creates a guard that protects the lock dashboard with HTTP Basic authentication. The browser sends the user name and
- * the password with every request, so use it only over HTTPS or on a trusted network. Failed logins are logged, and are
- * limited to one per second for each IP address.
+ * the password with every request, so use this guard only over HTTPS or on a trusted network. Failed logins are logged,
+ * and are limited to one per second for each IP address.
  *
  * @throws LockConfigError if the user name or the password is missing or empty, for example because an environment
  * variable is not set, or if the user name contains a colon.

@@ -16,13 +16,13 @@ export function validateRequestOrigin(headers: IncomingHttpHeaders): string | un
 /**
  * Returns whether the browser headers show that a page of the same origin sent the request.
  *
- * All requests that read or change locks pass this check. So no other website can read or release keys, even if the
- * application enables CORS for all origins and its guard authorizes users by IP address. A request without these
- * headers is rejected, because every browser sends at least one of them with a POST.
+ * All requests that read or change locks must pass this check. So no other website can read or release keys, even if
+ * the application enables CORS for all origins and its guard authorizes users by IP address. A request with neither
+ * `sec-fetch-site` nor `origin` is rejected, because every browser sends at least one of them with a POST.
  */
 function isSameOrigin({ 'sec-fetch-site': site, origin, host }: IncomingHttpHeaders): boolean {
-  // Scripts cannot set this header. The browser compares the origins itself, so the result is correct even if a proxy
-  // rewrites `host`.
+  // Scripts cannot set `sec-fetch-site`. The browser compares the origins itself, so the result is correct even if a
+  // proxy rewrites `host`.
   if (site !== undefined) return site === 'same-origin';
   // Over plain HTTP to another machine, browsers send only the `origin` header.
   return origin !== undefined && URL.canParse(origin) && new URL(origin).host === host;

@@ -17,7 +17,7 @@ let releaseTarget;
 
 /**
  * Sends a request and returns the parsed response, or undefined if access is denied. All requests use POST, because
- * browsers always send the origin with a POST, and the server checks it.
+ * browsers always send the origin with a POST, and the server checks the origin.
  */
 async function post(path, body) {
   const response = await fetch(new URL(`../${path}`, import.meta.url), {

@@ -11,7 +11,7 @@ import { withTimeout } from '../../core/backend-call.js';
 import { getRetryDelayMs } from '../../core/utils/backoff.js';
 import { sleep } from '../../core/utils/sleep.js';
 
-/** How often a withdrawal is tried in the background after a failed request. */
+/** The maximum number of times that a withdrawal is tried in the background after a failed request. */
 const MAX_WITHDRAWAL_RETRIES = 20;
 
 /**
@@ -21,8 +21,8 @@ const MAX_WITHDRAWAL_RETRIES = 20;
  *
  * All durations are in milliseconds. The methods reject with LockBackendError if the backend does not respond.
  *
- * Limitation: on etcd, the lock of a crashed process is free after `ttl` only for a process that has already tried to
- * acquire it. For other processes, it takes up to twice as long, and at least about three seconds.
+ * Limitation: on etcd, the lock of a crashed process becomes free after `ttl` only for processes that have already
+ * tried to acquire that lock. Other processes must wait up to twice as long, and at least about three seconds.
  *
  * @throws LockConfigError on ZooKeeper, where a lock expires with its session and not after its `ttl`.
  */
@@ -32,7 +32,10 @@ export class NestLocksStore {
    * releases a lock in the process that acquired it.
    */
   private readonly heldLocks = new Map<string, { readonly claim: BackendClaim; readonly expiryTimer: Timer }>();
-  /** Provides the runtime. It also keeps the backend open if a LockModule with the same backend shuts down first. */
+  /**
+   * This manager provides the runtime. It also keeps the backend open if a LockModule with the same backend shuts down
+   * first.
+   */
   private readonly locks: LockManager;
   private readonly ownerDescription = createOwnerEncoder()('@nestjs/locks');
 
@@ -111,8 +114,8 @@ export class NestLocksStore {
   }
 
   /**
-   * Records a held lock, and starts a timer that withdraws it when its `ttl` has passed. Otherwise an expired lock
-   * would stay in `heldLocks` forever, and on etcd for a while.
+   * Records a held lock, and starts a timer that withdraws its claim when `ttl` has passed. Without the timer, an
+   * expired lock would stay in `heldLocks` forever, and its claim would stay in etcd for a while.
    */
   private trackLock(key: string, owner: string, claim: BackendClaim, ttl: number): void {
     const { clock, timers } = this.locks[INTERNALS].runtime;

@@ -5,7 +5,8 @@ import { observeContendedHolds } from './observe-metrics.js';
 import { type LockTelemetryOptions, observeLocks } from './observe-locks.js';
 
 /**
- * Starts observing locks, and returns a provider whose lifecycle hooks stop that when the application has shut down.
+ * Starts observing locks, and returns a provider whose lifecycle hooks end the observation when the application has
+ * shut down.
  */
 function createLifecycleHooks(
   options: LockTelemetryOptions,
@@ -20,7 +21,7 @@ function createLifecycleHooks(
 
 /**
  * Reports metrics and traces of all locks to OpenTelemetry: how long callers wait, how long locks are held, and which
- * locks are lost. Import it once, next to LockModule, and start the OpenTelemetry SDK before you create the
+ * locks are lost. Import this module once, next to LockModule, and start the OpenTelemetry SDK before you create the
  * application:
  *
  * ```ts

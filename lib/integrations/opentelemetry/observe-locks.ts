@@ -16,7 +16,8 @@ export interface LockTelemetryOptions {
 }
 
 /**
- * The active observation. All callers of `observeLocks` share it, because a second one would count every lock twice.
+ * The active observation. All callers of `observeLocks` share it, because a second observation would count every lock
+ * twice.
  */
 let observation: (LockTelemetryOptions & { readonly controller: AbortController }) | undefined;
 /** The stop functions that `observeLocks` has returned and that have not been called yet. */
@@ -27,7 +28,7 @@ const stopCallbacks = new Set<() => void>();
  * Nest application, LockTelemetryModule calls `observeLocks` for you.
  *
  * Start the OpenTelemetry SDK first, otherwise nothing is reported. Errors of the SDK do not affect locks, and are
- * logged to its `diag` logger. If you call this function twice, each lock is still counted once.
+ * logged to the `diag` logger of OpenTelemetry. If you call this function twice, each lock is still counted once.
  *
  * @throws LockConfigError if `keyTemplate` is not a function, or if locks are already observed with a different
  * `keyTemplate`.

@@ -41,7 +41,7 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
     instruments.waiting.add(-1, attributes);
     const resultAttributes = withErrorType(attributes, trace.error === undefined ? undefined : getFailureType(trace));
     instruments.waitDuration.record((performance.now() - startedAt) / 1_000, resultAttributes);
-    if (trace.error !== undefined) instruments.unavailable.add(1, resultAttributes);
+    if (trace.error !== undefined) instruments.notAcquired.add(1, resultAttributes);
   };
   const onHoldEnd = (event: LockEvent & { readonly type: 'released' | 'lost' }, lossReason?: string): void => {
     const attributes = heldLocks.get(getHoldId(event));
@@ -82,8 +82,8 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
 }
 
 /**
- * Returns the `error.type` of a failed acquisition. A job that finds its lock busy is reported as `skipped`, because it
- * is normal that another replica runs the job, and that should not look like contention.
+ * Returns the `error.type` of a failed acquisition. A job that finds its lock busy is reported as `skipped`. It is
+ * normal for another replica to run the job, so this case should not look like contention.
  */
 function getFailureType({ error, operation }: LockTrace): string {
   const type = getErrorType(error);
@@ -144,7 +144,7 @@ function createInstruments(meter: Meter) {
     holdDuration: createHistogram('hold', 'Time from the acquisition of a key until its release or loss'),
     waiting: createUpDownCounter('waiting', '{caller}', 'Calls that wait for a lock now'),
     held: createUpDownCounter('held', '{lock}', 'Keys that are held now'),
-    unavailable: createCounter('unavailable', '{caller}', 'Calls that failed to acquire their lock'),
+    notAcquired: createCounter('not_acquired', '{caller}', 'Calls that failed to acquire their lock'),
     losses: createCounter('losses', '{lock}', 'Locks that were lost while they were held'),
     ticks: createCounter('job.ticks', '{tick}', 'Ticks of jobs, by what became of them'),
     renewalFailures: createCounter(

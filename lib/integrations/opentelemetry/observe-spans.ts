@@ -35,7 +35,7 @@ export function observeSpans(tracer: Tracer, getAttributes: AttributeFactory, st
     const name = attributes['lock.operation'] ?? attributes['lock.key.template'] ?? trace.service;
     return tracer.startSpan(`${spanType} ${String(name)}`, { attributes }, parent);
   };
-  /** Starts the `lock.acquire` span, and returns a context in which the backend client's spans become its children. */
+  /** Starts the `lock.acquire` span. In the returned context, that span is the parent of the backend client's spans. */
   const onAcquireStart = (trace: LockTrace): Context => {
     const callerContext = context.active();
     const span = startSpan('lock.acquire', trace, callerContext);

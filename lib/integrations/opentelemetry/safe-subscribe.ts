@@ -2,8 +2,8 @@ import type { Channel } from 'node:diagnostics_channel';
 import { diag } from '@opentelemetry/api';
 
 /**
- * Runs a listener, and logs its error to the `diag` logger instead of throwing it. An error thrown by a subscriber of a
- * diagnostics channel would crash the process.
+ * Runs a listener. If the listener throws, the error is logged to the `diag` logger and not rethrown. An error thrown
+ * by a subscriber of a diagnostics channel would crash the process.
  */
 export function runSafely<T>(listener: () => T): T | undefined {
   try {

@@ -38,8 +38,8 @@ const MAX_CONCURRENT_PROBES = 2 ** 31 - 1;
  * and still refuse locks, for example when it is out of memory. Replicas that check at the same time do not wait for
  * each other.
  *
- * Use it for readiness probes, not for liveness probes. Restarting the process does not repair the server, and the
- * process would lose its locks.
+ * Use this indicator for readiness probes, not for liveness probes. Restarting the process does not repair the server,
+ * and the process would lose its locks.
  */
 @Injectable()
 export class LockHealthIndicator implements OnModuleDestroy {
@@ -53,12 +53,12 @@ export class LockHealthIndicator implements OnModuleDestroy {
   }
 
   /**
-   * Returns `up` if a lock could be acquired. In the result, `latencyMs` is the time that took, and `warnings` lists
-   * server settings that can cause locks to fail or be lost.
+   * Returns `up` if a lock could be acquired. In the result, `latencyMs` is the duration of the acquisition, and
+   * `warnings` lists server settings that can cause locks to fail or be lost.
    *
    * Returns `down` if the server failed or did not respond within `timeoutMs`. The error is logged instead of returned,
    * because it may contain server names. Also returns `down` as soon as the application starts to shut down, so that
-   * the load balancer stops sending new requests to it.
+   * the load balancer stops sending new requests to this replica.
    *
    * With Terminus 10, a `down` result is thrown as a `HealthCheckError` instead of returned.
    *

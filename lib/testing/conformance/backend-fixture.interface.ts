@@ -10,9 +10,9 @@ export interface BackendFixture {
   readonly name: string;
 
   /**
-   * Creates a new client, which is an instance of the backend that is as independent of the other instances as a
-   * separate process would be. All clients must share one store that nothing else uses, so give the suite its own
-   * prefix or database. The suite closes the client.
+   * Creates a new client, which is an instance of the backend. Clients must be as independent of each other as separate
+   * processes would be. All clients must share one store that nothing else uses, so give the suite its own prefix or
+   * database. The suite closes the client.
    *
    * `leaseMs` is the lease duration that the case needs from this client, in milliseconds. It matters only for backends
    * whose claims live as long as the client's session. For such a backend, derive the session timeout from `leaseMs`,
@@ -31,14 +31,14 @@ export interface BackendFixture {
 
   /**
    * Returns the number of records, nodes, queues and subscriptions that are left in the store. The number must be 0
-   * when no claim is left. Do not count data that the backend keeps so that fencing tokens continue to increase.
-   * Without this method, the suite only checks that the queues of the keys that a case has used are empty.
+   * when no claim is left. Do not count data whose purpose is to keep fencing tokens increasing. Without this method,
+   * the suite only checks that each key used by a case has an empty queue.
    */
   countLeftovers?(): number | Promise<number>;
 
   /**
-   * The lease duration of the claims that a case lets expire, in milliseconds. It must be several times as long as a
-   * typical call to the store. Default: 500.
+   * The lease duration of claims that are meant to expire during a case, in milliseconds. It must be several times as
+   * long as a typical call to the store. Default: 500.
    */
   readonly leaseMs?: number;
 

@@ -44,7 +44,7 @@ export class CheckedClaim {
     private readonly context: ClaimTestContext,
     readonly request: ClaimRequest,
     private readonly backendClaim: BackendClaim,
-    /** Whether the calls of this claim may reject even if the fixture does not set `canReject`. */
+    /** Whether the calls of this claim may reject even if the fixture does not set `mayReject`. */
     private readonly canReject: boolean,
   ) {}
 
@@ -56,7 +56,10 @@ export class CheckedClaim {
     return this.request.maxHolders;
   }
 
-  /** Sends an attempt, which enqueues the claim if necessary. Returns the status, whether it is held or waiting. */
+  /**
+   * Sends an attempt, which enqueues the claim if necessary. Returns the status without asserting that the claim holds
+   * the key or waits.
+   */
   async attempt(): Promise<ClaimStatus> {
     return this.sendAttempt({ enqueue: true });
   }
@@ -100,7 +103,10 @@ export class CheckedClaim {
     return (await this.sendAttempt({ enqueue: false })).held;
   }
 
-  /** Repeats the attempt until the claim holds the key, at least as often as the backend's `retryAfterMs` requires. */
+  /**
+   * Repeats the attempt until the claim holds the key. The delay between attempts is at most the backend's
+   * `retryAfterMs`.
+   */
   async attemptUntilHeld(timeoutMs: number = this.context.waitTimeoutMs): Promise<HeldStatus> {
     const { context } = this;
     const deadline = context.now() + timeoutMs;
@@ -124,22 +130,22 @@ export class CheckedClaim {
 
   /** Withdraws the claim, and asserts that it was in the queue. */
   async withdrawAndExpectRemoved(): Promise<void> {
-    await this.withdraw({ wasQueued: true });
+    await this.withdraw({ wasInQueue: true });
   }
 
   /** Sends a withdrawal, and asserts that the claim was not in the queue. */
   async withdrawAndExpectAbsent(): Promise<void> {
-    await this.withdraw({ wasQueued: false });
+    await this.withdraw({ wasInQueue: false });
   }
 
   /** Evicts the claim through `client`, and asserts that it was in the queue. */
   async evictAndExpectRemoved(client: LockBackend): Promise<void> {
-    await this.evict(client, { wasQueued: true });
+    await this.evict(client, { wasInQueue: true });
   }
 
   /** Sends an eviction through `client`, and asserts that the claim was not in the queue. */
   async evictAndExpectAbsent(client: LockBackend): Promise<void> {
-    await this.evict(client, { wasQueued: false });
+    await this.evict(client, { wasInQueue: false });
   }
 
   /** Sends one attempt with and one without `enqueue`, and asserts that both report that the claim was evicted. */
@@ -229,15 +235,15 @@ export class CheckedClaim {
     return response;
   }
 
-  private async withdraw({ wasQueued }: { readonly wasQueued: boolean }): Promise<void> {
+  private async withdraw({ wasInQueue }: { readonly wasInQueue: boolean }): Promise<void> {
     const { response, wasRetried } = await this.callWithRetry(() => this.backendClaim.withdraw());
-    if (!wasRetried) assert.equal(response, wasQueued, `whether claim ${this.id} was in the queue when it withdrew`);
+    if (!wasRetried) assert.equal(response, wasInQueue, `whether claim ${this.id} was in the queue when it withdrew`);
   }
 
-  private async evict(client: LockBackend, { wasQueued }: { readonly wasQueued: boolean }): Promise<void> {
+  private async evict(client: LockBackend, { wasInQueue }: { readonly wasInQueue: boolean }): Promise<void> {
     const { key, id } = this.request;
     const { response, wasRetried } = await this.callWithRetry(() => client.evict(key, id));
-    if (!wasRetried) assert.equal(response, wasQueued, `whether claim ${id} was in the queue when it was evicted`);
+    if (!wasRetried) assert.equal(response, wasInQueue, `whether claim ${id} was in the queue when it was evicted`);
   }
 
   private assertHeld(status: ClaimStatus): HeldStatus {

@@ -23,9 +23,9 @@ export function defineMutexCase(name: string, run: ConformanceCase['run']): Conf
 /**
  * Defines a case like `defineMutexCase`, for cases that fail if a short lease expires unexpectedly.
  *
- * No fixed lease is both short enough for a fast test and safe on a busy machine, because a correct backend expires the
- * claim of a process that pauses for too long. So the suite measures all delays during the case. If the case fails and
- * a delay could be the cause, the suite retries the case with a longer `context.shortLeaseMs`.
+ * No fixed lease duration is both short enough for a fast test and safe on a busy machine, because a correct backend
+ * expires the claim of a process that pauses for too long. So the suite measures all delays during the case. If the
+ * case fails and a delay could be the cause, the suite retries the case with a longer `context.shortLeaseMs`.
  */
 export function defineTimedCase(name: string, run: ConformanceCase['run']): ConformanceCase {
   return { name, modes: 'every mutex', isTimed: true, run };

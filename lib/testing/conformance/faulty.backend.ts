@@ -50,7 +50,7 @@ export class FaultyBackend implements LockBackend {
     this.delayMeter = delayMeter;
   }
 
-  /** Returns how often the method has been called. */
+  /** Returns the number of times that `method` has been called. */
   countCalls(method: FaultyCall['method']): number {
     return this.calls.filter((call) => call.method === method).length;
   }

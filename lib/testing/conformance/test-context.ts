@@ -18,7 +18,7 @@ const MIN_CALL_TIMEOUT_MS = 990;
 
 /**
  * The context of one run of one conformance case. It creates the keys, clients and claims that the case uses. After the
- * case, `tearDown` removes them and asserts that nothing is left in the store.
+ * case, `tearDown` withdraws the claims, closes the clients, and asserts that nothing is left in the store.
  *
  * A client is one instance of the backend under test. Each client stands for a separate process.
  */
@@ -56,7 +56,7 @@ export class TestContext implements Timeouts {
      * concurrently.
      */
     private readonly activeContexts: Set<TestContext>,
-    /** The factor by which the lease of the fixture is multiplied to get `shortLeaseMs`. */
+    /** The factor by which `fixture.leaseMs` is multiplied to get `shortLeaseMs`. */
     leaseFactor = 1,
   ) {
     activeContexts.add(this);
@@ -77,7 +77,8 @@ export class TestContext implements Timeouts {
   }
 
   /**
-   * Waits for the given time. Rejects if the context was torn down meanwhile, which stops a case that has timed out.
+   * Waits for the given time. Rejects if the context was torn down meanwhile. The rejection stops a case that has timed
+   * out.
    */
   async sleep(durationMs: number): Promise<void> {
     await new Promise<void>((resolve) => void this.clock.setTimeout(resolve, durationMs));
@@ -149,7 +150,7 @@ export class TestContext implements Timeouts {
     return key;
   }
 
-  /** Returns the number of background holders of the key, which are the claims that hold it during the whole case. */
+  /** Returns the number of background holders of the key. These claims hold the key during the whole case. */
   countBackgroundHolders(key: string): number {
     return this.keys.get(key)?.size ?? 0;
   }
@@ -159,7 +160,7 @@ export class TestContext implements Timeouts {
   /**
    * Connects a new client, which `tearDown` closes.
    *
-   * @param leaseMs The lease that the claims of the client will use. The default does not expire during the case.
+   * @param leaseMs The lease duration that the claims of the client will use. The default outlasts the case.
    */
   async connect(leaseMs = this.longLeaseMs): Promise<LockBackend> {
     const backend = await this.openClient(leaseMs);
@@ -222,8 +223,8 @@ export class TestContext implements Timeouts {
 
   /**
    * Calls the backend and returns its response. A rejected call is retried up to 100 times if `canReject` is true, if
-   * the fixture sets `mayReject`, or if the call may have timed out. Any other rejection is rethrown, and so is the
-   * error that reports an eviction.
+   * the fixture sets `mayReject`, or if the call may have timed out. Otherwise, the error is rethrown. An error that
+   * reports an eviction is always rethrown.
    */
   async callWithRetry<T>(
     call: () => MaybePromise<T>,
@@ -308,7 +309,7 @@ export class TestContext implements Timeouts {
 
   /**
    * Returns the number of records that are left in the store. Returns 0 while other contexts are active, because their
-   * records are still in use. The last context to finish checks the store for all of them.
+   * records are still in use. The last context to finish checks the store on behalf of all contexts.
    */
   private async countLeftovers(): Promise<number> {
     return this.activeContexts.size === 0 ? ((await this.fixture.countLeftovers?.()) ?? 0) : 0;

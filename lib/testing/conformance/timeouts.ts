@@ -5,18 +5,18 @@ import type { BackendFixture } from './backend-fixture.interface.js';
  * because the machine that runs the tests may be busy.
  */
 export interface Timeouts {
-  /** The lease of claims that a case lets expire. */
+  /** The lease duration of claims that are meant to expire during a case. */
   readonly shortLeaseMs: number;
   /**
-   * The lease of locks that must not be lost. It is long enough to outlast a pause of the process, and short enough
-   * that a waiter which gets no notification retries before the case times out.
+   * The lease duration of locks that must not be lost. It is long enough to outlast a pause of the process. It is also
+   * short enough for a waiter to retry before the case times out, even if no notification arrives.
    */
   readonly stableLeaseMs: number;
   /** The longest time that a case waits for a single expected event. */
   readonly waitTimeoutMs: number;
   /** The longest time that a whole case may take. */
   readonly caseTimeoutMs: number;
-  /** The lease of claims that must not expire during the case, even if they are never renewed. */
+  /** The lease duration of claims that must not expire during the case, even if they are never renewed. */
   readonly longLeaseMs: number;
 }
 

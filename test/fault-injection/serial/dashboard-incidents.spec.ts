@@ -13,7 +13,9 @@ import { until } from '../../support/until.js';
 const WITHIN_MS = 1_000 * Number(process.env['WITHIN_SECONDS'] ?? 20);
 /** For how long the page is watched while nothing is wrong. */
 const CALM_MS = 60_000 * Number(process.env['CALM_MINUTES'] ?? 1);
-/** The share of a core that 200 viewers may cost. 5 is wanted, but the same work takes more CPU time on a busy machine. */
+/**
+ * The share of a core that 200 viewers may cost. 5 is wanted, but the same work takes more CPU time on a busy machine.
+ */
 const VIEWERS_PERCENT = Number(process.env['VIEWERS_PERCENT'] ?? 10);
 
 /** Three replicas, each of which holds a key, and the page of the first one. */

@@ -125,7 +125,8 @@ it.concurrent.each(['redis', 'postgres'] as const)(
         () => undefined,
       );
 
-      // Replicas that start catch up on one tick only. On a busy machine, a server may need more than 30 s to come back.
+      // Replicas that start catch up on one tick only. On a busy machine, a server may need more than 30 s to come
+      // back.
       const long = gaps.filter((gap) => gap.fault === 'crash of all' || gap.until - gap.from > 20 * SECOND);
       const hadReplica = ticks.filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until));
       const all = [...replicas.told.keys()].filter((key) => key.startsWith('job'));

@@ -189,7 +189,7 @@ describe('a connection to etcd', () => {
     store.watch('key', () => undefined);
     await store.close();
     await reading;
-    expect((await captureError(store.read('key'))).message).toBe('the store is closed');
+    expect((await captureError(store.read('key'))).message).toBe('the backend is closed');
   });
 });
 

@@ -76,7 +76,7 @@ describe('a pool of PostgreSQL', () => {
     const reading = captureError(store.read('key'));
     await store.close();
     const closedAt = performance.now();
-    expect((await reading).message).toContain('the store is closed');
+    expect((await reading).message).toContain('the backend is closed');
     expect(performance.now() - closedAt).toBeLessThan(20_000);
   });
 

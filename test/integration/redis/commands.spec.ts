@@ -114,8 +114,8 @@ async function connected(redis: TestRedis, options: Parameters<TestRedis['manage
 const CALLS: Readonly<Record<string, string>> = { r: 'renew', w: 'withdraw', i: 'inspect' };
 
 /**
- * Returns the calls on claims that one command makes. The verbs of an attempt count as one. An `eval` counts as none: it
- * repeats an `evalsha` whose script the server did not know yet.
+ * Returns the calls on claims that one command makes. The verbs of an attempt count as one. An `eval` counts as none:
+ * it repeats an `evalsha` whose script the server did not know yet.
  */
 function callsOf({ name, args }: RecordedCommand): string[] {
   if (name === 'eval') return [];

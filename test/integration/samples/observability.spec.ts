@@ -42,7 +42,7 @@ describe('sample 08-observability', () => {
     const series = await scrape();
     expect(total(series, 'lock_wait_duration_count', operation)).toBe(5);
     expect(total(series, 'lock_wait_duration_count', busy)).toBe(2);
-    expect(total(series, 'lock_unavailable_total', busy)).toBe(2);
+    expect(total(series, 'lock_not_acquired_total', busy)).toBe(2);
     expect(total(series, 'lock_hold_duration_count', operation)).toBe(3);
     expect(total(series, 'lock_hold_duration_sum', operation)).toBeGreaterThan(3.9);
     await agreesWithEvents();
@@ -106,7 +106,7 @@ describe('sample 08-observability', () => {
     const series = await scrape();
     const acquired = count('acquired', 'handed-off');
     expect(total(series, 'lock_hold_duration_count')).toBe(count('released'));
-    expect(total(series, 'lock_unavailable_total')).toBe(count('acquire-failed'));
+    expect(total(series, 'lock_not_acquired_total')).toBe(count('acquire-failed'));
     expect(total(series, 'lock_wait_duration_count')).toBe(acquired + count('acquire-failed'));
     expect(total(series, 'lock_held')).toBe(acquired - count('released'));
     expect(total(series, 'lock_waiting')).toBe(0);

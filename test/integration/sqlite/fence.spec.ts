@@ -26,7 +26,9 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
   afterEach(() => void jest.useRealTimers());
 
   const query = async (sql: string, values: string[]): Promise<unknown[]> => database.prepare(sql).all(...values);
-  /** Returns a manager whose lock is granted to everybody, and whose transactions begin after those of `laterHolder`. */
+  /**
+   * Returns a manager whose lock is granted to everybody, and whose transactions begin after those of `laterHolder`.
+   */
   const replica = (laterHolder?: () => Promise<unknown>): LockManager => {
     const transactions = new FencedTransactions({
       dialect: 'sqlite',

@@ -1,5 +1,5 @@
-// Deposits with each ORM, under a lock that works and under a broken one, and makes two mistakes. Prints what came of it.
-// The test copies this file into an application, with the lines that the documentation shows for each ORM.
+// Deposits with each ORM, under a lock that works and under a broken one, and makes two mistakes. Prints what came of
+// it. The test copies this file into an application, with the lines that the documentation shows for each ORM.
 import 'reflect-metadata';
 import { Global, Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';

@@ -85,7 +85,9 @@ async function http() {
   return { free, locked, pages, healthy, closing };
 }
 
-/** Returns the state of the locks in the shutdown hooks of the application, and of a global module deep in its imports. */
+/**
+ * Returns the state of the locks in the shutdown hooks of the application, and of a global module deep in its imports.
+ */
 async function shutdown() {
   const seen = {};
   class Connections {

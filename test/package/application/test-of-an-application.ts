@@ -15,7 +15,8 @@ import { TestingBackend } from 'nestjs-locked/testing';
 import * as transactions from 'nestjs-locked/transactions';
 import * as zooKeeper from 'nestjs-locked/zookeeper';
 
-// This file is copied into applications with the installed package, and run there by Jest or Vitest, which define these.
+// This file is copied into applications with the installed package, and run there by Jest or Vitest, which define
+// these.
 type Jest = typeof import('@jest/globals');
 declare const it: Jest['it'];
 declare const expect: Jest['expect'];

@@ -1,4 +1,5 @@
-// So that the code of this folder compiles without these packages. The slow test installs them, and uses their own types.
+// So that the code of this folder compiles without these packages. The slow test installs them, and uses their own
+// types.
 declare module 'murlock';
 declare module 'redis-semaphore';
 declare module '@sesamecare-oss/redlock' {

@@ -111,7 +111,7 @@ export const coreBugs: readonly PlantedBug[] = [
     byNoOther: true,
     family,
     plant: () =>
-      replaceMethod(Claim.prototype, 'withdrawIfQueued', () => {
+      replaceMethod(Claim.prototype, 'withdrawIfInBackend', () => {
         return function (this: never) {
           exposePrivate(this).close();
         };

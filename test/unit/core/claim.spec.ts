@@ -35,6 +35,8 @@ describe('a claim', () => {
     const backend = new MemoryBackend();
     const [holder, waiter] = [startClaim(backend, '1'), startClaim(backend, '2')];
     holder.release();
+    // The waiter holds the key by now, so this must not send another attempt.
+    waiter.retryNow();
     waiter.release();
     expect(holder.events).toEqual(['onGranted', 'onClosed']);
     expect(waiter.events).toEqual(['onRefused', 'onGranted', 'onClosed']);

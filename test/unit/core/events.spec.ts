@@ -169,7 +169,9 @@ describe('a listener that fails', () => {
   });
 });
 
-/** `LockMetrics` counts `lock.waiting` up at `start` and down at `asyncEnd`; `LockSpans` ends its span at `asyncEnd`. */
+/**
+ * `LockMetrics` counts `lock.waiting` up at `start` and down at `asyncEnd`; `LockSpans` ends its span at `asyncEnd`.
+ */
 it.each<[string, (locks: LockManager) => Promise<unknown>]>([
   ['a signal that has aborted', (locks) => locks.acquire('a', { signal: AbortSignal.abort(), waitMs: 1_000 })],
   ['a nested call for the same key', (locks) => locks.run('a', () => locks.run('a', () => undefined))],

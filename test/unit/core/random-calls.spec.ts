@@ -106,8 +106,8 @@ class RandomRun {
     const latencyMs = rng.oneOf(0, 1, 5, 20);
     network.fault = () => this.randomFate(latencyMs);
     network.notifications = rng.chance(0.7);
-    const maxAttempts = rng.oneOf(undefined, undefined, 1, 2);
-    if (maxAttempts !== undefined) Object.assign(network, { maxAttempts });
+    const maxConcurrentAttempts = rng.oneOf(undefined, undefined, 1, 2);
+    if (maxConcurrentAttempts !== undefined) Object.assign(network, { maxConcurrentAttempts });
     // The backend in memory answers at once, and not with a promise.
     const backend = rng.chance(0.3) ? world.memory : network;
     const random = { id: () => `${name} ${rng.fraction()}`, fraction: () => rng.fraction() };
@@ -235,8 +235,9 @@ class RandomRun {
   }
 
   /**
-   * Returns whether the modes of these two must allow both at once. After a fault, the backend may grant a key while the
-   * body of another process still runs. Within one process, the next body waits for it, but no longer than `maxHoldMs`.
+   * Returns whether the modes of these two must allow both at once. After a fault, the backend may grant a key while
+   * the body of another process still runs. Within one process, the next body waits for it, but no longer than
+   * `maxHoldMs`.
    */
   private excludes(working: Work, next: Work): boolean {
     const loss = working.lock.signal.reason as LockLostError | undefined;

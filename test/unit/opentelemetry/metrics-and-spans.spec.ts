@@ -67,17 +67,17 @@ describe('the metrics of locks', () => {
     await expect(locks.acquire('a', { waitMs: 20 })).rejects.toThrow(LockNotAcquiredError);
     await expect(locks.acquire('a', { signal: AbortSignal.timeout(20) })).rejects.toThrow('timeout');
     await expect(locks.run('b', () => locks.acquire('b'))).rejects.toThrow(LockReentrancyError);
-    expect(await telemetry.total('lock.unavailable', { 'error.type': 'busy', ...SUBJECT })).toBe(1);
-    expect(await telemetry.total('lock.unavailable', { 'error.type': 'busy' })).toBe(2);
-    expect(await telemetry.total('lock.unavailable', { 'error.type': 'aborted' })).toBe(1);
-    expect(await telemetry.total('lock.unavailable', { 'error.type': 'reentrancy' })).toBe(1);
-    expect(await telemetry.total('lock.unavailable')).toBe(4);
+    expect(await telemetry.total('lock.not_acquired', { 'error.type': 'busy', ...SUBJECT })).toBe(1);
+    expect(await telemetry.total('lock.not_acquired', { 'error.type': 'busy' })).toBe(2);
+    expect(await telemetry.total('lock.not_acquired', { 'error.type': 'aborted' })).toBe(1);
+    expect(await telemetry.total('lock.not_acquired', { 'error.type': 'reentrancy' })).toBe(1);
+    expect(await telemetry.total('lock.not_acquired')).toBe(4);
     // Their waits are measured, too.
     expect(await telemetry.total('lock.wait.duration', { 'error.type': 'busy' })).toBe(2);
     await lock.release();
     await locks.close();
     await expect(locks.acquire('a')).rejects.toThrow('closed');
-    expect(await telemetry.total('lock.unavailable', { 'error.type': 'backend' })).toBe(1);
+    expect(await telemetry.total('lock.not_acquired', { 'error.type': 'backend' })).toBe(1);
     expect([await telemetry.total('lock.held'), await telemetry.total('lock.waiting')]).toEqual([0, 0]);
   });
 

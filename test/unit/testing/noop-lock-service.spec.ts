@@ -146,6 +146,8 @@ describe('attachLockService', () => {
     class Special extends Visits {}
     const special = new Special(new CriticalSection());
     expect(attachLockService(special, new NoopLockService())).toBe(special);
-    expect(() => attachLockService(new CriticalSection(), new NoopLockService())).toThrow(/CriticalSection has no @Locked method/);
+    expect(() => attachLockService(new CriticalSection(), new NoopLockService())).toThrow(
+      /CriticalSection has no @Locked method/,
+    );
   });
 });

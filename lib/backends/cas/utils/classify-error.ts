@@ -22,7 +22,7 @@ export const TLS_ERROR_PATTERN =
 
 /**
  * Returns the fields that identify an error of Node or of a server. `code` and `syscall` may be empty. If a host has
- * several addresses, Node reports an AggregateError, and the fields of its first error are returned.
+ * several addresses, Node reports an AggregateError, and this function returns the fields of the first error in it.
  */
 export function getErrorDetails(error: unknown): {
   readonly message: string;
@@ -35,9 +35,9 @@ export function getErrorDetails(error: unknown): {
 }
 
 /**
- * Converts a client's error into a LockConfigError or a LockBackendError if it is permanent, and otherwise into a plain
- * Error, which the core retries. Only the message and the code are kept, because clients attach statements, values and
- * passwords to their errors.
+ * Converts an error of a database client. A permanent error becomes a LockConfigError or a LockBackendError. Any other
+ * error becomes a plain Error, which the core retries. Only the message and the code are kept, because clients attach
+ * statements, values and passwords to their errors.
  */
 export function classifyError(store: string, { config, refused }: PermanentErrors, error: unknown): Error {
   if (isLockError(error)) return error;

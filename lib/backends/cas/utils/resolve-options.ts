@@ -40,7 +40,7 @@ export function resolvePoolSettings<Pool>(
 /**
  * Returns the URL if it is valid and has one of the given protocols.
  *
- * @throws LockConfigError otherwise. The message does not quote the URL, because it may contain a password.
+ * @throws LockConfigError otherwise. The message does not quote the URL, which may contain a password.
  */
 export function validateUrl(backendName: string, url: string, protocols: readonly string[]): string {
   if (URL.canParse(url) && protocols.includes(new URL(url).protocol)) return url;

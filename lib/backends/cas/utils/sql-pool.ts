@@ -5,7 +5,9 @@ import { classifyError, getErrorDetails, type PermanentErrors } from './classify
 
 /** An SQL statement. Each statement runs as a separate transaction. */
 export interface Statement {
-  /** The name of the prepared statement. Only frequent statements have one, so that the server caches their plans. */
+  /**
+   * The name of the prepared statement. Only frequent statements have a name, so that the server caches their plans.
+   */
   readonly name?: string;
   readonly text: string;
   readonly values: unknown[];
@@ -35,10 +37,10 @@ export function markConnectionAlive(connection: object): void {
 /**
  * Runs statements on a connection pool, which may be shared with the application.
  *
- * A firewall or a restarted host may drop all open connections without informing the client. A statement on each of
- * them would wait for its full timeout, and locks would be lost in the meantime. So after a statement gets no response,
- * a connection is only used if it was opened or has responded since that statement was sent. Older connections are
- * closed.
+ * A firewall or a restarted host may drop all open connections without informing the client. Each of those connections
+ * would make a statement wait for the full timeout, and locks would be lost in the meantime. So after a statement gets
+ * no response, a connection is only used if it was opened or has responded since that statement was sent. All other
+ * connections are suspect, and are closed.
  */
 export abstract class SqlPool<Pool extends EventEmitter, Connection extends object> {
   protected abstract readonly name: string;
@@ -49,7 +51,9 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   /** Whether this class created the pool from a URL. Otherwise the pool belongs to the application. */
   protected readonly ownsPool: boolean;
   private readonly inFlight = new WaitGroup();
-  /** When the last statement that broke its connection was sent. Connections not used since then are suspect. */
+  /**
+   * When the last statement whose connection failed was sent. A connection is suspect if its `lastAliveAt` is earlier.
+   */
   private lastFailureSentAt = -Infinity;
   private closing: Promise<void> | undefined;
 
@@ -68,8 +72,8 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   }
 
   /**
-   * Runs a statement and returns the client's result. Errors are converted by `classifyError`. The table is only
-   * created after a statement has failed because it is missing, since creating it needs an additional permission.
+   * Runs a statement and returns the client's result. Errors are converted by `classifyError`. Creating the table needs
+   * an additional permission, so the table is only created after a statement has failed to find it.
    */
   run<Result>(statement: Statement): Promise<Result> {
     return this.send<Result>(statement).catch(async (error: Error) => {
@@ -91,7 +95,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
 
   private async send<T>(statement: Statement): Promise<T> {
     // Fail immediately, because a pool that is ending may never provide a connection.
-    if (this.closing !== undefined && this.ownsPool) throw new NotSentError(new Error('the store is closed'));
+    if (this.closing !== undefined && this.ownsPool) throw new NotSentError(new Error('the backend is closed'));
     this.inFlight.add();
     try {
       const connection = await this.acquireConnection();
@@ -122,7 +126,8 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
     let suspect: Connection | undefined;
     for (;;) {
       const connection = await this.connectWithTimeout().catch((error: Error) => {
-        // Fall back to the suspect connection. It may still work while the server accepts no new connections.
+        // Fall back to the suspect connection. That connection may still work even if the server accepts no new
+        // connections.
         if (suspect !== undefined) return suspect;
         throw error;
       });
@@ -131,15 +136,15 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
       suspect = isSuspect ? connection : undefined;
       if (isSuspect) continue;
       if (await this.isOutsideTransaction(connection)) return connection;
-      // The application released this connection during a transaction. Close it, because a rollback of that transaction
-      // would also undo the lock writes.
+      // The application released this connection during a transaction. Close the connection, because a rollback of that
+      // transaction would also undo the lock writes.
       this.releaseConnection(connection, false);
     }
   }
 
   /** Requests a connection from the client's pool. */
   protected abstract connect(callback: Callback<Connection>): void;
-  /** Returns whether the connection has no open transaction. Releases the connection before it rejects. */
+  /** Returns whether the connection has no open transaction. On an error, releases the connection and rejects. */
   protected abstract isOutsideTransaction(connection: Connection): boolean | Promise<boolean>;
   /** Returns whether a connection can still be used after an error with this code. */
   protected abstract isConnectionUsableAfter(code: string): boolean;
@@ -168,7 +173,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
 /**
  * Calls a function that takes a Node-style callback, and returns its result as a promise.
  *
- * @param timeoutMessage The start of the error message after a timeout, which ends with `within <timeoutMs> ms`.
+ * @param timeoutMessage The start of the error message for a timeout. The function appends `within <timeoutMs> ms`.
  * @param onLateResult Receives a result that arrives after the timeout.
  */
 export function awaitCallback<T>(

@@ -5,7 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 const POLL_INTERVAL_MS = 100;
 const MAX_RECONNECT_DELAY_MS = 30_000;
 
-/** Adds a prefix to a topic. Any program can send any topic, and an EventEmitter throws for an event named `error`. */
+/**
+ * Returns the event name for a topic. The prefix is needed because any program can send the topic `error`, and an
+ * EventEmitter throws for an event with that name.
+ */
 const toEventName = (topic: string): string => `change of ${topic}`;
 
 /**
@@ -19,9 +22,9 @@ export type ChangeReceiver = (
 ) => Promise<void>;
 
 /**
- * Dispatches the changes that a store receives on a single connection to the watchers of each topic, and reconnects
- * when that connection is lost. While there is no connection, all watchers are called every 100 ms, so that their
- * claims poll the store.
+ * Receives the changes of a store on a single connection, and passes each change to the watchers of its topic.
+ * Reconnects when the connection is lost. While there is no connection, all watchers are called every 100 ms, so that
+ * their claims poll the store.
  */
 export class Watchers {
   private readonly emitter = new EventEmitter().setMaxListeners(0);
@@ -61,7 +64,7 @@ export class Watchers {
           await sleep(getReconnectDelayMs(failures), undefined, { signal: this.connection.signal, ref: false });
         await this.receive(this.connection, onConnected, (topic) => this.emitter.emit(toEventName(topic)));
       } catch {
-        // Ignore the error and reconnect. If the store is down, the requests of the claims report that.
+        // Ignore the error and reconnect. If the store is down, the requests of the claims report the outage.
       }
       clearInterval(polling);
     }

@@ -11,13 +11,14 @@ import {
 } from './redis-driver.interface.js';
 
 /**
- * The cached import of ioredis. Importing it again on a reconnect could happen between two tests, which Jest forbids.
+ * The cached import of ioredis. It is cached because a reconnect may happen between two tests, when Jest does not allow
+ * an import.
  */
 let ioredisImport: Promise<typeof Redis> | undefined;
 
 /**
  * Creates the driver for ioredis. The package is imported only when a backend needs it, because applications that use
- * another client do not install it.
+ * another client do not install ioredis.
  */
 export function createIoredisDriver(connection: IoredisConnection, timeoutMs: number): RedisDriver {
   if ('client' in connection && connection.client.isCluster) {
@@ -51,7 +52,8 @@ async function importIoredis(): Promise<typeof Redis> {
 async function createClient(connection: IoredisConnection, overrides: object): Promise<Redis> {
   if ('client' in connection) return (connection.client as Redis).duplicate(overrides);
   const Redis = await ioredisImport!;
-  // Parse the URL into options first, because ioredis would let its query parameters win over the overrides.
+  // Parse the URL into options first, because ioredis would give the query parameters of the URL precedence over
+  // `overrides`.
   const options = 'url' in connection ? parseUrl(Redis, connection.url) : connection.options;
   return new Redis({ ...options, ...overrides } as RedisOptions & { replyMapping: 'legacy' });
 }
@@ -64,7 +66,7 @@ function parseUrl(Client: typeof Redis, url: string): RedisOptions {
 
 function createClusterDriver(client: Cluster, timeoutMs: number): RedisDriver {
   const overrides = getOptionOverrides(timeoutMs);
-  /** The client of any node, which is duplicated to connect to other nodes. Set by `findPrimaries`. */
+  /** The client of an arbitrary node. This client is duplicated to connect to other nodes. Set by `findPrimaries`. */
   let template: Redis | undefined;
   return {
     isCluster: true,
@@ -110,7 +112,8 @@ async function connect(redis: Redis, { onConnected, onError, onMessage }: Client
     disconnect: () => redis.disconnect(),
   };
   redis.on('connect', () => {
-    // An idle connection must not keep the process alive. While a request is in flight, its timeout does that.
+    // An idle connection must not keep the process alive. While a request is in flight, the response timer keeps the
+    // process alive.
     redis.stream.unref();
     onConnected(client);
   });
@@ -136,7 +139,7 @@ function getOptionOverrides(timeoutMs: number): object {
     commandTimeout: undefined,
     socketTimeout: undefined,
     // Send TCP keep-alive probes, because a firewall may drop a connection that is idle for some minutes. By default,
-    // the kernel would notice that only after two hours.
+    // the kernel would notice the dropped connection only after two hours.
     keepAlive: 10_000,
     // Limits how long a closed connection keeps the process alive, in milliseconds.
     disconnectTimeout: 10,

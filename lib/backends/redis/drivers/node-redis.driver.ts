@@ -54,7 +54,7 @@ function createStandaloneConnector(client: ServerClient, timeoutMs: number): Con
  * client, which must be connected.
  */
 function createSentinelConnector(sentinel: RedisSentinelType, timeoutMs: number): Connector {
-  /** The Sentinel client's internal client of a primary, which is duplicated to get the same options. */
+  /** The internal client through which the Sentinel client reaches a primary. It is duplicated to reuse its options. */
   let template: ServerClient | undefined;
   return {
     findPrimaries: async () => {
@@ -137,7 +137,8 @@ async function attachListeners(
     return Promise.all([subscribing, client.sendCommand(['PING']).catch(() => undefined)]);
   };
   client.on('connect', () => {
-    // An idle connection must not keep the process alive. While a request is in flight, its timeout does that.
+    // An idle connection must not keep the process alive. While a request is in flight, the response timer keeps the
+    // process alive.
     client.unref();
     listeners.onConnected({ send, disconnect: () => client.isOpen && client.destroy() });
   });
@@ -147,8 +148,8 @@ async function attachListeners(
 }
 
 /**
- * Returns the client options that this backend needs, with the application's current credentials. They override the
- * application's options.
+ * Returns the client options that this backend needs, with the application's current credentials. The returned options
+ * override those of the application.
  */
 function getOptionOverrides(options: Options, timeoutMs: number, socketOverrides?: object): object {
   const { url, password = '', socket, credentialsProvider } = options;
@@ -178,8 +179,8 @@ function getOptionOverrides(options: Options, timeoutMs: number, socketOverrides
 
 /**
  * Converts a streaming credentials provider into one that is read once for each login. With a streaming provider, a
- * client stays subscribed to the stream even after it has failed. It also authenticates again when the credentials
- * change, which the server rejects on a connection with subscriptions.
+ * client stays subscribed to the stream even after it has failed. The client also authenticates again when the
+ * credentials change, and the server rejects that login on a connection with subscriptions.
  */
 function toOneShotProvider(provider: CredentialsProvider): CredentialsProvider {
   if (provider?.type !== 'streaming-credentials-provider') return provider;

@@ -55,7 +55,7 @@ import { REPORTS_LUA } from './reports.lua.js';
 const CALLS_LUA = `
 local notAfter, verbs, lastSequenceKey = tonumber(ARGV[1]), ARGV[2], KEYS[#KEYS]
 
--- The server time. It is read only when a call needs it, because renewing and releasing a thin lock do not.
+-- The server time. The clock is read only on demand, because renewing or releasing a thin lock does not need the time.
 local nowMicros, nowMs = 0, 0
 local function readClock()
   if nowMicros > 0 then return end
@@ -66,7 +66,8 @@ end
 
 -- Issues the next sequence. A sequence is the server time in µs, or the last sequence plus one if the clock was set
 -- back. So sequences keep increasing even if the stored last sequence is lost, as in a failover. To save writes, the
--- first use in a script run reserves a range: one sequence for each call of the batch, and one for all thin locks.
+-- first use of this function in a script run reserves a range: one sequence for each call of the batch, and one for all
+-- thin locks.
 local issuedSequence
 local function nextSequence()
   if issuedSequence then
@@ -80,9 +81,9 @@ local function nextSequence()
   return issuedSequence
 end
 
--- Creates the slow path: the function that handles any call, including calls on a queue with several claims. Its
--- parameter thinLock is the string value of the queue if the fast path has read it, false if the queue is known not to
--- be a string, and nil if that is unknown.
+-- Creates the slow path: the function that handles any call, including calls on a queue with several claims. The slow
+-- path has a parameter thinLock, which is the string value of the queue if the fast path has read that value. It is
+-- false if the queue is known not to be a string, and nil if the type of the queue is unknown.
 local function createSlowPath()
   readClock()
   ${QUEUE_LUA}
@@ -90,12 +91,12 @@ local function createSlowPath()
     return redis.call('GET', getEvictionKey(queue, claim))
   end
 
-  -- Returns the remaining time and the duration of the holder lease that expires first, so that a waiter can retry at
-  -- that time in case the holder is dead. Checks only the first 16 holders: with that many, one of them is likely to
-  -- release soon anyway.
-  -- Also repairs leases after the server clock was set back. A lease then seems to expire far in the future, and a dead
-  -- holder would block the queue until that time. Such a lease is shortened to one lease duration from now. An exact
-  -- lease is not shortened, because a renewal may have extended it.
+  -- Finds the holder whose lease expires first, and returns the remaining time and the duration of that lease. A waiter
+  -- can then retry when the lease expires, in case the holder is dead. Checks only the first 16 holders: among 16 or
+  -- more holders, one is likely to release soon anyway. Also repairs leases after the server clock was set back. A
+  -- lease then seems to expire far in the future, and a dead holder would block the queue until that time. Such a lease
+  -- is shortened to one lease duration from now. An exact lease is not shortened, because a renewal may have extended
+  -- it.
   local function findEarliestExpiry(queue, holders)
     local size = countClaims(queue)
     local minRemainingMs, holderLeaseMs = math.huge, 0
@@ -126,7 +127,7 @@ local function createSlowPath()
     local sequence = getSequence(queue, claim)
     if isRetry and not sequence and wasEvicted(queue, claim) then return { 'evicted' } end
     -- After a failover, this server may have a stale copy of the queue that lacks the latest grants. With its old
-    -- sequence, the claim could be granted after a claim with a larger sequence, and its fencing token would be
+    -- sequence, the claim could be granted after a claim with a larger sequence, and the smaller fencing token would be
     -- rejected. So the claim needs a new sequence. The client must give up the old sequence first, by sending an empty
     -- epoch, because this call may be a delayed duplicate and the claim may already hold the key.
     if isRetry and sequence and sequence <= tonumber(queuedSequence) and queuedEpoch ~= getEpoch() then
@@ -142,17 +143,20 @@ local function createSlowPath()
 
     if not isHeld and not shouldEnqueue then
       if sequence then removeAndGrant(queue, { claim }) end
-      -- Called for its side effect: it shortens the lease of a dead holder after the clock was set back.
+      -- findEarliestExpiry is called for its side effect: it shortens the lease of a dead holder after the clock was
+      -- set back.
       findEarliestExpiry(queue, holders)
       return { 'refused', rank }
     end
 
-    -- Do not queue a claim whose process is not subscribed. It could not be notified, and would be removed as dead.
+    -- Do not let a claim wait if its process is not subscribed. The claim could not be notified, and would be removed
+    -- as dead.
     if not isHeld and isUnsubscribed(getChannelAndId(queue, claim)) then
       return { 'unsubscribed' }
     end
 
-    -- A waiting claim retries after at most 1.1 leases, so it stays in the queue for half a lease longer than that.
+    -- A waiting claim retries after at most 1.1 lease durations. Keep the claim in the queue for 1.6 lease durations,
+    -- which leaves a margin.
     local leaseMs = parseLeaseMs(claim)
     if not isHeld then leaseMs = math.floor(leaseMs * 1.6) end
     if sequence then
@@ -171,8 +175,8 @@ local function createSlowPath()
     return { 'waiting', sequence, rank, remainingMs, holderLeaseMs, getEpoch() }
   end
 
-  -- Returns the stored claim, including its owner, or nil. Looks it up by its sequence, and falls back to a scan by id,
-  -- because after a failover the queue may contain the claim with a different sequence.
+  -- Returns the stored claim, including its owner, or nil. Looks the claim up by its sequence, and falls back to a scan
+  -- by id, because after a failover the queue may contain the claim with a different sequence.
   local function findClaim(queue, sequence, name)
     local claim = redis.call('ZRANGE', queue, sequence, sequence + 0.5, 'BYSCORE', 'LIMIT', 0, 1)[1]
     if claim and string.find(claim, name, 1, true) == 1 then return claim end
@@ -202,8 +206,8 @@ local function createSlowPath()
     end
     extendQueueTtl(queue, leaseMs)
     redis.call('ZADD', queue, -(nowMs + leaseMs), '~' .. claim)
-    -- A renewal with a shorter lease means that the holder shuts down and keeps the key for a fixed time. Notify the
-    -- first waiter, so that it retries and learns the new expiry time.
+    -- A renewal with a shorter lease means that the holder is shutting down and keeps the key for a fixed time. Notify
+    -- the first waiter, so that it retries and learns the new expiry time.
     local firstWaiter = firstWaiterRank and leaseMs < parseLeaseMs(claim)
       and redis.call('ZRANGE', queue, firstWaiterRank, firstWaiterRank)[1]
     if firstWaiter then
@@ -221,8 +225,9 @@ local function createSlowPath()
       removeAndGrant(queue, { claim })
       return 1
     end
-    -- Delete the eviction marker, because this claim sends no more calls. Check first that the marker exists: after any
-    -- write, even a DEL without effect, a server that is out of memory would accept the later attempts of this batch.
+    -- Delete the eviction marker, because this claim sends no more calls. Check first that the marker exists, to avoid
+    -- a needless write. A server that is out of memory stops rejecting writes once a script has made one, even a DEL
+    -- without effect, and would then accept the later attempts of this batch.
     if wasEvicted(queue, name) then redis.call('DEL', getEvictionKey(queue, name)) end
     return 0
   end
@@ -280,8 +285,8 @@ end
 
 -- The fast path. Handles a call with one or two commands if the lock is thin or the queue is empty, which is the common
 -- case. Otherwise returns nil, and the thinLock argument for the slow path.
--- All thin locks of one script run get the same sequence. That is safe because they either have different keys, or the
--- earlier claim on the key was withdrawn before its process received the grant.
+-- All thin locks of one script run get the same sequence. That is safe: if two of these locks have the same key, the
+-- earlier claim was withdrawn before its process received the grant.
 local thinSequence, thinPrefix
 local function tryThinFastPath(queue, verb, payload)
   local thinLock
@@ -292,8 +297,8 @@ local function tryThinFastPath(queue, verb, payload)
     thinLock = redis.call('MGET', queue)[1]
     local leaseMs, claim = string.match(payload, '^(%d+) (.*)$')
     if thinLock and string.find(thinLock, claim, 1, true) == 1 then return redis.call('PEXPIRE', queue, leaseMs) end
-  -- For a try, check first that the key is free. Issuing a sequence is a write, which would fail on a server that is
-  -- out of memory, and a refused try needs no sequence.
+  -- For the verb t (try), check first that the key is free. Issuing a sequence is a write, which would fail on a server
+  -- that is out of memory, and a refused try needs no sequence.
   elseif verb == 'j' or verb == 't' and redis.call('PTTL', queue) == -2 then
     readClock()
     if notAfter == 0 or nowMicros <= notAfter then
@@ -339,8 +344,8 @@ for i = 1, #verbs do
   local ok, result = pcall(runCall, KEYS[i], string.sub(verbs, i, i), ARGV[i + 2])
   if not ok then
     local reason = type(result) == 'table' and result.err or result
-    -- READONLY means that this primary was demoted. Fail the whole command, because only that makes the client
-    -- reconnect to the new primary.
+    -- READONLY means that this primary was demoted. Fail the whole command, because only a failed command makes the
+    -- client reconnect to the new primary.
     if string.match(reason, 'READONLY') then return redis.error_reply(reason) end
     result = { 'failed', reason }
   end

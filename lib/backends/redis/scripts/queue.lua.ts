@@ -1,19 +1,20 @@
 /**
- * The Lua helpers for a queue that may contain several claims. The script in `calls.lua.ts` defines them only when a
- * call needs them, because that takes 10 µs and most locks are thin. A queue is stored in one of two forms.
+ * The Lua helpers for a queue that may contain several claims. The script in `calls.lua.ts` defines the helpers only
+ * when a call needs them, because defining them takes 10 µs and most locks are thin. A queue is stored in one of two
+ * forms.
  *
  * A thin lock is a claim that is alone in its queue. It is stored as the string `<sequence> <claim>`, which expires
  * with the lease.
  *
- * Any other queue is a sorted set with two members for each claim:
+ * A queue that is not a thin lock is stored as a sorted set with two members for each claim:
  * - `<claim>`, whose score is the sequence of the claim;
  * - `~<claim>`, whose score is the expiry time of the lease in ms of the server's clock, negated. The negative scores
- *   keep the two kinds of members apart, whatever the clock shows. In a queue of n claims, the claims have the ranks
- *   from n on.
+ *   keep the two kinds of members apart, whatever the clock shows. In a queue of n claims, the `<claim>` members start
+ *   at rank n.
  *
- * 0.5 is added to the score of a claim that joins behind a claim with a different `maxHolders`, or behind a claim whose
- * score has that 0.5. So if the score of the last claim is an integer, all claims have the same `maxHolders`, and the
- * number of holders is known without reading the queue.
+ * When a claim joins, 0.5 is added to its score if the previous claim has a different `maxHolders`, or if the score of
+ * the previous claim already has the extra 0.5. So if the score of the last claim is an integer, all claims have the
+ * same `maxHolders`, and the number of holders is known without reading the queue.
  *
  * A claim has the format `<maxHolders>:<lease in ms>:<process>:<id> <owner>`:
  * - `maxHolders` is 0 for Infinity;
@@ -88,8 +89,8 @@ local function getEvictionKey(queue, claim)
 end
 
 -- Returns the epoch, which identifies the server that issues the sequences. The epoch changes when a replica is
--- promoted and when a primary restarts, with or without its data. Reading it takes 2.4 µs, so it is cached for this
--- script run.
+-- promoted and when a primary restarts, with or without its data. Reading the epoch takes 2.4 µs, so the value is
+-- cached for this script run.
 local replicationId
 local function getEpoch()
   replicationId = replicationId or string.match(redis.call('INFO', 'replication'), 'master_replid:(%w+)') or ''
@@ -100,9 +101,9 @@ local function publish(channel, message)
   redis.call(CLUSTER and 'SPUBLISH' or 'PUBLISH', channel, message)
 end
 
--- Returns whether the channel has no subscriber on this server. Check this before publishing: a process that is still
--- subscribed on a former primary is not counted here, although it may receive the message through replication. Always
--- false in a Cluster, where the count is not reliable.
+-- Returns whether the channel has no subscriber on this server. Call this function before publishing. A process that is
+-- still subscribed on a former primary does not count as a subscriber, although that process may receive the
+-- notification through replication. Always returns false in a Cluster, where the subscriber count is not reliable.
 local unsubscribedCache = {}
 local function isUnsubscribed(channel)
   if unsubscribedCache[channel] == nil then
@@ -111,10 +112,10 @@ local function isUnsubscribed(channel)
   return unsubscribedCache[channel]
 end
 
--- Extends "holders" with the following claims of the queue, for as long as they may share the key. The first
--- existingCount claims of the queue already held the key. Returns the claims that are newly granted. If the channel of
--- such a claim has no subscriber, its process is considered dead: the claim is removed, and the next claim gets the
--- key.
+-- Extends "holders" with the next claims in the queue, and stops at the first claim that may not share the key. The
+-- first existingCount claims of the queue already held the key. Returns the claims that are newly granted. If the
+-- channel of a newly granted claim has no subscriber, the claim's process is considered dead: the claim is removed, and
+-- the next claim gets the key.
 local function admitHolders(queue, holders, existingCount)
   local granted, pageSize, hasMore = {}, 2, true
   while hasMore do
@@ -219,9 +220,9 @@ local function findById(queue, id)
   end
 end
 
--- Extends the TTL of the queue to at least remainingMs, so that the queue expires with its last lease. Call this before
--- ZADD if the call must succeed on a server that is out of memory. Such a server rejects a script only if its first
--- write may allocate memory, and PEXPIRE does not.
+-- Extends the TTL of the queue to at least remainingMs, so that the queue expires with its last lease. Use this
+-- function before a ZADD that must succeed on a server that is out of memory. Such a server rejects a script only if
+-- the script's first write may allocate memory, and PEXPIRE allocates none.
 local function extendQueueTtl(queue, remainingMs)
   redis.call('PEXPIRE', queue, math.max(remainingMs, redis.call('PTTL', queue)))
 end
@@ -236,8 +237,8 @@ end
 
 -- Converts a thin lock into a sorted set, so that another claim can wait for the key or share it. The set is built
 -- under a temporary key and then renamed. That keeps the lock intact if a command is rejected, because of ACL
--- permissions or a migrating hash slot. DEL is the first write so that this works on a server that is out of memory
--- (see extendQueueTtl).
+-- permissions or a migrating hash slot. DEL is the first write so that the conversion works on a server that is out of
+-- memory (see extendQueueTtl).
 local function convertThinLock(queue)
   local sequence, claim, remainingMs = readThinLock(queue)
   if not claim then return end

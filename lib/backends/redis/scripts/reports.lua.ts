@@ -25,8 +25,8 @@ local function writeReport(indexKey, payload)
 end
 
 -- Returns the reports of this prefix and, except in a Cluster, those of other prefixes on the server. Diagnostics need
--- the latter, because processes with different prefixes do not exclude each other. The other prefixes are found through
--- the notification channels, whose names start with the prefix.
+-- the reports of other prefixes, because processes with different prefixes do not exclude each other. The other
+-- prefixes are found through the notification channels, whose names start with the prefix.
 local function readReports(ownIndexKey)
   local reply, visitedIndexes = {}, {}
   local function addReports(indexKey)

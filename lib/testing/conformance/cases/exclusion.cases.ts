@@ -93,7 +93,7 @@ export const exclusionCases = [
       await context.release(await manager.acquire(context.createKey()));
       const startedAt = context.now();
       const readers = await Promise.all(Array.from({ length: 50 }, acquireShared));
-      // If the process pauses while the readers join, the remaining ones need another claim.
+      // If the process pauses while the readers join, the remaining readers need another claim.
       const maxClaims = 1 + Math.floor((context.now() - startedAt) / HAND_OFF_WINDOW_MS);
       const holders = (await context.readQueue(key)).length;
       assert.ok(holders >= 1 && holders <= maxClaims, `the readers have ${holders} claims`);

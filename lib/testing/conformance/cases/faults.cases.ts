@@ -169,7 +169,7 @@ export const faultsCases = [
       const rates = { fail: 0.1, loseReply: 0.1, duplicate: 0.1, delay: 0.2, drop: 0.3 };
       const managers: LockManager[] = [];
       for (const maxLocalHandOffs of [0, 2, 16]) {
-        // Use a short lease, because a waiter whose notification is dropped may wait a whole lease before it retries.
+        // Use a short lease, because a waiter whose notification is dropped may wait for `leaseMs` before it retries.
         const options = { maxLocalHandOffs, leaseMs: 2 * context.shortLeaseMs };
         managers.push((await context.createFaultyReplica(options, injectRandomly(maxLocalHandOffs, rates))).manager);
       }

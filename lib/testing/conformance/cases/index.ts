@@ -24,7 +24,7 @@ export interface CaseVariant {
    */
   readonly part: 'claims' | 'locks';
   readonly name: string;
-  /** The name, followed by the mode if the case runs in several modes. */
+  /** `name`, followed by the mode if the case runs in several modes. */
   readonly title: string;
   readonly mode: MutexMode;
   readonly isTimed: boolean;

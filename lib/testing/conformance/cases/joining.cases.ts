@@ -164,7 +164,7 @@ export const joiningCases = [
   defineTimedCase('a waiter gets a time after which to retry, and stays in the queue until then', async (context) => {
     const key = await context.createMutexKey();
     const [clientA, clientB] = [await context.connect(), await context.connect(context.shortLeaseMs)];
-    // Find out which lease the backend grants for the waiters' request. It may differ from the requested lease.
+    // Find out which lease duration the backend grants to the waiters below. It may differ from the requested one.
     const { leaseMs } = await context
       .createClaim(clientB, context.createKey(), { leaseMs: context.shortLeaseMs })
       .attemptAndExpectHeld();

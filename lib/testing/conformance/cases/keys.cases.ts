@@ -6,7 +6,7 @@ import { edgeCaseKeys } from '../edge-case-keys.js';
  * Tests that any well-formed string of up to 1024 bytes is a valid key, and that different strings are different keys.
  */
 export const keysCases = [
-  // All checks are in one case, because these keys cannot get a unique prefix, so concurrent cases would share them.
+  // All checks are in one case. The `edgeCaseKeys` cannot get a unique prefix, so concurrent cases would share them.
   defineSingleCase(
     'hostile keys are different keys, the same for all clients, and listed unchanged',
     async (context) => {

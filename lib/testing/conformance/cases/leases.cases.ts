@@ -8,7 +8,7 @@ import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conforman
  *
  * A claim that is meant to expire uses a separate client, because some backends expire all claims of a client together.
  * Only that claim has a short lease, and no step relies on it still being in the queue, so a slow machine cannot fail
- * these cases. The cases that must keep a short lease alive are timed cases.
+ * these cases. The cases that must keep a short lease alive use `defineTimedCase`.
  */
 export const leasesCases = [
   defineMutexCase('the claim of a silent holder expires when its lease has ended, and not before', async (context) => {

@@ -152,8 +152,8 @@ export const waitingCases = [
     ];
     for (const { faults } of replicas) faults.plan = injectAlways('notify', 'fail');
     let completedCount = 0;
-    // The lease is short, so that the waiter retries soon. Ignore a loss, because a pause of the process may let that
-    // lease expire while a body runs.
+    // The lease is short, so that the waiter retries soon. Ignore a lost lock, because a pause of the process may let
+    // that lease expire while a body runs.
     const callers = replicas.map(({ manager }) =>
       manager.run(key, { mode, onLost: 'ignore' }, async () => {
         await context.sleep(20);
