@@ -5,8 +5,8 @@ import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 
 // This is the first module that every command loads, and the next statement already needs a recent version.
-if (process.features.require_module !== true) {
-  console.error(`This project needs Node.js 20.19, 22.12 or newer. This is Node.js ${process.version}.`);
+if (process.versions.node.localeCompare('20.19', 'en', { numeric: true }) < 0) {
+  console.error(`This project needs Node.js 20.19 or newer. This is Node.js ${process.version}.`);
   process.exit(1);
 }
 
