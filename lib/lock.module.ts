@@ -13,6 +13,9 @@ import { LockDrainService } from './shutdown/lock-drain.service.js';
  *
  * LockCloseService belongs to the non-global LockCoreModule instead, because that service must close the lock services
  * before a global module closes a connection that a backend uses.
+ *
+ * ScheduleVersionCheck is in this module because it must run after `@nestjs/schedule` has registered its jobs. On
+ * Nest 10, the constructor of LockCoreModule makes this module the last one whose startup hooks are called.
  */
 @Global()
 @Module({ providers: [LockDrainService, ScheduleVersionCheck] })

@@ -51,7 +51,7 @@ export interface ClaimSpec extends ClaimRequest {
 
 /**
  * Receives the events of a claim. A backend may respond synchronously, so any method of a claim may call the listener
- * before it returns.
+ * before that method returns.
  */
 export interface ClaimListener<C> {
   /** The claim holds the key now. */
@@ -68,7 +68,7 @@ export interface ClaimListener<C> {
   onClosed(): void;
 }
 
-/** Receives whether a claim was still held when it was released, or undefined if that is not known. */
+/** Receives the result of a release: whether the claim was still held, or undefined if the outcome is unknown. */
 type ReleaseCallback = (wasHeld: boolean | undefined) => void;
 
 /**
@@ -82,7 +82,7 @@ const MIN_ATTEMPT_DELAY_MS = 1;
 const MAX_GRANT_AGE_FRACTION = 0.75;
 /**
  * How long a failed withdrawal is retried, as a multiple of `leaseMs`. The retries must last until the claim has
- * expired, which takes 1.6 times `leaseMs` for a waiting claim on Redis.
+ * expired. On Redis, a waiting claim expires after 1.6 times `leaseMs`.
  */
 const WITHDRAWAL_RETRY_LEASES = 2;
 /** The number of failures after which the delay between retries of a withdrawal stops growing (at 400 ms). */
@@ -149,7 +149,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     return this.attemptInFlight;
   }
 
-  /** Whether the backend removes the claim from the queue if the current attempt does not get the key. */
+  /** Whether the current attempt is the last one. If a final attempt is refused, the backend removes the claim. */
   get isFinalAttempt(): boolean {
     return this.finalAttempt;
   }
@@ -380,8 +380,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
 
   /**
    * Removes the claim from the backend's queue. If a renewal is in flight, the withdrawal waits for it. `onReleased`
-   * receives the result of the first request. If that request fails, the withdrawal is retried in the background until
-   * it succeeds, the backend reports a permanent error, or the claim has certainly expired.
+   * receives the result of the first withdrawal request. If that request fails, the withdrawal is retried in the
+   * background until it succeeds, the backend reports a permanent error, or the claim has certainly expired.
    */
   private withdraw(onReleased?: ReleaseCallback, keepLockedMs = 0): void {
     const { backendClaim, lease, runtime, spec, timeoutMs } = this;

@@ -4,8 +4,8 @@ import type { Runtime } from './runtime.js';
 import { Waiter } from './waiter.js';
 
 /**
- * Renews a new lock that does not count as held, for example after a clock jump, and resolves if the renewal confirms
- * the lock. As a result, a clock jump alone does not fail a call whose body has not started.
+ * Renews a lock that was just acquired but does not count as held, for example because of a clock jump. Resolves if the
+ * renewal confirms the lock. As a result, a clock jump alone does not fail a call whose body has not started.
  *
  * @throws the reason of the signal if it aborts, or else the error of `createEarlyLossError` if the lock is lost or the
  * caller's time is over. The lock is released in both cases.
@@ -15,7 +15,7 @@ export async function confirmHeld(runtime: Runtime, lock: LockHandle, request: L
     const waitMs = Math.max(0, request.waitMs - lock.waitedMs);
     const waiter = new Waiter(runtime, { ...request, waitMs }, resolve, reject);
     const stopWaiting = (): void => waiter.resolve();
-    waiter.startTimeout(stopWaiting, (isGraceOver) => isGraceOver && stopWaiting());
+    waiter.watchSignalAndDeadline(stopWaiting, (isGraceOver) => isGraceOver && stopWaiting());
     lock.onEnd(stopWaiting);
     // A renewal that was already in flight may have been sent before the clock jump, so a second one may be needed.
     void lock.renewAndWait().then(() => (lock.held ? stopWaiting() : lock.renewAndWait().then(stopWaiting)));

@@ -7,7 +7,7 @@ import { getRetryDelayMs } from './utils/backoff.js';
 import type { Timer } from './utils/timer-heap.js';
 
 const RENEWALS_PER_LEASE = 3;
-/** The minimum time that must be left of a lease to retry a renewal. A later retry could not complete in time. */
+/** A renewal is retried only if more than this time is left of the lease. A later retry could not complete in time. */
 const MIN_RENEWAL_TIME_MS = 20;
 
 /**
@@ -24,8 +24,9 @@ export function getLeaseDeadline(sentAt: Instant, leaseMs: number): number {
 /**
  * Returns the remaining time of a lease whose request was sent at `sentAt`, in milliseconds.
  *
- * Returns undefined if the monotonic clock and the wall clock disagree by more than the margin. In that case the
- * machine was suspended or its wall clock was set, and only the backend knows whether the lease is still valid.
+ * Returns undefined if the monotonic clock and the wall clock disagree by more than the margin of `getLeaseDeadline`.
+ * In that case the machine was suspended or its wall clock was set, and only the backend knows whether the lease is
+ * still valid.
  */
 export function getRemainingLeaseMs(clock: Clock, sentAt: Instant, leaseMs: number): number | undefined {
   if (leaseMs === Infinity) return Infinity;
@@ -84,8 +85,8 @@ export class Lease {
 
   /**
    * Whether there is no sign of trouble: the last renewal succeeded, no renewal is in flight, and at least a quarter of
-   * the lease is left. Renewals start when two thirds of the lease are left, so if less than a quarter is left, the
-   * renewals are not reaching the backend.
+   * the lease is left. A renewal normally starts when about two thirds of the lease are left. Less than a quarter
+   * therefore means that the renewals are not reaching the backend.
    */
   get isHealthy(): boolean {
     return !this.isRenewing && this.consecutiveFailures === 0 && this.checkRemainingMs() >= this.grantedMs / 4;
@@ -191,8 +192,8 @@ export class Lease {
     // The function is async, so that a synchronous error becomes a rejection.
     const send = async (): Promise<RenewResult> => claim.backendClaim.renew(claim.spec.leaseMs);
     // The result is handled in the first promise callback, without further awaits. The result may arrive together with
-    // the grant of another key. A caller that needs both keys must learn that this key is lost before it gets the other
-    // key.
+    // the grant of another key. If this key is lost, a caller that needs both keys must learn of the loss before it
+    // gets the other key.
     const onSettled = (result: RenewResult | undefined, error?: unknown): void => {
       if (result !== undefined) runtime.recordResponse();
       if (this.renewalInFlight === renewal) this.renewalInFlight = undefined;

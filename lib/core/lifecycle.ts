@@ -6,7 +6,7 @@ import type { Runtime } from './runtime.js';
 import type { Timer } from './utils/timer-heap.js';
 import { WaitGroup } from './utils/wait-group.js';
 
-// With these two timeouts, an application whose backend is down closes within 5 s, the default timeout of a test
+// With the next two timeouts, an application whose backend is down closes within 5 s, the default timeout of a test
 // runner's hook.
 /** How long a shutdown waits for a response before it treats the backend as unresponsive. */
 const PROBE_TIMEOUT_MS = 1_250;

@@ -44,7 +44,10 @@ export class LocalClaim extends Claim {
     return this.handOffs;
   }
 
-  /** The low bits of the next lock's fencing token. Only exclusive claims are handed off, and their ordinal is 0. */
+  /**
+   * The low bits of the next lock's fencing token. At most one term of the sum is above 0, because only exclusive
+   * claims are handed off, and their ordinal is 0.
+   */
   get tokenOffset(): number {
     return this.ordinal + this.handOffs;
   }

@@ -35,7 +35,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     private readonly waiters: WaiterSource,
   ) {}
 
-  /** Returns whether the waiter is blocked by a body that is still running in this process after losing its lock. */
+  /** Returns whether the waiter is blocked by a body in this process that has lost its lock but is still running. */
   isBlockedByLostLock({ maxHolders }: LocalWaiter): boolean {
     return !this.claims.canAdmit(maxHolders) && [...this.claims].some(({ isHeld }) => !isHeld);
   }
@@ -74,7 +74,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
       if (!keepsBlocking) claim.locks.delete(lock);
       lock.cancelDeferredRelease();
       // A released lock whose `minHoldMs` is not over counts as lost too, because other callers can now get the key
-      // early. The exception is a shutdown, which keeps the key locked in the backend.
+      // early. In a shutdown, the released lock does not count as lost, because the key stays locked in the backend.
       if (!lock.isReleaseDeferred || reason !== 'closed') this.markLockLost(lock, reason);
     }
     if (claim.locks.size === 0) this.removeClaim(claim);

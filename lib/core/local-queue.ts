@@ -1,5 +1,5 @@
 import { isLockError, type LockError } from '../errors/lock.error.js';
-import { toLockError } from '../errors/lock-backend.error.js';
+import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { isForcedRelease, type LossReason } from '../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { BackendTimeoutError } from './backend-call.js';
@@ -34,11 +34,11 @@ const CONFLICT_BACKOFF_MS = 100;
  * Most callers do not need to send their own request to the backend:
  * - Shared callers join the claim of the first shared caller.
  * - An exclusive claim is handed off to the next caller, up to `maxLocalHandOffs` times.
- * - Both happen only within the hand-off window. After the window, the next caller gets a new claim at the end of the
- *   backend's queue, so that other processes do not starve.
+ * - Joining and handing off happen only within the hand-off window. After the window, the next caller gets a new claim
+ *   at the end of the backend's queue, so that other processes do not starve.
  *
- * Callers with `mode: { limit }` need one claim each, because the backend counts them. With `maxLocalHandOffs: 0`,
- * every caller has its own claim, and the backend orders the callers of all processes.
+ * Callers with `mode: { limit }` need one claim each, because the backend has to count every one of these callers. With
+ * `maxLocalHandOffs: 0`, every caller has its own claim, and the backend orders the callers of all processes.
  */
 export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   readonly holders: LocalHolders;
@@ -46,7 +46,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private readonly queued = new SharingSet<LocalWaiter>();
   /** The number of this queue's claims that are not closed yet. */
   private openClaims = 0;
-  /** The only claim that shared callers may join. A search through thousands of granted claims would be slow. */
+  /** Shared callers may join only this claim, because a search through thousands of granted claims would be slow. */
   private lastGrantedClaim: LocalClaim | undefined = undefined;
   private isDispatching = false;
   private conflictBackoffTimer: Timer | undefined = undefined;
@@ -93,11 +93,11 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   ): void {
     const waiter = new LocalWaiter(this.runtime, request, context, resolve, reject);
     this.addWaiter(waiter);
-    // Fast path: the waiter needs no timer yet if its first attempt completes or times out before `waitMs` is over. If
-    // that attempt does not get the lock, `onRefused`, `onFailed` or `onGranted` starts the timer.
+    // Fast path: the waiter needs no timer yet if its first attempt is certain to end before `waitMs` is over. If that
+    // attempt does not get the lock, `onRefused`, `onFailed` or `onGranted` starts the timer.
     const { claim } = waiter;
     const endsBeforeDeadline = request.signal === undefined && claim !== undefined && request.waitMs > claim.timeoutMs;
-    if (!endsBeforeDeadline || this.runtime.attemptSemaphore !== undefined) this.startTimeout(waiter);
+    if (!endsBeforeDeadline || this.runtime.attemptSemaphore !== undefined) this.watchSignalAndDeadline(waiter);
   }
 
   /** Rejects the given waiters, or all of them, each with its own error. */
@@ -127,7 +127,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       this.handleConflictingGrant(claim, waiter);
     }
     if (this.queued.size > 0) this.dispatch();
-    this.startTimeout(waiter);
+    this.watchSignalAndDeadline(waiter);
   }
 
   onRefused(claim: LocalClaim, { ahead }: WaitingStatus): void {
@@ -135,14 +135,14 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (waiter === undefined) return;
     const keepsWaiting = claim.isPending && !waiter.isPastDeadline;
     if (keepsWaiting) this.emitQueued(waiter, ahead);
-    // The key is taken, so also reject the queued waiters whose deadline has passed. There is one exception if this
-    // claim stops waiting. A non-exclusive waiter whose mode differs from the claim's mode then gets its own attempt,
-    // because the holders may admit that mode.
+    // The key is taken, so also reject the queued waiters whose deadline has passed. Exception: if this claim stops
+    // waiting, a non-exclusive waiter with a different mode gets its own attempt, because the holders may admit that
+    // mode.
     const isAlsoRefused = ({ isPastDeadline, maxHolders }: LocalWaiter): boolean =>
       isPastDeadline && (keepsWaiting || maxHolders === 1 || maxHolders === waiter.maxHolders);
     const others = [...this.queued].filter(isAlsoRefused);
     this.rejectAll((each) => this.createNotAcquiredError(each), keepsWaiting ? others : [waiter, ...others]);
-    this.startTimeout(waiter);
+    this.watchSignalAndDeadline(waiter);
   }
 
   onFailed(claim: LocalClaim, error: unknown): void {
@@ -150,7 +150,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (waiter === undefined) return;
     if (claim.isPending) {
       if (position !== undefined) this.emitQueued(waiter, position.ahead);
-      this.startTimeout(waiter);
+      this.watchSignalAndDeadline(waiter);
     } else if (isForcedRelease(error)) {
       this.reject(waiter, this.createNotAcquiredError(waiter, { reason: 'forced' }));
     } else {
@@ -210,7 +210,10 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     return next;
   }
 
-  /** Whether any pending claim will stay in the backend's queue if it is refused, unlike a final attempt. */
+  /**
+   * Whether any pending claim is not on its final attempt. Such a claim keeps waiting in the backend when it is
+   * refused.
+   */
   private get hasClaimWaitingInBackend(): boolean {
     for (const { claim } of this.acquiring) if (claim?.isFinalAttempt === false) return true;
     return false;
@@ -276,7 +279,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const { claims } = this.holders;
     const { clock, timers } = this.runtime;
     // If the new claim and the held claims cannot all hold the key together, the backend has lost a held claim. Renew
-    // the held claims to find out which one.
+    // the held claims to find out which of them is lost.
     const held = [...claims].filter(({ isHeld }) => isHeld);
     if (countHolders([...held, claim]) <= held.length) for (const { lease } of held) lease.markSuspect();
     timers.cancel(this.conflictBackoffTimer);
@@ -289,9 +292,9 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (waiter.isPastDeadline) this.reject(waiter, this.createNotAcquiredError(waiter));
   }
 
-  private startTimeout(waiter: LocalWaiter): void {
+  private watchSignalAndDeadline(waiter: LocalWaiter): void {
     if (waiter.isSettled) return;
-    waiter.startTimeout(
+    waiter.watchSignalAndDeadline(
       (reason) => this.reject(waiter, reason, true),
       (isGraceOver) => this.onDeadline(waiter, isGraceOver),
     );
@@ -335,7 +338,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   private createBackendError(error: unknown): LockError {
-    return toLockError(error, { key: this.key, backend: this.runtime.backend.name });
+    return wrapBackendError(error, { key: this.key, backend: this.runtime.backend.name });
   }
 
   private createNotAcquiredError(
@@ -376,7 +379,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     }
   }
 
-  /** Returns the first queued waiter if it could take over the pending claim of the given waiter. */
+  /** Returns the first queued waiter, but only if that waiter could take over the given waiter's pending claim. */
   private findSuccessor({ request }: LocalWaiter): LocalWaiter | undefined {
     const next = this.queued.first;
     return next !== undefined && !next.isPastDeadline && hasSameModeAndLease(next.request, request) ? next : undefined;
@@ -413,7 +416,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   /**
    * Returns whether the first queued waiter should get a claim now, instead of waiting for another claim of this
-   * process. If the waiter is to wait for a hand-off, this method sets a timer that checks again when the hand-off
+   * process. If the waiter should wait for a hand-off, this method sets a timer that checks again when the hand-off
    * window ends.
    */
   private needsOwnClaim(next: LocalWaiter): boolean {

@@ -27,7 +27,7 @@ export type MaybePromise<T> = T | Promise<T>;
  *   out of memory or the password is wrong. It rejects with a NotSentError only if it had no effect. Any other
  *   rejection means that the outcome is unknown, and the core retries.
  * - The core retries a withdrawal for twice `leaseMs`. If a backend's claims do not expire by themselves, the backend
- *   must continue to retry after that.
+ *   itself must continue to retry the withdrawal after that time.
  */
 export interface LockBackend {
   /** The name of the backend in messages, events and metrics, such as `'redis'`. */
@@ -148,7 +148,7 @@ export interface BackendClaim {
    * Adds the claim to the queue unless it is already there, restarts its lease, and returns its status.
    *
    * With `enqueue: false`, a claim that is not granted is removed from the queue in the same atomic step. This also
-   * applies to a claim that has been waiting, so its final attempt withdraws it.
+   * applies to a claim that has been waiting, so the final attempt of a waiting claim also acts as its withdrawal.
    *
    * A repeated attempt of a waiting claim must not cause a write if nothing has changed. Otherwise the waiters would
    * notify each other forever.
@@ -250,7 +250,8 @@ export interface QueueEntry {
 }
 
 /**
- * Returns the end of a claim's ID. This name is enough to identify the claim, but not to send requests on its behalf.
+ * Returns the last characters of a claim's ID. This name is enough to identify the claim, but not to send requests on
+ * its behalf.
  *
  * @internal
  */

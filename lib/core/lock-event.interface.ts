@@ -75,7 +75,7 @@ interface BaseEvent<Type extends string> {
 }
 
 interface ClaimDetails {
-  /** The name of the claim, which is the end of its ID. `inspect` shows the same name. */
+  /** The name of the claim, which consists of the last characters of its ID. `inspect` shows the same name. */
   readonly claim: string;
 }
 

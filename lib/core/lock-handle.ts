@@ -102,7 +102,7 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.lossError !== undefined || (this.released && this.retainCount === 0);
   }
 
-  /** Returns the same as `remainingMs`, but also after `release`, because a nested call may retain the lock. */
+  /** Like `remainingMs`, but does not drop to 0 on `release`, because a nested call may retain the lock. */
   checkRemainingMs(): number {
     // If the process was paused, `maxHoldMs` may be over before its timer could run.
     if (this.maxHoldTimer !== undefined) this.runtime.timers.runOverdue();
@@ -161,7 +161,9 @@ export abstract class LockHandle implements Lock, LockInternals {
     return semaphore;
   }
 
-  /** Keeps the key locked, even after `release`, until the returned function is called. Call it exactly once. */
+  /**
+   * Keeps the key locked, even after `release`, until the returned function is called. Call that function exactly once.
+   */
   retain(): () => void {
     this.retainCount += 1;
     return () => {

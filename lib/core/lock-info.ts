@@ -6,8 +6,8 @@ import { parseOwner } from './lock-owner.js';
 /** Describes one claim in the queue of a key. A claim is the entry of one process, and is either held or waiting. */
 export interface ClaimInfo {
   /**
-   * The end of the claim's ID. It is enough to identify the claim, for example in `forceRelease`, but not to send
-   * requests on its behalf.
+   * The last characters of the claim's ID. This name is enough to identify the claim, for example in `forceRelease`,
+   * but not to send requests on its behalf.
    */
   readonly claim: string;
   /** The position in the queue, counting the holders. The first claim has position 1. */

@@ -1,5 +1,5 @@
 import { markThrownByBody } from '../errors/lock.error.js';
-import { toLockError } from '../errors/lock-backend.error.js';
+import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { quote } from '../errors/messages.js';
@@ -223,7 +223,7 @@ export class LockManager {
     try {
       yield* this.backend.list({ prefix });
     } catch (error) {
-      throw toLockError(error, { key: undefined, backend: this.backend.name });
+      throw wrapBackendError(error, { key: undefined, backend: this.backend.name });
     }
   }
 
@@ -264,11 +264,12 @@ export class LockManager {
 
   /**
    * Begins a graceful shutdown, and tells leaders to stop. Call `drain` when your server stops accepting requests, and
-   * call `close` when the server has closed. Locks are still granted between the two calls, but at most for `drainMs`.
+   * call `close` when the server has closed. Locks are still granted between `drain` and `close`, but at most for
+   * `drainMs`.
    *
-   * Resolves when `otherWork` has settled and the `run` calls that started earlier have finished. Calls that have no
-   * lock yet are not awaited if their `waitMs` is Infinity. Do not await `drain` inside a `run` callback, because
-   * `drain` would wait for that callback.
+   * Resolves when `otherWork` has settled and the `run` calls that started earlier have finished. A `run` call with
+   * `waitMs: Infinity` is awaited only if it already has its lock. Do not await `drain` inside a `run` callback,
+   * because `drain` would wait for that callback.
    *
    * After `drainMs`, the promise resolves in any case. All waiters then get LockBackendError, and all holders lose
    * their locks.
@@ -331,7 +332,7 @@ export class LockManager {
       else await lock.release();
       context.clear();
     }
-    // A transaction checks the lock before its commit, so a loss after that point does not fail the call.
+    // A transaction checks the lock before its commit, so a loss after that check does not fail the call.
     if (lock.loss !== undefined && request.onLost === 'throw' && !transaction) throw lock.loss;
     return result;
   }
@@ -403,7 +404,7 @@ export class LockManager {
     try {
       return await send();
     } catch (error) {
-      throw toLockError(error, { key, backend: this.backend.name });
+      throw wrapBackendError(error, { key, backend: this.backend.name });
     }
   }
 }

@@ -58,7 +58,9 @@ export async function reenter(
       };
       removeEndListener = outerLock.onEnd((loss) => loss && cancel(loss));
       semaphore.acquire(waiter, () => waiter.resolve());
-      waiter.startTimeout(cancel, () => cancel(new LockNotAcquiredError(key, { waitedMs: waiter.waitedMs, ahead: 1 })));
+      waiter.watchSignalAndDeadline(cancel, () =>
+        cancel(new LockNotAcquiredError(key, { waitedMs: waiter.waitedMs, ahead: 1 })),
+      );
     });
   } catch (error) {
     stopRetaining();

@@ -68,8 +68,8 @@ async function runTerm(lock: Lock, body: Body<unknown>, stopSignal: AbortSignal)
     // The body has released the lock to step down. The microtask lets `release` report first that the lock was held.
     if (loss === undefined) queueMicrotask(() => internals.markLost(new LockLostError(lock.key, 'released')));
   });
-  // Disable `await using`, which would release the lock just before the body returns. That would look like stepping
-  // down, so this process would compete again instead of finishing.
+  // Disable `await using`, which would release the lock just before the body returns. The release would look like
+  // stepping down, so this process would compete again instead of finishing.
   internals.disableDispose();
   try {
     await body(lock);

@@ -6,12 +6,15 @@ import type { Timer } from './utils/timer-heap.js';
 /** After its deadline, a waiter is checked at this interval until it is settled. */
 const CHECK_INTERVAL_MS = 100;
 
-/** A caller that waits for a value until its `waitMs` is over or its signal aborts. It settles the caller's promise. */
+/**
+ * A caller that waits for a value until its `waitMs` is over or its signal aborts. This class settles the caller's
+ * promise.
+ */
 export class Waiter<T> {
   /** The monotonic time at which the caller began to wait, in milliseconds. */
   readonly startedAt: number;
   private settled = false;
-  private isTimeoutStarted = false;
+  private isWatching = false;
   private timer: Timer | undefined = undefined;
   private removeAbortListener: (() => void) | undefined = undefined;
 
@@ -40,16 +43,16 @@ export class Waiter<T> {
    * is true when the grace period is over too. The grace period lasts for `backendTimeoutMs` after the deadline, and
    * lets a last response arrive.
    */
-  startTimeout(onAborted: (reason: unknown) => void, onDeadline: (isGraceOver: boolean) => void): void {
+  watchSignalAndDeadline(onAborted: (reason: unknown) => void, onDeadline: (isGraceOver: boolean) => void): void {
     const { clock, timers } = this.runtime;
     const { waitMs, backendTimeoutMs, signal } = this.request;
-    if (this.settled || this.isTimeoutStarted) return;
-    this.isTimeoutStarted = true;
+    if (this.settled || this.isWatching) return;
+    this.isWatching = true;
     if (signal !== undefined) this.removeAbortListener = onAbort(signal, onAborted);
     if (this.settled || waitMs === Infinity) return;
-    // A check that runs late means that the event loop was blocked, so a response may be waiting in a socket. Such a
-    // check is skipped, and uses up only one interval of the grace period, no matter how long the event loop was
-    // blocked.
+    // A check that runs late means that the event loop was blocked, so a response may be waiting in a socket. A late
+    // check therefore does not call `onDeadline`, unless the grace period is over. Each check uses up only one interval
+    // of the grace period, no matter how long the event loop was blocked.
     const scheduleCheck = (dueAt: number, graceMs: number, wasNotified: boolean): void => {
       this.timer = timers.set(dueAt, true, () => {
         const wasBlocked = clock.now() - dueAt >= CHECK_INTERVAL_MS / 2;

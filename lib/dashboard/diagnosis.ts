@@ -59,8 +59,8 @@ export interface Snapshot {
 }
 
 /**
- * A process counts as unresponsive if its latest report is this old. Reports are due every 3 seconds, so two of them
- * are then missing.
+ * A process counts as unresponsive if its latest report is this old. Reports are due every 3 seconds, so two reports
+ * are missing by then.
  */
 const UNRESPONSIVE_AFTER_MS = 7_000;
 /**
@@ -78,7 +78,7 @@ const MIN_TRUNCATED_LIST_LENGTH = 10;
 const LONG_QUEUE_LENGTH = 100;
 /** A queue counts as not draining if its length has not fallen within this window. */
 const DRAIN_WINDOW_MS = 5_000;
-/** An unsuccessful run is reported for this long even if a later tick of the job has completed. */
+/** An unsuccessful run is reported for this long after its end, even if a later tick of the job has completed. */
 const RECENT_FAILURE_MS = 300_000;
 
 type Rule = (current: Snapshot, history: readonly Snapshot[]) => readonly Finding[];
@@ -158,8 +158,13 @@ function detectDeadlocks({ processes }: Snapshot): readonly Finding[] {
   const blockedCallers = processes.flatMap((process): BlockedCaller[] => {
     const { ageMs, namespace, waiting } = process;
     if (namespace !== undefined) return [];
-    const blocked = waiting.filter(({ holds }) => holds.length > 0);
-    return blocked.map((caller) => ({ ...caller, process, startedAgoMs: ageMs + caller.forMs, observedAgoMs: ageMs }));
+    const blocked = waiting.filter(({ heldKeys }) => heldKeys.length > 0);
+    return blocked.map((caller) => ({
+      ...caller,
+      process,
+      startedAgoMs: ageMs + caller.waitingMs,
+      observedAgoMs: ageMs,
+    }));
   });
   return blockedCallers.flatMap((blockedCaller) => {
     const cycle = findCycle([blockedCaller], blockedCallers, new Set());
@@ -186,7 +191,7 @@ function findCycle(
 ): readonly BlockedCaller[] | undefined {
   const last = path.at(-1)!;
   for (const next of blockedCallers) {
-    if (!next.holds.includes(last.key)) continue;
+    if (!next.heldKeys.includes(last.key)) continue;
     // The reports were written at different times. A caller holds its keys for as long as it waits, so the cycle is a
     // real deadlock only if all waits overlap in time.
     if (next === path[0]) {
@@ -281,10 +286,10 @@ function detectHangingHolders({ processes, queues }: Snapshot): readonly Finding
   return hanging
     .toSorted((a, b) => b.waitingMs - a.waitingMs)
     .flatMap((queue) => {
-      const { key, owner, heldMs } = queue;
+      const { key, owner } = queue;
       const reportedHolder = findReportedHolder(key, owner, processes);
-      const forMs = Math.max(heldMs, reportedHolder?.forMs ?? 0);
-      if (forMs < HANGING_AFTER_MS) return [];
+      const heldMs = Math.max(queue.heldMs, reportedHolder?.heldMs ?? 0);
+      if (heldMs < HANGING_AFTER_MS) return [];
       const holder = formatCaller(reportedHolder?.operation ?? owner?.operation, owner, processes);
       const callers = countWaiters(key, { processes, queues: [queue] });
       const waitersText = `while ${formatCount(callers, 'caller')} ${callers === 1 ? 'waits' : 'wait'}`;
@@ -293,7 +298,7 @@ function detectHangingHolders({ processes, queues }: Snapshot): readonly Finding
           'If its code has ended, a release is missing: use run() or await using. ' +
           'Free the key to let the next caller go on.';
         return createFinding(
-          `${holder} acquired ${formatKey(key)} ${formatDuration(forMs)} ago and has not released it, ${waitersText}.`,
+          `${holder} acquired ${formatKey(key)} ${formatDuration(heldMs)} ago and has not released it, ${waitersText}.`,
           remedy,
           [key],
           true,
@@ -304,7 +309,7 @@ function detectHangingHolders({ processes, queues }: Snapshot): readonly Finding
         'the next caller gets it, but the code of this one is not stopped.' +
         (reportedHolder === undefined ? ' A leader may hold its key for ever.' : '');
       return createFinding(
-        `${holder} has held ${formatKey(key)} for ${formatDuration(forMs)}, ${waitersText}.`,
+        `${holder} has held ${formatKey(key)} for ${formatDuration(heldMs)}, ${waitersText}.`,
         remedy,
         [key],
         true,
@@ -317,10 +322,10 @@ function detectHangingHolders({ processes, queues }: Snapshot): readonly Finding
 export function hasOnlyLeaderCandidates(key: string, processes: readonly ProcessSnapshot[]): boolean {
   const peers = processes.filter(isInSameNamespace);
   const callers = peers.flatMap(({ waiting }) => waiting).filter((caller) => caller.key === key);
-  if (callers.length > 0) return callers.every(({ isPatient }) => isPatient);
+  if (callers.length > 0) return callers.every(({ isLeaderCandidate }) => isLeaderCandidate);
   // No report lists a waiter for the key. Leader candidates come last in a `waiting` list. If a long list ends with a
   // candidate, the candidates for this key may have been cut off.
-  return peers.some(({ waiting }) => waiting.length >= MIN_TRUNCATED_LIST_LENGTH && waiting.at(-1)!.isPatient);
+  return peers.some(({ waiting }) => waiting.length >= MIN_TRUNCATED_LIST_LENGTH && waiting.at(-1)!.isLeaderCandidate);
 }
 
 function isSameProcess(a: LockOwner, b: LockOwner | undefined): boolean {
@@ -339,7 +344,7 @@ export function findReportedHolder(
   for (const process of processes) {
     if (!isInSameNamespace(process) || !isSameProcess(process.owner, owner)) continue;
     const holding = process.holding.find((caller) => caller.key === key);
-    if (holding !== undefined) return { ...holding, forMs: holding.forMs + process.ageMs };
+    if (holding !== undefined) return { ...holding, heldMs: holding.heldMs + process.ageMs };
   }
   return undefined;
 }
@@ -380,7 +385,7 @@ function getCountTime(key: string, { at, processes }: Snapshot): number {
  */
 export function countWaiters(key: string, { processes, queues }: Pick<Snapshot, 'processes' | 'queues'>): number {
   const peers = processes.filter(isInSameNamespace);
-  const callers = peers.map(({ waiting }) => waiting.find((caller) => caller.key === key)?.callers ?? 0);
+  const callers = peers.map(({ waiting }) => waiting.find((caller) => caller.key === key)?.waiterCount ?? 0);
   const reported = callers.reduce((sum, value) => sum + value, 0);
   return Math.max(reported, queues.find((queue) => queue.key === key)?.waiters ?? 0);
 }

@@ -5,7 +5,7 @@ import {
   getJobNameFromRecordKey,
   getRunKey,
   readRunResult,
-  readRecord,
+  readFirstClaim,
   type RunId,
   parseRunKey,
   HEARTBEAT_TIMEOUT_MS,
@@ -25,8 +25,8 @@ export interface RunSnapshot extends RunId {
 /** The number of most recent runs that are read for each job. */
 const MAX_RECENT_RUNS = 5;
 /**
- * The number of unfinished or still running runs that are read for each job, even if they are not among the most
- * recent.
+ * The number of runs with an `'unfinished'` or `'running'` record that are read for each job, even if these runs are
+ * not among the most recent.
  */
 const MAX_NOTABLE_RUNS = 3;
 const MAX_JOBS = 100;
@@ -81,7 +81,7 @@ export async function readJobRuns(
 
 /** Reads the status of one run. Returns an empty array if the keys of the run have expired since they were listed. */
 async function readRun(runtime: Runtime, run: RunId): Promise<RunSnapshot | []> {
-  const runClaim = await readRecord(runtime, getRunKey(run));
+  const runClaim = await readFirstClaim(runtime, getRunKey(run));
   const heartbeatAgeMs = await readHeartbeatAgeMs(runtime, getRunKey(run));
   const result = await readRunResult(runtime, getRunKey(run));
   if (runClaim === undefined && result === undefined) return [];

@@ -103,8 +103,8 @@ export class LockDashboardController implements OnModuleInit {
   }
 
   /**
-   * Force-releases a claim, and logs its owner and the user who released it. Returns false if the claim no longer held
-   * the key.
+   * Force-releases a claim, and logs the claim's owner and the user who requested the release. Returns false if the
+   * claim no longer held the key.
    */
   private async forceRelease(scanner: LockScanner, key: string, claim: string, user: string): Promise<boolean> {
     const { locks, name: service } = scanner;

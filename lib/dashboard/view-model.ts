@@ -78,13 +78,25 @@ function countWhile(keys: readonly string[], predicate: (key: string) => boolean
 
 function buildProcessRows({ name: service, snapshot: { processes } }: LockScanner): readonly object[] {
   return processes.map((process) => {
-    const { ageMs, latencyMs, lossCount, owner, pauses, namespace, renewedMs, version } = process;
+    const { ageMs, latencyMs, lossCount, owner, pauses, namespace, lastRenewalAgoMs, version } = process;
     const name = formatProcessName(owner, processes);
     const { application } = owner;
     // Hide the lost keys of other namespaces, because they may belong to an application that the viewer has no access
     // to.
     const losses = namespace === undefined ? process.losses.slice(0, 1) : [];
-    return { service, name, application, version, namespace, ageMs, renewedMs, latencyMs, pauses, lossCount, losses };
+    return {
+      service,
+      name,
+      application,
+      version,
+      namespace,
+      ageMs,
+      lastRenewalAgoMs,
+      latencyMs,
+      pauses,
+      lossCount,
+      losses,
+    };
   });
 }
 
@@ -147,14 +159,14 @@ function buildCallerView({ queues, snapshot: { processes } }: LockScanner, key: 
   const { heldSince, holders, waiters } = queues.get(key)!;
   const process = owner && formatProcessName(owner, processes);
   if (claim !== holders[0])
-    return { process, operation: owner?.operation, forMs: since && Math.max(0, Date.now() - since) };
-  // Prefer the process report, which names the current holder. The claim names only the caller that created it, and may
-  // have been handed off to another caller since then.
+    return { process, operation: owner?.operation, durationMs: since && Math.max(0, Date.now() - since) };
+  // Prefer the process report, which names the current holder. The claim names only the caller that created it, but the
+  // lock may have been handed off to another caller since then.
   const reported = findReportedHolder(key, owner, processes);
   return {
     process,
     operation: reported?.operation ?? owner?.operation,
-    forMs: reported?.forMs ?? Math.round(performance.now() - heldSince),
-    isLeader: reported?.isPatient === true && (waiters.length === 0 || hasOnlyLeaderCandidates(key, processes)),
+    durationMs: reported?.heldMs ?? Math.round(performance.now() - heldSince),
+    isLeader: reported?.hasNoDeadline === true && (waiters.length === 0 || hasOnlyLeaderCandidates(key, processes)),
   };
 }

@@ -46,8 +46,8 @@ import type {
  * @throws LockLostError from the method, if the lock was lost while the method ran, for example because the process was
  * paused for longer than `leaseMs`. Another caller may have run at the same time.
  * @throws LockReentrancyError from the method, if its caller already holds the lock.
- * @throws LockConfigError at startup if a key or an option is invalid, and when the class is defined if the method is
- * synchronous.
+ * @throws LockConfigError at startup if a key or an option is invalid. If the method is synchronous, the error is
+ * thrown earlier, when the class is defined.
  */
 export function Locked<
   const Key extends LockKeysOrResolver,

@@ -11,9 +11,9 @@ import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-j
  * ```
  *
  * Each time the job is due, every replica tries to acquire the lock for that tick, and the first one runs the job. A
- * `@Timeout` job runs once for all replicas that start within 30 seconds. If no replica ran a tick, or a replica
- * crashed while running it, the outcome is logged and emitted as a `'tick'` event. Set `catchUpMs` and `crashRetries`
- * to run such ticks later.
+ * `@Timeout` job runs once for all replicas that start within 30 seconds of each other. If no replica ran a tick, or a
+ * replica crashed while running it, the outcome is logged and emitted as a `'tick'` event. Set `catchUpMs` and
+ * `crashRetries` to run such ticks later.
  *
  * Without a schedule decorator, every call runs the method. Runs may overlap, unless you add `@WithoutOverlapping()`.
  *

@@ -8,12 +8,12 @@ const thisProcess = parseOwner(createOwnerEncoder()(undefined))!;
 export interface ContendedHold {
   readonly operation: string | undefined;
   /** How long the caller has held the key, in milliseconds. */
-  readonly forMs: number;
+  readonly heldMs: number;
 }
 
 /**
  * Returns the locks of this process that other callers are waiting for. The data comes from the process reports, so it
- * is a few seconds old. Candidates for leadership do not count as waiters, because they expect to wait.
+ * is a few seconds old. Leader candidates do not count as waiters, because they expect to wait.
  */
 export async function findContendedHolds(backend: LockBackend): Promise<readonly ContendedHold[]> {
   const stored = (await backend.readReports?.()) ?? [];
@@ -21,12 +21,12 @@ export async function findContendedHolds(backend: LockBackend): Promise<readonly
     const parsed = namespace === undefined ? parseReport(report) : undefined;
     return parsed === undefined ? [] : [{ ...parsed, ageMs }];
   });
-  const waiting = reports.flatMap((report) => report.waiting).filter(({ isPatient }) => !isPatient);
+  const waiting = reports.flatMap((report) => report.waiting).filter(({ isLeaderCandidate }) => !isLeaderCandidate);
   const contendedKeys = new Set(waiting.map(({ key }) => key));
   return reports.flatMap(({ ageMs, holding, owner }) => {
     if (owner.pid !== thisProcess.pid || owner.host !== thisProcess.host) return [];
     return holding
       .filter(({ key }) => contendedKeys.has(key))
-      .map(({ forMs, operation }) => ({ operation, forMs: forMs + ageMs }));
+      .map(({ heldMs, operation }) => ({ operation, heldMs: heldMs + ageMs }));
   });
 }

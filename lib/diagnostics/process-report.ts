@@ -19,8 +19,8 @@ export interface ProcessReport {
   /** The description of the process, which is also stored with its claims. */
   readonly owner: LockOwner;
   /**
-   * The callers that have waited for at least a second. Callers that hold other keys come first, and candidates for
-   * leadership come last.
+   * The callers that have waited for at least a second. Callers that hold other keys come first, and leader candidates
+   * come last.
    */
   readonly waiting: readonly WaitingCaller[];
   /**
@@ -43,31 +43,40 @@ export interface ProcessReport {
    */
   readonly latencyMs?: number | undefined;
   /** The time since the last successful renewal of any lock. */
-  readonly renewedMs?: number | undefined;
+  readonly lastRenewalAgoMs?: number | undefined;
 }
 
-/** A caller that has been waiting for a key for `forMs` milliseconds. */
+/** A caller that has been waiting for a key for `waitingMs` milliseconds. */
 export interface WaitingCaller {
   readonly key: string;
   readonly operation?: string | undefined;
-  readonly forMs: number;
-  /** How many callers of the process wait for the key. */
-  readonly callers: number;
+  readonly waitingMs: number;
+  /** How many callers of the process wait for the key, including this caller. */
+  readonly waiterCount: number;
   /** The other keys that the caller holds while it waits. */
-  readonly holds: readonly string[];
-  /** Whether the caller is a candidate for leadership, and therefore expects to wait for a long time. */
-  readonly isPatient: boolean;
+  readonly heldKeys: readonly string[];
+  /**
+   * Whether the caller is a leader candidate, which expects to wait for a long time. A candidate is recognized by the
+   * options that `runAsLeader` sets: `waitMs: Infinity` and `onLost: 'ignore'`.
+   */
+  readonly isLeaderCandidate: boolean;
 }
 
-/** A caller that has been holding a key for `forMs` milliseconds. */
+/** A caller that has been holding a key for `heldMs` milliseconds. */
 export interface HoldingCaller {
   readonly key: string;
   readonly operation?: string | undefined;
-  readonly forMs: number;
-  /** Whether the lock is released automatically when a method or callback ends, and not by a call of `release`. */
+  readonly heldMs: number;
+  /**
+   * Whether the lock is released automatically when a method or callback ends. If false, the caller must call
+   * `release`.
+   */
   readonly hasBody: boolean;
-  /** Whether the caller requested the lock with `waitMs: Infinity`, as a leader does. */
-  readonly isPatient: boolean;
+  /**
+   * Whether the caller had no deadline for acquiring the lock (`waitMs: Infinity`). This is true for every leader, but
+   * can also be true for other callers.
+   */
+  readonly hasNoDeadline: boolean;
 }
 
 /** A lock that was lost `agoMs` milliseconds before the report was written. */

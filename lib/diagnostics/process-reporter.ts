@@ -28,7 +28,10 @@ const MIN_REPORTED_PAUSE_MS = 5_000;
 export const SLOW_BACKEND_MS = 300;
 /** A report includes the pauses and losses within this time. */
 const HISTORY_WINDOW_MS = 300_000;
-/** The maximum length of each list in a report. Fewer entries than this fit into a stored report. */
+/**
+ * The maximum length of each list before serialization. A stored report has room for fewer entries, so collecting more
+ * would be wasted work.
+ */
 const MAX_ENTRIES = 40;
 
 /** The members of a lock service that the reporter uses. */
@@ -173,7 +176,7 @@ export class ProcessReporter {
       lossCount: recent.filter(({ reason }) => reason === 'lease-expired' || reason === 'not-found').length,
       pauses: { count: this.pauses.length, longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))) },
       latencyMs: this.latencyMs,
-      renewedMs: lastRenewalAt && Math.round(now - lastRenewalAt),
+      lastRenewalAgoMs: lastRenewalAt && Math.round(now - lastRenewalAt),
     };
   }
 
@@ -188,14 +191,17 @@ export class ProcessReporter {
       const lock = queue.holders.claims.first?.locks.first;
       if (lock === undefined || lock.isReleased) continue;
       const { operation, hasBody, waitMs } = lock.request;
-      const forMs = Math.round(now - lock.acquiredAt);
+      const heldMs = Math.round(now - lock.acquiredAt);
       const list = queue.size > 0 ? contended : uncontended;
-      list.push({ key: queue.key, operation, forMs, hasBody, isPatient: waitMs === Infinity });
+      list.push({ key: queue.key, operation, heldMs, hasBody, hasNoDeadline: waitMs === Infinity });
     }
-    const getPriority = ({ holds, isPatient }: WaitingCaller): number => (holds.length > 0 ? 2 : Number(!isPatient));
+    const getPriority = ({ heldKeys, isLeaderCandidate }: WaitingCaller): number =>
+      heldKeys.length > 0 ? 2 : Number(!isLeaderCandidate);
     return {
-      waiting: waiting.toSorted((a, b) => getPriority(b) - getPriority(a) || b.forMs - a.forMs).slice(0, MAX_ENTRIES),
-      holding: [...contended.toSorted((a, b) => b.forMs - a.forMs), ...uncontended].slice(0, MAX_ENTRIES),
+      waiting: waiting
+        .toSorted((a, b) => getPriority(b) - getPriority(a) || b.waitingMs - a.waitingMs)
+        .slice(0, MAX_ENTRIES),
+      holding: [...contended.toSorted((a, b) => b.heldMs - a.heldMs), ...uncontended].slice(0, MAX_ENTRIES),
     };
   }
 
@@ -203,14 +209,14 @@ export class ProcessReporter {
   private collectWaiters(queue: LocalQueue, now: number): WaitingCaller[] {
     const waiters = queue.getWaiters().filter(({ startedAt }) => now - startedAt >= MIN_REPORTED_WAIT_MS);
     return waiters.flatMap(({ context, startedAt, request }, index) => {
-      const holds = context === undefined ? [] : getHeldKeys(context, this.source.runtime.backend);
-      if (index > 0 && holds.length === 0) return [];
+      const heldKeys = context === undefined ? [] : getHeldKeys(context, this.source.runtime.backend);
+      if (index > 0 && heldKeys.length === 0) return [];
       const { onLost, operation, waitMs } = request;
-      const forMs = Math.round(now - startedAt);
+      const waitingMs = Math.round(now - startedAt);
       // `runAsLeader` sets `waitMs: Infinity` and `onLost: 'ignore'`. `waitMs` alone does not identify a leader
       // candidate. Ordinary callers may also wait without a limit, and their long waits are a problem.
-      const isPatient = waitMs === Infinity && onLost === 'ignore';
-      return [{ key: queue.key, operation, forMs, callers: queue.size, holds, isPatient }];
+      const isLeaderCandidate = waitMs === Infinity && onLost === 'ignore';
+      return [{ key: queue.key, operation, waitingMs, waiterCount: queue.size, heldKeys, isLeaderCandidate }];
     });
   }
 }

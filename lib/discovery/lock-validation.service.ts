@@ -9,7 +9,7 @@ import type { LockService } from '../lock.service.js';
 import { ScheduledJob } from '../scheduling/scheduled-job.js';
 import { detachListeners } from './detach-listeners.js';
 import { detectDuplicatePackage } from './detect-duplicate-package.js';
-import { findLockedMethods, type LockedMethod } from './find-locked-methods.js';
+import { findDecoratorUsages, type DecoratorUsage } from './find-decorator-usages.js';
 import { getLockModules, type ImportedLockModule } from './lock-modules.util.js';
 import { findClassMethods, findProvidersWithMethods } from './providers.util.js';
 
@@ -43,17 +43,17 @@ export class LockValidationService implements OnModuleInit, OnModuleDestroy {
 
   onModuleInit(): void {
     const lockModules = getLockModules(this.modules);
-    const methods = [...findLockedMethods(this.modules)];
+    const usages = [...findDecoratorUsages(this.modules)];
     const warnings = new Set([
-      ...methods.flatMap(getOverrideWarnings),
-      ...methods.flatMap(getJobNameWarnings),
+      ...usages.flatMap(getOverrideWarnings),
+      ...usages.flatMap(getJobNameWarnings),
       ...this.getTransactionWarnings(lockModules),
     ]);
     if (warnings.size > 0) this.logger.warn([...warnings].join('\n'));
     const errors = new Set([
       ...getModuleErrors(lockModules),
-      ...methods.flatMap((method) => getMethodError(method, lockModules) ?? []),
-      ...getDuplicateJobErrors(methods),
+      ...usages.flatMap((usage) => getMethodError(usage, lockModules) ?? []),
+      ...getDuplicateJobErrors(usages),
     ]);
     if (errors.size > 0) throw new LockConfigError([...errors].join('\n'));
     for (const { name, service } of lockModules) if (service !== undefined) void this.checkBackend(name, service);
@@ -109,7 +109,7 @@ function* getModuleErrors(lockModules: readonly ImportedLockModule[]): Iterable<
 
 /** Returns the reason why every call of a method would fail, or undefined if the method is configured correctly. */
 function getMethodError(
-  { declaration, module, instance, overriddenIn }: LockedMethod,
+  { declaration, module, instance, overriddenIn }: DecoratorUsage,
   lockModules: readonly ImportedLockModule[],
 ): string | undefined {
   const { service, transaction, configError } = declaration;
@@ -127,7 +127,7 @@ function getMethodError(
 }
 
 /** Returns a warning if a subclass overrides a locked method without repeating the lock decorator. */
-function getOverrideWarnings({ declaration, overriddenIn }: LockedMethod): string[] {
+function getOverrideWarnings({ declaration, overriddenIn }: DecoratorUsage): string[] {
   // Ignore an override on the instance, which is usually a test stub. Only a prototype has its own `constructor`.
   if (overriddenIn === undefined || !Object.hasOwn(overriddenIn, 'constructor')) return [];
   if (getLockDeclarations(overriddenIn).some(({ name }) => name === declaration.name)) return [];
@@ -141,18 +141,18 @@ function getOverrideWarnings({ declaration, overriddenIn }: LockedMethod): strin
  * Returns the `Class.method` name of a job that has no `key` option, or undefined for all other methods. An inherited
  * job is named after the subclass.
  */
-function getDefaultJobName({ declaration, instance }: LockedMethod): string | undefined {
+function getDefaultJobName({ declaration, instance }: DecoratorUsage): string | undefined {
   return declaration.isNamedByClass && instance
     ? `${instance.constructor.name}.${String(declaration.name)}`
     : undefined;
 }
 
 /** Returns an error for each job name that two classes use, because one of those jobs would never run. */
-function getDuplicateJobErrors(methods: readonly LockedMethod[]): string[] {
+function getDuplicateJobErrors(usages: readonly DecoratorUsage[]): string[] {
   const classesByJobName = new Map<string, unknown>();
-  return methods.flatMap((method) => {
-    const name = getDefaultJobName(method);
-    const type = method.instance?.constructor;
+  return usages.flatMap((usage) => {
+    const name = getDefaultJobName(usage);
+    const type = usage.instance?.constructor;
     if (name === undefined) return [];
     const isUnique = (classesByJobName.get(name) ?? type) === type;
     classesByJobName.set(name, type);
@@ -161,8 +161,8 @@ function getDuplicateJobErrors(methods: readonly LockedMethod[]): string[] {
 }
 
 /** Returns a warning if a job is named after a class whose name seems to be minified. */
-function getJobNameWarnings(method: LockedMethod): string[] {
-  const name = getDefaultJobName(method);
+function getJobNameWarnings(usage: DecoratorUsage): string[] {
+  const name = getDefaultJobName(usage);
   // A class name counts as minified if it has fewer than three characters, or if ScheduledJob was renamed too. esbuild
   // may rename ScheduledJob to _ScheduledJob without minifying. The length check is needed because ScheduledJob keeps
   // its name if the bundle excludes this package.

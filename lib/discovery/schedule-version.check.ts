@@ -1,8 +1,8 @@
 import { Inject, Injectable, type OnApplicationBootstrap } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { hasOutdatedJob } from '../scheduling/schedule.adapter.js';
-import { findLockedMethods } from './find-locked-methods.js';
+import { usesScheduleV3OrOlder } from '../scheduling/schedule.adapter.js';
+import { findDecoratorUsages } from './find-decorator-usages.js';
 
 /**
  * Fails the startup if a cron job with `@OnOneInstance` comes from `@nestjs/schedule` 3 or older, because this library
@@ -14,9 +14,9 @@ export class ScheduleVersionCheck implements OnApplicationBootstrap {
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {}
 
   onApplicationBootstrap(): void {
-    for (const { declaration, instance } of findLockedMethods(this.modules)) {
+    for (const { declaration, instance } of findDecoratorUsages(this.modules)) {
       if (!declaration.needsTicks || instance === undefined) continue;
-      if (!hasOutdatedJob(Reflect.get(instance, declaration.name) as object, this.modules)) continue;
+      if (!usesScheduleV3OrOlder(Reflect.get(instance, declaration.name) as object, this.modules)) continue;
       throw new LockConfigError(
         `${declaration.operation}: @OnOneInstance cannot read the cron jobs of @nestjs/schedule 3 or older. Update @nestjs/schedule ` +
           'to 4 or later.',

@@ -21,7 +21,10 @@ export class LockBackendError extends LockError {
  *
  * @internal
  */
-export function toLockError(error: unknown, { key, backend }: { key: string | undefined; backend: string }): LockError {
+export function wrapBackendError(
+  error: unknown,
+  { key, backend }: { key: string | undefined; backend: string },
+): LockError {
   const description = getMessageWithoutDocsLink(error);
   if (error instanceof LockConfigError) return new LockConfigError(description, key, { cause: error });
   return new LockBackendError(key, `the request to the ${backend} backend failed: ${description}`, error);

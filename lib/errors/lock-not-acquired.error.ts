@@ -15,8 +15,8 @@ export class LockNotAcquiredError extends LockError {
   /** How long the call waited, in milliseconds. */
   readonly waitedMs: number;
   /**
-   * How many callers were ahead in the queue, according to the backend's last response. Without a response, it is the
-   * number at the time when the call started to wait.
+   * How many callers were ahead in the queue, according to the backend's last response. If there was no response, this
+   * field counts the callers that were ahead when the call started to wait.
    */
   readonly ahead: number;
   /**

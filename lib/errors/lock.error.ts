@@ -29,7 +29,7 @@ export function isLockError(error: unknown): error is LockError {
   return typeof error === 'object' && error !== null && BRAND in error;
 }
 
-const errorsThrownByHandlers = new WeakSet<object>();
+const errorsThrownByBodies = new WeakSet<object>();
 
 /**
  * Records that a lock error was thrown by code that ran under a lock, for example by a nested locked call.
@@ -37,7 +37,7 @@ const errorsThrownByHandlers = new WeakSet<object>();
  * @internal
  */
 export function markThrownByBody(error: unknown): void {
-  if (isLockError(error)) errorsThrownByHandlers.add(error);
+  if (isLockError(error)) errorsThrownByBodies.add(error);
 }
 
 /**
@@ -47,5 +47,5 @@ export function markThrownByBody(error: unknown): void {
  * @internal
  */
 export function wasThrownByBody(error: LockError): boolean {
-  return errorsThrownByHandlers.has(error);
+  return errorsThrownByBodies.has(error);
 }

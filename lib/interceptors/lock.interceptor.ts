@@ -54,7 +54,10 @@ export function LockInterceptor(
   const transaction = lockedOptions.options.transaction === true;
 
   class KeyedLockInterceptor implements NestInterceptor, OnApplicationBootstrap {
-    /** Fails the startup if the lock service is missing. Without a LockModule, the startup validation does not run. */
+    /**
+     * Fails the startup if the lock service is missing. LockValidationService cannot report this error in an
+     * application that has no LockModule.
+     */
     onApplicationBootstrap(): void {
       getLockService(this);
     }
@@ -93,7 +96,8 @@ export function LockInterceptor(
 
 /**
  * Returns the connection of an HTTP request and the data that the client sent. See `Invocation.input`. Headers are left
- * out, because an unrelated header may contain the text "undefined".
+ * out, because an unrelated header may contain the text "undefined", and would then disable the check for keys such as
+ * `order:undefined`.
  */
 function getClientAndInput(context: ExecutionContext): Pick<Invocation, 'client' | 'input'> {
   if (context.getType() !== 'http') return { client: undefined };

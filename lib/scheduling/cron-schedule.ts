@@ -6,7 +6,7 @@ export interface CronSchedule {
   getNextTick(time: number): number;
 }
 
-/** The members that this library uses of `CronTime` from the `cron` package, and of the Luxon dates that it returns. */
+/** The `CronTime` of the `cron` package and its Luxon dates, reduced to the members that this library uses. */
 export interface CronTime {
   /** The cron expression, or the date of a job that runs only once. */
   readonly source: unknown;

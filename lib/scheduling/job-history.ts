@@ -73,7 +73,8 @@ export interface RunResult {
  * run that was reported as crashed may have ended after all.
  */
 export async function readRunResult(runtime: Runtime, runKey: string): Promise<RunResult | undefined> {
-  const record = (await readRecord(runtime, `${runKey}/ended`)) ?? (await readRecord(runtime, `${runKey}/unfinished`));
+  const record =
+    (await readFirstClaim(runtime, `${runKey}/ended`)) ?? (await readFirstClaim(runtime, `${runKey}/unfinished`));
   if (record === undefined) return undefined;
   const [outcome, ranMs] = (record.owner?.operation ?? 'unknown').split(' ');
   return { outcome: outcome as TickOutcome, ranMs: ranMs === undefined ? undefined : Number(ranMs) };
@@ -99,15 +100,15 @@ export function writeRunResult(
 }
 
 /** The first claim on a key. The key may belong to a record or to an ordinary lock. */
-export interface JobRecord {
+export interface FirstClaim {
   readonly owner: LockOwner | undefined;
   /** When the claim was created, by the clock of the backend. */
   readonly since: number | undefined;
   readonly leaseLeftMs: number;
 }
 
-/** Reads the first claim on a key. Returns undefined if the key has no claim. */
-export async function readRecord(runtime: Runtime, key: string): Promise<JobRecord | undefined> {
+/** Reads the first claim on the key of a record or of an ordinary lock. Returns undefined if the key has no claim. */
+export async function readFirstClaim(runtime: Runtime, key: string): Promise<FirstClaim | undefined> {
   const [first] = await withTimeout(runtime, () => runtime.backend.inspect(key));
   return first && { owner: parseOwner(first.owner), since: first.since, leaseLeftMs: first.leaseLeftMs };
 }
@@ -178,6 +179,6 @@ export async function sendHeartbeats(runtime: Runtime, runKey: string, signal: A
 
 /** Reads the age of the latest heartbeat of a run, in milliseconds. Returns undefined if the run has no heartbeat. */
 export async function readHeartbeatAgeMs(runtime: Runtime, runKey: string): Promise<number | undefined> {
-  const record = await readRecord(runtime, `${runKey}/running`);
+  const record = await readFirstClaim(runtime, `${runKey}/running`);
   return record && Math.max(0, HEARTBEAT_TIMEOUT_MS - record.leaseLeftMs);
 }

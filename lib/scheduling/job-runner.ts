@@ -12,9 +12,9 @@ import {
   type RunResult,
   readHeartbeatAgeMs,
   getRunKey,
-  type JobRecord,
+  type FirstClaim,
   readRunResult,
-  readRecord,
+  readFirstClaim,
   HEARTBEAT_TIMEOUT_MS,
   writeRunResult,
 } from './job-history.js';
@@ -245,7 +245,7 @@ export class JobRunner {
     let lastSeenUnfinishedAt: number | undefined;
     let lastHeartbeatAt: number | undefined;
     let hasPollFailed = false;
-    let runClaim: JobRecord | undefined;
+    let runClaim: FirstClaim | undefined;
     let result: RunResult | undefined;
     for (let pollsWithoutHeartbeat = 0; result === undefined;) {
       if (!(await sleep(runtime, POLL_INTERVAL_MS, runtime.closingSignal))) return;
@@ -286,7 +286,7 @@ export class JobRunner {
    *
    * @param knownRunClaim The claim of the replica that started the run, if an earlier poll has found it.
    */
-  private async pollRun(attempt: Attempt, knownRunClaim: JobRecord | undefined) {
+  private async pollRun(attempt: Attempt, knownRunClaim: FirstClaim | undefined) {
     const { runtime } = this;
     const key = this.getKey(attempt, attempt.attemptNumber);
     // Read the heartbeat before the result. A run records its result before it stops its heartbeat. So in this order, a
@@ -295,7 +295,7 @@ export class JobRunner {
     const result = await readRunResult(runtime, key);
     if (ageMs !== undefined && knownRunClaim !== undefined)
       return { heartbeatAgeMs: ageMs, result, runClaim: knownRunClaim };
-    const runClaim = result === undefined ? await readRecord(runtime, key) : knownRunClaim;
+    const runClaim = result === undefined ? await readFirstClaim(runtime, key) : knownRunClaim;
     // A free key without a result has two possible causes. Either the other replica never received its grant and
     // withdrew its claim, so the tick still has to run, or the backend has lost its data.
     const isFree =

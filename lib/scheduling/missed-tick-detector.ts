@@ -1,6 +1,6 @@
 import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { sleep } from '../core/utils/sleep.js';
-import { getScheduleKey, readRunResult, readRecord, writeRecord } from './job-history.js';
+import { getScheduleKey, readRunResult, readFirstClaim, writeRecord } from './job-history.js';
 import { GRACE_PERIOD_MS, type Tick, type JobRunner } from './job-runner.js';
 import { findLatestTick, formatTickName, type CronSchedule } from './cron-schedule.js';
 
@@ -146,7 +146,7 @@ export class MissedTickDetector {
     const { job, runtime } = this.runner;
     const week = Math.floor(runtime.clock.wall() / WEEK_MS);
     const records = await Promise.all(
-      [0, 1, 2].map((weeksAgo) => readRecord(runtime, getScheduleKey(job.name, scheduleName, week - weeksAgo))),
+      [0, 1, 2].map((weeksAgo) => readFirstClaim(runtime, getScheduleKey(job.name, scheduleName, week - weeksAgo))),
     );
     if (records[0] !== undefined) this.hasDurableKeys = records[0].leaseLeftMs > DAY_MS;
     if (!this.hasDurableKeys || records.some((record) => record?.leaseLeftMs === Infinity)) return Infinity;
@@ -177,7 +177,7 @@ export class MissedTickDetector {
       let result = await readRunResult(runtime, runner.getKey(tick));
       while (
         result?.outcome === 'crashed' &&
-        (await readRecord(runtime, runner.getKey(tick, attemptNumber + 1))) !== undefined
+        (await readFirstClaim(runtime, runner.getKey(tick, attemptNumber + 1))) !== undefined
       ) {
         result = await readRunResult(runtime, runner.getKey(tick, (attemptNumber += 1)));
       }
@@ -188,7 +188,7 @@ export class MissedTickDetector {
       if (now > tick.dueAt + tick.historyWindowMs) needsCatchUp &&= hasNoHistory;
       // Do not retry a crash after the start deadline, because an operator may have done the work by hand since then.
       else if (result?.outcome === 'crashed') needsCatchUp = now < tick.startDeadline;
-      hasNoHistory = result === undefined && (await readRecord(runtime, runner.getKey(tick))) === undefined;
+      hasNoHistory = result === undefined && (await readFirstClaim(runtime, runner.getKey(tick))) === undefined;
       // Only the latest tick is caught up. Before an earlier tick is reported as missed, wait for its start deadline,
       // because a replica that was only busy may still run it.
       const waitMs = isLatest || !hasNoHistory ? 0 : tick.startDeadline + SECOND_MS - now;
@@ -210,7 +210,7 @@ export class MissedTickDetector {
   }
 
   /**
-   * Yields the ticks from `to` back to `from`. Stops after the first tick whose history window has passed, which
+   * Yields the ticks from `to` back to `from`. Stops after the first tick whose history window has passed. That tick
    * represents all earlier ticks.
    */
   private *iterateTicksBackward(schedule: CronSchedule, from: number, to: number): Iterable<Tick> {

@@ -4,12 +4,12 @@ import { GRACE_PERIOD_MS, type Tick } from './job-runner.js';
 import { type CronTime, formatTickName, type CronSchedule, createCronSchedule, getTimeZone } from './cron-schedule.js';
 import { findProvidersWithMethods } from '../discovery/providers.util.js';
 
-/** The members that this library uses of `SchedulerRegistry` from `@nestjs/schedule`. */
+/** The `SchedulerRegistry` of `@nestjs/schedule`, reduced to the members that this library uses. */
 interface SchedulerRegistry {
   getCronJobs(): ReadonlyMap<string, CronJob>;
 }
 
-/** The members that this library uses of `CronJob` from the `cron` package. */
+/** The `CronJob` of the `cron` package, reduced to the members that this library uses. */
 interface CronJob {
   readonly waitForCompletion?: boolean;
   readonly cronTime: CronTime;
@@ -156,7 +156,7 @@ export function findActiveSchedule(method: object, modules: ModulesContainer): C
   // A disabled job without a name counts as stopped, because it cannot be distinguished from an active job with the
   // same schedule.
   if (cron === undefined || (cron.disabled && cron.name === undefined)) return undefined;
-  const job = findCronJobs(cron, modules).find(({ isActive, running }) => isActive ?? running);
+  const job = findAndPatchCronJobs(cron, modules).find(({ isActive, running }) => isActive ?? running);
   return job === undefined || job.cronTime.realDate ? undefined : createCronSchedule(job.cronTime);
 }
 
@@ -199,7 +199,7 @@ function findCallingJob(
   modules: ModulesContainer,
   now: number,
 ): CronJob | undefined {
-  const recentJobs = findCronJobs(cron, modules)
+  const recentJobs = findAndPatchCronJobs(cron, modules)
     .filter(
       (job) => isCalling(job) || now - Number(job.lastDate()) < (job.waitForCompletion ? SECOND_MS : GRACE_PERIOD_MS),
     )
@@ -210,9 +210,9 @@ function findCallingJob(
 }
 
 /**
- * Returns whether the job is calling its method now, regardless of when the job fired, because this process may have
- * been paused since then. With `waitForCompletion`, `isCallbackRunning` stays true for the whole run, so it does not
- * identify the caller.
+ * Returns whether the job is calling its method now. The time at which the job fired is ignored, because this process
+ * may have been paused since then. With `waitForCompletion`, `isCallbackRunning` stays true for the whole run, so it
+ * does not identify the caller.
  */
 function isCalling({ isCallbackRunning = false, waitForCompletion = false }: CronJob): boolean {
   return isCallbackRunning && !waitForCompletion;
@@ -220,9 +220,12 @@ function isCalling({ isCallbackRunning = false, waitForCompletion = false }: Cro
 
 /**
  * Returns the registered cron jobs that may belong to a method: those with the same name or, if the method has no job
- * name, those with the same expression and time zone.
+ * name, those with the same expression and time zone. Applies `patchCallbackRunning` to each of these jobs.
  */
-function findCronJobs(cron: NonNullable<ScheduleMetadata['cron']>, modules: ModulesContainer): readonly CronJob[] {
+function findAndPatchCronJobs(
+  cron: NonNullable<ScheduleMetadata['cron']>,
+  modules: ModulesContainer,
+): readonly CronJob[] {
   const { cronTime, name } = cron;
   const hasSameSchedule = (other: CronTime): boolean =>
     (other.source === cronTime || Number(other.source) === Number(cronTime)) &&
@@ -230,7 +233,7 @@ function findCronJobs(cron: NonNullable<ScheduleMetadata['cron']>, modules: Modu
   return findSchedulerRegistries(modules)
     .flatMap((registry) => [...registry.getCronJobs()])
     .filter(([jobName, job]) => (name === undefined ? hasSameSchedule(job.cronTime) : jobName === name))
-    .map(([, job]) => trackCallback(job));
+    .map(([, job]) => patchCallbackRunning(job));
 }
 
 /**
@@ -238,7 +241,7 @@ function findCronJobs(cron: NonNullable<ScheduleMetadata['cron']>, modules: Modu
  * second call for one tick would be treated as a call from the application, and would run without the lock. A second
  * call occurs if a job is registered twice, or if the system clock is set back.
  */
-function trackCallback(job: CronJob): CronJob {
+function patchCallbackRunning(job: CronJob): CronJob {
   if (job.isCallbackRunning !== undefined) return job;
   const { fireOnTick } = job;
   job.isCallbackRunning = false;
@@ -257,9 +260,9 @@ function trackCallback(job: CronJob): CronJob {
  * Returns whether the cron job of a method comes from `@nestjs/schedule` 3 or older, which stores time zones
  * differently.
  */
-export function hasOutdatedJob(method: object, modules: ModulesContainer): boolean {
+export function usesScheduleV3OrOlder(method: object, modules: ModulesContainer): boolean {
   const { cron } = getScheduleMetadata(method);
-  return cron !== undefined && findCronJobs(cron, modules).some(({ cronTime }) => isCronV2(cronTime));
+  return cron !== undefined && findAndPatchCronJobs(cron, modules).some(({ cronTime }) => isCronV2(cronTime));
 }
 
 function isCronV2(cronTime: CronTime): boolean {

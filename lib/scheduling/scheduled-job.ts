@@ -15,7 +15,7 @@ import { runLocked } from '../invocation/run-locked.js';
 import { copyMethodMetadata } from '../invocation/wrap-method.util.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import { MAX_CATCH_UP_MS, MissedTickDetector } from './missed-tick-detector.js';
-import { readRecord } from './job-history.js';
+import { readFirstClaim } from './job-history.js';
 import type { JobOptions, OnOneInstanceOptions } from './job-options.interface.js';
 import { getCurrentRun, GRACE_PERIOD_MS, type Tick, JobRunner } from './job-runner.js';
 import {
@@ -156,8 +156,8 @@ export class ScheduledJob {
     const { key, service = DEFAULT_MODULE_NAME } = options;
     const operation = this.getOperation(target);
     const configError = captureConfigError(operation, () => validateOptions(decorator, options));
-    const job = { isNamedByClass: key === undefined, needsTicks: decorator === 'oneInstance' };
-    addLockDeclaration(target, { name: this.name, operation, method, service, configError, ...job });
+    const jobFlags = { isNamedByClass: key === undefined, needsTicks: decorator === 'oneInstance' };
+    addLockDeclaration(target, { name: this.name, operation, method, service, configError, ...jobFlags });
     const getLockManager = addBootstrapHook(target, service, operation, (instance) => {
       if (decorator === 'withoutOverlapping' || configError !== undefined) return;
       this.warnIfNotScheduled(operation, [target, instance], (instance as ScheduledInstance)[MODULES]);
@@ -281,7 +281,7 @@ export class ScheduledJob {
     const reportSkip = async (): Promise<void> => {
       const runtime = locks[INTERNALS].runtime;
       if (run !== undefined) run.state = 'skipped';
-      const { owner, since } = (await readRecord(runtime, job).catch(() => undefined)) ?? {};
+      const { owner, since } = (await readFirstClaim(runtime, job).catch(() => undefined)) ?? {};
       const ranMs = since && Math.max(0, Date.now() - since);
       const plannedAt = run?.plannedAt;
       runtime.events.emit({ type: 'tick', key: job, operation, job, plannedAt, outcome: 'skipped', ranMs, owner });

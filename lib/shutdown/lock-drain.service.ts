@@ -23,7 +23,7 @@ const LAST_RESPONSES_TIMEOUT_MS = 400;
 /** The metadata key of the `@Processor` decorator of `@nestjs/bullmq`. */
 const BULLMQ_PROCESSOR_METADATA = 'bullmq:processor_metadata';
 
-/** The members that this file uses of `WorkerHost`, the base class of BullMQ processors. */
+/** The base class of BullMQ processors, reduced to the member that this file uses. */
 interface WorkerHost {
   readonly _worker?: { close(): Promise<void> };
 }

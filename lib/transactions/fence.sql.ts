@@ -72,9 +72,9 @@ export interface FenceSql {
    */
   raiseShared(keyCount: number): string;
   /**
-   * Selects the exclusive rows that the given writer has raised. A missing row means that the transaction has been
-   * rolled back. A savepoint could also detect a rollback, but Prisma sends prepared statements, in which MySQL does
-   * not allow savepoints.
+   * Selects the exclusive rows that the given writer has raised. A writer is the random id of one `Fence`. A missing
+   * row means that the transaction has been rolled back. A savepoint could also detect a rollback, but Prisma sends
+   * prepared statements, in which MySQL does not allow savepoints.
    *
    * Parameters for each key: key, writer.
    */

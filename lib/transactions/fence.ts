@@ -30,7 +30,8 @@ export interface FenceOptions {
 }
 
 /**
- * Makes a transaction safe even if its lock is lost. Call it as the first statement of the transaction:
+ * Makes a transaction safe even if its lock is lost. With an exclusive lock, call `fence` as the first statement of the
+ * transaction:
  *
  * ```ts
  * await fence(lock, (sql, values) => transaction.query(sql, values));
@@ -54,7 +55,7 @@ export async function fence(lock: Lock, query: Query, options: FenceOptions = {}
   const fence = new Fence(lock, query, options);
   await fence.raiseExclusive();
   await fence.raiseShared();
-  await fence.checkShared();
+  await fence.checkSharedTokensAndLockRows();
 }
 
 /**
@@ -144,16 +145,17 @@ export class Fence {
   }
 
   /**
-   * Fails if a later exclusive holder has stored its token, and otherwise makes later exclusive holders wait for the
-   * commit. This must be the last statement of the transaction.
+   * Fails if a later exclusive holder has stored its token for one of the shared keys. Otherwise locks the exclusive
+   * rows of those keys, so that later exclusive holders wait for the commit. This must be the last statement of the
+   * transaction.
    */
-  async checkShared(): Promise<void> {
+  async checkSharedTokensAndLockRows(): Promise<void> {
     if ((await this.countRows(this.sql.lockExclusiveRows, this.sharedTokens)) < this.sharedTokens.length)
       throw this.createFencedError();
   }
 
   /** Fails if the database has rolled back the write of `raiseExclusive`. */
-  async checkExclusive(): Promise<void> {
+  async checkExclusiveNotRolledBack(): Promise<void> {
     const raised = this.exclusiveTokens.map(([key]) => [key, this.writerId] as const);
     if ((await this.countRows(this.sql.findRowsByWriter, raised)) < raised.length) throw this.createRolledBackError();
   }
@@ -168,8 +170,8 @@ export class Fence {
    */
   async checkAll(): Promise<void> {
     try {
-      await this.checkExclusive();
-      await this.checkShared();
+      await this.checkExclusiveNotRolledBack();
+      await this.checkSharedTokensAndLockRows();
     } catch (error) {
       throw isDatabaseError(error, 'aborted') ? this.createRolledBackError(error) : error;
     }

@@ -37,8 +37,8 @@ export interface FencedTransactionsOptions extends FenceOptions {
   readonly createTable?: boolean | undefined;
   /**
    * What happens if code requests a lock inside an open transaction. The lock would be released before the commit, so
-   * the next holder would read stale data. A call with `transaction: true` always fails in that case. Default:
-   * `'error'`.
+   * the next holder would read stale data. A call with `transaction: true` fails in that case regardless of this
+   * option. Default: `'error'`.
    * - `'error'`: the call fails with LockConfigError.
    * - `'warn'`: the call gets the lock, and the first such call emits a process warning.
    * - `'allow'`: the call gets the lock.
@@ -164,7 +164,7 @@ export class FencedTransactions implements TransactionRunner {
     await this.retryIfTableMissing(fence, () => fence.raiseShared());
     const fencedBody = async (): Promise<T> => {
       await fence.raiseExclusive();
-      if (!this.isQueryVerified) await fence.checkExclusive();
+      if (!this.isQueryVerified) await fence.checkExclusiveNotRolledBack();
       this.isQueryVerified = true;
       const tokens = new Map(lock.fencingTokens);
       const value = await this.transactionTokens.run(tokens, body).finally(() => tokens.clear());

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
 import { postgresTableSql } from '../../lib/backends/postgres/index.js';
 import * as core from '../../lib/core/index.js';
-import { toLockError } from '../../lib/errors/lock-backend.error.js';
+import { wrapBackendError } from '../../lib/errors/lock-backend.error.js';
 import { LOSS_DESCRIPTIONS, type LossReason, describeLeaseExpiry } from '../../lib/errors/lock-lost.error.js';
 import { resolveManagerOptions } from '../../lib/core/options.js';
 import { MemoryBackend } from '../../lib/backends/memory/index.js';
@@ -84,7 +84,7 @@ describe('docs/errors.md', () => {
         'lease-expired',
         describeLeaseExpiry({ lateMs: 11_200, unconfirmedMs: 13_000 }),
       ),
-      toLockError(refused, { key: 'order:42', backend: 'redis' }),
+      wrapBackendError(refused, { key: 'order:42', backend: 'redis' }),
     ]) {
       expect(page).toContain(`\n${message}\n`);
     }
@@ -97,7 +97,7 @@ describe('docs/errors.md', () => {
     const all = [
       new core.LockNotAcquiredError('order:42', { waitedMs: 0, ahead: 1 }),
       new core.LockReentrancyError('order:42', 'Set reentrant: true.'),
-      toLockError(refused, { key: 'order:42', backend: 'redis' }),
+      wrapBackendError(refused, { key: 'order:42', backend: 'redis' }),
       ...reasons.map((reason) => new core.LockLostError('order:42', reason)),
     ];
     const named = all.map(({ message }) => {

@@ -27,7 +27,7 @@ export class Redis {
   ) {
     this.server = new RedisServer(() => START + simulation.time, loadScript({ cluster: false }).text);
     const random = { id: () => 'observer', fraction: () => 0 };
-    const backend = new RedisBackend({ url: URL }, { random, connection: () => this.direct() });
+    const backend = new RedisBackend({ url: URL }, { random, createTransport: () => this.direct() });
     this.observer = new LockManager({ backend });
   }
 
@@ -42,12 +42,12 @@ export class Redis {
     link: NetworkLink,
     onConnections: (connections: RedisConnections) => void,
   ): RedisBackend {
-    const connection = (listeners: ConstructorParameters<typeof RedisConnections>[3]): RedisConnections => {
+    const createTransport = (listeners: ConstructorParameters<typeof RedisConnections>[3]): RedisConnections => {
       const connections = new RedisConnections(this.server, clock, link, listeners);
       onConnections(connections);
       return connections;
     };
-    return new RedisBackend({ url: URL }, { clock, random, connection });
+    return new RedisBackend({ url: URL }, { clock, random, createTransport });
   }
 
   /** Returns the queue of a key as the server has it now. */

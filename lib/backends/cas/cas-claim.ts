@@ -120,7 +120,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
     const decide = (draft: QueueDraft): ResultFactory<boolean> => this.decideRemoval(draft, (wasQueued) => wasQueued);
     this.isWithdrawn = true;
     this.withdrawal ??= this.context.writer
-      .submit(this.request.key, { kind: 'withdraw', claim: this, decide })
+      .submit(this.request.key, { kind: 'remove', claim: this, decide })
       .finally(() => (this.withdrawal = undefined));
     return this.withdrawal;
   }
@@ -194,7 +194,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
 
     // A grant always writes a new heartbeat, because the machine may have been suspended since the last one.
     if (isHeld || startedAt >= this.heartbeatDueAt) draft.renew(id, leaseMs);
-    draft.removeExpired();
+    draft.forceWriteIfAnyExpired();
     const entry = draft.get(id)!;
     const { ordinal } = entry;
     const resolveSequence = (version: Version): Version =>

@@ -75,7 +75,7 @@ export interface VersionedValue {
    * server's. The age may be too low, but must never exceed the time since `write` was called.
    *
    * With the age, the lock of a crashed process is free after twice `leaseMs`, even for a process that makes only one
-   * attempt. Without the age, each process must observe the claim for a whole lease first.
+   * attempt. Without the age, each process must first observe the claim for `leaseMs`.
    */
   readonly ageMs?: number | undefined;
 }

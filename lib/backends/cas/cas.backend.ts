@@ -36,14 +36,14 @@ export interface CasBackendOptions extends ClockDriftOptions {
  * as one value. A process writes the queue on the condition that the stored value still has the version that the
  * process last saw. If another process wrote first, the change is applied again to the newer queue.
  *
- * A claim stays alive by writing heartbeats. If another process sees the same heartbeat for longer than the lease, that
+ * A claim stays alive by writing heartbeats. If another process sees the same heartbeat for longer than `leaseMs`, that
  * process may remove the claim. By then the claim's own process considers the lock lost, unless a clock drifts by more
  * than `driftRatio`. A claim may also be removed if the store reports that its heartbeat is twice as old as `leaseMs`.
  * So the lock of a crashed process is free after twice `leaseMs` at most.
  *
  * Limitations: if the store loses confirmed writes, two processes may hold the same lock, and fencing tokens may
- * decrease. Two processes may also hold the same lock for part of a lease if the store's clock is set forward by more
- * than `leaseMs`.
+ * decrease. If the store's clock is set forward by more than `leaseMs`, two processes may also hold the same lock until
+ * the first holder's lease ends.
  */
 export class CasBackend implements LockBackend {
   readonly name: string;
@@ -112,7 +112,7 @@ export class CasBackend implements LockBackend {
       if (isQueued) draft.evict(id);
       return () => isQueued;
     };
-    return this.context.writer.submit(key, { kind: 'withdraw', decide });
+    return this.context.writer.submit(key, { kind: 'remove', decide });
   }
 
   async close(): Promise<void> {
@@ -128,13 +128,13 @@ export class CasBackend implements LockBackend {
   private async sweep(): Promise<void> {
     const { leaseExpiry, writer } = this.context;
     const decide = (draft: QueueDraft): (() => void) => {
-      draft.removeExpired();
+      draft.forceWriteIfAnyExpired();
       return () => undefined;
     };
     for await (const key of this.list()) {
       if (this.isClosed) return;
       const { entries } = new QueueDraft(await writer.read(key), leaseExpiry);
-      if (entries.length === 0) await writer.submit(key, { kind: 'withdraw', decide });
+      if (entries.length === 0) await writer.submit(key, { kind: 'remove', decide });
     }
   }
 }

@@ -38,8 +38,8 @@ const EMPTY_QUEUE: CachedQueue = { version: null, entries: [], observations: new
  * Caches the queues that this process has read or written, for two purposes:
  * - A write is based on the cached queue, which saves a read. If the cache is stale, the write fails with a conflict
  *   and returns the current queue.
- * - The cache records when each heartbeat was first seen. A claim has expired if its heartbeat has not changed for a
- *   whole lease.
+ * - The cache records when each heartbeat was first seen. A claim has expired if its heartbeat has not changed for the
+ *   claim's `leaseMs`.
  */
 export class QueueCache {
   private readonly queues = new Map<string, CachedQueue>();

@@ -142,7 +142,7 @@ export class QueueDraft {
    * that write: if one of those claims has sent a heartbeat in the meantime, either the heartbeat or the forced write
    * fails.
    */
-  removeExpired(): void {
+  forceWriteIfAnyExpired(): void {
     this.needsWrite ||= this.expired.size > 0;
     this.affectsOtherClaims ||= this.expired.size > 0;
   }

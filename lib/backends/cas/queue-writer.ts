@@ -33,8 +33,11 @@ export interface WritingClaim {
 
 /** An operation on the queue of a key, such as an attempt or a renewal. */
 export interface QueueOperation<T> {
-  /** Determines the order within a batch: withdrawals are decided first, then renewals, then attempts. */
-  readonly kind: 'withdraw' | 'renew' | 'attempt';
+  /**
+   * Determines the order within a batch: removals are decided first, then renewals, then attempts. A removal is a
+   * withdrawal, an eviction or a sweep.
+   */
+  readonly kind: 'remove' | 'renew' | 'attempt';
   /** The claim of this process that the operation is for. An eviction or a sweep has no such claim. */
   readonly claim?: WritingClaim;
   /**
@@ -89,7 +92,7 @@ function drainBacklog(backlog: Backlog): readonly PendingOperation[] {
   return backlog.operations.splice(0);
 }
 
-const OPERATION_ORDER = { withdraw: 0, renew: 1, attempt: 2 };
+const OPERATION_ORDER = { remove: 0, renew: 1, attempt: 2 };
 
 /**
  * Writes the queues for all claims of this process, with one write in flight for each key. Operations that are

@@ -156,7 +156,7 @@ export class EtcdGateway {
     const send = this.agent instanceof HttpsAgent ? httpsRequest : httpRequest;
     return new Promise((resolve, reject) => {
       const request = send(url, { method: 'POST', headers, agent: this.agent, signal }, (response) => {
-        // An open watch must not keep the process alive. The timer of a waiting caller does that.
+        // An open watch must not keep the process alive. While a caller waits, its timer keeps the process alive.
         response.socket.setKeepAlive(true, KEEP_ALIVE_MS).unref();
         resolve(response.setEncoding('utf8'));
       });

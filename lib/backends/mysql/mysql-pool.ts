@@ -22,17 +22,22 @@ const SESSION_SETUP_SQL = [
   'SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED',
 ];
 
-/** Sets the same lock timeouts on a connection of the application's pool, and saves the previous values. */
+/**
+ * Saves the lock timeouts of a connection of the application's pool, and then sets them to one second, as
+ * `SESSION_SETUP_SQL` does.
+ */
 const SHORTEN_TIMEOUTS_SQL =
-  'SET @nestjs_locked_rows = @@innodb_lock_wait_timeout, @nestjs_locked_tables = @@lock_wait_timeout, ' +
+  'SET @nestjs_locked_saved_row_timeout = @@innodb_lock_wait_timeout, ' +
+  '@nestjs_locked_saved_table_timeout = @@lock_wait_timeout, ' +
   'innodb_lock_wait_timeout = 1, lock_wait_timeout = 1';
 /**
  * Restores the saved timeouts. The variables are NULL if `SHORTEN_TIMEOUTS_SQL` never ran, which happens when the pool
  * provides the connection after `commandTimeoutMs`.
  */
 const RESTORE_TIMEOUTS_SQL =
-  'SET innodb_lock_wait_timeout = CAST(IFNULL(@nestjs_locked_rows, @@innodb_lock_wait_timeout) AS UNSIGNED), ' +
-  'lock_wait_timeout = CAST(IFNULL(@nestjs_locked_tables, @@lock_wait_timeout) AS UNSIGNED)';
+  'SET innodb_lock_wait_timeout = ' +
+  'CAST(IFNULL(@nestjs_locked_saved_row_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED), ' +
+  'lock_wait_timeout = CAST(IFNULL(@nestjs_locked_saved_table_timeout, @@lock_wait_timeout) AS UNSIGNED)';
 
 /** The bit flags of the `serverStatus` field in a response. */
 const IN_TRANSACTION = 1;
@@ -57,16 +62,16 @@ const PERMANENT_ERRORS: PermanentErrors = {
     [/^ER_(DBACCESS_DENIED|BAD_DB|NO_DB)/, 'the database does not exist, or the user may not use it'],
     [
       /^ER_TABLEACCESS/,
-      'permission denied. Create the table in a migration, and grant the rights in docs/backends/mysql.md',
+      'permission denied. Create the table in a migration, and grant the privileges listed in docs/backends/mysql.md',
     ],
     [
       /^(PUBLIC_KEY|MYSQL_CLEAR|AUTH_SWITCH)/,
-      'login refused. Set a pool of yours, with ssl, serverPublicKey, enableCleartextPlugin or authPlugins',
+      'login refused. Pass your own pool, with ssl, serverPublicKey, enableCleartextPlugin or authPlugins',
     ],
     [/^ER_NO_SUCH_TABLE/, 'the table does not exist. Set createTable: true, or run mysqlTableSql() in a migration'],
-    [/^ER_BINLOG_STMT_MODE/, 'the server accepts no write of a lock. Set its binlog_format to ROW or MIXED'],
+    [/^ER_BINLOG_STMT_MODE/, 'the server rejects writes to the lock table. Set its binlog_format to ROW or MIXED'],
     [/^ER_BAD_FIELD/, 'the table was not made for locks. Set another name with the option table'],
-    [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and ssl of the url or the pool'],
+    [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and the ssl setting in the URL or the pool'],
     [/^Pool is closed/, 'the pool was ended. End it after the application has closed its locks'],
   ],
   refused: [[/^ER_(DISK|RECORD_FILE)_FULL/, 'the disk is full. The server accepts no new claims until space is freed']],
@@ -108,10 +113,10 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
   }
 
   /**
-   * On the application's pool, shortens the lock timeouts, and reads the transaction status from the response to
-   * `SHORTEN_TIMEOUTS_SQL`. The backend's own pool never has an open transaction.
+   * Shortens the lock timeouts on a connection of the application's pool. Returns false if the server's response shows
+   * that the connection has an open transaction. The backend's own pool needs no preparation.
    */
-  protected async isOutsideTransaction(connection: PoolConnection): Promise<boolean> {
+  protected async prepareConnection(connection: PoolConnection): Promise<boolean> {
     if (this.ownsPool) return true;
     const response = this.runOnConnection<ResultSetHeader>(connection, { text: SHORTEN_TIMEOUTS_SQL, values: [] });
     const { serverStatus } = await response.catch((error: Error) => {

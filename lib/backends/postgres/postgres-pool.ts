@@ -33,7 +33,10 @@ const PERMANENT_ERRORS: PermanentErrors = {
     [/^28|SASL|password must be/, 'login refused. Check user name, password and pg_hba.conf'],
     [/^3D000/, 'the database does not exist'],
     [/^(42P01|3F000)/, 'the table does not exist. Set createTable: true, or run postgresTableSql() in a migration'],
-    [/^42501/, 'permission denied. Create the table in a migration, and grant the rights in docs/backends/postgres.md'],
+    [
+      /^42501/,
+      'permission denied. Create the table in a migration, and grant the privileges listed in docs/backends/postgres.md',
+    ],
     [/^(42|0A000)/, 'the table was not made for locks. Set another name with the option table'],
     [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and ssl of the pool'],
     [/after calling end on the pool/, 'the pool was ended. End it after the application has closed its locks'],
@@ -86,7 +89,8 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
     });
   }
 
-  protected isOutsideTransaction(client: PoolClient): boolean | Promise<boolean> {
+  /** Returns false if the connection has an open transaction. Changes none of the connection's settings. */
+  protected prepareConnection(client: PoolClient): boolean | Promise<boolean> {
     if ((client as Partial<PoolClient>).getTransactionStatus !== undefined)
       return isIdle(client.getTransactionStatus());
     const status = transactionStatuses.get(client);
@@ -137,8 +141,8 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
 }
 
 /**
- * Creates the backend's own pool. The pool needs a connection timeout, because ten connection attempts to an
- * unresponsive server would otherwise exhaust the pool forever.
+ * Creates the backend's own pool. The pool needs a connection timeout. Otherwise connection attempts to an unresponsive
+ * server could occupy all ten slots of the pool forever.
  */
 function createPool(connectionString: string, connectionTimeoutMillis: number): Pool {
   const onConnect = async (client: ClientBase): Promise<void> => {

@@ -154,7 +154,9 @@ function buildAdvisoryLocksSql(table: string, commandTimeoutMs: number): string 
 /**
  * Returns an SQL expression for the id of a key's advisory lock. The hash includes the table name, because other tables
  * and programs may use advisory locks in the same database.
+ *
+ * @param keySql An SQL expression that evaluates to the key.
  */
-function buildAdvisoryLockIdSql(table: string, key: string): string {
-  return `hashtextextended('nestjs-locked ${table} ' || encode(${key}, 'hex'), 0)`;
+function buildAdvisoryLockIdSql(table: string, keySql: string): string {
+  return `hashtextextended('nestjs-locked ${table} ' || encode(${keySql}, 'hex'), 0)`;
 }

@@ -9,8 +9,8 @@ import type { RedisTransport } from './redis-transport.interface.js';
  */
 const MAX_CALLS_PER_COMMAND = 32;
 /**
- * The maximum size to which renewals may fill a batch. It is larger than `MAX_CALLS_PER_COMMAND`, because callers
- * rarely wait for renewals. An even larger batch would block the server for its other clients.
+ * The maximum number of calls up to which renewals may fill a batch. This limit is larger than `MAX_CALLS_PER_COMMAND`,
+ * because callers rarely wait for renewals. An even larger batch would block the server for its other clients.
  */
 const MAX_RENEWALS_PER_COMMAND = 250;
 
@@ -24,8 +24,8 @@ const VERB_CODES = {
   withdraw: 'w',
   evict: 'e',
   inspect: 'i',
-  publish: 'p',
-  reports: 's',
+  writeReport: 'p',
+  readReports: 's',
 } as const;
 /** An operation of the Lua script. */
 export type CallVerb = keyof typeof VERB_CODES;

@@ -70,7 +70,7 @@ export class RedisClaim implements BackendClaim {
     const { channel } = this.bucket;
     const subscription = channel.isSubscribed ? undefined : channel.subscribe();
     if (enqueue) this.pendingSubscription = subscription;
-    // Without `enqueue`, do not wait for the subscription. The claim then needs it only to learn of an eviction.
+    // Without `enqueue`, do not wait: the claim then needs the subscription only to learn of an eviction.
     else subscription?.catch(() => undefined);
     if (this.pendingSubscription === undefined) return this.sendAttempt(enqueue);
     const ready = enqueue ? this.pendingSubscription : this.pendingSubscription.catch(() => undefined);
@@ -192,7 +192,7 @@ export class RedisClaim implements BackendClaim {
 
 /**
  * Returns the delay until the next attempt of a waiting claim, in milliseconds. The default is about one lease
- * duration. In two cases, the claim retries earlier if the holder's lease expires before then:
+ * duration. If the holder's lease expires sooner, the claim retries at that expiry in either of these cases:
  *
  * - The claim is next in the queue. If the holder is dead, no notification will arrive.
  * - Less than 60 % of the holder's lease is left. A live holder renews after a third of its lease, so this holder may

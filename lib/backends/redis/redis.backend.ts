@@ -53,7 +53,7 @@ export class RedisBackend implements LockBackend {
     dependencies: {
       readonly clock?: Clock;
       readonly random?: Random;
-      readonly connection?: (listeners: RedisTransportListeners) => RedisTransport;
+      readonly createTransport?: (listeners: RedisTransportListeners) => RedisTransport;
     } = {},
   ) {
     const { connection, prefix, commandTimeoutMs, onWarning } = resolveOptions(options);
@@ -65,7 +65,7 @@ export class RedisBackend implements LockBackend {
       onCommandConnectionReady: () => void this.checkServer(),
     };
     this.transport =
-      dependencies.connection?.(listeners) ??
+      dependencies.createTransport?.(listeners) ??
       new RedisRouter(createDriver(connection, commandTimeoutMs), commandTimeoutMs, listeners);
     this.prefix = prefix;
     this.buckets = Array.from({ length: this.transport.isCluster ? CLUSTER_BUCKET_COUNT : 1 }, (_, index) => {
@@ -123,12 +123,12 @@ export class RedisBackend implements LockBackend {
   /** Stores a process report. All reports are in the first bucket, even in a Cluster. */
   async writeReport(id: string, report = ''): Promise<void> {
     const bucket = this.buckets[0]!;
-    await bucket.call('publish', bucket.reportIndexKey, `${id} ${report}`, () => undefined);
+    await bucket.call('writeReport', bucket.reportIndexKey, `${id} ${report}`, () => undefined);
   }
 
   async readReports(): Promise<readonly StoredReport[]> {
     const bucket = this.buckets[0]!;
-    const fields = await bucket.call('reports', bucket.reportIndexKey, '', (reply) => reply as (string | number)[]);
+    const fields = await bucket.call('readReports', bucket.reportIndexKey, '', (reply) => reply as (string | number)[]);
     const reports: StoredReport[] = [];
     for (let index = 0; index < fields.length; index += 3) {
       const [key, ageMs, report] = fields.slice(index, index + 3) as [string, number, string];

@@ -12,9 +12,10 @@ const CLOSE_TIMEOUT_MS = 1_000;
  * Deletes the nodes of empty queues that this process has used. Otherwise every key that was ever locked would keep its
  * node until the server deletes the node. By default, the server deletes only 10,000 container nodes per minute.
  *
- * A queue is deleted if this process has not used it between two sweeps. A key that is locked often therefore keeps its
- * queue, which saves the round trip that creates the queue. The deletion is safe: the server refuses to delete a queue
- * that contains claims, and a claim that arrives just after the deletion creates the queue again.
+ * A queue counts as used when this process removes a claim from it. The queue is deleted if it was not used between two
+ * sweeps. A key that is locked often therefore keeps its queue, which saves the round trip that creates the queue. The
+ * deletion is safe: the server refuses to delete a queue that contains claims, and a claim that arrives just after the
+ * deletion creates the queue again.
  *
  * If a process crashes or loses its connection, the server deletes the empty queues of that process.
  */
@@ -36,7 +37,7 @@ export class QueueReaper {
   }
 
   /** Records that a claim of this process was removed from the queue, and schedules the deletion of the queue. */
-  markUsed(path: string): void {
+  recordClaimRemoval(path: string): void {
     this.olderPaths.delete(path);
     this.recentPaths.add(path);
     this.timer ??= this.scheduleSweep();

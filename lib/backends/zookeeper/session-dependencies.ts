@@ -30,7 +30,7 @@ export interface Relay {
   /**
    * The monotonic time at which the driver connected or last received data, or Infinity while it has no connection. The
    * value stops advancing once the connection has been idle for `MAX_IDLE_RATIO` of the session timeout, because the
-   * driver may then close the connection before it reads any new data.
+   * driver may then close the connection without reading any new data.
    */
   readonly lastReceivedAt: number;
   /** Starts listening, and resolves to the `host:port` address that the driver must connect to. */

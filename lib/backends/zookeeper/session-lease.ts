@@ -13,7 +13,7 @@ export const HEARTBEATS_PER_TIMEOUT = 16;
  * Decides whether the locks of a session may be granted and renewed.
  *
  * The ZooKeeper leader expires a session after one session timeout without activity. A request to a follower does not
- * count as activity until the follower reports its live clients to the leader. The follower does that every half
+ * count as activity until the follower reports its live clients to the leader. The follower reports them twice per
  * `tickTime`, and `tickTime` is at most half a session timeout. The follower's messages reach the leader in order. A
  * heartbeat is called confirmed once it is known to have been reported to the leader. Heartbeat A is therefore
  * confirmed when heartbeat B gets a response, if B was sent at least a quarter of a timeout after the response to A.

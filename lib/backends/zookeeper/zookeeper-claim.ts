@@ -145,7 +145,7 @@ export class ZooKeeperClaim implements BackendClaim {
   private async deleteNode(): Promise<boolean> {
     const node = this.getLiveNode();
     const wasDeleted = (await node?.delete()) === true;
-    if (wasDeleted) this.context.queueReaper.markUsed(this.nodeSpec.queuePath);
+    if (wasDeleted) this.context.queueReaper.recordClaimRemoval(this.nodeSpec.queuePath);
     if (node !== undefined) this.forgetNode(node);
     this.isEvicted = false;
     return wasDeleted;

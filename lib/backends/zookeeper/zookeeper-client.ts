@@ -46,8 +46,8 @@ export function* splitIntoBatches<T>(items: readonly T[], size: number): Iterabl
  * - Every request passes a callback, and no request reads an ACL.
  * - Watches are delivered as events of the handle. Per-watch callbacks would be unsafe, and would leak memory.
  * - `response_counter_limit` is set to its maximum, because a response may arrive in more than ten chunks.
- * - The driver connects only to `ZooKeeperRelay`. The driver would otherwise resolve host names after every response,
- *   and its connection must always be closed gracefully.
+ * - The driver connects only to `ZooKeeperRelay`. Without the relay, the driver would resolve host names after every
+ *   response. The relay also ensures that the driver's connection is always closed gracefully.
  * - Listeners and callbacks are deferred until the driver has returned, and keep their order. While the driver reports
  *   a lost connection, it still polls the file descriptor of its closed socket. If a listener opened a socket at that
  *   moment, the new socket would reuse that descriptor.
@@ -136,7 +136,7 @@ export class ZooKeeperClient {
    * Creates an ephemeral sequential node. Returns its path, including the number that the server appended, or undefined
    * if the parent node does not exist.
    */
-  async createClaim(prefix: string, data: string): Promise<string | undefined> {
+  async createEphemeral(prefix: string, data: string): Promise<string | undefined> {
     const [code, path] = await this.send<[string]>([NO_NODE], (done) =>
       this.handle.a_create(prefix, data, EPHEMERAL_SEQUENTIAL, done),
     );
@@ -235,7 +235,7 @@ export class ZooKeeperClient {
     const authAdvice = 'refused auth. Is the digest scheme enabled on the server?';
     const advice = {
       [UNIMPLEMENTED]: 'has no container nodes. Use version 3.5.3 or newer.',
-      [NO_AUTH]: `does not permit access below ${this.settings.root}. Set auth, or grant the rights in docs/backends/zookeeper.md.`,
+      [NO_AUTH]: `does not permit access below ${this.settings.root}. Set auth, or grant the privileges listed in docs/backends/zookeeper.md.`,
       [AUTH_FAILED]: authAdvice,
       [AUTH_FAILED_STATE]: authAdvice,
       [LOCAL_SESSION]: 'creates no ephemeral nodes for local sessions. Set localSessionsUpgradingEnabled=true there.',

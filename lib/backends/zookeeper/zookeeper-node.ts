@@ -149,7 +149,7 @@ export class ZooKeeperNode {
     const { owner, pathPrefix, queuePath } = this.spec;
     this.isExistenceUnknown = true;
     try {
-      const createdPath = await client.createClaim(pathPrefix, formatClaimData(this.session.leaseMs, owner));
+      const createdPath = await client.createEphemeral(pathPrefix, formatClaimData(this.session.leaseMs, owner));
       this.createdName = createdPath?.slice(queuePath.length + 1);
       this.isExistenceUnknown = false;
     } catch (error) {

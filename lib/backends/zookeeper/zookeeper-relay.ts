@@ -85,7 +85,10 @@ export class ZooKeeperRelay implements Relay {
     return Math.min(MAX_SERVER_TIMEOUT_MS, this.timeoutMs * SERVER_TIMEOUT_RATIO);
   }
 
-  /** Handles a new connection from the driver. The driver uses only one at a time, so the previous one is closed. */
+  /**
+   * Handles a new connection from the driver. The driver uses only one connection at a time, so this method closes the
+   * previous connection.
+   */
   private async handleConnection(driver: Socket): Promise<void> {
     this.driverSocket?.destroy();
     this.serverSocket?.destroy();

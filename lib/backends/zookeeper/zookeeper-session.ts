@@ -104,8 +104,8 @@ export class ZooKeeperSession {
   }
 
   /**
-   * Returns whether the session is alive. Before that, ends the session in two cases: the session has expired according
-   * to the clock (even if no timer has fired yet), or the event loop was blocked for too long.
+   * Ends the session if it has expired according to the clock (even if no timer has fired yet), or if the event loop
+   * was blocked for too long. Then returns whether the session is still alive.
    *
    * After a long block of the event loop, a timer in the driver would soon close the driver's socket without
    * unregistering it from the event loop. The next socket of the process would then receive no data, or the process

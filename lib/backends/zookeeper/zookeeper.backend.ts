@@ -118,8 +118,8 @@ export class ZooKeeperBackend implements LockBackend {
 
   /**
    * Stores a process report as a new ephemeral node. The node is deleted when the session ends. The previous report is
-   * kept until the next write, because another process may be about to read it. If `report` is undefined, deletes all
-   * reports of the process.
+   * kept until the next write, because another process may be about to read that report. If `report` is undefined,
+   * deletes all reports of the process.
    */
   async writeReport(id: string, report: string | undefined): Promise<void> {
     const { root, sessions } = this.context;
@@ -128,7 +128,7 @@ export class ZooKeeperBackend implements LockBackend {
     const [hasRoot, , , children] = await session.request((client) =>
       Promise.all([
         report === undefined || client.create(path, { container: true }),
-        report === undefined || client.createClaim(`${path}/${formatClaimPrefix(id, Infinity)}`, report),
+        report === undefined || client.createEphemeral(`${path}/${formatClaimPrefix(id, Infinity)}`, report),
         client.sync(),
         client.getChildren(path),
       ]),

@@ -145,7 +145,7 @@ function buildKeysSection({ isTruncated, matching, rows }) {
     ),
     waiters === 0 ? '' : waiters.toLocaleString('en'),
     holder === undefined ? '' : `${formatCaller(holder)}${holder.isLeader ? ' (leader)' : ''}`,
-    holder === undefined ? '' : formatDuration(holder.forMs),
+    holder === undefined ? '' : formatDuration(holder.durationMs),
     `${isHanging ? 'hangs' : ''}${formatServiceSuffix(service)}`,
   ]);
   return [
@@ -175,15 +175,26 @@ function buildProcessesSection(processes) {
   if (processes.length === 0)
     return createElement('p', { class: 'muted' }, 'No process has reported in the last 30 seconds.');
   const rows = processes.map((process) => {
-    const { ageMs, application, latencyMs, lossCount, losses, name, pauses, namespace, renewedMs, service, version } =
-      process;
+    const {
+      ageMs,
+      application,
+      latencyMs,
+      lossCount,
+      losses,
+      name,
+      pauses,
+      namespace,
+      lastRenewalAgoMs,
+      service,
+      version,
+    } = process;
     const [lastLoss] = losses;
     return [
       `${escapeInvisible(name)}${formatServiceSuffix(service)}`,
       escapeInvisible(`${application ?? ''}${namespace === undefined ? '' : ` (${namespace})`}`),
       version,
       `${formatDuration(ageMs)} ago`,
-      renewedMs === undefined ? '' : `${formatDuration(renewedMs + ageMs)} ago`,
+      lastRenewalAgoMs === undefined ? '' : `${formatDuration(lastRenewalAgoMs + ageMs)} ago`,
       pauses.count === 0 ? 'runs' : `stopped for ${formatDuration(pauses.longestMs)}`,
       latencyMs === undefined ? '' : formatDuration(latencyMs),
       lastLoss === undefined
@@ -204,10 +215,10 @@ function buildQueueSection(selected) {
   const close = createElement('a', { href: '#' }, 'Close');
   if (selected === undefined) return [title, createElement('p', {}, 'It is not known who holds the key.'), close];
   const { claims, isHanging, waiters } = selected;
-  const rows = claims.map(({ claim, forMs, isHolder, leaseLeftMs, token, ...caller }) => [
+  const rows = claims.map(({ claim, durationMs, isHolder, leaseLeftMs, token, ...caller }) => [
     isHolder ? 'holds' : 'waits',
     formatCaller(caller),
-    forMs === undefined ? '' : formatDuration(forMs),
+    durationMs === undefined ? '' : formatDuration(durationMs),
     isHolder && leaseLeftMs !== null ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '',
     isHolder && token !== undefined ? `fencing token ${token}` : '',
     isHolder && isHanging ? createElement('button', { 'data-claim': claim, class: 'danger' }, 'Free the key…') : '',

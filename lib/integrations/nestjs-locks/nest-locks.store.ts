@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { INTERNALS } from '../../core/internals.js';
 import type { BackendClaim, LockBackend, MaybePromise } from '../../core/lock-backend.interface.js';
 import type { Timer } from '../../core/utils/timer-heap.js';
-import { toLockError } from '../../errors/lock-backend.error.js';
+import { wrapBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { createOwnerEncoder } from '../../core/lock-owner.js';
 import { LockManager } from '../../core/lock-manager.js';
@@ -157,7 +157,7 @@ export class NestLocksStore {
   /** Calls the backend with a timeout, and converts a failure into a lock error. */
   private callBackend<T>(key: string | undefined, call: () => MaybePromise<T>): Promise<T> {
     return withTimeout(this.locks[INTERNALS].runtime, call).catch((error: unknown) => {
-      throw toLockError(error, { key, backend: this.locks.backend.name });
+      throw wrapBackendError(error, { key, backend: this.locks.backend.name });
     });
   }
 }

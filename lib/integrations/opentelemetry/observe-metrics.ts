@@ -109,11 +109,11 @@ export function observeContendedHolds(services: readonly LockManager[]): () => v
   const observe = async (result: ObservableResult): Promise<void> => {
     for (const { backend, name } of services) {
       const longestMsByOperation = new Map<string | undefined, number>();
-      for (const { forMs, operation } of await findContendedHolds(backend)) {
-        longestMsByOperation.set(operation, Math.max(forMs, longestMsByOperation.get(operation) ?? 0));
+      for (const { heldMs, operation } of await findContendedHolds(backend)) {
+        longestMsByOperation.set(operation, Math.max(heldMs, longestMsByOperation.get(operation) ?? 0));
       }
-      for (const [operation, forMs] of longestMsByOperation) {
-        result.observe(forMs / 1_000, getAttributes({ service: name, backend: backend.name, operation }, []));
+      for (const [operation, heldMs] of longestMsByOperation) {
+        result.observe(heldMs / 1_000, getAttributes({ service: name, backend: backend.name, operation }, []));
       }
     }
   };
@@ -122,7 +122,8 @@ export function observeContendedHolds(services: readonly LockManager[]): () => v
 }
 
 /**
- * For an expired lease, returns the attribute that says whether a paused process or the backend prevented the renewal.
+ * For an expired lease, returns the attribute that says what prevented the renewal: the backend, or a pause of the
+ * process.
  */
 function getLossCauseAttributes(event: LockEvent & { readonly type: 'lost' }): Attributes {
   return event.reason === 'lease-expired' ? { 'lock.loss.cause': wasPaused(event) ? 'process' : 'backend' } : {};

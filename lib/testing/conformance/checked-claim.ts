@@ -75,9 +75,9 @@ export class CheckedClaim {
   }
 
   /**
-   * Repeats the attempt until the claim waits behind `ahead` claims, and fails if the claim is granted. Claims with a
-   * short lease use this method and `attemptUntilHeld`, because they may first have to wait until an earlier session of
-   * their own client has expired.
+   * Repeats the attempt until the claim waits behind `ahead` claims, and fails if the claim is granted. Use this method
+   * and `attemptUntilHeld` for a claim with a short lease, because such a claim may first have to wait until an earlier
+   * session of its own client has expired.
    */
   async attemptUntilWaiting(ahead: number): Promise<void> {
     const countAhead = async (): Promise<number> => {

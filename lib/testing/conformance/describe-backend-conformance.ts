@@ -83,8 +83,9 @@ function isMatch({ part, name, title }: CaseVariant, test: string | RegExp): boo
 
 /**
  * Runs a timed case. If the case fails after a measured delay that was too long for its lease, the backend may not be
- * at fault, so the case runs again with twice the lease, and a process warning reports the first failure. Two holders
- * at once and a falling fencing token are never excused in this way.
+ * at fault. The case then runs again with twice the lease duration, and the failure is reported as a process warning.
+ * The case is never retried after a `SafetyViolationError`, such as two holders at once or a fencing token that does
+ * not increase.
  */
 async function runTimedCase(
   fixture: BackendFixture,

@@ -13,7 +13,11 @@ import { DelayMeter } from './delay-meter.js';
 /** A random prefix for keys and IDs, so that they differ from those of other processes that use the same store. */
 const PROCESS_ID = randomUUID().slice(0, 8);
 let contextCount = 0;
-/** A call that rejects after at least this time may have timed out, which the contract of `LockBackend` allows. */
+/**
+ * A call that rejects after at least this time may have timed out, which the contract of `LockBackend` allows. The
+ * value is one second (the default `commandTimeoutMs` of the Redis backend) minus a margin of 10 ms, because a timer
+ * may fire slightly early.
+ */
 const MIN_CALL_TIMEOUT_MS = 990;
 
 /**

@@ -29,5 +29,5 @@ it.each([
   const server = await startServer(plugin);
   afterTest(server.stop);
   const reading = closeAfterTest(new MysqlStore({ url: server.url, commandTimeoutMs: 30_000 })).read('a');
-  for (const part of ['mysql: login refused. Set a pool of yours', option, plugin]) await expectAdvice(reading, part);
+  for (const part of ['mysql: login refused. Pass your own pool', option, plugin]) await expectAdvice(reading, part);
 });

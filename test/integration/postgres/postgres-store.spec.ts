@@ -321,7 +321,7 @@ describe('the table', () => {
     await openStore({ table }).read('key');
     await server.admin.query(`CREATE ROLE "${role}" LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
     const store = openStore({ table, pool: createPool({ user: role }) });
-    await expectAdvice(store.write('key', A, null), 'grant the rights in docs/backends/postgres.md');
+    await expectAdvice(store.write('key', A, null), 'grant the privileges listed in docs/backends/postgres.md');
     await server.admin.query(`
       GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO "${role}";
       GRANT USAGE ON SEQUENCE ${table}_version TO "${role}"`);

@@ -19,7 +19,7 @@ describeBackendConformance({
   connect: () =>
     new RedisBackend(
       { url: 'redis://simulated' },
-      { clock, connection: (listeners) => new RedisConnections(server, clock, nearBy, listeners) },
+      { clock, createTransport: (listeners) => new RedisConnections(server, clock, nearBy, listeners) },
     ),
   countLeftovers: () => server.keys().filter((key) => !key.endsWith('}:last')).length,
   clock,

@@ -50,12 +50,12 @@ class SimulatedRedis implements Store {
 
   connect({ machine: clock, network, random }: Parameters<Store['connect']>[0]): RedisBackend {
     const link = this.createLink(network);
-    const connection = (listeners: ConstructorParameters<typeof RedisConnections>[3]): RedisConnections => {
+    const createTransport = (listeners: ConstructorParameters<typeof RedisConnections>[3]): RedisConnections => {
       const connections = new RedisConnections(this.server, clock, link, listeners);
       this.clients.push(() => clock.whenAwake(() => connections.breakConnections()));
       return connections;
     };
-    return new RedisBackend({ url: 'redis://simulated' }, { clock, random, connection });
+    return new RedisBackend({ url: 'redis://simulated' }, { clock, random, createTransport });
   }
 
   injectFault(): void {

@@ -15,7 +15,7 @@ function process(host: string, facts: Partial<ProcessSnapshot> = {}): ProcessSna
     lossCount: 0,
     pauses: { count: 0, longestMs: 0 },
     latencyMs: 2,
-    renewedMs: 500,
+    lastRenewalAgoMs: 500,
     ageMs: 1_000,
     namespace: undefined,
     ...facts,
@@ -23,11 +23,11 @@ function process(host: string, facts: Partial<ProcessSnapshot> = {}): ProcessSna
 }
 
 function waits(key: string, operation: string, facts: Partial<WaitingCaller> = {}): WaitingCaller {
-  return { key, operation, forMs: 8_000, callers: 1, holds: [], isPatient: false, ...facts };
+  return { key, operation, waitingMs: 8_000, waiterCount: 1, heldKeys: [], isLeaderCandidate: false, ...facts };
 }
 
 function holds(key: string, operation: string, facts: Partial<HoldingCaller> = {}): HoldingCaller {
-  return { key, operation, forMs: 9_000, hasBody: true, isPatient: false, ...facts };
+  return { key, operation, heldMs: 9_000, hasBody: true, hasNoDeadline: false, ...facts };
 }
 
 function lost(key: string, facts: Partial<ReportedLoss> = {}): ReportedLoss {
@@ -63,8 +63,8 @@ function run(day: number, outcome: RunSnapshot['outcome'], facts: Partial<RunSna
   };
 }
 
-const ship = waits('stock:3', 'Orders.ship', { holds: ['order:7'] });
-const move = waits('order:7', 'Stock.move', { holds: ['stock:3'] });
+const ship = waits('stock:3', 'Orders.ship', { heldKeys: ['order:7'] });
+const move = waits('order:7', 'Stock.move', { heldKeys: ['stock:3'] });
 
 const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: readonly string[]][] = [
   [
@@ -111,7 +111,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
     'a deadlock of three processes',
     {
       processes: ['a', 'b', 'c'].map((key, index) =>
-        process(`web-${index + 1}`, { waiting: [waits('bca'[index]!, `${key}.run`, { holds: [key] })] }),
+        process(`web-${index + 1}`, { waiting: [waits('bca'[index]!, `${key}.run`, { heldKeys: [key] })] }),
       ),
     },
     ['Deadlock: `a.run` on web-1 holds a and waits for b, `b.run` on web-2 holds b and waits for c, `c.run` on web-3'],
@@ -172,15 +172,15 @@ const healthy: readonly [name: string, now: Partial<Snapshot>][] = [
   ['no lock', {}],
   [
     '20,000 keys that are held for hours',
-    { processes: [process('web-1', { holding: [holds('a', 'A.b', { forMs: 9e6 })] })] },
+    { processes: [process('web-1', { holding: [holds('a', 'A.b', { heldMs: 9e6 })] })] },
   ],
   [
     'a leader, and two processes that want to lead next',
     {
       processes: [
-        process('web-1', { holding: [holds('leader', 'Mail.send', { forMs: 9e6, isPatient: true })] }),
+        process('web-1', { holding: [holds('leader', 'Mail.send', { heldMs: 9e6, hasNoDeadline: true })] }),
         ...['web-2', 'web-3'].map((host) =>
-          process(host, { waiting: [waits('leader', 'Mail.send', { forMs: 9e6, isPatient: true })] }),
+          process(host, { waiting: [waits('leader', 'Mail.send', { waitingMs: 9e6, isLeaderCandidate: true })] }),
         ),
       ],
       queues: [queue('leader', { heldMs: 9e6, waitingMs: 9e6, waiters: 2 })],
@@ -192,8 +192,8 @@ const healthy: readonly [name: string, now: Partial<Snapshot>][] = [
     'two waits that look like a circle, but were not at the same time',
     {
       processes: [
-        process('web-1', { waiting: [{ ...ship, forMs: 1_000 }], ageMs: 3_000 }),
-        process('web-2', { waiting: [{ ...move, forMs: 1_000 }], ageMs: 100 }),
+        process('web-1', { waiting: [{ ...ship, waitingMs: 1_000 }], ageMs: 3_000 }),
+        process('web-2', { waiting: [{ ...move, waitingMs: 1_000 }], ageMs: 100 }),
       ],
     },
   ],
@@ -232,7 +232,7 @@ describe('the diagnosis', () => {
     ['does not get shorter', 1_000, '1,000 callers wait for room:4. They do not get fewer.'],
   ])('says when a long queue %s', (_name, callersBefore, sentence) => {
     const snapshot = (at: number, callers: number): Snapshot => {
-      const waiting = [waits('room:4', 'Rooms.book', { callers })];
+      const waiting = [waits('room:4', 'Rooms.book', { waiterCount: callers })];
       return { ...calm, at, processes: [process('web-1', { waiting })], queues: [queue('room:4', { heldMs: 30 })] };
     };
     const [finding] = diagnose(snapshot(20_000, 1_000), [calm, snapshot(10_000, callersBefore)]);

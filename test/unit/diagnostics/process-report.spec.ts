@@ -74,7 +74,7 @@ describe('the report of a process', () => {
     await clock.advance(4_000);
     const [first, second] = (await reports()).toSorted((a, b) => b!.waiting.length - a!.waiting.length);
     expect(first).toMatchObject({
-      waiting: [{ key: 'b', operation: 'A.b', callers: 1, holds: ['a'], isPatient: false }],
+      waiting: [{ key: 'b', operation: 'A.b', waiterCount: 1, heldKeys: ['a'], isLeaderCandidate: false }],
       holding: [{ key: 'a', operation: 'A.a', hasBody: true }],
     });
     expect(second).toMatchObject({ waiting: [], holding: [{ key: 'b', operation: 'B.b' }], losses: [] });
@@ -88,7 +88,7 @@ describe('the report of a process', () => {
     void locks.run(['c', 'a', 'b'], { operation: 'A.all' }, () => never).catch(() => undefined);
     await clock.advance(4_000);
     const waiting = (await reports()).flatMap((report) => report!.waiting);
-    expect(waiting).toMatchObject([{ key: 'c', operation: 'A.all', holds: ['b', 'a'] }]);
+    expect(waiting).toMatchObject([{ key: 'c', operation: 'A.all', heldKeys: ['b', 'a'] }]);
     await close(locks, other);
   });
 
@@ -127,8 +127,8 @@ describe('the report of a process', () => {
     const text = serializeReport({
       version: VERSION,
       owner: OWNER,
-      waiting: entries({ key, forMs: 1, callers: 1, holds: [key], isPatient: false }),
-      holding: entries({ key, forMs: 1, hasBody: true, isPatient: false }),
+      waiting: entries({ key, waitingMs: 1, waiterCount: 1, heldKeys: [key], isLeaderCandidate: false }),
+      holding: entries({ key, heldMs: 1, hasBody: true, hasNoDeadline: false }),
       losses: entries({
         key,
         operation: undefined,

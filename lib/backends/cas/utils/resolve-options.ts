@@ -33,7 +33,7 @@ export function resolvePoolSettings<Pool>(
   return {
     source,
     timeoutMs: resolveTimeoutMs(backendName, commandTimeoutMs),
-    createTable: createTable ? createTableSql : undefined,
+    createTableSql: createTable ? createTableSql : undefined,
   };
 }
 

@@ -20,7 +20,7 @@ export interface PoolSettings<Pool> {
   /** The timeout for getting a connection, and separately for each response, in milliseconds. */
   readonly timeoutMs: number;
   /** The SQL that creates the table, or undefined if the table must not be created automatically. */
-  readonly createTable: string | undefined;
+  readonly createTableSql: string | undefined;
 }
 
 /** A Node-style callback, as `pg` and `mysql2` use it. */
@@ -77,9 +77,9 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
    */
   run<Result>(statement: Statement): Promise<Result> {
     return this.send<Result>(statement).catch(async (error: Error) => {
-      const { createTable } = this.settings;
-      if (createTable === undefined || getErrorDetails(error.cause).code !== this.missingTableCode) throw error;
-      await this.send({ text: createTable, values: [] });
+      const { createTableSql } = this.settings;
+      if (createTableSql === undefined || getErrorDetails(error.cause).code !== this.missingTableCode) throw error;
+      await this.send({ text: createTableSql, values: [] });
       return this.send<Result>(statement);
     });
   }
@@ -135,7 +135,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
       const isSuspect = suspect !== connection && (lastAliveAt.get(connection) ?? -Infinity) < this.lastFailureSentAt;
       suspect = isSuspect ? connection : undefined;
       if (isSuspect) continue;
-      if (await this.isOutsideTransaction(connection)) return connection;
+      if (await this.prepareConnection(connection)) return connection;
       // The application released this connection during a transaction. Close the connection, because a rollback of that
       // transaction would also undo the lock writes.
       this.releaseConnection(connection, false);
@@ -144,8 +144,11 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
 
   /** Requests a connection from the client's pool. */
   protected abstract connect(callback: Callback<Connection>): void;
-  /** Returns whether the connection has no open transaction. On an error, releases the connection and rejects. */
-  protected abstract isOutsideTransaction(connection: Connection): boolean | Promise<boolean>;
+  /**
+   * Prepares a connection for the store's statements. Returns false if the connection cannot be used because it has an
+   * open transaction. On an error, releases the connection and rejects.
+   */
+  protected abstract prepareConnection(connection: Connection): boolean | Promise<boolean>;
   /** Returns whether a connection can still be used after an error with this code. */
   protected abstract isConnectionUsableAfter(code: string): boolean;
   /** Returns a connection to the pool. An unusable connection is closed instead, because it may be dead or busy. */

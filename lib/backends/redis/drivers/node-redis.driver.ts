@@ -54,7 +54,7 @@ function createStandaloneConnector(client: ServerClient, timeoutMs: number): Con
  * client, which must be connected.
  */
 function createSentinelConnector(sentinel: RedisSentinelType, timeoutMs: number): Connector {
-  /** The internal client through which the Sentinel client reaches a primary. It is duplicated to reuse its options. */
+  /** The Sentinel client's internal client for a primary. The internal client is duplicated to reuse its options. */
   let template: ServerClient | undefined;
   return {
     findPrimaries: async () => {

@@ -13,22 +13,22 @@ import { REPORTS_LUA } from './reports.lua.js';
  * ARGV[2]      the verbs of all calls, one letter each
  * ARGV[i+2]    the payload of the i-th call. See queue.lua.ts for <claim>. <name> is a claim without its owner
  *
- * VERB         PAYLOAD                     WHAT IT DOES
- * j  join      <claim>                     adds the claim to the queue unless it is there, and restarts its lease
- * t  try       <claim>                     like join, but removes the claim if it does not get the key
- * J  rejoin    <sequence>@<epoch> <claim>  like join, for all attempts after the first. <sequence> and <epoch> are
- *                                          those of the last 'waiting' reply, or 0 and empty. With an empty epoch,
- *                                          the claim gives up that sequence and gets a new one. An evicted claim
- *                                          does not join again
- * T  retry     <sequence>@<epoch> <claim>  like try, for all attempts after the first
- * r  renew     <ms> <sequence> <name>      sets the lease to expire in <ms>. Removes the claim if its stored sequence
- *                                          is a different one
- * w  withdraw  <sequence> <name>           removes the claim, and notifies the claims that hold the key as a result.
- *                                          The sequence may be outdated, or 0
- * e  evict     <id>                        like withdraw, for a claim of any process, and notifies that process
- * i  inspect                               returns the claims of the queue, in order
- * p  publish   <id> <report>               stores a process report with a TTL, or deletes it if <report> is empty
- * s  reports                               returns the reports of all processes
+ * VERB            PAYLOAD                     WHAT IT DOES
+ * j  join         <claim>                     adds the claim to the queue unless it is there, and restarts its lease
+ * t  try          <claim>                     like join, but removes the claim if it does not get the key
+ * J  rejoin       <sequence>@<epoch> <claim>  like join, for all attempts after the first. <sequence> and <epoch> are
+ *                                             those of the last 'waiting' reply, or 0 and empty. With an empty epoch,
+ *                                             the claim gives up that sequence and gets a new one. An evicted claim
+ *                                             does not join again
+ * T  retry        <sequence>@<epoch> <claim>  like try, for all attempts after the first
+ * r  renew        <ms> <sequence> <name>      sets the lease to expire in <ms>. Removes the claim if its stored
+ *                                             sequence is a different one
+ * w  withdraw     <sequence> <name>           removes the claim, and notifies the claims that hold the key as a result.
+ *                                             The sequence may be outdated, or 0
+ * e  evict        <id>                        like withdraw, for a claim of any process, and notifies that process
+ * i  inspect                                  returns the claims of the queue, in order
+ * p  writeReport  <id> <report>               stores a process report with a TTL, or deletes it if <report> is empty
+ * s  readReports                              returns the reports of all processes
  *
  * The script returns { server time in µs or 0 if no call read the clock, reply to call 1, reply to call 2, … }
  *
@@ -82,8 +82,8 @@ local function nextSequence()
 end
 
 -- Creates the slow path: the function that handles any call, including calls on a queue with several claims. The slow
--- path has a parameter thinLock, which is the string value of the queue if the fast path has read that value. It is
--- false if the queue is known not to be a string, and nil if the type of the queue is unknown.
+-- path has a parameter thinLock, which is the string value of the queue if the fast path has read that value. thinLock
+-- is false if the queue is known not to be a string, and nil if the type of the queue is unknown.
 local function createSlowPath()
   readClock()
   ${QUEUE_LUA}
@@ -226,8 +226,8 @@ local function createSlowPath()
       return 1
     end
     -- Delete the eviction marker, because this claim sends no more calls. Check first that the marker exists, to avoid
-    -- a needless write. A server that is out of memory stops rejecting writes once a script has made one, even a DEL
-    -- without effect, and would then accept the later attempts of this batch.
+    -- a needless write. After the first write of a script, even a DEL without effect, a server that is out of memory
+    -- stops rejecting writes. The server would then accept the later attempts of this batch.
     if wasEvicted(queue, name) then redis.call('DEL', getEvictionKey(queue, name)) end
     return 0
   end

@@ -3,8 +3,8 @@ import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-
 import { walkPrototypeChain } from '../invocation/wrap-method.util.js';
 import { getInstanceWrappers } from './providers.util.js';
 
-/** A method with a lock decorator, on a provider or controller of the application. Each decorator has one entry. */
-export interface LockedMethod {
+/** One lock decorator on a method of a provider or controller. A method with two lock decorators has two usages. */
+export interface DecoratorUsage {
   readonly declaration: LockDeclaration;
   /** The name of the module that contains the provider or controller. */
   readonly module: string;
@@ -14,8 +14,8 @@ export interface LockedMethod {
   readonly overriddenIn: object | undefined;
 }
 
-/** Yields an entry for every lock decorator of all providers and controllers, including inherited methods. */
-export function* findLockedMethods(modules: ModulesContainer): Iterable<LockedMethod> {
+/** Yields the lock decorators on the methods of all providers and controllers, including inherited methods. */
+export function* findDecoratorUsages(modules: ModulesContainer): Iterable<DecoratorUsage> {
   for (const { module, wrapper } of getInstanceWrappers(modules)) {
     const isSingleton = wrapper.isDependencyTreeStatic() && !wrapper.isTransient;
     const object: unknown = isSingleton ? wrapper.instance : wrapper.metatype?.prototype;
