@@ -1,16 +1,9 @@
+import { BackendTimeoutError } from '../errors/backend-timeout.error.js';
 import type { MaybePromise } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';
 
 /** The longest time that the core waits for a response, in milliseconds. A backend's own timeout should be shorter. */
 export const CALL_TIMEOUT_MS = 5_000;
-
-/** The backend did not respond in time, so it is not known whether the request took effect. */
-export class BackendTimeoutError extends Error {
-  constructor(backend: string, timeoutMs: number) {
-    super(`no response from ${backend} within ${Math.round(timeoutMs)} ms`);
-    this.name = 'BackendTimeoutError';
-  }
-}
 
 /** A request to the backend, with the callbacks for its result. */
 export interface BackendCall<T> {

@@ -1,5 +1,6 @@
 import { LockBackendError } from '../errors/lock-backend.error.js';
-import { BackendTimeoutError, withTimeout } from './backend-call.js';
+import { withTimeout } from './backend-call.js';
+import { BackendTimeoutError } from '../errors/backend-timeout.error.js';
 import type { LocalQueue } from './local-queue.js';
 import type { LockBackend } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';

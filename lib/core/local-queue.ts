@@ -2,7 +2,7 @@ import { isLockError, type LockError } from '../errors/lock.error.js';
 import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { isForcedRelease, type LossReason } from '../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { BackendTimeoutError } from './backend-call.js';
+import { BackendTimeoutError } from '../errors/backend-timeout.error.js';
 import type { ClaimListener } from './claim.js';
 import { LocalClaim, LocalWaiter } from './local-claim.js';
 import { LocalHolders, type WaiterSource } from './local-holders.js';

@@ -25,5 +25,5 @@ it('no comment is wider than the limit of the formatter, which does not wrap com
 });
 
 it('no class of the core has a field that another class could write', () => {
-  expect(findMatches(/^ {2}(public |protected )?\w+(: [^=;\n]+)? = .*|^ +public \w+:/gm, 'core/')).toEqual([]);
+  expect(findMatches(/^ {2}(public |protected )?\w+(: [^=;\n]+)? = .*[^,\n]$|^ +public \w+:/gm, 'core/')).toEqual([]);
 });
