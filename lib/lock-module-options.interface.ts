@@ -12,9 +12,9 @@ export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 
   readonly backend?: LockBackend | undefined;
   /**
    * Customizes the response that clients receive for a lock error, over HTTP and all other transports. The function
-   * receives the error and the default response. It returns another response, or undefined to send the default one. Set
-   * this option in only one LockModule, because it applies to the whole application. Default: the responses that are
-   * listed in the documentation of LockErrorFilter.
+   * receives the error and the default response. It returns a custom response, or undefined to send the default
+   * response. Set this option in only one LockModule, because it applies to the whole application. Default: the
+   * responses that are listed in the documentation of LockErrorFilter.
    */
   readonly errorResponseFactory?: LockErrorResponseFactory | undefined;
 }

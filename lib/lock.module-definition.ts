@@ -20,8 +20,9 @@ export const { ConfigurableModuleClass, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } =
 /**
  * Replaces the value provider of the options with a factory provider. Other providers are returned unchanged.
  *
- * Nest 10 identifies a dynamic module by serializing its values. Serialization is slow for a backend with its client.
- * It also fails for a bigint, and Nest treats all modules that it cannot serialize as the same module.
+ * Nest 10 identifies a dynamic module by serializing its values. Serialization is slow for a backend, which contains a
+ * database client. Serialization also fails for a bigint, and Nest treats all modules that it cannot serialize as the
+ * same module.
  */
 function convertOptionsToFactory(provider: Provider): Provider {
   if (!('useValue' in provider) || provider.provide !== LOCK_MODULE_OPTIONS) return provider;

@@ -8,7 +8,7 @@ import { LockCloseService } from './shutdown/lock-close.service.js';
 import { LockDrainService } from './shutdown/lock-drain.service.js';
 
 /**
- * Drains the locks at shutdown. The module is global because Nest calls the shutdown hooks of global modules last, and
+ * Drains the locks at shutdown. This module is global because Nest calls the shutdown hooks of global modules last, and
  * the hooks of the other modules may still need locks.
  *
  * LockCloseService belongs to the non-global LockCoreModule instead, because that service must close the lock services

@@ -18,8 +18,8 @@ const logger = new Logger('LockService');
  * }
  * ```
  *
- * When the application shuts down, it stops accepting requests. Requests in flight can still acquire locks, and have
- * `drainMs` milliseconds to finish (default: 10,000). After that time, their locks are revoked, and new calls fail with
+ * At shutdown, the application stops accepting requests. Requests in flight can still acquire locks, and have `drainMs`
+ * milliseconds to finish (default: 10,000). After that time, their locks are revoked, and new calls fail with
  * LockBackendError.
  */
 @SetMetadata(LOCK_SERVICE_METADATA, true)

@@ -6,9 +6,9 @@ import type { LockRequest } from './options.js';
 import type { Runtime } from './runtime.js';
 
 /**
- * Acquires several keys one after the other, in the given order, and returns them as one lock. `waitMs` is the time for
- * all keys together. If a key cannot be acquired, or is lost while the call waits for the next key, all acquired keys
- * are released.
+ * Acquires several keys one after the other, in the given order, and returns them as one lock. `waitMs` limits the
+ * total wait for all keys. If a key cannot be acquired, or is lost while the call waits for the next key, all acquired
+ * keys are released.
  */
 export async function acquireInOrder(
   runtime: Runtime,
@@ -25,8 +25,8 @@ export async function acquireInOrder(
       const waitMs = Math.max(0, request.waitMs - (clock.now() - startedAt));
       const lock = await acquireOne(key, { ...request, waitMs });
       locks.push(lock);
-      // Release a lost lock at once. No body is running yet, so the lock does not need to block other callers of this
-      // process.
+      // Release a lost lock at once. The caller's code is not running under the lock yet, so the lock does not need to
+      // block other callers of this process.
       listenerRemovers.push(lock.onEnd((loss) => loss && queueMicrotask(() => void lock.release())));
     }
     const composite = new CompositeLockHandle(runtime, locks, keys, clock.now() - startedAt);

@@ -49,7 +49,10 @@ export function callWithTimeout<T>(
   );
 }
 
-/** Resolves to the result of `send`. @throws the error of `send`, or BackendTimeoutError after `timeoutMs`. */
+/**
+ * Resolves to the result of `send`. Rejects with the error of `send`, or with a BackendTimeoutError if no response
+ * arrives within `timeoutMs`.
+ */
 export function withTimeout<T>(runtime: Runtime, send: () => MaybePromise<T>, timeoutMs = CALL_TIMEOUT_MS): Promise<T> {
   return new Promise((onSuccess, onError) => {
     callWithTimeout(runtime, { send, onSuccess, onError }, runtime.clock.now(), timeoutMs);

@@ -76,15 +76,15 @@ type ReleaseCallback = (wasHeld: boolean | undefined) => void;
  */
 const MIN_ATTEMPT_DELAY_MS = 1;
 /**
- * A grant is ignored if this fraction of its lease has passed, because the remaining time may be too short for a
- * renewal.
+ * A grant is not accepted, and the attempt is repeated, if this fraction of its lease has passed, because the remaining
+ * time may be too short for a renewal.
  */
 const MAX_GRANT_AGE_FRACTION = 0.75;
 /**
  * How long a failed withdrawal is retried, as a multiple of `leaseMs`. The retries must last until the claim has
  * expired. On Redis, a waiting claim expires after 1.6 times `leaseMs`.
  */
-const WITHDRAWAL_RETRY_LEASES = 2;
+const WITHDRAWAL_RETRY_LEASE_FACTOR = 2;
 /** The number of failures after which the delay between retries of a withdrawal stops growing (at 400 ms). */
 const MAX_WITHDRAWAL_BACKOFF_STEPS = 4;
 
@@ -222,6 +222,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
    *
    * @param keepLockedMs If above 0, the claim is not withdrawn. It is renewed for `keepLockedMs`, and then expires by
    * itself. A shutdown uses this parameter to honor `minHoldMs`, because the process cannot send a withdrawal later.
+   * Exception: a claim with an infinite lease is always withdrawn.
    */
   markLost(reason: LossReason, keepLockedMs = 0): void {
     if (this.state !== 'held') return;
@@ -295,7 +296,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
 
   /**
    * Returns whether the claim should stop retrying. A single failure is never enough, because a blocked event loop may
-   * have caused the failure. A final attempt is retried until its caller's `backendTimeoutMs` ends the wait.
+   * have caused the failure. For a final attempt, the result is always false: the attempt is retried until its caller's
+   * `backendTimeoutMs` ends the wait.
    */
   private hasFailedForTooLong(): boolean {
     const failingMs = this.runtime.clock.now() - this.failingSince;
@@ -381,7 +383,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   /**
    * Removes the claim from the backend's queue. If a renewal is in flight, the withdrawal waits for it. `onReleased`
    * receives the result of the first withdrawal request. If that request fails, the withdrawal is retried in the
-   * background until it succeeds, the backend reports a permanent error, or the claim has certainly expired.
+   * background until it succeeds, the backend reports a permanent error, the claim has certainly expired, or the lock
+   * manager is closed.
    */
   private withdraw(onReleased?: ReleaseCallback, keepLockedMs = 0): void {
     const { backendClaim, lease, runtime, spec, timeoutMs } = this;
@@ -401,7 +404,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
       onError: (error) => {
         if (events.hasListeners) events.emit({ type: 'release-failed', error, ...this.eventFields });
         failures += 1;
-        const hasExpired = clock.now() - startedAt >= WITHDRAWAL_RETRY_LEASES * spec.leaseMs;
+        const hasExpired = clock.now() - startedAt >= WITHDRAWAL_RETRY_LEASE_FACTOR * spec.leaseMs;
         if (isLockError(error) || hasExpired || runtime.stage === 'closed') this.close();
         else {
           const delayMs = getRetryDelayMs(runtime, Math.min(failures, MAX_WITHDRAWAL_BACKOFF_STEPS));

@@ -52,8 +52,9 @@ export const systemClock: Clock = {
 };
 
 /**
- * One instant, read on both clocks. While the machine is suspended, the monotonic clock stops and the wall clock keeps
- * running. `getRemainingLeaseMs` detects a suspend by comparing how much time has passed on each clock.
+ * One instant, read on both the monotonic clock and the wall clock. While the machine is suspended, the monotonic clock
+ * stops and the wall clock keeps running. `getRemainingLeaseMs` detects a suspend by comparing how much time has passed
+ * on each clock.
  *
  * @internal
  */

@@ -12,7 +12,7 @@ export class CompositeLockHandle extends LockHandle {
   private readonly listenerRemovers: readonly (() => void)[];
 
   /**
-   * @param keys The keys that the caller requested. The outer lock of a nested call may have more keys.
+   * @param keys The keys that the caller requested. The outer lock of a nested call may have additional keys.
    * @param finishNestedCall Set only for a nested call. A release then calls this function instead of releasing the
    * parts.
    */
@@ -59,7 +59,7 @@ export class CompositeLockHandle extends LockHandle {
     await Promise.all(this.parts.map((part) => part.renewAndWait()));
   }
 
-  protected checkLeaseMs(): number {
+  protected checkRemainingLeaseMs(): number {
     return Math.min(...this.parts.map((part) => part.checkRemainingMs()));
   }
 

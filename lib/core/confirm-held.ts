@@ -7,8 +7,8 @@ import { Waiter } from './waiter.js';
  * Renews a lock that was just acquired but does not count as held, for example because of a clock jump. Resolves if the
  * renewal confirms the lock. As a result, a clock jump alone does not fail a call whose body has not started.
  *
- * @throws the reason of the signal if it aborts, or else the error of `createEarlyLossError` if the lock is lost or the
- * caller's time is over. The lock is released in both cases.
+ * @throws the reason of the signal if it aborts, or else the error of `createEarlyLossError` if the lock is lost or is
+ * not confirmed within the caller's `waitMs` plus `backendTimeoutMs`. The lock is released in both cases.
  */
 export async function confirmHeld(runtime: Runtime, lock: LockHandle, request: LockRequest): Promise<void> {
   await new Promise<void>((resolve, reject) => {

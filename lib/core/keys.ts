@@ -21,7 +21,7 @@ function validateKey(key: unknown): string {
   if (typeof key !== 'string') throw new LockConfigError(`key must be a string, not ${formatValue(key)}`);
   if (key === '')
     throw new LockConfigError('key must not be an empty string, because all callers would share one lock', key);
-  // Each UTF-16 code unit takes 1 to 3 bytes in UTF-8, so the length alone decides for most keys.
+  // Each UTF-16 code unit takes 1 to 3 bytes in UTF-8, so most keys can be checked without counting their bytes.
   if (key.length > MAX_KEY_BYTES || (key.length * 3 > MAX_KEY_BYTES && Buffer.byteLength(key) > MAX_KEY_BYTES)) {
     throw new LockConfigError(
       `key ${quote(key)} is longer than ${MAX_KEY_BYTES} bytes. Use a hash of its long part.`,

@@ -36,8 +36,8 @@ export function getRemainingLeaseMs(clock: Clock, sentAt: Instant, leaseMs: numb
   for (let readings = 1; readings <= 2; readings += 1) {
     const now = clock.now();
     const suspendedMs = clock.wall() - sentAt.wall - (now - sentAt.monotonic);
-    // A small difference is either drift or a short suspend. Assume a suspend, and subtract the difference from the
-    // lease.
+    // A small difference between the two clocks is either drift or a short suspend. Assume a suspend, and subtract the
+    // difference from the lease.
     if (Math.abs(suspendedMs) <= marginMs) return Math.max(0, deadline - now - Math.max(0, suspendedMs));
   }
   return undefined;
@@ -176,12 +176,15 @@ export class Lease {
     });
   }
 
-  /** Schedules another renewal after `delayMs`, or after half of the remaining lease if that is sooner. */
+  /**
+   * Schedules another renewal after `delayMs`, or after half of the remaining lease if that is sooner. If too little
+   * time is left for a renewal, the timer only reports the loss at the deadline.
+   */
   private scheduleRetry(delayMs: number): void {
     const now = this.runtime.clock.now();
     const remainingMs = this.deadline - now;
-    const hasTime = remainingMs > MIN_RENEWAL_TIME_MS;
-    this.scheduleRenewalAt(hasTime ? now + Math.min(delayMs, remainingMs / 2) : this.deadline);
+    const hasTimeToRetry = remainingMs > MIN_RENEWAL_TIME_MS;
+    this.scheduleRenewalAt(hasTimeToRetry ? now + Math.min(delayMs, remainingMs / 2) : this.deadline);
   }
 
   private renew(): void {

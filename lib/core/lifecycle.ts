@@ -7,15 +7,15 @@ import type { Runtime } from './runtime.js';
 import type { Timer } from './utils/timer-heap.js';
 import { WaitGroup } from './utils/wait-group.js';
 
-// With the next two timeouts, an application whose backend is down closes within 5 s, the default timeout of a test
-// runner's hook.
+// The next two timeouts are chosen so that an application whose backend is down closes within 5 s, which is the default
+// timeout of a test runner's hook.
 /** How long a shutdown waits for a response before it treats the backend as unresponsive. */
 const PROBE_TIMEOUT_MS = 1_250;
 /** How long a shutdown waits for its last withdrawals and for the backend to close, if the backend is responsive. */
 const CLEANUP_TIMEOUT_MS = 2_500;
 /**
- * How late a timer may fire before the event loop counts as blocked. After a block, responses may still be unread in a
- * socket.
+ * How late a timer may fire before the event loop counts as blocked. After the event loop was blocked, responses may
+ * still be unread in a socket.
  */
 const BLOCKED_THRESHOLD_MS = 50;
 
@@ -66,8 +66,8 @@ export class Lifecycle {
   }
 
   /**
-   * Waits only for the calls that started before the drain. Waiting for all calls might never end, because message
-   * transports keep delivering messages until Nest closes them.
+   * Waits for `otherWork` and for the calls that started before the drain, but not for later calls. Waiting for all
+   * calls might never end, because message transports keep delivering messages until Nest closes them.
    */
   private async drainInFlightCalls(otherWork: Promise<unknown> | undefined, acceptMs: number): Promise<void> {
     const { clock, timers } = this.runtime;

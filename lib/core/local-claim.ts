@@ -17,8 +17,8 @@ export type LocalLock = SingleLockHandle<LocalClaim>;
  */
 export class LocalClaim extends Claim {
   /**
-   * The locks that use this claim. A released lock stays until its `minHoldMs` is over, and a lock whose lease has
-   * expired stays until its body has finished. Only LocalHolders changes this set.
+   * The locks that use this claim. A released lock stays in the set until its `minHoldMs` is over, and a lock whose
+   * lease has expired stays until its body has finished. Only LocalHolders changes this set.
    */
   readonly locks = new SharingSet<LocalLock>();
   private assignedWaiter: LocalWaiter | undefined = undefined;

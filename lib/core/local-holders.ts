@@ -74,7 +74,8 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
       if (!keepsBlocking) claim.locks.delete(lock);
       lock.cancelDeferredRelease();
       // A released lock whose `minHoldMs` is not over counts as lost too, because other callers can now get the key
-      // early. In a shutdown, the released lock does not count as lost, because the key stays locked in the backend.
+      // early. Exception: in a shutdown, the released lock does not count as lost, because the key stays locked in the
+      // backend.
       if (!lock.isReleaseDeferred || reason !== 'closed') this.markLockLost(lock, reason);
     }
     if (claim.locks.size === 0) this.removeClaim(claim);
@@ -102,7 +103,10 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     } else this.removeLock(lock);
   }
 
-  /** Removes a lock from its claim. After the last lock, the claim is handed off to the next waiter, or released. */
+  /**
+   * Removes a lock from its claim. If it was the claim's last lock, the claim is handed off to the next waiter, or
+   * released.
+   */
   private removeLock(lock: LocalLock): void {
     const { claim } = lock;
     claim.locks.delete(lock);

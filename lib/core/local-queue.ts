@@ -45,8 +45,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private readonly acquiring = new SharingSet<LocalWaiter>();
   private readonly queued = new SharingSet<LocalWaiter>();
   /** The number of this queue's claims that are not closed yet. */
-  private openClaims = 0;
-  /** Shared callers may join only this claim, because a search through thousands of granted claims would be slow. */
+  private openClaimCount = 0;
+  /** The only claim that a shared caller can join. A search through thousands of granted claims would be slow. */
   private lastGrantedClaim: LocalClaim | undefined = undefined;
   private isDispatching = false;
   private conflictBackoffTimer: Timer | undefined = undefined;
@@ -93,11 +93,12 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   ): void {
     const waiter = new LocalWaiter(this.runtime, request, context, resolve, reject);
     this.addWaiter(waiter);
-    // Fast path: the waiter needs no timer yet if its first attempt is certain to end before `waitMs` is over. If that
-    // attempt does not get the lock, `onRefused`, `onFailed` or `onGranted` starts the timer.
+    // Fast path: a waiter without a signal needs no timer yet if its first attempt is certain to end before `waitMs` is
+    // over. That is never certain if a semaphore can delay the attempt. If the attempt does not get the lock,
+    // `onRefused`, `onFailed` or `onGranted` starts the timer.
     const { claim } = waiter;
-    const endsBeforeDeadline = request.signal === undefined && claim !== undefined && request.waitMs > claim.timeoutMs;
-    if (!endsBeforeDeadline || this.runtime.attemptSemaphore !== undefined) this.watchSignalAndDeadline(waiter);
+    const canDeferWatching = request.signal === undefined && claim !== undefined && request.waitMs > claim.timeoutMs;
+    if (!canDeferWatching || this.runtime.attemptSemaphore !== undefined) this.watchSignalAndDeadline(waiter);
   }
 
   /** Rejects the given waiters, or all of them, each with its own error. */
@@ -136,8 +137,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const keepsWaiting = claim.isPending && !waiter.isPastDeadline;
     if (keepsWaiting) this.emitQueued(waiter, ahead);
     // The key is taken, so also reject the queued waiters whose deadline has passed. Exception: if this claim stops
-    // waiting, a non-exclusive waiter with a different mode gets its own attempt, because the holders may admit that
-    // mode.
+    // waiting, a non-exclusive waiter whose mode differs from the claim's mode gets its own attempt, because the
+    // holders may admit the waiter's mode.
     const isAlsoRefused = ({ isPastDeadline, maxHolders }: LocalWaiter): boolean =>
       isPastDeadline && (keepsWaiting || maxHolders === 1 || maxHolders === waiter.maxHolders);
     const others = [...this.queued].filter(isAlsoRefused);
@@ -154,7 +155,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     } else if (isForcedRelease(error)) {
       this.reject(waiter, this.createNotAcquiredError(waiter, { reason: 'forced' }));
     } else {
-      // The queued waiters that relied on this claim fail too. No queued waiter relies on a final attempt.
+      // The queued waiters that expected to share or take over this claim fail too, unless this was a final attempt,
+      // whose claim is never passed on.
       const othersRelyOnClaim = !claim.isFinalAttempt && this.options.maxLocalHandOffs > 0;
       const others = [...this.queued].filter(
         ({ request }) => othersRelyOnClaim && hasSameModeAndLease(request, waiter.request),
@@ -172,7 +174,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   onClosed(): void {
-    this.openClaims -= 1;
+    this.openClaimCount -= 1;
     this.runtime.pendingWork.done();
     this.dispatch();
   }
@@ -190,7 +192,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     } finally {
       this.isDispatching = false;
     }
-    const isEmpty = this.openClaims + this.queued.size + this.holders.claims.size === 0;
+    const isEmpty = this.openClaimCount + this.queued.size + this.holders.claims.size === 0;
     if (!isEmpty) return;
     if (this.conflictBackoffTimer !== undefined) this.runtime.timers.cancel(this.conflictBackoffTimer);
     if (this.queues.get(this.key) === this) this.queues.delete(this.key);
@@ -198,12 +200,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   dequeueForHandOff(claim: LocalClaim): LocalWaiter | undefined {
     const next = this.queued.size === 0 ? undefined : this.queued.first;
-    if (
-      next === undefined ||
-      this.hasClaimWaitingInBackend ||
-      !this.canHandOff(claim, next) ||
-      !claim.lease.isHealthy
-    ) {
+    if (next === undefined || this.hasClaimThatMayWait || !this.canHandOff(claim, next) || !claim.lease.isHealthy) {
       return undefined;
     }
     this.queued.delete(next);
@@ -211,10 +208,9 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   /**
-   * Whether any pending claim is not on its final attempt. Such a claim keeps waiting in the backend when it is
-   * refused.
+   * Whether there is a pending claim that will wait in the backend's queue if it is refused.
    */
-  private get hasClaimWaitingInBackend(): boolean {
+  private get hasClaimThatMayWait(): boolean {
     for (const { claim } of this.acquiring) if (claim?.isFinalAttempt === false) return true;
     return false;
   }
@@ -254,7 +250,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       this.reject(waiter, this.createBackendError(error));
       return;
     }
-    this.openClaims += 1;
+    this.openClaimCount += 1;
     runtime.pendingWork.add();
     this.assign(claim, waiter);
     claim.attempt();
@@ -303,7 +299,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   /**
    * Handles a waiter whose `waitMs` is over. This method is called again every 100 ms until the waiter is settled. One
    * more response from the backend decides whether the waiter gets the lock:
-   * - A waiter with a claim retries at once. That attempt is final, unless a successor can take over the claim.
+   * - A waiter with a claim retries at once. That attempt is final, unless a queued waiter can take over the claim (see
+   *   `findSuccessor`).
    * - A queued waiter depends on the next response to the first pending claim.
    * - A queued waiter behind a holder in this process needs no response, and is rejected at once.
    *
@@ -424,21 +421,21 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const { claims } = this.holders;
     const { maxHolders } = next;
     const hasRoom = claims.canAdmit(maxHolders, acquiring.size) && acquiring.canAdmit(maxHolders, claims.size);
-    if (this.hasClaimWaitingInBackend) {
-      // One pending claim is normally enough. Waiters with `mode: { limit }` get as many claims as the limit allows,
-      // but only while this process holds a claim and the backend has not refused the first pending claim.
+    if (this.hasClaimThatMayWait) {
+      // One pending claim is normally enough. Exception: waiters with `mode: { limit }` get as many claims as the limit
+      // allows, but only while this process holds a claim and the backend has not refused the first pending claim.
       const wasRefused = acquiring.first?.claim?.position !== undefined;
       return hasRoom && claims.size > 0 && maxHolders !== Infinity && !wasRefused;
     }
-    const holder = claims.first;
-    if (hasRoom || holder === undefined || !this.canHandOff(holder, next)) return true;
-    holder.startHandOffWindowTimer(holder.grantedAt + HAND_OFF_WINDOW_MS, () => this.dispatch());
+    const grantedClaim = claims.first;
+    if (hasRoom || grantedClaim === undefined || !this.canHandOff(grantedClaim, next)) return true;
+    grantedClaim.startHandOffWindowTimer(grantedClaim.grantedAt + HAND_OFF_WINDOW_MS, () => this.dispatch());
     return false;
   }
 
   /** Returns a granted shared claim that a shared waiter may join without overtaking a pending claim. */
   private findSharedClaim({ request }: LocalWaiter): LocalClaim | undefined {
-    if (request.maxHolders !== Infinity || this.options.maxLocalHandOffs === 0 || this.hasClaimWaitingInBackend)
+    if (request.maxHolders !== Infinity || this.options.maxLocalHandOffs === 0 || this.hasClaimThatMayWait)
       return undefined;
     const claim = this.lastGrantedClaim;
     const isCompatible = claim?.maxHolders === Infinity && request.leaseMs <= claim.spec.leaseMs;

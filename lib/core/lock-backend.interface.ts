@@ -68,8 +68,8 @@ export interface LockBackend {
    * Removes a held or waiting claim from the queue, and grants the claims that can now hold the key. Returns false if
    * the claim was not in the queue. The call is idempotent, but a repeated call may return false.
    *
-   * The process that owns the claim finds out with its next call, or from a notification if the backend sends
-   * notifications. Until the claim is withdrawn or its lease would have expired, `renew` returns `'evicted'`, and
+   * The process that owns the claim learns of the eviction from its next call, or from a notification if the backend
+   * sends notifications. Until the claim is withdrawn or its lease would have expired, `renew` returns `'evicted'`, and
    * `attempt` rejects with a LockLostError with the reason `'forced'`. This prevents an evicted claim from rejoining
    * the queue unnoticed. `withdraw` returns false for an evicted claim.
    */
@@ -130,9 +130,9 @@ export interface ClaimRequest {
    */
   readonly leaseMs: number;
   /**
-   * Whether the lease expires exactly by the store's clock, and each renewal may request a longer duration.
-   * `@nestjs/locks` requires both. A claim with an exact lease never waits in the queue. Default: false, which means
-   * that the backend allows for adjustments of the clock.
+   * Whether the lease expires exactly by the store's clock, and each renewal may request a duration longer than
+   * `leaseMs`. `@nestjs/locks` requires both. A claim with an exact lease never waits in the queue. Default: false,
+   * which means that the backend allows for adjustments of the clock.
    */
   readonly hasExactLease?: boolean;
   /**
@@ -250,8 +250,8 @@ export interface QueueEntry {
 }
 
 /**
- * Returns the last characters of a claim's ID. This name is enough to identify the claim, but not to send requests on
- * its behalf.
+ * Returns the name of a claim, which consists of the last characters of its ID. The name is enough to identify the
+ * claim, but not to send requests on its behalf.
  *
  * @internal
  */

@@ -36,7 +36,7 @@ export type LockEventPayload =
   | (BaseEvent<'aborted'> & { readonly waitedMs: number })
   /** A call of `forceRelease` on this lock manager removed a claim. */
   | (BaseEvent<'forced'> & ClaimDetails & { readonly owner: LockOwner | undefined })
-  /** The outcome of a job's tick is decided. One replica emits this event, but several may emit `'unknown'`. */
+  /** The outcome of a job's tick is decided. Only one replica emits this event, unless the outcome is `'unknown'`. */
   | (BaseEvent<'tick'> & TickDetails);
 
 /**

@@ -6,9 +6,9 @@ import type { EventOrigin, LockEventPayload, LockEvent, LockListener } from './l
  * The `node:diagnostics_channel` channel that publishes the events of all lock managers in the process. Code without a
  * reference to a lock manager can call `subscribe('nestjs-locked', (event) => …)` to receive each LockEvent.
  *
- * All event types share one channel, because most subscribers need several types in order, and because a single check
- * then shows whether there is any subscriber. If a subscriber throws, Node reports an uncaught exception, but locks are
- * not affected.
+ * All event types share one channel, because most subscribers need events of several types in the order of emission,
+ * and because a single check then shows whether there is any subscriber. If a subscriber throws, Node reports an
+ * uncaught exception, but locks are not affected.
  */
 const eventChannel = channel('nestjs-locked');
 

@@ -46,7 +46,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   /** Whether the lock is held and its lease shows no sign of trouble. See `Lease.isHealthy`. */
   abstract get isHealthy(): boolean;
   /** Returns the remaining time of the lease in milliseconds, or 0 if the lease may no longer be valid. */
-  protected abstract checkLeaseMs(): number;
+  protected abstract checkRemainingLeaseMs(): number;
   /** Frees the key, and then calls `resolveRelease`. This method is also called for a lock that was lost. */
   protected abstract doRelease(): void;
 
@@ -106,7 +106,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   checkRemainingMs(): number {
     // If the process was paused, `maxHoldMs` may be over before its timer could run.
     if (this.maxHoldTimer !== undefined) this.runtime.timers.runOverdue();
-    return this.lossError === undefined ? this.checkLeaseMs() : 0;
+    return this.lossError === undefined ? this.checkRemainingLeaseMs() : 0;
   }
 
   assertHeld(): void {
@@ -121,7 +121,7 @@ export abstract class LockHandle implements Lock, LockInternals {
   createEarlyLossError(): LockError {
     const { loss = new LockLostError(this.key, 'clock-jump'), waitedMs } = this;
     const { key = this.key, reason } = loss;
-    // For a nested call, the outer body has already started, so the LockLostError is returned unchanged.
+    // Exception: a nested call gets the LockLostError unchanged, because the outer body has already started.
     if (this.isReentered) return loss;
     if (reason === 'forced') return new LockNotAcquiredError(key, { waitedMs, ahead: 0, reason });
     return new LockBackendError(key, `it was lost before your code began, because ${LOSS_DESCRIPTIONS[reason]}`, loss);

@@ -6,8 +6,8 @@ import { parseOwner } from './lock-owner.js';
 /** Describes one claim in the queue of a key. A claim is the entry of one process, and is either held or waiting. */
 export interface ClaimInfo {
   /**
-   * The last characters of the claim's ID. This name is enough to identify the claim, for example in `forceRelease`,
-   * but not to send requests on its behalf.
+   * The name of the claim, which consists of the last characters of its ID. The name is enough to identify the claim,
+   * for example in `forceRelease`, but not to send requests on its behalf.
    */
   readonly claim: string;
   /** The position in the queue, counting the holders. The first claim has position 1. */
@@ -16,7 +16,7 @@ export interface ClaimInfo {
   readonly maxHolders: number;
   /**
    * The fencing token of the first caller that holds the claim, or undefined if it is not known yet. The tokens of
-   * later callers in the same process are larger by up to 1023.
+   * later callers in the same process exceed this token by up to 1023.
    */
   readonly fencingToken: bigint | undefined;
   /** The remaining time of the claim's lease, in milliseconds. */

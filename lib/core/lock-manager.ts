@@ -29,7 +29,7 @@ import { type LockRequest, type ResolvedManagerOptions, resolveLockRequest, reso
 import { assertCanReenter, reenter } from './reentrancy.js';
 import { runAsLeader } from './run-as-leader.js';
 import { Runtime } from './runtime.js';
-import { acquireChannel, holdChannel, type LockTrace } from './tracing.js';
+import { acquireChannel, holdChannel, type LockTrace, traceCall } from './tracing.js';
 
 const NO_OPTIONS: RunOptions = Object.freeze({});
 
@@ -160,14 +160,15 @@ export class LockManager {
     const request = this.runRequestCache.get(options) ?? this.resolveRunOptions(options);
     const normalizedKeys = normalizeKeys(keys);
     const { lifecycle } = this;
-    // A shutdown waits for this call. With `waitMs: Infinity`, the shutdown waits only if the call has its lock.
+    // A shutdown waits for this call. Exception: with `waitMs: Infinity`, the shutdown waits only if the call already
+    // has its lock.
     let waitGroup = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
     try {
       const lock = this.activate(await this.acquireWithTracing(normalizedKeys, request), request);
       waitGroup ??= lifecycle.calls.add();
       if (!holdChannel.hasSubscribers) return await this.runAndRelease(lock, request, body);
       const trace = this.createTrace(normalizedKeys, request, lock);
-      return await holdChannel.tracePromise(this.runAndRelease<T>, trace, this, lock, request, body);
+      return await traceCall(holdChannel, trace, () => this.runAndRelease(lock, request, body));
     } finally {
       waitGroup?.done();
     }
@@ -179,7 +180,7 @@ export class LockManager {
    *
    * `lock.signal` aborts when the leader has to stop: the lock was lost, `options.signal` aborted, or the lock manager
    * is closing. Stop your work then, and return from `body`. The next leader starts when `body` has returned or the
-   * lease has expired. After a loss, this process competes again, and may call `body` again. The signal also aborts
+   * lease has expired. After a loss, this process competes again, and may call `body` again. `lock.signal` also aborts
    * after `body` has returned, which stops any background work.
    *
    * ```ts
@@ -284,7 +285,7 @@ export class LockManager {
 
   /**
    * Shuts the lock manager down:
-   * 1. It drains, and waits until no `run` call is left, at most for `drainMs`. If no callback is running and the
+   * 1. It drains, and waits until no `run` call is left, at most for `drainMs`. If no `run` callback is running and the
    *    backend does not respond for 1.25 s, the waiters get LockBackendError early.
    * 2. It revokes the remaining locks, which aborts their signals. A key stays locked until its `minHoldMs` is over,
    *    except with `MemoryBackend`.
@@ -319,14 +320,14 @@ export class LockManager {
     const work = transaction && transactions !== undefined ? wrapInTransaction(transactions, body) : body;
     const context = new LockContext(backend, lock, lockContextStorage.getStore());
     let result: T;
-    const runningBodies = this.lifecycle.runningBodies.add();
+    const bodyWaitGroup = this.lifecycle.runningBodies.add();
     try {
       result = await lockContextStorage.run(context, invokeEagerly<T>, work, lock);
     } catch (error) {
       markThrownByBody(error);
       throw error;
     } finally {
-      runningBodies.done();
+      bodyWaitGroup.done();
       // If the lock is healthy and the backend guarantees that the release is sent, do not wait for the response.
       if (backend.flushesReleases === true && lock.isHealthy) void lock.release();
       else await lock.release();
@@ -345,8 +346,8 @@ export class LockManager {
    */
   private activate(lock: LockHandle, { maxHoldMs, signal }: LockRequest): LockHandle {
     if (signal?.aborted) {
-      // This can happen if one signal aborts both the holder and this caller. The holder's listener runs first and
-      // releases the lock, so this caller gets the lock although its signal has aborted.
+      // This can happen if one signal aborts both the holder and this caller. The holder's abort listener runs first
+      // and releases the lock, so this caller gets the lock although its signal has aborted.
       void lock.release();
       throw signal.reason;
     }
@@ -361,7 +362,7 @@ export class LockManager {
   private acquireWithTracing(keys: readonly string[], request: LockRequest): Promise<LockHandle> {
     if (!acquireChannel.hasSubscribers) return this.acquireAll(keys, request);
     // The callback is async, because the tracing channel does not publish all of its events for a synchronous error.
-    return acquireChannel.tracePromise(async () => this.acquireAll(keys, request), this.createTrace(keys, request));
+    return traceCall(acquireChannel, this.createTrace(keys, request), async () => this.acquireAll(keys, request));
   }
 
   private acquireAll(keys: readonly string[], request: LockRequest): Promise<LockHandle> {

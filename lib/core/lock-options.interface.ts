@@ -4,7 +4,7 @@ import type { Lock } from './lock.interface.js';
 
 /** Options of `acquire`, `tryAcquire` and `run`. All durations are in milliseconds. */
 export interface AcquireOptions {
-  /** How many callers may hold the lock at the same time. Default: `'exclusive'`, which is one. */
+  /** How many callers may hold the lock at the same time. Default: `'exclusive'`, which allows one caller. */
   readonly mode?: LockMode | undefined;
   /**
    * How long to wait for the lock, in milliseconds, before the call fails with LockNotAcquiredError. Use 0 to try once,
@@ -44,8 +44,8 @@ export interface AcquireOptions {
 export interface RunOptions extends AcquireOptions {
   /**
    * Keeps the key locked for at least this time after it was acquired, in milliseconds, even if the code ends sooner.
-   * Use this option for a cron job that replicas start at nearly the same time. A shorter `leaseMs` is raised to
-   * `minHoldMs`. Default: 0.
+   * Use this option for a cron job that replicas start at nearly the same time. If `leaseMs` is shorter than
+   * `minHoldMs`, it is raised to `minHoldMs`. Default: 0.
    */
   readonly minHoldMs?: number | undefined;
   /**
@@ -110,7 +110,7 @@ export interface LockManagerOptions {
   /**
    * How many times in a row a lock may be handed off between callers of this process without a request to the backend,
    * from 0 to 1023. After that, the lock goes to the next process in the queue. With 0, callers get the lock in strict
-   * order of arrival across all processes, which costs more requests. Default: 16.
+   * order of arrival across all processes, but every change of holder needs a request. Default: 16.
    */
   readonly maxLocalHandOffs?: number | undefined;
   /**
@@ -119,8 +119,8 @@ export interface LockManagerOptions {
    */
   readonly maxWaiters?: number | undefined;
   /**
-   * How long a shutdown waits for requests and locked methods to finish, in milliseconds. The requests and methods can
-   * still acquire locks during that time. Default: 10 000.
+   * How long a shutdown waits for incoming requests and locked methods to finish, in milliseconds. The requests and
+   * methods can still acquire locks during that time. Default: 10 000.
    */
   readonly drainMs?: number | undefined;
   /**

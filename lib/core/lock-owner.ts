@@ -23,7 +23,10 @@ export function createOwnerEncoder(application: string | undefined = process.env
     operation === undefined ? withoutOperation : `${prefix},${toTruncatedJson(operation, MAX_FIELD_BYTES.operation)}]`;
 }
 
-/** Parses the description of a process. Returns undefined for another format, such as that of another version. */
+/**
+ * Parses the description of a process. Returns undefined if the text is missing or has an unknown format, for example
+ * because another version of this package wrote it.
+ */
 export function parseOwner(text: string | undefined): LockOwner | undefined {
   if (text === undefined) return undefined;
   try {

@@ -17,7 +17,7 @@ export interface Lock extends AsyncDisposable {
   readonly keys: readonly string[];
   /**
    * A number that increases from one holder of the key to the next. Callers of one process that hold a shared lock can
-   * have the same number. It fits into a signed 64-bit column.
+   * have the same number. The number fits into a signed 64-bit column.
    *
    * @throws LockConfigError if the lock has several keys, because each key has its own token. Use `fencingTokens`.
    */
@@ -26,7 +26,10 @@ export interface Lock extends AsyncDisposable {
   readonly fencingTokens: ReadonlyMap<string, bigint>;
   /** Aborts when the lock is lost, with a LockLostError as its reason. A release does not abort the signal. */
   readonly signal: AbortSignal;
-  /** Whether the lock is held now. It reads the clocks, so the value is correct even after a blocked event loop. */
+  /**
+   * Whether the lock is held now. Each access reads the clocks, so the value is correct even after the event loop was
+   * blocked.
+   */
   readonly held: boolean;
   /**
    * Asserts that the lock is still held.

@@ -16,11 +16,15 @@ type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
 /**
  * How one term as the leader ended: the body returned while this process was still the leader (`'completed'`), the body
- * returned after the lock was lost or released (`'stopped'`), or the body threw an error of its own.
+ * returned after the lock was lost or released, or threw because of that (`'stopped'`), or the body threw an error of
+ * its own.
  */
 type TermResult = 'completed' | 'stopped' | { readonly error: unknown };
 
-/** Competes for the leadership again and again, until a term completes or throws. See `LockManager.runAsLeader`. */
+/**
+ * Competes for the leadership again and again, until a term completes or throws, the caller's signal aborts, or the
+ * shutdown begins. See `LockManager.runAsLeader`.
+ */
 export async function runAsLeader(
   locks: { run<T>(key: string, options: RunOptions, body: Body<T>): Promise<T> },
   runtime: Runtime,
@@ -51,7 +55,8 @@ export async function runAsLeader(
       }
       if (typeof result === 'object') throw result.error;
       if (result === 'completed' || stop.signal.aborted) return;
-      // Wait even after a normal term. Otherwise a body that releases its lock at once would cause a busy loop.
+      // Wait even after a term that has stopped without an error. Otherwise a body that releases its lock at once would
+      // cause a busy loop.
       failures = result === 'stopped' ? 1 : failures + 1;
       await sleep(runtime, getRetryDelayMs(runtime, failures), stop.signal, true);
     }

@@ -52,7 +52,7 @@ export class Runtime {
   private currentStage: Stage = 'open';
   private readonly closingController = new AbortController();
   private responses = 0;
-  private renewalTime: number | undefined = undefined;
+  private lastRenewalTime: number | undefined = undefined;
   private readonly recentLosses: RecordedLoss[] = [];
 
   constructor(
@@ -86,7 +86,7 @@ export class Runtime {
 
   /** The monotonic time of the last successful renewal of any lease. */
   get lastRenewalAt(): number | undefined {
-    return this.renewalTime;
+    return this.lastRenewalTime;
   }
 
   /** The most recent losses, the oldest first. */
@@ -107,7 +107,7 @@ export class Runtime {
   }
 
   recordRenewal(): void {
-    this.renewalTime = this.clock.now();
+    this.lastRenewalTime = this.clock.now();
   }
 
   recordLoss(loss: RecordedLoss): void {

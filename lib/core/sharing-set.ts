@@ -2,8 +2,8 @@
  * A set of claims or callers that share a key, in insertion order. It can check in constant time whether one more
  * member may hold the key together with the current members.
  *
- * The set usually has at most one member, which it stores directly. It allocates a `Set` only for the second member,
- * because a `Set` would cost 260 bytes for every held lock.
+ * The set usually has at most one member, which it stores directly. It allocates a `Set` only when a second member is
+ * added, because a `Set` would cost 260 bytes for every held lock.
  */
 export class SharingSet<T extends { readonly maxHolders: number }> implements Iterable<T> {
   private memberCount = 0;

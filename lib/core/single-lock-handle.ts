@@ -73,8 +73,8 @@ export class SingleLockHandle<C extends Claim> extends LockHandle {
 
   setMinHold(minHoldMs: number): void {
     this.minHoldDeadline = this.runtime.clock.now() + minHoldMs;
-    // Part of the lease may be used up. Renew the lease, so that the key stays locked for `minHoldMs` even after a
-    // crash.
+    // If less than `minHoldMs` of the lease remains, renew the lease, so that the key stays locked for `minHoldMs` even
+    // after a crash.
     if (this.claim.lease.checkRemainingMs() < minHoldMs) this.claim.lease.renewNow();
   }
 
@@ -93,7 +93,7 @@ export class SingleLockHandle<C extends Claim> extends LockHandle {
     return new Promise((resolve) => lease.afterRenewal(resolve));
   }
 
-  protected checkLeaseMs(): number {
+  protected checkRemainingLeaseMs(): number {
     return this.claim.lease.checkRemainingMs();
   }
 

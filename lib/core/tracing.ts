@@ -1,4 +1,5 @@
-import { tracingChannel } from 'node:diagnostics_channel';
+import { type TracingChannel, tracingChannel } from 'node:diagnostics_channel';
+import { INTERNALS } from './internals.js';
 import type { EventOrigin } from './lock-event.interface.js';
 import type { Lock } from './lock.interface.js';
 
@@ -15,6 +16,13 @@ export interface LockTrace extends EventOrigin {
   /** The acquired Lock on the `acquire` channel, and the return value of the body on the `hold` channel. */
   readonly result?: unknown;
   readonly error?: unknown;
+  /**
+   * A subscriber of `start` may set this function, which then runs the traced call, for example in the context of a
+   * span. `bindStore` cannot do that for OpenTelemetry, whose AsyncLocalStorage is private.
+   *
+   * @internal
+   */
+  [INTERNALS]?: <T>(call: () => T) => T;
 }
 
 /**
@@ -33,3 +41,16 @@ export interface LockTrace extends EventOrigin {
 export const acquireChannel = tracingChannel<LockTrace, LockTrace>('nestjs-locked:acquire');
 /** @internal */
 export const holdChannel = tracingChannel<LockTrace, LockTrace>('nestjs-locked:hold');
+
+/**
+ * Runs `call`, and publishes its start and its end on a tracing channel.
+ *
+ * @internal
+ */
+export function traceCall<T>(
+  channel: TracingChannel<LockTrace, LockTrace>,
+  trace: LockTrace,
+  call: () => Promise<T>,
+): Promise<T> {
+  return channel.tracePromise(() => trace[INTERNALS]?.(call) ?? call(), trace);
+}

@@ -39,9 +39,9 @@ export class Waiter<T> {
    * Starts to watch the caller's signal and deadline. Later calls do nothing.
    *
    * @param onAborted Called when the signal aborts, or at once if it has already aborted.
-   * @param onDeadline Called when `waitMs` is over, and then at every check until the waiter is settled. `isGraceOver`
-   * is true when the grace period is over too. The grace period lasts for `backendTimeoutMs` after the deadline, and
-   * lets a last response arrive.
+   * @param onDeadline Called when `waitMs` is over, and then at every check until the waiter is settled. A grace period
+   * of `backendTimeoutMs` follows the deadline, and lets a last response arrive. `isGraceOver` is true when that period
+   * is over too, except in the first call, where it is always false.
    */
   watchSignalAndDeadline(onAborted: (reason: unknown) => void, onDeadline: (isGraceOver: boolean) => void): void {
     const { clock, timers } = this.runtime;
@@ -53,13 +53,13 @@ export class Waiter<T> {
     // A check that runs late means that the event loop was blocked, so a response may be waiting in a socket. A late
     // check therefore does not call `onDeadline`, unless the grace period is over. Each check uses up only one interval
     // of the grace period, no matter how long the event loop was blocked.
-    const scheduleCheck = (dueAt: number, graceMs: number, wasNotified: boolean): void => {
+    const scheduleCheck = (dueAt: number, graceLeftMs: number, wasNotified: boolean): void => {
       this.timer = timers.set(dueAt, true, () => {
         const wasBlocked = clock.now() - dueAt >= CHECK_INTERVAL_MS / 2;
-        const shouldNotify = !wasBlocked || graceMs <= 0;
-        if (shouldNotify) onDeadline(graceMs <= 0 && wasNotified);
+        const shouldNotify = !wasBlocked || graceLeftMs <= 0;
+        if (shouldNotify) onDeadline(graceLeftMs <= 0 && wasNotified);
         if (this.settled) return;
-        scheduleCheck(clock.now() + CHECK_INTERVAL_MS, graceMs - CHECK_INTERVAL_MS, wasNotified || shouldNotify);
+        scheduleCheck(clock.now() + CHECK_INTERVAL_MS, graceLeftMs - CHECK_INTERVAL_MS, wasNotified || shouldNotify);
       });
     };
     scheduleCheck(this.startedAt + waitMs, backendTimeoutMs, false);

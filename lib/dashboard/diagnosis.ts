@@ -70,7 +70,7 @@ const UNRESPONSIVE_AFTER_MS = 7_000;
 const SLOW_SINGLE_PROCESS_MS = 1_000;
 /** A holder counts as hanging if it has held its key for this long, and another claim has waited for this long. */
 const HANGING_AFTER_MS = 5_000;
-/** The maximum number of findings about hanging holders. Nobody reads more, and sending more would slow the process. */
+/** The maximum number of findings about hanging holders. A longer list would go unread and slow the process. */
 const MAX_HANGING_FINDINGS = 50;
 /** A `waiting` list with fewer entries than this cannot have been truncated, because a report has room for more. */
 const MIN_TRUNCATED_LIST_LENGTH = 10;
@@ -170,9 +170,9 @@ function detectDeadlocks({ processes }: Snapshot): readonly Finding[] {
     const cycle = findCycle([blockedCaller], blockedCallers, new Set());
     if (cycle === undefined) return [];
     const descriptions = cycle.map(({ key, process, operation }, index) => {
-      const held = cycle.at(index - 1)!.key;
+      const heldKey = cycle.at(index - 1)!.key;
       const caller = formatCaller(operation, process.owner, processes);
-      return `${caller} holds ${formatKey(held)} and waits for ${formatKey(key)}`;
+      return `${caller} holds ${formatKey(heldKey)} and waits for ${formatKey(key)}`;
     });
     const keys = cycle.map(({ key }) => key);
     const quotedKeys = keys.toSorted().map((key) => `'${formatKey(key)}'`);
@@ -259,23 +259,23 @@ function detectPauses({ processes }: Snapshot): readonly Finding[] {
 
 /**
  * Reports a slow backend if most processes measure a high latency. Otherwise, reports the slowest process if its
- * latency is at least `SLOW_SINGLE_PROCESS_MS`.
+ * latency is at least `SLOW_SINGLE_PROCESS_MS`. A process with recent pauses never counts as slow.
  */
 function detectSlowBackend({ backend, processes }: Snapshot): readonly Finding[] {
   const measured = processes.filter(({ latencyMs, namespace }) => latencyMs !== undefined && namespace === undefined);
   const slow = measured.filter((process) => process.latencyMs! >= SLOW_BACKEND_MS && process.pauses.count === 0);
   const [first] = slow.toSorted((a, b) => b.latencyMs! - a.latencyMs!);
   if (first === undefined) return [];
-  const time = formatDuration(first.latencyMs!);
+  const latency = formatDuration(first.latencyMs!);
   if (slow.length * 2 > measured.length) {
     const remedy =
       'Each lock takes as long, and locks are lost if it gets slower. Look for slow commands, and check its CPU time.';
-    return [createFinding(`${capitalize(backend)} answers in ${time}.`, remedy)];
+    return [createFinding(`${capitalize(backend)} answers in ${latency}.`, remedy)];
   }
   if (first.latencyMs! < SLOW_SINGLE_PROCESS_MS) return [];
   const remedy = 'Other processes get their answers sooner. So check its network, and whether its event loop is busy.';
   return [
-    createFinding(`${formatProcessName(first.owner, processes)} waits ${time} for an answer of ${backend}.`, remedy),
+    createFinding(`${formatProcessName(first.owner, processes)} waits ${latency} for an answer of ${backend}.`, remedy),
   ];
 }
 
@@ -291,8 +291,8 @@ function detectHangingHolders({ processes, queues }: Snapshot): readonly Finding
       const heldMs = Math.max(queue.heldMs, reportedHolder?.heldMs ?? 0);
       if (heldMs < HANGING_AFTER_MS) return [];
       const holder = formatCaller(reportedHolder?.operation ?? owner?.operation, owner, processes);
-      const callers = countWaiters(key, { processes, queues: [queue] });
-      const waitersText = `while ${formatCount(callers, 'caller')} ${callers === 1 ? 'waits' : 'wait'}`;
+      const waiterCount = countWaiters(key, { processes, queues: [queue] });
+      const waitersText = `while ${formatCount(waiterCount, 'caller')} ${waiterCount === 1 ? 'waits' : 'wait'}`;
       if (reportedHolder?.hasBody === false) {
         const remedy =
           'If its code has ended, a release is missing: use run() or await using. ' +
@@ -373,7 +373,7 @@ function detectLongQueues(current: Snapshot, history: readonly Snapshot[]): read
 
 /**
  * Returns the time at which the waiters of a key were counted. If the count comes from a process report, that time is
- * earlier than the snapshot.
+ * earlier than the time of the snapshot.
  */
 function getCountTime(key: string, { at, processes }: Snapshot): number {
   return at - (processes.find(({ waiting }) => waiting.some((caller) => caller.key === key))?.ageMs ?? 0);
@@ -385,9 +385,9 @@ function getCountTime(key: string, { at, processes }: Snapshot): number {
  */
 export function countWaiters(key: string, { processes, queues }: Pick<Snapshot, 'processes' | 'queues'>): number {
   const peers = processes.filter(isInSameNamespace);
-  const callers = peers.map(({ waiting }) => waiting.find((caller) => caller.key === key)?.waiterCount ?? 0);
-  const reported = callers.reduce((sum, value) => sum + value, 0);
-  return Math.max(reported, queues.find((queue) => queue.key === key)?.waiters ?? 0);
+  const waiterCounts = peers.map(({ waiting }) => waiting.find((caller) => caller.key === key)?.waiterCount ?? 0);
+  const reportedCount = waiterCounts.reduce((sum, value) => sum + value, 0);
+  return Math.max(reportedCount, queues.find((queue) => queue.key === key)?.waiters ?? 0);
 }
 
 /**
@@ -422,8 +422,8 @@ function detectNamespaceMismatch({ processes }: Snapshot): readonly Finding[] {
   const peers = processes.filter(isInSameNamespace);
   const isSameApplication = ({ owner }: ProcessSnapshot): boolean =>
     owner.application !== undefined && peers.some((peer) => peer.owner.application === owner.application);
-  // An application may have several lock modules with different namespaces. So another namespace is not a mismatch if
-  // some process uses both that namespace and the namespace of the dashboard.
+  // An application may have several lock modules with different namespaces. So a namespace other than the dashboard's
+  // is not a mismatch if some process uses both namespaces.
   const peerReports = processes.filter(({ owner }) => peers.some((peer) => isSameProcess(peer.owner, owner)));
   const knownNamespaces = new Set(peerReports.map(({ namespace }) => namespace));
   return processes

@@ -25,8 +25,8 @@ export interface RunSnapshot extends RunId {
 /** The number of most recent runs that are read for each job. */
 const MAX_RECENT_RUNS = 5;
 /**
- * The number of runs with an `'unfinished'` or `'running'` record that are read for each job, even if these runs are
- * not among the most recent.
+ * The maximum number of notable runs (those with an `'unfinished'` or `'running'` record) that are read for each job,
+ * even if these runs are not among the most recent.
  */
 const MAX_NOTABLE_RUNS = 3;
 const MAX_JOBS = 100;
@@ -36,11 +36,11 @@ const MAX_JOBS = 100;
  * chance, so a key counts as a run key only if its job also has records.
  */
 export function partitionKeys(keys: readonly string[]): { readonly jobKeys: string[]; readonly otherKeys: string[] } {
-  const jobs = new Set(keys.map(getJobNameFromRecordKey));
+  const jobsWithRecords = new Set(keys.map(getJobNameFromRecordKey));
   const partitions = { jobKeys: [] as string[], otherKeys: [] as string[] };
   for (const key of keys) {
     const job = getJobNameFromRecordKey(key) ?? parseRunKey(key)?.job;
-    partitions[job !== undefined && jobs.has(job) ? 'jobKeys' : 'otherKeys'].push(key);
+    partitions[job !== undefined && jobsWithRecords.has(job) ? 'jobKeys' : 'otherKeys'].push(key);
   }
   return partitions;
 }
@@ -49,7 +49,8 @@ export function partitionKeys(keys: readonly string[]): { readonly jobKeys: stri
  * Reads the most recent runs of each job, newest first.
  *
  * @param keys The keys of the job histories, in ascending order.
- * @param previousRuns The result of the previous call. Runs that already had a final outcome are not read again.
+ * @param previousRuns The result of the previous call. Its runs are not read again, unless their outcome was
+ * `'running'` or `'crashed'`, which can still change.
  */
 export async function readJobRuns(
   runtime: Runtime,
@@ -61,16 +62,16 @@ export async function readJobRuns(
       .filter(({ outcome }) => outcome !== 'running' && outcome !== 'crashed')
       .map((run) => [getRunKey(run), run]),
   );
-  const jobs = new Map<string, { readonly runs: Map<string, RunId>; notableCount: number }>();
+  const selectionsByJob = new Map<string, { readonly runs: Map<string, RunId>; notableCount: number }>();
   for (const { recordType, ...run } of keys.toReversed().flatMap((key) => parseRunKey(key) ?? [])) {
-    const selection = jobs.get(run.job) ?? { runs: new Map(), notableCount: 0 };
+    const selection = selectionsByJob.get(run.job) ?? { runs: new Map(), notableCount: 0 };
     const isNotable =
       (recordType === 'unfinished' || recordType === 'running') && (selection.notableCount += 1) <= MAX_NOTABLE_RUNS;
     if (isNotable || selection.runs.size < MAX_RECENT_RUNS) selection.runs.set(getRunKey(run), run);
-    jobs.set(run.job, selection);
+    selectionsByJob.set(run.job, selection);
   }
   const snapshots: RunSnapshot[] = [];
-  for (const { runs } of [...jobs.values()].toReversed().slice(0, MAX_JOBS)) {
+  for (const { runs } of [...selectionsByJob.values()].toReversed().slice(0, MAX_JOBS)) {
     const jobRuns = await Promise.all([...runs].map(([key, run]) => finishedRuns.get(key) ?? readRun(runtime, run)));
     snapshots.push(
       ...jobRuns.flat().toSorted((a, b) => b.tick.localeCompare(a.tick) || b.attemptNumber - a.attemptNumber),

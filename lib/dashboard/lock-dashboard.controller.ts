@@ -35,7 +35,7 @@ const CONTENT_TYPES = new Map([
 /**
  * The routes of the dashboard. The handlers write their responses directly, so that the interceptors of the application
  * cannot change them. The routes are not part of the API of the application, so the controller has metadata that
- * excludes it from `@nestjs/swagger` and `@nestjs/throttler`.
+ * excludes them from `@nestjs/swagger` and `@nestjs/throttler`.
  */
 @SetMetadata('swagger/apiExcludeController', [true])
 export class LockDashboardController implements OnModuleInit {
@@ -69,9 +69,9 @@ export class LockDashboardController implements OnModuleInit {
 
   @Get('files/:name')
   getFile(@Param('name') name: string, @Res() response: FrameworkResponse): void {
-    const type = CONTENT_TYPES.get(name);
-    if (type === undefined) return sendJson(response, 404, { message: 'The lock dashboard has no such file.' });
-    send(response, 200, type, ASSETS[name]!);
+    const contentType = CONTENT_TYPES.get(name);
+    if (contentType === undefined) return sendJson(response, 404, { message: 'The lock dashboard has no such file.' });
+    send(response, 200, contentType, ASSETS[name]!);
   }
 
   @Post('state')
@@ -138,9 +138,9 @@ function describeUser({ ip, socket, user }: FrameworkRequest): string {
 }
 
 /** Sends a response with the security headers, bypassing Express or Fastify. */
-function send(response: FrameworkResponse, status: number, type: string, body: string): void {
+function send(response: FrameworkResponse, status: number, contentType: string, body: string): void {
   response.hijack?.();
-  const headers = { ...SECURITY_HEADERS, 'content-type': type, 'content-length': Buffer.byteLength(body) };
+  const headers = { ...SECURITY_HEADERS, 'content-type': contentType, 'content-length': Buffer.byteLength(body) };
   (response.raw ?? response).writeHead(status, headers).end(body);
 }
 

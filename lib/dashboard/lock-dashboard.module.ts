@@ -36,7 +36,7 @@ function addDashboard(definition: DynamicModule, { path, imports = [] }: LockDas
 
 /** Creates a controller subclass for each dashboard, because Nest reads the path from the metadata of the class. */
 function createController(path = '/locks'): typeof LockDashboardController {
-  // Reject other types, because Nest would mount the dashboard at the root of the application.
+  // Reject a path that is not a string, because Nest would mount the dashboard at the root of the application.
   if (typeof path !== 'string') {
     throw new LockConfigError(`LockDashboardModule: path must be a string such as '/locks', not ${typeof path}`);
   }
@@ -62,7 +62,8 @@ export class LockDashboardModule extends ConfigurableModuleClass {
   static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
     const { guard } = options;
     if (typeof guard !== 'function') return super.forRoot(options);
-    // Let Nest instantiate a guard class, so that the guard can be request-scoped and a test can override it.
+    // Let Nest instantiate a guard class, so that the guard can be request-scoped and a test can override it. Nest runs
+    // that guard separately, so the `guard` option is replaced with one that allows every request.
     const module = super.forRoot({ ...options, guard: { canActivate: () => true } });
     module.controllers?.forEach((controller) => UseGuards(guard)(controller));
     return module;

@@ -7,8 +7,8 @@ import { assertFactoryOptions } from '../lock.providers.js';
 export interface LockDashboardOptions {
   /**
    * A Nest guard, as a class or an instance, that decides who may view the dashboard and release keys. Use
-   * `basicAuth({ user, password })` for a simple one. The guard runs for every request, and an open page sends a
-   * request every few seconds.
+   * `basicAuth({ user, password })` for a simple password check. The guard runs for every request, and an open page
+   * sends a request every few seconds.
    *
    * A guard class can inject global providers, and providers exported by the modules in `imports`. If the factory of
    * `forRootAsync` returns the class, the guard cannot be request-scoped.
@@ -23,8 +23,8 @@ export interface LockDashboardOptions {
   readonly insecure?: boolean | undefined;
   /**
    * The host names under which users open the dashboard, such as `['shop.example.com']`. Requests for other host names
-   * are rejected, because they may come from another website (DNS rebinding). `localhost` and IP addresses are always
-   * allowed. Default: none.
+   * are rejected, because they may come from another website (DNS rebinding). The exceptions are `localhost` and IP
+   * addresses, which are always allowed. Default: none.
    */
   readonly hosts?: readonly string[] | undefined;
 }

@@ -10,7 +10,10 @@ import { LockScanner } from './lock-scanner.js';
 /** The normal interval at which a page polls the server. */
 const POLL_INTERVAL_MS = 2_000;
 const MAX_POLL_INTERVAL_MS = 20_000;
-/** The spacing between the polls of all open pages. With 200 viewers, each page polls every 20 seconds. */
+/**
+ * The interval between two consecutive polls, across all open pages. With 200 viewers, each page polls every
+ * 20 seconds.
+ */
 const POLL_SPACING_MS = 100;
 
 /** Provides the data of the dashboard page, from one `LockScanner` for each lock service. */
@@ -44,7 +47,8 @@ export class LockDashboardService implements OnModuleInit {
   /**
    * Returns the view model of the page, and the delay until its next poll.
    *
-   * @param service The lock service of the selected key. Defaults to the first service, for links that name none.
+   * @param service The lock service of the selected key. Defaults to the first service, for links that do not name a
+   * service.
    */
   async getState(prefix: string, key: string | undefined, service = this.scanners[0]!.name): Promise<object> {
     const { scanners } = this;

@@ -39,7 +39,10 @@ const KEY_BATCH_SIZE = 500;
 const QUEUE_BATCH_SIZE = 10;
 /** The maximum number of visible keys (see `markVisible`) that a scan reads in addition to all contended keys. */
 const VISIBLE_KEYS_PER_SCAN = 50;
-/** The number of further keys that a scan reads. Successive scans go through all keys in round-robin order. */
+/**
+ * The number of keys that a scan reads in addition to the contended and visible keys. Successive scans go through all
+ * keys in round-robin order.
+ */
 const OTHER_KEYS_PER_SCAN = 100;
 /** How long snapshots are retained. This period covers two reports of each process. */
 const HISTORY_MS = 7_000;
@@ -52,7 +55,9 @@ export class LockScanner {
   findings: readonly Finding[] = [];
   /** Called after each scan, when `findings` has been updated. */
   onScanCompleted = (): void => undefined;
-  /** The locked keys, except the keys of job histories. They are sorted, so a prefix filter can use binary search. */
+  /**
+   * The locked keys, except the keys of job histories. The list is sorted, so a prefix filter can use binary search.
+   */
   keys: readonly string[] = [];
   /** Whether the backend has more than `MAX_KEYS` keys, so that `keys` is incomplete. */
   isTruncated = false;
@@ -71,9 +76,9 @@ export class LockScanner {
   private readInProgress: Promise<void> | undefined;
   private lastError: string | undefined;
   private lastResponseAt = 0;
-  private nextListAt = 0;
+  private nextListingAt = 0;
   private lastViewedAt = -Infinity;
-  private listInProgress: Promise<void> | undefined;
+  private listingInProgress: Promise<void> | undefined;
   /** The index in `keys` at which the next scan continues its round-robin pass. */
   private cursor = 0;
 
@@ -93,7 +98,7 @@ export class LockScanner {
 
   /**
    * Gives keys priority in the next scan, because a page shows them. If more than `VISIBLE_KEYS_PER_SCAN` keys are
-   * marked, the most recently read keys are left out.
+   * marked, the most recently read keys do not get priority.
    */
   markVisible(keys: readonly string[]): void {
     for (const key of keys) this.visibleKeys.add(key);
@@ -144,7 +149,7 @@ export class LockScanner {
     return {
       at: now,
       backend: this.locks.backend.name,
-      backendError: this.lastError ?? (hasTimedOut ? `no answer within ${BACKEND_TIMEOUT_MS} ms` : undefined),
+      backendError: this.lastError ?? (hasTimedOut ? `no response within ${BACKEND_TIMEOUT_MS} ms` : undefined),
       processes: this.processes,
       runs: this.runs,
       // Calculate the durations as of the time when each queue was read. If the backend is unavailable, the cached
@@ -170,9 +175,9 @@ export class LockScanner {
     // Sort the processes, so that the text of a finding does not change with the order of the reports.
     this.processes = processes.toSorted((a, b) => (getSortKey(a) < getSortKey(b) ? -1 : 1));
     const hasViewers = performance.now() - this.lastViewedAt < VIEWER_TIMEOUT_MS;
-    if (hasViewers && performance.now() >= this.nextListAt) {
-      this.listInProgress ??= this.listKeys().finally(() => (this.listInProgress = undefined));
-      await waitAtMost(this.listInProgress, LIST_WAIT_MS);
+    if (hasViewers && performance.now() >= this.nextListingAt) {
+      this.listingInProgress ??= this.listKeys().finally(() => (this.listingInProgress = undefined));
+      await waitAtMost(this.listingInProgress, LIST_WAIT_MS);
     }
     const keysToRead = [...this.selectKeysToRead()];
     for (let from = 0; from < keysToRead.length; from += QUEUE_BATCH_SIZE) {
@@ -184,14 +189,14 @@ export class LockScanner {
 
   private async listKeys(): Promise<void> {
     const startedAt = performance.now();
-    const found = new Set<string>();
+    const foundKeys = new Set<string>();
     const sorted: string[] = [];
     this.isTruncated = false;
     for await (const key of this.locks.list()) {
-      if (found.has(key)) continue;
-      this.isTruncated = found.size === MAX_KEYS;
+      if (foundKeys.has(key)) continue;
+      this.isTruncated = foundKeys.size === MAX_KEYS;
       if (this.isTruncated) break;
-      found.add(key);
+      foundKeys.add(key);
       if (sorted.push(key) % KEY_BATCH_SIZE !== 0) continue;
       // Sort after each batch, which only merges the new keys into the sorted ones. Sorting all keys at the end would
       // block the event loop for too long.
@@ -203,17 +208,18 @@ export class LockScanner {
     this.keys = otherKeys;
     // Drop the cached queues of keys that are no longer listed. Keep contended queues, because every scan reads them,
     // even if their keys are beyond the `MAX_KEYS` limit.
-    for (const [key, { waiters }] of this.queues) if (waiters.length === 0 && !found.has(key)) this.queues.delete(key);
+    for (const [key, { waiters }] of this.queues)
+      if (waiters.length === 0 && !foundKeys.has(key)) this.queues.delete(key);
     const durationMs = this.lastResponseAt - startedAt;
-    this.nextListAt = this.lastResponseAt + Math.max(MIN_LIST_INTERVAL_MS, LIST_INTERVAL_FACTOR * durationMs);
+    this.nextListingAt = this.lastResponseAt + Math.max(MIN_LIST_INTERVAL_MS, LIST_INTERVAL_FACTOR * durationMs);
     this.runs = await readJobRuns(this.locks[INTERNALS].runtime, jobKeys, this.runs);
   }
 
   /** Returns the keys to read in this scan: the contended keys, the visible keys, and the next round-robin batch. */
   private selectKeysToRead(): ReadonlySet<string> {
     const { keys, processes, queues, snapshot, visibleKeys } = this;
-    const reported = processes.filter(isInSameNamespace).flatMap(({ waiting }) => waiting);
-    const contended = [...reported, ...snapshot.queues].map(({ key }) => key);
+    const reportedWaiters = processes.filter(isInSameNamespace).flatMap(({ waiting }) => waiting);
+    const contended = [...reportedWaiters, ...snapshot.queues].map(({ key }) => key);
     const getReadTime = (key: string): number => queues.get(key)?.readAt ?? 0;
     const visible = [...visibleKeys]
       .toSorted((a, b) => getReadTime(a) - getReadTime(b))
@@ -234,7 +240,8 @@ export class LockScanner {
 
 /**
  * Returns the time since which the first holder is known to have held the key. The creation time of its claim is used
- * only if there is no sign that the claim had to wait. For any other new holder, the result is `now`.
+ * only if there is no sign that the claim had to wait: the key has no cached queue and no waiters. For any other new
+ * holder, the result is `now`.
  */
 function estimateHeldSince(
   { holders: [holder], waiters }: LockInfo,

@@ -15,9 +15,9 @@ const REPEAT_INTERVAL_MS = 600_000;
 const findingChannel = channel('nestjs-locked:finding');
 
 /**
- * Logs the findings of a scanner, and publishes them on the diagnostics channel `nestjs-locked:finding`. Also starts a
- * scan when a caller in this process times out after a long wait or loses a lock, even if nobody has the dashboard
- * open. Apart from these scans, this function sends no requests to the backend.
+ * Logs the findings of a scanner, except those about jobs, and publishes the logged findings on the diagnostics channel
+ * `nestjs-locked:finding`. Also starts a scan when a caller in this process times out after a long wait or loses a
+ * lock, even if nobody has the dashboard open. Apart from these scans, this function sends no requests to the backend.
  */
 export function logFindings(scanner: LockScanner): void {
   const { locks, name: service } = scanner;
@@ -34,8 +34,8 @@ export function logFindings(scanner: LockScanner): void {
   });
 
   /**
-   * Scans at once, because a deadlock may end soon. Scans again after `REPORT_DELAY_MS`, because a lost lock takes that
-   * long to appear in the process reports.
+   * Scans at once, because a deadlock may end soon. Scans again after `REPORT_DELAY_MS`, because a lost lock can take
+   * that long to appear in the process reports.
    */
   async function scanTwice(): Promise<void> {
     if (!locks.isClosing) await scanner.refresh();

@@ -58,8 +58,8 @@ function findMatchingKeys(scanner: LockScanner, prefix: string): { visibleKeys: 
   const visibleKeys = [...new Set([...contended, ...otherKeys])].slice(0, MAX_ROWS);
   scanner.markVisible(visibleKeys);
   // Also count the contended keys that are missing from `keys`. That list may be a few seconds older than the queues.
-  const unlisted = contended.filter((key) => keys[countWhile(keys, (candidate) => candidate < key)] !== key);
-  return { visibleKeys, count: to - from + unlisted.length };
+  const unlistedKeys = contended.filter((key) => keys[countWhile(keys, (candidate) => candidate < key)] !== key);
+  return { visibleKeys, count: to - from + unlistedKeys.length };
 }
 
 /**
@@ -81,8 +81,8 @@ function buildProcessRows({ name: service, snapshot: { processes } }: LockScanne
     const { ageMs, latencyMs, lossCount, owner, pauses, namespace, lastRenewalAgoMs, version } = process;
     const name = formatProcessName(owner, processes);
     const { application } = owner;
-    // Hide the lost keys of other namespaces, because they may belong to an application that the viewer has no access
-    // to.
+    // Hide the lost keys of processes in other namespaces, because those keys may belong to an application that the
+    // viewer has no access to.
     const losses = namespace === undefined ? process.losses.slice(0, 1) : [];
     return {
       service,

@@ -78,9 +78,9 @@ async function runElection(locks: LockManager, key: string, leader: Leader, opti
  * The two hooks never overlap, so the second one can stop everything that the first one started.
  */
 async function runLeadershipHooks(leader: Leader, lock: Lock, logger: Logger): Promise<void> {
-  const key = quote(lock.key);
+  const quotedKey = quote(lock.key);
   const aborted = new Promise<void>((resolve) => onAbort(lock.signal, () => resolve()));
-  logger.log(`Leads ${key}`);
+  logger.log(`Leads ${quotedKey}`);
   try {
     await leader.onLeadershipAcquired(lock);
     await aborted;
@@ -88,9 +88,9 @@ async function runLeadershipHooks(leader: Leader, lock: Lock, logger: Logger): P
     try {
       await leader.onLeadershipLost?.(lock);
     } catch (error) {
-      // Only log the error. Throwing it would replace an error from `onLeadershipAcquired`.
+      // Log the error instead of throwing it, because it would replace an error from `onLeadershipAcquired`.
       logger.error(error);
     }
-    logger.log(`No longer leads ${key}`);
+    logger.log(`No longer leads ${quotedKey}`);
   }
 }

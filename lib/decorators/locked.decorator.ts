@@ -20,7 +20,7 @@ import type {
 
 /**
  * Runs a method under a lock, so that calls with the same key run one at a time. This applies across all replicas of
- * the application if the `backend` of LockModule is a server that they share.
+ * the application if the `backend` of LockModule is a server that the replicas share.
  *
  * For example, put ``@Locked((order: Order) => `order:${order.id}`)`` above the method `ship(order: Order)`. A second
  * call for the same order then waits until the first one has finished.
@@ -45,7 +45,8 @@ import type {
  * method did not run.
  * @throws LockLostError from the method, if the lock was lost while the method ran, for example because the process was
  * paused for longer than `leaseMs`. Another caller may have run at the same time.
- * @throws LockReentrancyError from the method, if its caller already holds the lock.
+ * @throws LockReentrancyError from the method, if its caller already holds the lock and `reentrant` does not allow the
+ * nested call.
  * @throws LockConfigError at startup if a key or an option is invalid. If the method is synchronous, the error is
  * thrown earlier, when the class is defined.
  */

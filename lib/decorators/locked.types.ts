@@ -111,8 +111,8 @@ interface OnBusyMustReturnTheResultOfTheMethod {
 type RequiredThis<Resolver> = Resolver extends (this: infer This, ...args: never[]) => unknown ? This : unknown;
 
 /**
- * The parameters that a method must have for the key function or the signal function. The method may have further
- * parameters.
+ * The parameters that a method must have, because the key function or the signal function expects them. The method may
+ * have further parameters.
  */
 type RequiredArguments<Resolver> = Resolver extends (this: never, ...args: infer Args) => unknown
   ? [...Args, ...unknown[]]

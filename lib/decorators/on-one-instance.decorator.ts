@@ -2,7 +2,8 @@ import type { OnOneInstanceOptions } from '../scheduling/job-options.interface.j
 import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-job.js';
 
 /**
- * Runs each tick of a scheduled method on only one replica. Put it above or below `@Cron`, `@Interval` or `@Timeout`:
+ * Runs each tick (each planned run) of a scheduled method on only one replica. Put the decorator above or below
+ * `@Cron`, `@Interval` or `@Timeout`:
  *
  * ```ts
  * @Cron('0 7 * * *')
@@ -10,10 +11,10 @@ import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-j
  * async sendReports() { … }
  * ```
  *
- * Each time the job is due, every replica tries to acquire the lock for that tick, and the first one runs the job. A
- * `@Timeout` job runs once for all replicas that start within 30 seconds of each other. If no replica ran a tick, or a
- * replica crashed while running it, the outcome is logged and emitted as a `'tick'` event. Set `catchUpMs` and
- * `crashRetries` to run such ticks later.
+ * Each time the job is due, every replica tries to acquire the lock for that tick, and the replica that acquires it
+ * runs the job. A `@Timeout` job runs once for all replicas that start within 30 seconds of each other. If no replica
+ * ran a tick, or a replica crashed while running it, the outcome is logged and emitted as a `'tick'` event. Set
+ * `catchUpMs` and `crashRetries` to run such ticks later.
  *
  * Without a schedule decorator, every call runs the method. Runs may overlap, unless you add `@WithoutOverlapping()`.
  *

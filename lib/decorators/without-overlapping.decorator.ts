@@ -2,8 +2,9 @@ import type { JobOptions } from '../scheduling/job-options.interface.js';
 import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-job.js';
 
 /**
- * Skips a tick of a scheduled method while an earlier run is still in progress on any replica. Put it above or below
- * `@Cron` or `@Interval`. Each skipped tick is logged, with the start time and the host of the earlier run.
+ * Skips a tick (a planned run) of a scheduled method while an earlier run is still in progress on any replica. Put the
+ * decorator above or below `@Cron` or `@Interval`. Each skipped tick is logged, with the start time and the host of the
+ * earlier run.
  *
  * This decorator does not select a replica. Add `@OnOneInstance()` if each tick should run only once.
  *

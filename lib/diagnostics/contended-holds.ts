@@ -16,8 +16,8 @@ export interface ContendedHold {
  * is a few seconds old. Leader candidates do not count as waiters, because they expect to wait.
  */
 export async function findContendedHolds(backend: LockBackend): Promise<readonly ContendedHold[]> {
-  const stored = (await backend.readReports?.()) ?? [];
-  const reports = stored.flatMap(({ ageMs, namespace, report }) => {
+  const storedReports = (await backend.readReports?.()) ?? [];
+  const reports = storedReports.flatMap(({ ageMs, namespace, report }) => {
     const parsed = namespace === undefined ? parseReport(report) : undefined;
     return parsed === undefined ? [] : [{ ...parsed, ageMs }];
   });

@@ -11,8 +11,8 @@ const FORMAT_VERSION = 1;
 
 /**
  * Diagnostic data about one process. It adds what the queues in the backend do not show. The process stores the report
- * in the backend for other processes to read. All times are in milliseconds and relative to when the report was
- * written, so the readers do not need synchronized clocks.
+ * in the backend for other processes to read. All times are in milliseconds, and points in time are relative to when
+ * the report was written, so the readers do not need synchronized clocks.
  */
 export interface ProcessReport {
   readonly version: string;
@@ -38,8 +38,8 @@ export interface ProcessReport {
    */
   readonly pauses: { readonly count: number; readonly longestMs: number };
   /**
-   * How long the backend took to store a report: the shorter time of the previous two writes. It is undefined until two
-   * writes in a row have succeeded.
+   * How long the backend took to store a report: the duration of the faster of the last two writes. It is undefined
+   * until two writes in a row have succeeded.
    */
   readonly latencyMs?: number | undefined;
   /** The time since the last successful renewal of any lock. */
@@ -100,16 +100,19 @@ export function serializeReport(report: ProcessReport): string {
   for (let index = 0; index < maxLength; index += 1) {
     for (const name of LIST_NAMES) {
       const entry = report[name][index];
-      const size = entry === undefined ? 0 : Buffer.byteLength(JSON.stringify(entry)) + 1;
-      if (entry === undefined || bytes + size > MAX_REPORT_BYTES) continue;
-      bytes += size;
+      const entryBytes = entry === undefined ? 0 : Buffer.byteLength(JSON.stringify(entry)) + 1;
+      if (entry === undefined || bytes + entryBytes > MAX_REPORT_BYTES) continue;
+      bytes += entryBytes;
       (lists[name] as unknown[]).push(entry);
     }
   }
   return serialize();
 }
 
-/** Parses a stored report. Returns undefined if it is not valid JSON or has another format version. */
+/**
+ * Parses a stored report. Returns undefined if it is not valid JSON or its format version differs from
+ * `FORMAT_VERSION`.
+ */
 export function parseReport(text: string): ProcessReport | undefined {
   try {
     const report = JSON.parse(text) as ProcessReport & { readonly format: unknown };

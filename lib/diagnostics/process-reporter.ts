@@ -26,11 +26,11 @@ const MIN_REPORTED_WAIT_MS = 1_000;
 const MIN_REPORTED_PAUSE_MS = 5_000;
 /** The backend counts as slow if it takes this long to store a report. */
 export const SLOW_BACKEND_MS = 300;
-/** A report includes the pauses and losses within this time. */
+/** A report includes the pauses and losses that happened at most this long ago. */
 const HISTORY_WINDOW_MS = 300_000;
 /**
- * The maximum length of each list before serialization. A stored report has room for fewer entries, so collecting more
- * would be wasted work.
+ * The maximum length of each list before serialization. A stored report has room for fewer entries than this, so
+ * collecting more would be wasted work.
  */
 const MAX_ENTRIES = 40;
 
@@ -143,10 +143,11 @@ export class ProcessReporter {
       try {
         await backend.writeReport?.(id, report);
         if (report === undefined) this.reportId = undefined;
-        const { latencyMs = 0 } = this;
+        const { latencyMs: previousLatencyMs = 0 } = this;
         this.latenciesMs = [...this.latenciesMs.slice(-1), clock.now() - sentAt];
         // If the backend has just become slow, write the next report early, so that other processes find out soon.
-        if (latencyMs < SLOW_BACKEND_MS && this.latenciesMs.at(-1)! >= SLOW_BACKEND_MS) this.pollsUntilReport = 0;
+        if (previousLatencyMs < SLOW_BACKEND_MS && this.latenciesMs.at(-1)! >= SLOW_BACKEND_MS)
+          this.pollsUntilReport = 0;
       } catch {
         // Ignore the error. Reports are only diagnostics, so a failed write must not affect any lock.
         this.latenciesMs = [];
@@ -167,13 +168,15 @@ export class ProcessReporter {
   private createReport(now: number, owner: LockOwner): ProcessReport {
     const { losses, lastRenewalAt } = this.source.runtime;
     this.pauses = this.pauses.filter(({ endedAt }) => now - endedAt < HISTORY_WINDOW_MS);
-    const recent = losses.filter(({ at, reason }) => reason !== 'closed' && now - at < HISTORY_WINDOW_MS).toReversed();
+    const recentLosses = losses
+      .filter(({ at, reason }) => reason !== 'closed' && now - at < HISTORY_WINDOW_MS)
+      .toReversed();
     return {
       version: VERSION,
       owner,
       ...this.collectCallers(now),
-      losses: recent.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
-      lossCount: recent.filter(({ reason }) => reason === 'lease-expired' || reason === 'not-found').length,
+      losses: recentLosses.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
+      lossCount: recentLosses.filter(({ reason }) => reason === 'lease-expired' || reason === 'not-found').length,
       pauses: { count: this.pauses.length, longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))) },
       latencyMs: this.latencyMs,
       lastRenewalAgoMs: lastRenewalAt && Math.round(now - lastRenewalAt),
@@ -205,7 +208,10 @@ export class ProcessReporter {
     };
   }
 
-  /** Returns the waiters of a queue that are worth reporting: the first one, and all that hold other keys. */
+  /**
+   * Returns the waiters of a queue that are worth reporting: the first one, and all that hold other keys. Only callers
+   * that have waited for at least `MIN_REPORTED_WAIT_MS` are considered.
+   */
   private collectWaiters(queue: LocalQueue, now: number): WaitingCaller[] {
     const waiters = queue.getWaiters().filter(({ startedAt }) => now - startedAt >= MIN_REPORTED_WAIT_MS);
     return waiters.flatMap(({ context, startedAt, request }, index) => {
@@ -234,8 +240,8 @@ function formatLossWarning([first, ...others]: readonly Loss[]): string {
 }
 
 /**
- * Returns the keys that a context and its outer contexts hold on this backend. Keys that are held with a `limit` above
- * 1 are left out, because they may still have room for a waiter.
+ * Returns the keys that a context and its outer contexts hold on this backend. Lost locks are left out. So are keys
+ * that are held with a finite `limit` above 1, because they may still have room for a waiter.
  */
 function getHeldKeys(context: LockContext, backend: LockBackend): readonly string[] {
   const keys: string[] = [];

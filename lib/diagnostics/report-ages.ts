@@ -3,7 +3,7 @@
  * since this process first saw the report.
  */
 export class ReportAges {
-  private firstSeen: ReadonlyMap<string, number> = new Map();
+  private firstSeenAtByName: ReadonlyMap<string, number> = new Map();
 
   /**
    * Returns the age of each report in milliseconds, and forgets the reports that no longer exist.
@@ -11,8 +11,8 @@ export class ReportAges {
    * @param names The names of all current reports. A name must change whenever its process writes a new report.
    */
   measure(names: readonly string[], now: number): readonly number[] {
-    const previous = this.firstSeen;
-    this.firstSeen = new Map(names.map((name) => [name, previous.get(name) ?? now]));
+    const previous = this.firstSeenAtByName;
+    this.firstSeenAtByName = new Map(names.map((name) => [name, previous.get(name) ?? now]));
     return names.map((name) => now - (previous.get(name) ?? now));
   }
 }

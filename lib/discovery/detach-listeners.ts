@@ -25,7 +25,8 @@ const QUEUE_LISTENER_METADATA = [
  * Call this function before Nest reads the methods from their classes.
  */
 export function detachListeners(modules: ModulesContainer): void {
-  // The EventBus of `@nestjs/cqrs` starts event handlers and the commands of sagas. It already logs their errors.
+  // The EventBus of `@nestjs/cqrs` starts event handlers and the commands of sagas. The EventBus already logs their
+  // errors, so its methods do not need `catchLockErrors`.
   for (const { metatype } of findProvidersWithMethods(modules, 'publish', 'publishAll', 'registerSagas')) {
     // A test may have replaced the EventBus with a value or a factory.
     const prototype = metatype?.prototype as object | undefined;

@@ -29,7 +29,7 @@ export function detectDuplicatePackage(modules: ModulesContainer): string | unde
 
 /**
  * Returns the tokens that Nest injects into a class: the tokens of `@Inject`, and the types of the other constructor
- * parameters unless they are `@Optional`. A dependency with both `@Inject` and `@Optional` is included, because
+ * parameters unless they are `@Optional`. A dependency with `@Inject` is included even if it is `@Optional`, because
  * LockInterceptor declares its lock service that way.
  */
 function getInjectionTokens(type: unknown): unknown[] {

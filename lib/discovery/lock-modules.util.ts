@@ -19,13 +19,13 @@ export function getLockModules(modules: ModulesContainer): ImportedLockModule[] 
   for (const { providers } of modules.values()) {
     const name: unknown = providers.get(LOCK_MODULE_NAME)?.instance;
     if (typeof name !== 'string') continue;
-    const options = providers.get(LOCK_MODULE_OPTIONS);
+    const optionsProvider = providers.get(LOCK_MODULE_OPTIONS);
     const service: unknown = providers.get(getLockServiceToken(name))?.instance;
     imported.push({
       name,
-      options: (options?.instance as LockModuleOptions | undefined) ?? {},
+      options: (optionsProvider?.instance as LockModuleOptions | undefined) ?? {},
       service: service instanceof LockService ? service : undefined,
-      isRequestScoped: options?.isDependencyTreeStatic() === false,
+      isRequestScoped: optionsProvider?.isDependencyTreeStatic() === false,
     });
   }
   return imported;

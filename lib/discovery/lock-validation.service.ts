@@ -17,10 +17,10 @@ import { findClassMethods, findProvidersWithMethods } from './providers.util.js'
 const STARTUP_KEY = 'nestjs-locked:startup';
 
 /**
- * Validates all LockModules, and all methods with a lock decorator such as `@Locked`, when the application starts. It
- * throws a single LockConfigError that lists everything that would fail at the first call. It logs one warning that
- * lists the methods that may run without their lock, and one warning for each backend that does not respond. The locks
- * themselves do not depend on this validation.
+ * Validates all LockModules, and all methods with a lock decorator such as `@Locked`, when the application starts. This
+ * service throws a single LockConfigError that lists everything that would fail at the first call. It logs one warning
+ * that lists the methods that their lock may not protect, and one warning for each backend that does not respond. The
+ * locks themselves do not depend on this validation.
  *
  * The constructor also wraps listeners and route handlers, because it runs before Nest reads those methods.
  */
@@ -68,8 +68,8 @@ export class LockValidationService implements OnModuleInit, OnModuleDestroy {
    * `transactions` option needs no warning, because it rejects such calls at run time.
    */
   private getTransactionWarnings(lockModules: readonly ImportedLockModule[]): string[] {
-    const unchecked = this.locksInTransactions.filter(({ service }) => !hasTransactions(lockModules, service));
-    return unchecked.map(
+    const uncheckedLocks = this.locksInTransactions.filter(({ service }) => !hasTransactions(lockModules, service));
+    return uncheckedLocks.map(
       ({ operation }) =>
         `${operation}: a decorator above the lock decorator seems to open a transaction. Then the lock is released before the commit, ` +
         'and updates can be lost. Put the lock decorator above it.',
@@ -163,9 +163,9 @@ function getDuplicateJobErrors(usages: readonly DecoratorUsage[]): string[] {
 /** Returns a warning if a job is named after a class whose name seems to be minified. */
 function getJobNameWarnings(usage: DecoratorUsage): string[] {
   const name = getDefaultJobName(usage);
-  // A class name counts as minified if it has fewer than three characters, or if ScheduledJob was renamed too. esbuild
-  // may rename ScheduledJob to _ScheduledJob without minifying. The length check is needed because ScheduledJob keeps
-  // its name if the bundle excludes this package.
+  // A class name counts as minified if it has fewer than three characters, or if the bundler has renamed this package's
+  // own ScheduledJob class. The name _ScheduledJob does not count as renamed, because esbuild may produce it without
+  // minifying. The length check is needed because ScheduledJob keeps its name if the bundle excludes this package.
   const isMinified = name !== undefined && (name.indexOf('.') < 3 || !ScheduledJob.name.endsWith('ScheduledJob'));
   if (!isMinified) return [];
   return [

@@ -6,8 +6,9 @@ import { findDecoratorUsages } from './find-decorator-usages.js';
 
 /**
  * Fails the startup if a cron job with `@OnOneInstance` comes from `@nestjs/schedule` 3 or older, because this library
- * cannot read the ticks of those versions. The check needs the jobs to be registered. On Nest 10, this hook runs after
- * the hook that registers them. The order on Nest 11 does not matter, because the old versions do not support Nest 11.
+ * cannot read the ticks of those versions. The check needs the jobs to be registered. On Nest 10, this class's
+ * `onApplicationBootstrap` runs after the hook that registers them. The order on Nest 11 does not matter, because those
+ * versions of `@nestjs/schedule` do not support Nest 11.
  */
 @Injectable()
 export class ScheduleVersionCheck implements OnApplicationBootstrap {

@@ -2,8 +2,8 @@ import { LockError } from './lock.error.js';
 
 /**
  * A key, an option or a decorated method is invalid, or the backend is misconfigured. This error is thrown at startup
- * where possible, and otherwise by the call. The message explains how to fix the problem, and therefore rarely links to
- * the documentation.
+ * where possible, and otherwise by the call that runs into the problem. The message explains how to fix the problem,
+ * and therefore rarely links to the documentation.
  */
 export class LockConfigError extends LockError {
   readonly code = 'LOCK_CONFIG';

@@ -7,8 +7,8 @@ const DEFAULT_ADVICE = {
 };
 
 /**
- * The lock was not granted within `waitMs`, because other callers hold it. The code did not run, so it is safe to
- * retry.
+ * The lock was not granted within `waitMs`, because other callers hold it or `forceRelease` removed the waiting claim.
+ * The locked code did not run, so it is safe to retry.
  */
 export class LockNotAcquiredError extends LockError {
   readonly code = 'LOCK_NOT_ACQUIRED';

@@ -20,8 +20,8 @@ export interface LockErrorResponse {
 
 /**
  * The type of the `errorResponseFactory` option of LockModule. The function receives the lock error and the default
- * response. It returns another response, or undefined to send the default one. If it throws, its error is logged and
- * the default response is sent.
+ * response. It returns the response to send instead, or undefined to send the default response. If the function throws,
+ * its error is logged and the default response is sent.
  */
 export type LockErrorResponseFactory = (
   error: LockError,

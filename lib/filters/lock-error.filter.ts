@@ -56,8 +56,8 @@ class AnyLockError {
  * and GraphQL. On other transports, the caller receives the error itself. `docs/responses.md` describes each format. It
  * also explains where Nest needs `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
  *
- * LockBackendError is logged as a warning. LockNotAcquiredError is logged only for RPC, as a warning, because the
- * sender of an event receives no response. All other lock errors are logged as errors.
+ * LockBackendError is logged as a warning. LockNotAcquiredError is logged (as a warning) only for RPC, because the
+ * sender of an RPC event receives no response. All other lock errors are logged as errors.
  */
 @Catch(AnyLockError)
 export class LockErrorFilter extends BaseExceptionFilter {
@@ -69,14 +69,14 @@ export class LockErrorFilter extends BaseExceptionFilter {
 
   /** Sends the response, or lets Nest handle the error if the transport is unknown. */
   override catch(error: LockError, host: ArgumentsHost): Observable<never> | void {
-    const type = host.getType<string>();
+    const transport = host.getType<string>();
     // If the filter returns undefined, Nest rethrows the error.
-    if (!['http', 'rpc', 'ws', 'graphql'].includes(type)) return undefined;
-    this.logUnlessExpected(error, type);
+    if (!['http', 'rpc', 'ws', 'graphql'].includes(transport)) return undefined;
+    this.logUnlessExpected(error, transport);
     const { status, code, message, retryAfterSeconds, details } = this.createResponse(error);
     const fields = { code, ...(retryAfterSeconds !== undefined && { retryAfterSeconds }), ...details };
     // Produce the formats of RpcException, WsException and GraphQLError without importing their packages.
-    switch (type) {
+    switch (transport) {
       case 'http': {
         if (retryAfterSeconds !== undefined) this.setRetryAfter(host, retryAfterSeconds);
         const body = { statusCode: status, message, code, ...details };
@@ -110,12 +110,12 @@ export class LockErrorFilter extends BaseExceptionFilter {
     }
   }
 
-  private logUnlessExpected(error: LockError, type: string): void {
+  private logUnlessExpected(error: LockError, transport: string): void {
     // Omit the stack trace, because a backend that is down fails every request in the same way.
     if (error.code === 'LOCK_BACKEND') this.lockLogger.warn(error.message);
     else if (error.code !== 'LOCK_NOT_ACQUIRED') this.lockLogger.error(error);
     // The sender of an RPC event receives no response, and the filter cannot distinguish events from messages.
-    else if (type === 'rpc') this.lockLogger.warn(error.message);
+    else if (transport === 'rpc') this.lockLogger.warn(error.message);
   }
 }
 

@@ -32,13 +32,13 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  *
  * The lock is held until the handler's promise, Observable or streamed response has finished. If an HTTP client
  * disconnects while its request waits for the lock, the handler does not run. If a timeout interceptor abandons a
- * handler that is already running, the lock is held until the handler has finished. A handler that declares an
- * Observable as its return type is unsubscribed instead, which releases the lock immediately.
+ * handler that is already running, the lock is held until the handler has finished. The exception is a handler that
+ * declares an Observable as its return type: it is unsubscribed, which releases the lock immediately.
  *
  * @param key A string, a list of strings that are locked together, or a function that computes one of these from the
  * ExecutionContext.
  * @param options The lock options. For example, `waitMs` sets how long a request waits for the lock, in milliseconds.
- * Default: `waitMs` of LockModule, 20,000.
+ * It defaults to the `waitMs` of LockModule, whose default is 20,000.
  *
  * @throws LockConfigError immediately if a key or an option is invalid, and at startup if the LockModule is missing. A
  * request fails with the same errors as a method with `@Locked`, and LockErrorFilter converts them to responses.

@@ -27,7 +27,7 @@ export class ClientConnection {
   }
 
   /**
-   * Calls `abort` with an error when the client disconnects, or immediately if it already has.
+   * Calls `abort` with an error when the client disconnects, or immediately if it has already disconnected.
    *
    * @returns A function that removes the listener.
    */

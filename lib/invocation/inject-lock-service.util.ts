@@ -25,8 +25,8 @@ export function injectLockService(
   if (!Reflect.hasMetadata(property, prototype)) {
     Reflect.defineMetadata(property, true, prototype);
     Inject(getLockServiceToken(name))(prototype, property);
-    // The dependency is optional, so that the startup validation or the first call reports a missing service with the
-    // name of the method. Nest's own error would only name the symbol.
+    // The dependency is optional, so that the startup validation or the first call reports a missing service, in an
+    // error that names the method. Nest's own error would only name the symbol.
     Optional()(prototype, property);
   }
   return (instance) => {

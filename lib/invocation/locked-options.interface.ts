@@ -1,7 +1,9 @@
 import type { RunOptions } from '../core/lock-options.interface.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 
-/** Aborts the wait for a lock. It is one AbortSignal for all calls, or a function that returns a signal per call. */
+/**
+ * Aborts the wait for a lock. The value is one AbortSignal for all calls, or a function that returns a signal per call.
+ */
 export type LockSignal<Args extends readonly unknown[] = never[]> =
   AbortSignal | ((this: never, ...args: Args) => AbortSignal | undefined);
 
@@ -18,8 +20,8 @@ export interface LockedOptions<OnBusyOption extends OnBusy = OnBusy, Signal = Ab
    * - a function: the call returns the result of the function.
    *
    * With `'skip'` or a function, `waitMs` defaults to 0, so the call does not wait. If the method returns an
-   * Observable, the Observable emits the result. An async generator yields the result, or ends without an item for
-   * `'skip'`.
+   * Observable, the Observable emits the result of `onBusy`. An async generator yields that result, or ends without an
+   * item for `'skip'`.
    */
   readonly onBusy?: OnBusyOption | undefined;
   /**

@@ -74,8 +74,8 @@ export interface Invocation {
   /** The arguments for the key function and the signal function. */
   readonly args: unknown[];
   /**
-   * The data that the caller sent. If it contains the text "undefined", a key with that text is not treated as a bug.
-   * Default: `args`.
+   * The data that the caller sent. If it contains the text "undefined", a key such as `order:undefined` is accepted.
+   * See `normalizeComputedKeys`. Default: `args`.
    */
   readonly input?: readonly unknown[];
   /** The connection of the HTTP client, if any. The call stops waiting for the lock when the client disconnects. */

@@ -79,7 +79,8 @@ async function runWithAbortableWait(
  * Returns the Observable of a locked call. Each subscription acquires the lock, and holds it until the subscription
  * completes, fails or is unsubscribed. Unsubscribing during the wait removes the caller from the queue.
  *
- * If `body` returns a promise, the lock is held until the promise settles, because unsubscribing cannot stop its work.
+ * The exception is a `body` that returns a promise. The lock is then held at least until the promise settles, because
+ * unsubscribing cannot stop its work.
  */
 export function runAsObservable(invocation: Invocation, body: Body): Observable<unknown> {
   return new Observable((subscriber) => {
@@ -143,8 +144,8 @@ function runAsGenerator(invocation: Invocation, body: Body): AsyncGenerator {
  * Selects the result handler for a method, based on its kind of function and on its return type.
  *
  * @param returnType The `design:returntype` metadata. It is undefined if the method declares no return type. It is
- * `Object` for an interface, a union, or a class that is imported with `import type`. In these cases, the method is
- * assumed to return a promise.
+ * `Object` for an interface, a union, or a class that is imported with `import type`. If it is undefined or `Object`,
+ * the method is assumed to return a promise.
  * @throws LockConfigError if the method is synchronous, because it cannot wait for a lock.
  */
 export function selectResultHandler(operation: string, method: object, returnType: unknown): ResultHandler {

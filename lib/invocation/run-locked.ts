@@ -37,7 +37,9 @@ export function runLocked(
   });
 }
 
-/** Checks the code instead of using `instanceof`, because the error may come from another copy of this package. */
+/**
+ * Checks the error code instead of using `instanceof`, because the error may come from another copy of this package.
+ */
 function isNotAcquiredError(error: unknown): error is LockNotAcquiredError {
   return isLockError(error) && error.code === 'LOCK_NOT_ACQUIRED';
 }

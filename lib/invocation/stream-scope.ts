@@ -69,8 +69,8 @@ export class StreamScope {
   /**
    * Keeps the scope open until the first reader starts, but at most for `READER_TIMEOUT_MS`.
    *
-   * @returns A function to call when a reader starts. It calls `startReading` and returns the result. `startReading`
-   * must add the reader's stream to the scope.
+   * @returns A function to call when a reader starts. It calls its argument, `startReading`, and returns the result.
+   * `startReading` must add the reader's stream to the scope.
    */
   holdForFirstReader(): <T>(startReading: () => T) => T {
     const endStream = this.addStream();
@@ -116,7 +116,7 @@ export class StreamScope {
 
 /**
  * Calls a cleanup function and ignores its rejection, such as a LockLostError. Use it if the reader of the stream is
- * gone, or receives another error.
+ * gone, or already receives an error from elsewhere.
  */
 export async function ignoreErrors(cleanup: () => Promise<void>): Promise<void> {
   await cleanup().catch(() => undefined);

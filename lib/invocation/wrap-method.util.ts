@@ -6,17 +6,17 @@ export type Method = (this: unknown, ...args: unknown[]) => unknown;
  * The purposes for which each method has been wrapped. Several applications in one process may share a class, and must
  * not wrap its methods twice.
  */
-const appliedWrappers = new WeakMap<object, readonly string[]>();
+const purposesByWrapper = new WeakMap<object, readonly string[]>();
 
 /** Replaces a method of a prototype with a wrapper, at most once per purpose. Call it before Nest reads the method. */
 export function wrapMethod(prototype: object, name: string, purpose: string, wrap: (method: Method) => Method): void {
   const method: unknown = Object.getOwnPropertyDescriptor(prototype, name)?.value;
   if (typeof method !== 'function') return;
-  const purposes = appliedWrappers.get(method) ?? [];
+  const purposes = purposesByWrapper.get(method) ?? [];
   if (purposes.includes(purpose)) return;
   const wrapper = wrap(method as Method);
   copyMethodMetadata(wrapper, method as Method);
-  appliedWrappers.set(wrapper, [...purposes, purpose]);
+  purposesByWrapper.set(wrapper, [...purposes, purpose]);
   Object.defineProperty(prototype, name, { value: wrapper });
 }
 

@@ -70,21 +70,24 @@ function wrapObservable(scope: StreamScope, source: Observable<unknown>): Observ
   });
 }
 
-/** Keeps the scope open until a Node.js stream has ended. Destroys the stream if it is not read or the lock is lost. */
+/**
+ * Keeps the scope open until a Node.js stream has ended. Destroys the stream if nothing starts to read it within
+ * `READER_TIMEOUT_MS`, or if `lossSignal` aborts.
+ */
 function trackReadable(scope: StreamScope, stream: Readable): void {
   const endStream = scope.addStream();
   const destroy = (): void => void stream.destroy(scope.lossSignal?.reason as Error);
   // The locked method may have read the first bytes itself. Only later reads show that the stream has a reader.
   const { readableDidRead } = stream;
-  const isRead = (): boolean => {
+  const hasReader = (): boolean => {
     // For a HEAD request, Fastify lets a stream flow without a reader.
     if (stream.readableFlowing === true) return stream.listenerCount('data') > 0;
     return stream.readableFlowing === false || stream.readableDidRead !== readableDidRead;
   };
-  const cancelTimeout = scope.startReaderTimeout((reason) => isRead() || stream.destroy(reason));
+  const cancelTimeout = scope.startReaderTimeout((reason) => hasReader() || stream.destroy(reason));
   scope.lossSignal?.addEventListener('abort', destroy, { once: true });
-  // `finished` also adds an error listener. Without one, a lost lock would crash the process if the stream has no
-  // reader.
+  // `finished` also adds an error listener. Without that listener, a lost lock would crash the process if the stream
+  // has no reader.
   finished(stream, { writable: false }, () => {
     cancelTimeout();
     scope.lossSignal?.removeEventListener('abort', destroy);
@@ -152,13 +155,13 @@ function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown
     void stopSource();
   });
   // A source that is not a generator may run several steps concurrently. The stream ends when the last step settles.
-  let pendingSteps = 0;
+  let pendingStepCount = 0;
   let isDone = false;
 
   const runStep = async (callSource: () => Step | Promise<Step>): Promise<Step> => {
     cancelTimeout();
     if (isDone) return { done: true, value: undefined };
-    pendingSteps += 1;
+    pendingStepCount += 1;
     let hasFailed = false;
     try {
       scope.assertOpen();
@@ -173,8 +176,8 @@ function wrapIterator(scope: StreamScope, source: AsyncIterator<unknown, unknown
       await stopSource();
       throw error;
     } finally {
-      pendingSteps -= 1;
-      if (isDone && pendingSteps === 0) await (hasFailed ? ignoreErrors(endStream) : endStream());
+      pendingStepCount -= 1;
+      if (isDone && pendingStepCount === 0) await (hasFailed ? ignoreErrors(endStream) : endStream());
     }
   };
 

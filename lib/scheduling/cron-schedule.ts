@@ -39,7 +39,7 @@ export function getTimeZone({ timeZone, utcOffset }: Pick<CronTime, 'timeZone' |
  *
  * When daylight saving time ends, one hour occurs twice. `cron` runs a 02:30 job once in that night, but runs it a
  * second time in a process that starts between the two occurrences. This schedule prevents the second run. During the
- * repeated hour, it returns the same ticks as in a process that started before that hour.
+ * repeated hour, it returns the same ticks as `cron` does in a process that started before that hour.
  */
 export function createCronSchedule(cronTime: CronTime): CronSchedule {
   // `cron` treats an offset of 0 as if no offset were set, so pass the name of the zone instead.
@@ -54,7 +54,8 @@ export function createCronSchedule(cronTime: CronTime): CronSchedule {
     const offset = zone.offset(time);
     const repeatedMs = (zone.offset(time - HOUR_MS) - offset) * MINUTE_MS;
     if (repeatedMs <= 0) return next;
-    // The clocks were set back within the last hour. Find out when, and calculate the next tick from there.
+    // The clocks were set back within the last hour. Find the time of that change, and calculate the next tick from
+    // that time.
     let changedAt = time - (time % QUARTER_HOUR_MS);
     while (zone.offset(changedAt - SECOND_MS) === offset) changedAt -= QUARTER_HOUR_MS;
     const firstAfterChange = getNextDate(changedAt - SECOND_MS).toMillis();

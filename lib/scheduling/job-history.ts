@@ -18,8 +18,8 @@ import { sleep } from '../core/utils/sleep.js';
  * <run>/running                     the replica of the run is alive (heartbeat)
  * <run>/ended                       the method has ended, or was skipped         completed|failed|skipped <ms>
  * <run>/unfinished                  a replica reported that the run did not end  crashed|missed|unknown <ms>
- * <job>@schedule/<schedule>/<week>  a replica used this schedule in that week    since when, in Unix milliseconds
- * <job>@schedule/changed/<week>     the application changed the schedule         since when, in Unix milliseconds
+ * <job>@schedule/<schedule>/<week>  a replica used this schedule in that week    its start time, in Unix ms
+ * <job>@schedule/changed/<week>     the application changed the schedule         its start time, in Unix ms
  * ```
  */
 const RUN_KEY_PATTERN = /^(.+)@(\d{4}-[\dT:.-]+Z|start)(?:#(\d+))?(?:\/(running|ended|unfinished))?$/s;
@@ -114,8 +114,9 @@ export async function readFirstClaim(runtime: Runtime, key: string): Promise<Fir
 }
 
 /**
- * Stores a value under a key for `retentionMs`, even if this process exits. Retries until the backend responds, for at
- * most `retentionMs`. Returns false if the key already has `maxHolders` records, or if the backend did not respond.
+ * Stores a value under a key. The value is kept for `retentionMs`, even if this process exits. Retries until the
+ * backend responds, for at most `retentionMs`. Returns false if the key already has `maxHolders` records, or if the
+ * backend did not respond.
  */
 export async function writeRecord(
   runtime: Runtime,
@@ -148,12 +149,12 @@ async function withdrawAfterRetention(
   runtime: Runtime,
   claim: BackendClaim,
   retentionMs: number,
-  grantedMs: number,
+  grantedLeaseMs: number,
 ): Promise<void> {
   if (await sleep(runtime, retentionMs, runtime.closingSignal)) await claim.withdraw();
-  // The lock service is closing. A renewal with a different duration keeps the ZooKeeper session open for a while, so
-  // that the other replicas can still read the record.
-  else if (grantedMs < retentionMs / 2) await claim.renew(Math.ceil(retentionMs / 2));
+  // The lock service is closing. A renewal for longer than the granted lease keeps the ZooKeeper session open for a
+  // while, so that the other replicas can still read the record.
+  else if (grantedLeaseMs < retentionMs / 2) await claim.renew(Math.ceil(retentionMs / 2));
 }
 
 const HEARTBEAT_INTERVAL_MS = 2_500;

@@ -16,13 +16,13 @@ export interface OnOneInstanceOptions extends JobOptions {
    * missed during a deployment, a crash of all replicas or a backend outage. Catching up after a restart does not work
    * with the memory backend or the ZooKeeper backend.
    *
-   * A tick may always start up to 30 seconds late. Set this option to allow a longer delay. Default: 30,000.
+   * A delay of up to 30 seconds is always allowed. Set this option to allow a longer delay. Default: 30,000.
    */
   readonly catchUpMs?: number | undefined;
   /**
    * How many times another replica retries a run whose replica has crashed. Set this option only if the method may
-   * safely run twice for one tick: the first run may have done part of its work, or its process may only be paused.
-   * Default: 0.
+   * safely run twice for one tick: the first run may have done part of its work, or its process may be paused and
+   * resume later. Default: 0.
    */
   readonly crashRetries?: number | undefined;
 }

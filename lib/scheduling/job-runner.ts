@@ -34,7 +34,8 @@ export interface Tick {
    */
   readonly historyWindowMs: number;
   /**
-   * How long the key of the tick stays locked. Longer than `historyWindowMs`, because other replicas may be due later.
+   * How long the key of the tick stays locked. This period is longer than `historyWindowMs`, because other replicas may
+   * be due later.
    */
   readonly retentionMs: number;
   /**
@@ -53,9 +54,9 @@ export const GRACE_PERIOD_MS = 30_000;
 const POLL_INTERVAL_MS = 5_000;
 /**
  * A run counts as crashed after this many consecutive polls that find no heartbeat. The normal limit is low, because
- * the polling replica may soon stop too. The extended limit applies after a failed poll, because the other replica may
- * also have lost its connection. It also applies while the run is younger than `HEARTBEAT_TIMEOUT_MS`, because the
- * first heartbeat may not have arrived yet.
+ * the polling replica may soon stop too. The extended limit applies after a failed poll, because the replica that runs
+ * the job may also have lost its connection. It also applies while the run is younger than `HEARTBEAT_TIMEOUT_MS`,
+ * because the first heartbeat may not have arrived yet.
  */
 const MAX_POLLS_WITHOUT_HEARTBEAT = { normal: 2, extended: 7 };
 
@@ -220,7 +221,8 @@ export class JobRunner {
     } finally {
       const result = { outcome, ranMs: clock.now() - startedAt };
       this.activeRunCount -= 1;
-      // `@WithoutOverlapping` has already reported a skip, with the details of the run that is still in progress.
+      // `@WithoutOverlapping` has already reported a skipped run, with the details of the run that is still in
+      // progress.
       if (outcome !== 'skipped') this.reportOutcome(attempt, result);
       this.finish(attempt, result, heartbeat);
     }
@@ -244,14 +246,15 @@ export class JobRunner {
     const { runtime } = this;
     let lastSeenUnfinishedAt: number | undefined;
     let lastHeartbeatAt: number | undefined;
-    let hasPollFailed = false;
+    let hasPollFailedSinceHeartbeat = false;
     let runClaim: FirstClaim | undefined;
     let result: RunResult | undefined;
     for (let pollsWithoutHeartbeat = 0; result === undefined;) {
       if (!(await sleep(runtime, POLL_INTERVAL_MS, runtime.closingSignal))) return;
       const now = runtime.clock.wall();
       const status = await this.pollRun(attempt, runClaim).catch(() => undefined);
-      hasPollFailed = status === undefined || (hasPollFailed && status.heartbeatAgeMs === undefined);
+      hasPollFailedSinceHeartbeat =
+        status === undefined || (hasPollFailedSinceHeartbeat && status.heartbeatAgeMs === undefined);
       pollsWithoutHeartbeat =
         status !== undefined && status.heartbeatAgeMs === undefined ? pollsWithoutHeartbeat + 1 : 0;
       if (status === undefined) continue;
@@ -267,7 +270,7 @@ export class JobRunner {
         return this.reportOutcome(attempt, { outcome: 'unknown', ranMs: undefined });
       }
       lastSeenUnfinishedAt = now;
-      const needsMorePolls = hasPollFailed || now - (runClaim?.since ?? now) < HEARTBEAT_TIMEOUT_MS;
+      const needsMorePolls = hasPollFailedSinceHeartbeat || now - (runClaim?.since ?? now) < HEARTBEAT_TIMEOUT_MS;
       const maxPolls = MAX_POLLS_WITHOUT_HEARTBEAT[needsMorePolls ? 'extended' : 'normal'];
       if (pollsWithoutHeartbeat < maxPolls) continue;
       const ranMs = (lastHeartbeatAt ?? 0) - (runClaim?.since ?? Infinity);
@@ -296,11 +299,11 @@ export class JobRunner {
     if (ageMs !== undefined && knownRunClaim !== undefined)
       return { heartbeatAgeMs: ageMs, result, runClaim: knownRunClaim };
     const runClaim = result === undefined ? await readFirstClaim(runtime, key) : knownRunClaim;
-    // A free key without a result has two possible causes. Either the other replica never received its grant and
-    // withdrew its claim, so the tick still has to run, or the backend has lost its data.
-    const isFree =
+    // A free key without a result has two possible causes. Either the replica that won the key never received its grant
+    // and withdrew its claim, so the tick still has to run, or the backend has lost its data.
+    const isFreeWithinHistory =
       runClaim === undefined && result === undefined && runtime.clock.wall() <= attempt.dueAt + attempt.historyWindowMs;
-    const isWithdrawn = isFree && (await attempt.isHistoryIntact?.()) === true;
+    const isWithdrawn = isFreeWithinHistory && (await attempt.isHistoryIntact?.()) === true;
     return { heartbeatAgeMs: ageMs, result, runClaim: runClaim ?? knownRunClaim, isWithdrawn };
   }
 

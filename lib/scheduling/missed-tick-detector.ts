@@ -9,7 +9,8 @@ const DAY_MS = 86_400_000;
 const WEEK_MS = 7 * DAY_MS;
 /**
  * The history window of a tick lasts until `ticks` further ticks have become due, but at least `minMs` and at most
- * `maxMs`. The maximum exists because backends do not accept much longer leases.
+ * `maxMs`. The maximum exists because backends do not accept leases that are much longer than `maxMs`. As an exception,
+ * the window is only `GRACE_PERIOD_MS` if the backend drops the keys of a process that exits.
  */
 const HISTORY = { ticks: 10, minMs: 300 * SECOND_MS, maxMs: 12 * DAY_MS };
 /** The largest allowed value of the `catchUpMs` option. */
@@ -27,11 +28,14 @@ export class MissedTickDetector {
    * The upcoming ticks for which the scheduler is expected to call the method. Undefined while the job is stopped, so
    * that the ticks during that time do not count as missed.
    */
-  private expected: { readonly scheduleName: string; readonly ticks: readonly number[] } | undefined;
+  private expectation: { readonly scheduleName: string; readonly ticks: readonly number[] } | undefined;
   /** The name of the schedule with which the job started. */
   private initialScheduleName: string | undefined;
   private hasScheduleChanged = false;
-  /** Whether a key stays locked for its whole lease. On ZooKeeper, it stays locked only while its process is alive. */
+  /**
+   * Whether a key stays locked for its whole lease. On ZooKeeper, a key stays locked only while the process that locked
+   * it is alive.
+   */
   private hasDurableKeys = true;
 
   constructor(
@@ -82,7 +86,7 @@ export class MissedTickDetector {
     const { runtime } = this.runner;
     const startedAt = runtime.clock.wall();
     this.initialScheduleName = schedule.name;
-    if (this.expected === undefined) this.expectTicks(schedule, getTicksAfter(schedule, startedAt));
+    if (this.expectation === undefined) this.expectTicks(schedule, getTicksAfter(schedule, startedAt));
     await this.writeScheduleRecord(schedule.name);
     const tryScan = (): Promise<boolean> =>
       this.scanMissedTicks(schedule, startedAt).then(
@@ -106,23 +110,23 @@ export class MissedTickDetector {
    */
   private expectTicks(schedule: CronSchedule, ticks: readonly number[]): void {
     const { job, runtime } = this.runner;
-    const expected = { scheduleName: schedule.name, ticks };
+    const expectation = { scheduleName: schedule.name, ticks };
     const next = Math.min(...ticks);
     const checkNextTick = async (): Promise<void> => {
       const hasTimerFired = await sleep(runtime, next + SECOND_MS - runtime.clock.wall(), runtime.closingSignal);
-      if (this.expected !== expected) return;
-      this.expected = undefined;
+      if (this.expectation !== expectation) return;
+      this.expectation = undefined;
       if (!hasTimerFired || !job.waitsForCompletion || !job.isActive(schedule.name)) return;
       const now = runtime.clock.wall();
       this.expectTicks(schedule, getTicksAfter(schedule, now));
       await this.catchUpBetween(schedule, next, now);
     };
-    this.expected = expected;
+    this.expectation = expectation;
     runtime.runDetached(checkNextTick).catch(job.log);
   }
 
   private getExpectedTicks({ name }: CronSchedule): readonly number[] {
-    return this.expected?.scheduleName === name ? this.expected.ticks : [];
+    return this.expectation?.scheduleName === name ? this.expectation.ticks : [];
   }
 
   private async writeScheduleRecord(scheduleName: string): Promise<void> {
@@ -155,7 +159,7 @@ export class MissedTickDetector {
 
   /**
    * Reads the history of the ticks before `startedAt`, newest first. Passes a tick to the runner if the tick has no
-   * result or has crashed recently.
+   * result, or if its run has crashed and its start deadline has not passed.
    */
   private async scanMissedTicks(schedule: CronSchedule, startedAt: number): Promise<void> {
     const { runner } = this;
@@ -171,7 +175,7 @@ export class MissedTickDetector {
       return;
     }
     let hasNoHistory = false;
-    let isLatest = true;
+    let isLatestTick = true;
     for (const tick of this.iterateTicksBackward(schedule, knownSince + 1, startedAt)) {
       let attemptNumber = 1;
       let result = await readRunResult(runtime, runner.getKey(tick));
@@ -183,16 +187,16 @@ export class MissedTickDetector {
       }
       const now = runtime.clock.wall();
       let needsCatchUp = result === undefined;
-      // The keys of this tick may have expired. The tick counts as missed only if the following tick has no history
-      // either.
+      // The keys of this tick may have expired. The tick counts as missed only if the tick that was due after it has no
+      // history either.
       if (now > tick.dueAt + tick.historyWindowMs) needsCatchUp &&= hasNoHistory;
       // Do not retry a crash after the start deadline, because an operator may have done the work by hand since then.
       else if (result?.outcome === 'crashed') needsCatchUp = now < tick.startDeadline;
       hasNoHistory = result === undefined && (await readFirstClaim(runtime, runner.getKey(tick))) === undefined;
-      // Only the latest tick is caught up. Before an earlier tick is reported as missed, wait for its start deadline,
-      // because a replica that was only busy may still run it.
-      const waitMs = isLatest || !hasNoHistory ? 0 : tick.startDeadline + SECOND_MS - now;
-      isLatest = false;
+      // Only the latest tick is caught up. Before an earlier tick without a history is reported as missed, wait for its
+      // start deadline, because a replica that was only busy may still run it.
+      const waitMs = isLatestTick || !hasNoHistory ? 0 : tick.startDeadline + SECOND_MS - now;
+      isLatestTick = false;
       if (needsCatchUp)
         void sleep(runtime, waitMs, runtime.closingSignal).then(() => runner.catchUp(tick, attemptNumber));
     }
@@ -245,7 +249,7 @@ export class MissedTickDetector {
 /**
  * Returns the ticks after `time`, as many as are needed to calculate the history window of a tick at that time.
  *
- * @param knownTicks The first of these ticks, if they have already been calculated.
+ * @param knownTicks The first few ticks after `time`, if the caller has already calculated them.
  */
 function getTicksAfter(schedule: CronSchedule, time: number, knownTicks: readonly number[] = []): readonly number[] {
   const ticks = [...knownTicks];

@@ -211,8 +211,8 @@ function findCallingJob(
 
 /**
  * Returns whether the job is calling its method now. The time at which the job fired is ignored, because this process
- * may have been paused since then. With `waitForCompletion`, `isCallbackRunning` stays true for the whole run, so it
- * does not identify the caller.
+ * may have been paused since then. As an exception, returns false for a job with `waitForCompletion`, because its
+ * `isCallbackRunning` stays true for the whole run and so does not identify the caller.
  */
 function isCalling({ isCallbackRunning = false, waitForCompletion = false }: CronJob): boolean {
   return isCallbackRunning && !waitForCompletion;
@@ -220,7 +220,8 @@ function isCalling({ isCallbackRunning = false, waitForCompletion = false }: Cro
 
 /**
  * Returns the registered cron jobs that may belong to a method: those with the same name or, if the method has no job
- * name, those with the same expression and time zone. Applies `patchCallbackRunning` to each of these jobs.
+ * name, those with the same expression and time zone. (With `cron` 2, the time zone is not compared.) Applies
+ * `patchCallbackRunning` to each of these jobs.
  */
 function findAndPatchCronJobs(
   cron: NonNullable<ScheduleMetadata['cron']>,
@@ -258,7 +259,7 @@ function patchCallbackRunning(job: CronJob): CronJob {
 
 /**
  * Returns whether the cron job of a method comes from `@nestjs/schedule` 3 or older, which stores time zones
- * differently.
+ * differently from later versions.
  */
 export function usesScheduleV3OrOlder(method: object, modules: ModulesContainer): boolean {
   const { cron } = getScheduleMetadata(method);

@@ -252,8 +252,10 @@ export class ScheduledJob {
     const log = (error: unknown): void => logger.error(error);
     const [method, modules] = [instance[this.name] as object, instance[MODULES]];
     const isActive = (scheduleName?: string): boolean => {
-      const active = modules && findActiveSchedule(method, modules);
-      return !hasCronExpression(method) || (active !== undefined && active.name === (scheduleName ?? active.name));
+      const schedule = modules && findActiveSchedule(method, modules);
+      return (
+        !hasCronExpression(method) || (schedule !== undefined && schedule.name === (scheduleName ?? schedule.name))
+      );
     };
     const job = { name: key ?? operation, operation, crashRetries, waitsForCompletion: waitsForCompletion(method) };
     const runner = new JobRunner(getLockManager(instance), { ...job, isActive, call, log });
@@ -276,8 +278,8 @@ export class ScheduledJob {
     const locks = getLockManager(instance);
     const operation = this.getOperation(instance);
     const job = key ?? operation;
-    const current = getCurrentRun();
-    const run = current?.runner === this.stateByInstance.get(instance)?.runner ? current : undefined;
+    const currentRun = getCurrentRun();
+    const run = currentRun?.runner === this.stateByInstance.get(instance)?.runner ? currentRun : undefined;
     const reportSkip = async (): Promise<void> => {
       const runtime = locks[INTERNALS].runtime;
       if (run !== undefined) run.state = 'skipped';
@@ -285,12 +287,12 @@ export class ScheduledJob {
       const ranMs = since && Math.max(0, Date.now() - since);
       const plannedAt = run?.plannedAt;
       runtime.events.emit({ type: 'tick', key: job, operation, job, plannedAt, outcome: 'skipped', ranMs, owner });
-      const tick = plannedAt === undefined ? '' : ` of ${plannedAt.toISOString()}`;
+      const tickText = plannedAt === undefined ? '' : ` of ${plannedAt.toISOString()}`;
       const earlierRunText = since === undefined ? 'an earlier run' : `the run of ${new Date(since).toISOString()}`;
       const locationText = owner === undefined ? '' : ` at ${owner.host} (pid ${owner.pid})`;
       const durationText = ranMs ? `, for ${formatDuration(ranMs)} now` : '';
       logger.log(
-        `Skipped \`${job}\`${tick}, because ${earlierRunText} is still going on${locationText}${durationText}.`,
+        `Skipped \`${job}\`${tickText}, because ${earlierRunText} is still going on${locationText}${durationText}.`,
       );
     };
     if (!(await shouldCompete(locks))) return undefined;
@@ -314,8 +316,8 @@ export class ScheduledJob {
 
 /**
  * Returns whether this replica should try to acquire the lock of a job. During shutdown, first waits one second so that
- * another replica gets the tick, and returns false if the lock service has closed meanwhile. Does not wait if the call
- * already holds a lock, because a tick that this replica has won must run.
+ * another replica gets the tick, and returns false if the lock service has closed meanwhile. As an exception, does not
+ * wait if the call already holds a lock, because a tick that this replica has won must run.
  */
 async function shouldCompete(locks: LockManager): Promise<boolean> {
   if (!locks.isClosing || LockManager.current() !== undefined) return true;

@@ -6,13 +6,14 @@ import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promi
 type Response = ServerResponse | Http2ServerResponse;
 
 /**
- * Idle connections are closed when no request has arrived for this many milliseconds. Closing a connection resets a
- * request that is sent at the same moment, and requests often come in bursts, so the drainer waits for a gap.
+ * During a drain, idle connections are closed when no request has arrived for this many milliseconds. Closing a
+ * connection resets a request that is sent at the same moment, and requests often come in bursts, so the drainer waits
+ * for a gap.
  */
 const IDLE_TIMEOUT_MS = 100;
 /** How long a new connection may stay open before its first request. Browsers open connections in advance. */
 const FIRST_REQUEST_TIMEOUT_MS = 1_000;
-/** The server stops listening when this many polls in a row have found no new connection. */
+/** The drainer polls for new connections. The server stops listening when this many polls in a row have found none. */
 const REQUIRED_EMPTY_POLLS = 5;
 /** The server stops listening after this many milliseconds, even if new connections keep arriving. */
 const ACCEPT_TIMEOUT_MS = 1_000;
@@ -75,7 +76,10 @@ export class HttpDrainer {
     for (const socket of this.sockets) if (isUnused(socket)) socket.destroy();
   }
 
-  /** Whether a request is in progress, or may still arrive on an open connection. */
+  /**
+   * Whether a request is in progress, or may still arrive on an open connection. A request whose response is being
+   * streamed does not count as in progress.
+   */
   private get hasPendingRequests(): boolean {
     if ([...this.responses].some(shouldWaitForResponse)) return true;
     const waitMs = [...this.sockets].some(isUnused) ? FIRST_REQUEST_TIMEOUT_MS : 0;

@@ -61,19 +61,19 @@ export class LockDrainService implements OnApplicationBootstrap, BeforeApplicati
 }
 
 /**
- * Closes the workers of `@nestjs/bullmq`, so that they start no more jobs. That package closes them itself in
+ * Closes the workers of `@nestjs/bullmq`, so that they start no more jobs. That package closes its workers in
  * `onApplicationShutdown`, but by then the lock services may already be closed.
  */
 async function closeBullMqWorkers(modules: ModulesContainer): Promise<void> {
   const explorers = findProvidersWithMethods(modules, 'registerWorkers', 'onApplicationShutdown');
   await Promise.all(explorers.map(({ instance }) => (instance as OnApplicationShutdown).onApplicationShutdown()));
   if (explorers.length > 0) return;
-  // In early releases of `@nestjs/bullmq` 10, the explorer has no `onApplicationShutdown` hook, and each processor
-  // closes its own worker.
+  // In early releases of `@nestjs/bullmq` 10, the explorer (the provider that registers the workers) has no
+  // `onApplicationShutdown` hook, and each processor closes its own worker.
   const processors = getInstanceWrappers(modules).filter(
     ({ wrapper: { metatype } }) =>
       typeof metatype === 'function' && Reflect.hasMetadata(BULLMQ_PROCESSOR_METADATA, metatype),
   );
-  // oxlint-disable-next-line no-underscore-dangle -- the name in WorkerHost
+  // oxlint-disable-next-line no-underscore-dangle -- `@nestjs/bullmq` defines the name of this property
   await Promise.all(processors.map(({ wrapper }) => (wrapper.instance as WorkerHost | undefined)?._worker?.close()));
 }

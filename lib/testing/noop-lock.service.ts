@@ -7,8 +7,8 @@ import { MemoryBackend } from '../backends/memory/memory.backend.js';
 import { LockService } from '../lock.service.js';
 
 /**
- * A LockService that does not lock: every call gets its lock at once, even if others hold the same key. Use it in tests
- * that are not about locks:
+ * A LockService that does not lock: every call gets its lock at once, even if other callers hold the same key. Use it
+ * in tests that are not about locks:
  *
  * ```ts
  * .overrideProvider(LockService).useValue(new NoopLockService()) // for a testing module

@@ -41,7 +41,7 @@ export class TestingBackend extends MemoryBackend {
    * await expect(orders.ship('7')).rejects.toThrow(LockNotAcquiredError); // with waitMs: 0
    * ```
    *
-   * @throws Error if the key is already locked.
+   * @throws Error if the key is already locked and has no room for a holder in this mode.
    */
   async hold(key: string, options: Pick<AcquireOptions, 'mode'> = {}): Promise<Lock> {
     const lock = await this.otherReplica.tryAcquire(key, options);
@@ -67,7 +67,7 @@ export class TestingBackend extends MemoryBackend {
    * renewal, which is due after a third of `leaseMs`.
    *
    * Use this method to test that your database rejects a late write of the former holder. That holder has a smaller
-   * `lock.fencingToken`, because the token increases with each holder.
+   * `lock.fencingToken` than the next holder, because the token increases with each holder.
    *
    * @throws Error if the application does not hold the key.
    */

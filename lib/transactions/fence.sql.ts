@@ -31,9 +31,10 @@ export function fenceTableSql(dialect: SqlDialect, table: string = DEFAULT_TABLE
 }
 
 /**
- * Returns the key in the form in which the table stores it. A key is encoded as Base64 unless it consists of printable
- * ASCII characters without spaces, quotes and backslashes. Clients and servers may convert or escape other characters
- * differently on each connection, which could merge two keys or split one key into two.
+ * Returns the key in the form in which the table stores it. A key is encoded as Base64 if it starts with `base64:`, or
+ * if it contains a space, a quote, a backslash, or a character that is not printable ASCII. Clients and servers may
+ * convert or escape such characters differently on each connection, which could merge two keys or split one key into
+ * two.
  *
  * @internal
  */
@@ -46,8 +47,8 @@ export function encodeKey(key: string): string {
  *
  * Each key has two rows: the exclusive row stores the key's largest exclusive token, and the shared row stores the
  * key's largest shared token. A transaction with an exclusive lock locks both rows until its commit. Transactions with
- * shared locks do not wait for each other: they write their token before they begin, and later take only a read lock on
- * the exclusive row.
+ * shared locks do not wait for each other: the token is written before the transaction begins, and the transaction
+ * takes only a read lock on the exclusive row.
  *
  * Each method returns one statement for `keyCount` keys. The keys must always be passed in the same order, because two
  * transactions could otherwise deadlock.

@@ -41,8 +41,8 @@ export interface FenceOptions {
  * an older token, and the row lock makes transactions for the same key wait for each other. Fencing costs one
  * statement.
  *
- * With a shared lock, call `fence` before the transaction begins, and again as its last statement. Transactions with
- * shared locks then do not wait for each other.
+ * With a shared lock, call `fence` before the transaction begins, and again as the last statement of the transaction.
+ * Transactions with shared locks then do not wait for each other.
  *
  * Only transactions that call `fence` are protected. With an exclusive lock, `fence` must be the first statement,
  * because under REPEATABLE READ an earlier statement would take the snapshot before the previous holder has committed.
@@ -78,8 +78,9 @@ type KeyTokenPairs = readonly (readonly [encodedKey: string, token: bigint])[];
 type KeyValuePairs = readonly (readonly [encodedKey: string, value: bigint | string])[];
 
 /**
- * Runs the fencing statements for one lock. The `Exclusive` methods handle the keys that are locked exclusively, and
- * the `Shared` methods handle all other keys. A method does nothing if the lock has no such keys.
+ * Runs the fencing statements for one lock. The methods with `Exclusive` in their name handle the keys that are locked
+ * exclusively, and the methods with `Shared` in their name handle all other keys. A method does nothing if the lock has
+ * no such keys.
  *
  * @internal
  */

@@ -19,9 +19,9 @@ export interface FencedTransactionsOptions extends FenceOptions {
   /** Runs a statement in the transaction of the calling code, or outside a transaction if none is open. */
   readonly query: Query;
   /**
-   * Returns whether the calling code is inside an open transaction, regardless of concurrent transactions. After a
-   * transaction has ended, the function must return false. This also applies in code that the transaction started and
-   * did not await, such as an event listener.
+   * Returns whether the calling code is inside an open transaction. Concurrent transactions of other code do not count.
+   * After a transaction has ended, the function must return false. This also applies in code that the transaction
+   * started and did not await, such as an event listener.
    */
   readonly isActive: () => boolean;
   /**
@@ -68,7 +68,8 @@ const KNOWN_OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
  *
  * A call goes through these steps:
  * 1. The lock is acquired, without occupying a database connection.
- * 2. The first statement of the transaction stores the fencing token. It fails if a later holder has stored its token.
+ * 2. The first statement of the transaction stores the fencing token. The statement fails if a later holder has already
+ *    stored a token.
  * 3. The locked code runs.
  * 4. The last statement checks whether the database has rolled back the transaction after an error that the code
  *    caught.
@@ -138,7 +139,8 @@ export class FencedTransactions implements TransactionRunner {
 
   /**
    * Runs the transaction after all earlier ones have ended. Clients such as TypeORM use a single connection for SQLite,
-   * so a concurrent transaction would become part of the first one, and would be rolled back with it.
+   * so a concurrent transaction would become part of the transaction that is already open, and would be rolled back
+   * with it.
    */
   private async runSerialized<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
     const sqliteLock = await this.sqliteLocks.tryAcquire('transaction', {

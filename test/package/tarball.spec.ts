@@ -285,7 +285,7 @@ describe('the published package', () => {
       installed.write('stack.cjs', STACK);
       const [, file, line] = /at new LockManager \((.+):(\d+):\d+\)/.exec(installed.run('stack.cjs'))!;
       expect(readFileSync(new URL(file!), 'utf8').split('\n')[Number(line) - 1]).toMatch(
-        /^ +.*readDefaults\(options\)/,
+        /^ +.*resolveManagerOptions\(options\)/,
       );
     });
 

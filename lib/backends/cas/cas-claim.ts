@@ -13,7 +13,7 @@ import { countRequiredDepartures, WakeupFilter } from './wakeup-filter.js';
  * A waiting claim writes each heartbeat after a random fraction of its `leaseMs`, between `min` and `max`. With a fixed
  * interval, claims that joined together would always write at the same time.
  */
-const HEARTBEAT_INTERVAL = { min: 0.35, max: 0.6 };
+const HEARTBEAT_LEASE_FRACTION = { min: 0.35, max: 0.6 };
 /**
  * A claim backs off after `threshold` consecutive write conflicts, for at most `maxLeaseFraction` of its lease. The
  * `heartbeat` limits apply to a claim that is already in the stored queue, and the `joining` limits to a claim that is
@@ -23,7 +23,7 @@ const CONFLICT_BACKOFF = {
   heartbeat: { threshold: 2, maxLeaseFraction: 1 / 10 },
   joining: { threshold: 16, maxLeaseFraction: 1 / 5 },
 };
-/** The smallest fraction of `retryAfterMs` that the core waits for, because it shortens the delay with jitter. */
+/** The core shortens `retryAfterMs` with jitter. This is the smallest fraction of the delay that remains. */
 const MIN_RETRY_FRACTION = 0.9;
 /** How long a write may still take effect after its request has failed, in milliseconds. See `CasStore`. */
 const MAX_WRITE_DELAY_MS = 250;
@@ -84,12 +84,13 @@ export class CasClaim implements BackendClaim, WritingClaim {
 
   async attempt({ enqueue }: { readonly enqueue: boolean }): Promise<ClaimStatus> {
     const startedAt = this.context.clock.now();
-    const attempt = (this.attemptCount += 1);
+    const attemptNumber = (this.attemptCount += 1);
     this.wakeupFilter.onAttemptStarted();
     const decide = (draft: QueueDraft): ResultFactory<ClaimStatus> | 'postponed' => {
       // A later attempt may have added the expired claim to the queue again, and may still be waiting for the response.
       // This older attempt must not remove that new entry (found by simulation seed 84065138).
-      if (attempt < this.attemptCount && this.hasExpired()) throw new Error('a later attempt has replaced this one');
+      if (attemptNumber < this.attemptCount && this.hasExpired())
+        throw new Error('a later attempt has replaced this one');
       return this.decideAttempt(draft, enqueue, startedAt);
     };
     const onConflict = enqueue ? this.onConflict.bind(this) : undefined;
@@ -100,8 +101,8 @@ export class CasClaim implements BackendClaim, WritingClaim {
       onConflict,
     });
     // Responses can arrive out of order. An older attempt must not overwrite the state of a newer one.
-    if (attempt < this.lastCompletedAttempt) return status;
-    this.lastCompletedAttempt = attempt;
+    if (attemptNumber < this.lastCompletedAttempt) return status;
+    this.lastCompletedAttempt = attemptNumber;
     this.sequence = status.sequence;
     if (status.held) this.stopWatchingStore();
     return status;
@@ -117,7 +118,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
    * claim, and would report it as lost.
    */
   withdraw(): Promise<boolean> {
-    const decide = (draft: QueueDraft): ResultFactory<boolean> => this.decideRemoval(draft, (wasQueued) => wasQueued);
+    const decide = (draft: QueueDraft): ResultFactory<boolean> => this.decideRemoval(draft, (wasInQueue) => wasInQueue);
     this.isWithdrawn = true;
     this.withdrawal ??= this.context.writer
       .submit(this.request.key, { kind: 'remove', claim: this, decide })
@@ -156,7 +157,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
    */
   onHeartbeatWritten(heartbeat: RoundTrip, leaseMs: number): void {
     if (this.heartbeat !== undefined && heartbeat.sentAt <= this.heartbeat.sentAt) return;
-    const { min, max } = HEARTBEAT_INTERVAL;
+    const { min, max } = HEARTBEAT_LEASE_FRACTION;
     this.heartbeat = { leaseMs, ...heartbeat };
     const leaseFraction = min + (max - min) * this.context.random.fraction();
     this.heartbeatDueAt = heartbeat.sentAt + this.request.leaseMs * leaseFraction;
@@ -245,7 +246,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
     return undefined;
   }
 
-  /** Refuses an attempt that must not wait, and removes the claim from the queue. */
+  /** Refuses an attempt whose claim must not wait (`enqueue` is false), and removes the claim from the queue. */
   private decideRefusal(draft: QueueDraft, ahead: number): ResultFactory<ClaimStatus> {
     return this.decideRemoval(draft, () => ({ held: false, ahead, retryAfterMs: this.request.leaseMs }));
   }
@@ -256,8 +257,8 @@ export class CasClaim implements BackendClaim, WritingClaim {
     if (draft.isEvicted(id)) return () => 'evicted';
     const entry = draft.get(id);
     if (entry === undefined || this.hasExpired() || entry.sequence !== this.sequence) {
-      // A different sequence number means that a delayed write added the claim again after the claim had been removed.
-      // Other claims may have held the key in between.
+      // If the stored sequence number differs from `this.sequence`, a delayed write added the claim again after the
+      // claim had been removed. Other claims may have held the key in between.
       draft.remove(id);
       return () => 'lost';
     }
@@ -266,10 +267,10 @@ export class CasClaim implements BackendClaim, WritingClaim {
   }
 
   /** Removes the claim from the queue, and makes sure that no delayed write can add it again. */
-  private decideRemoval<T>(draft: QueueDraft, createResult: (wasQueued: boolean) => T): ResultFactory<T> {
+  private decideRemoval<T>(draft: QueueDraft, createResult: (wasInQueue: boolean) => T): ResultFactory<T> {
     const { id } = this.request;
-    const wasQueued = draft.get(id) !== undefined && !this.hasExpired();
-    if (draft.remove(id)) return () => createResult(wasQueued);
+    const wasInQueue = draft.get(id) !== undefined && !this.hasExpired();
+    if (draft.remove(id)) return () => createResult(wasInQueue);
     if (this.unconfirmedWrites === 0) return () => createResult(false);
     // Write the unchanged queue. Its new version makes the unconfirmed write fail if that write arrives later.
     if (draft.version !== null) {
@@ -306,9 +307,9 @@ export class CasClaim implements BackendClaim, WritingClaim {
    */
   private getRetryAfterMs(expiresInMs: number, departures: number): number {
     const { clock, store } = this.context;
-    const heartbeatMs = (this.heartbeatDueAt - clock.now()) / MIN_RETRY_FRACTION;
-    const pollMs = store.watch === undefined ? this.getPollDelayMs(departures) : Infinity;
-    return Math.max(1, Math.min(heartbeatMs, expiresInMs + 1, pollMs));
+    const heartbeatDelayMs = (this.heartbeatDueAt - clock.now()) / MIN_RETRY_FRACTION;
+    const pollDelayMs = store.watch === undefined ? this.getPollDelayMs(departures) : Infinity;
+    return Math.max(1, Math.min(heartbeatDelayMs, expiresInMs + 1, pollDelayMs));
   }
 
   private getPollDelayMs(departures: number): number {

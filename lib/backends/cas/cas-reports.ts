@@ -32,8 +32,8 @@ export class CasReports {
         else this.versions.set(id, result.version);
         return;
       }
-      // The version differs if an earlier write took effect without a response, or if another process deleted the
-      // report. Retry with the current version.
+      // The stored version differs from the expected one if an earlier write took effect without a response, or if
+      // another process deleted the report. Retry with the current version.
       expected = result.current?.version ?? null;
     }
   }
@@ -47,8 +47,8 @@ export class CasReports {
       const current = await this.store.read(key);
       if (current !== null) stored.push({ key, ...current });
     }
-    const names = stored.map(({ key, version }) => `${key} ${version}`);
-    const seenForMs = this.ages.measure(names, this.clock.now());
+    const versionedKeys = stored.map(({ key, version }) => `${key} ${version}`);
+    const seenForMs = this.ages.measure(versionedKeys, this.clock.now());
     const reports: StoredReport[] = [];
     for (const [index, { key, value, version, ageMs: storeAgeMs = 0 }] of stored.entries()) {
       const ageMs = Math.max(storeAgeMs, seenForMs[index]!);

@@ -54,7 +54,7 @@ export interface CasStore {
 }
 
 /**
- * The prefix of the keys that store process reports for the lock dashboard. All other keys store queues.
+ * The prefix of the keys that contain the reports of processes for the lock dashboard. All other keys contain queues.
  *
  * @internal
  */

@@ -108,9 +108,9 @@ export class CasBackend implements LockBackend {
    */
   evict(key: string, id: string): Promise<boolean> {
     const decide = (draft: QueueDraft): (() => boolean) => {
-      const isQueued = draft.get(id) !== undefined;
-      if (isQueued) draft.evict(id);
-      return () => isQueued;
+      const isInQueue = draft.get(id) !== undefined;
+      if (isInQueue) draft.evict(id);
+      return () => isInQueue;
     };
     return this.context.writer.submit(key, { kind: 'remove', decide });
   }
@@ -122,8 +122,8 @@ export class CasBackend implements LockBackend {
 
   /**
    * Deletes the queues in which all claims have expired. Some keys are never used again, such as the keys of a job's
-   * ticks, so no other write would remove them. The keys are processed sequentially, so that lock requests do not have
-   * to wait for a connection.
+   * ticks, so no other write would remove their queues. The keys are processed sequentially, so that lock requests do
+   * not have to wait for a connection.
    */
   private async sweep(): Promise<void> {
     const { leaseExpiry, writer } = this.context;

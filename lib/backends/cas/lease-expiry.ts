@@ -28,7 +28,10 @@ export const leaseRule = {
     return receivedAt + Math.min(waitMs, 2 * waitMs - heartbeatAgeMs);
   },
 
-  /** Like `getObserverDeadline`, but for an exact lease, which expires when `heartbeatAgeMs` reaches `leaseMs`. */
+  /**
+   * Like `getObserverDeadline`, but for an exact lease (see `ClaimRequest.hasExactLease`). Such a lease expires when
+   * `heartbeatAgeMs` reaches `leaseMs`.
+   */
   getExactObserverDeadline: (
     { receivedAt }: RoundTrip,
     heartbeatAgeMs: number,

@@ -62,14 +62,14 @@ export class QueueCache {
   /** Caches a queue that was just read or written. An empty queue is removed from the cache. */
   set(key: string, version: Version | null, entries: readonly ClaimEntry[], roundTrip: RoundTrip): CachedQueue {
     const { observations: previous } = this.get(key);
-    const wall = this.clock.wall();
+    const wallTime = this.clock.wall();
     const observations = new Map(
       entries.map(({ id, hasExactLease, heartbeat, heartbeatAgeMs, since }) => {
         const observation = previous.get(id);
         if (observation?.heartbeat === heartbeat) return [id, observation];
         // A heartbeat cannot be older than its claim. Capping the age keeps new claims from expiring when the store's
         // clock is set forward.
-        const cappedAgeMs = hasExactLease ? heartbeatAgeMs : Math.min(heartbeatAgeMs, wall - since);
+        const cappedAgeMs = hasExactLease ? heartbeatAgeMs : Math.min(heartbeatAgeMs, wallTime - since);
         return [id, { heartbeat, roundTrip, heartbeatAgeMs: cappedAgeMs }];
       }),
     );

@@ -17,10 +17,10 @@ export class QueueDraft {
   private affectsOtherClaims = false;
   /** The stored version on which the draft is based, or null if the store has no value for the key. */
   readonly version: Version | null;
-  private readonly queued = new Map<string, ClaimEntry>();
+  private readonly inQueue = new Map<string, ClaimEntry>();
   /** Evicted claims whose processes may not have seen the eviction yet. */
   private readonly evicted = new Map<string, ClaimEntry>();
-  private readonly expired = new Set<string>();
+  private readonly expiredIds = new Set<string>();
   /** The claims that this draft adds to the queue. */
   private readonly joining = { count: 0, hasExclusive: false };
   /** The claims that hold the key. Computed on demand, and reset when a claim is removed. */
@@ -32,8 +32,8 @@ export class QueueDraft {
   ) {
     this.version = queue.version;
     for (const entry of queue.entries) {
-      if (leaseExpiry.getRemainingMs(queue, entry) <= 0) this.expired.add(entry.id);
-      else (entry.evicted ? this.evicted : this.queued).set(entry.id, entry);
+      if (leaseExpiry.getRemainingMs(queue, entry) <= 0) this.expiredIds.add(entry.id);
+      else (entry.evicted ? this.evicted : this.inQueue).set(entry.id, entry);
     }
   }
 
@@ -42,21 +42,21 @@ export class QueueDraft {
    * duration of a lease has changed, unless the queue is now empty.
    */
   get shouldNotify(): boolean {
-    return this.affectsOtherClaims && this.queued.size + this.evicted.size > 0;
+    return this.affectsOtherClaims && this.inQueue.size + this.evicted.size > 0;
   }
 
   /** The entries to store: the holders and waiters, followed by the evicted claims. */
   get entries(): readonly ClaimEntry[] {
-    return [...this.queued.values(), ...this.evicted.values()];
+    return [...this.inQueue.values(), ...this.evicted.values()];
   }
 
   /** The claims in the queue, both holders and waiters, from front to back. */
   get claims(): readonly ClaimEntry[] {
-    return [...this.queued.values()];
+    return [...this.inQueue.values()];
   }
 
   get(id: string): ClaimEntry | undefined {
-    return this.queued.get(id);
+    return this.inQueue.get(id);
   }
 
   isEvicted(id: string): boolean {
@@ -64,14 +64,14 @@ export class QueueDraft {
   }
 
   isHeld(id: string): boolean {
-    const entry = this.queued.get(id);
+    const entry = this.inQueue.get(id);
     return entry !== undefined && this.getHolders().has(entry);
   }
 
   /** Returns the claims that are ahead of the given claim in the queue. */
   getClaimsAhead(id: string): readonly ClaimEntry[] {
     const ahead: ClaimEntry[] = [];
-    for (const entry of this.queued.values()) {
+    for (const entry of this.inQueue.values()) {
       if (entry.id === id) break;
       ahead.push(entry);
     }
@@ -92,7 +92,7 @@ export class QueueDraft {
   /** Returns whether a claim with this `maxHolders` would be granted immediately if it joined now. */
   canAdmit(maxHolders: number): boolean {
     const holders = this.getHolders();
-    return holders.size === this.queued.size && holders.canAdmit(maxHolders);
+    return holders.size === this.inQueue.size && holders.canAdmit(maxHolders);
   }
 
   /** Returns the milliseconds until the first of these claims may expire. */
@@ -102,7 +102,7 @@ export class QueueDraft {
 
   join(entry: ClaimEntry): void {
     if (this.canAdmit(entry.maxHolders)) this.holders!.add(entry);
-    this.queued.set(entry.id, entry);
+    this.inQueue.set(entry.id, entry);
     this.joining.count += 1;
     this.joining.hasExclusive ||= entry.maxHolders === 1;
     this.needsWrite = true;
@@ -110,9 +110,9 @@ export class QueueDraft {
 
   /** Adds a heartbeat, which restarts the claim's lease with the duration `leaseMs`. */
   renew(id: string, leaseMs: number): void {
-    const entry = this.queued.get(id)!;
+    const entry = this.inQueue.get(id)!;
     const renewed = { ...entry, heartbeat: PENDING_VERSION, heartbeatAgeMs: 0, leaseMs };
-    this.queued.set(id, renewed);
+    this.inQueue.set(id, renewed);
     if (this.holders?.has(entry)) {
       this.holders.delete(entry);
       this.holders.add(renewed);
@@ -123,16 +123,16 @@ export class QueueDraft {
 
   /** Removes a claim, even an expired or evicted one. Returns whether the draft had an entry for it. */
   remove(id: string): boolean {
-    const wasQueued = this.queued.delete(id);
-    if (wasQueued) this.holders = undefined;
-    const wasStored = wasQueued || this.evicted.delete(id) || this.expired.has(id);
+    const wasInQueue = this.inQueue.delete(id);
+    if (wasInQueue) this.holders = undefined;
+    const wasStored = wasInQueue || this.evicted.delete(id) || this.expiredIds.has(id);
     this.needsWrite ||= wasStored;
     this.affectsOtherClaims ||= wasStored;
     return wasStored;
   }
 
   evict(id: string): void {
-    const entry = this.queued.get(id)!;
+    const entry = this.inQueue.get(id)!;
     this.remove(id);
     this.evicted.set(id, { ...entry, evicted: true });
   }
@@ -143,14 +143,14 @@ export class QueueDraft {
    * fails.
    */
   forceWriteIfAnyExpired(): void {
-    this.needsWrite ||= this.expired.size > 0;
-    this.affectsOtherClaims ||= this.expired.size > 0;
+    this.needsWrite ||= this.expiredIds.size > 0;
+    this.affectsOtherClaims ||= this.expiredIds.size > 0;
   }
 
   private getHolders(): SharingSet<ClaimEntry> {
     if (this.holders !== undefined) return this.holders;
     this.holders = new SharingSet();
-    for (const entry of this.queued.values()) {
+    for (const entry of this.inQueue.values()) {
       if (!this.holders.canAdmit(entry.maxHolders)) break;
       this.holders.add(entry);
     }

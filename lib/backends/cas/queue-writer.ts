@@ -97,7 +97,8 @@ const OPERATION_ORDER = { remove: 0, renew: 1, attempt: 2 };
 /**
  * Writes the queues for all claims of this process, with one write in flight for each key. Operations that are
  * submitted during a write are batched into the next one. So the claims of this process do not conflict with each
- * other, and many operations cost one write.
+ * other, and many operations cost one write. As an exception, a second write starts if the request in flight takes too
+ * long (see `MAX_BATCH_WAIT_FRACTION`).
  *
  * An operation that changes the queue can rely on the cached queue, because the write fails if the cache is stale. An
  * operation that changes nothing needs a fresh queue: one that the store returned after the operation was submitted.
@@ -139,7 +140,7 @@ export class QueueWriter {
 
   /**
    * Calls `listener` after each successful write of this process to the key, until the returned function is called.
-   * Each caller must pass a different function, because the listeners are kept in a set.
+   * No two callers may pass the same function, because the listeners are kept in a set.
    */
   addWriteListener(key: string, listener: (queue: QueueDraft) => void): () => void {
     const listeners = this.listeners.get(key) ?? new Set();
@@ -270,7 +271,8 @@ function applyToDraft(
 
 /**
  * Rejects the operations of a batch whose write or read failed. After a LockError, such as for a queue that is too
- * large for the store, only the last operation is rejected, because the others may succeed without that operation.
+ * large for the store, only the last unsettled operation is rejected, because the others may succeed without that
+ * operation.
  */
 function rejectAffected(batch: readonly PendingOperation[], error: unknown): void {
   const affected = isLockError(error) ? batch.filter(({ isSettled }) => !isSettled).slice(-1) : batch;

@@ -8,9 +8,9 @@ const WAKEUP_DELAY_PER_DEPARTURE_MS = 100;
  * granted. See `SharingSet` for the rule that decides which claims can hold a key together.
  */
 export function countRequiredDepartures(maxHolders: number, ahead: readonly { readonly maxHolders: number }[]): number {
-  const shared = ahead.filter((claim) => claim.maxHolders === Infinity).length;
-  const limited = ahead.length - shared;
-  return Math.max(1, maxHolders === Infinity ? limited : shared + Math.max(0, limited + 1 - maxHolders));
+  const sharedCount = ahead.filter((claim) => claim.maxHolders === Infinity).length;
+  const limitedCount = ahead.length - sharedCount;
+  return Math.max(1, maxHolders === Infinity ? limitedCount : sharedCount + Math.max(0, limitedCount + 1 - maxHolders));
 }
 
 /**

@@ -21,7 +21,7 @@ interface GatewayRequest {
   readonly path: string;
   readonly body: object;
   readonly signal: AbortSignal;
-  /** Receives each JSON object of a streaming response. A stream only ends with an error. */
+  /** Receives each JSON object of a streaming response. The end of a stream is always reported as an error. */
   readonly onMessage?: (message: never) => void;
 }
 
@@ -31,7 +31,7 @@ const IDLE_TIMEOUT_MS = 30_000;
  * The idle time after which TCP keep-alive probes a connection. Probes are needed because a crashed machine does not
  * close its connections.
  */
-const KEEP_ALIVE_MS = 5_000;
+const KEEP_ALIVE_DELAY_MS = 5_000;
 /** The maximum number of connections to one cluster member. More connections did not increase the throughput. */
 const MAX_CONNECTIONS = 64;
 
@@ -157,7 +157,7 @@ export class EtcdGateway {
     return new Promise((resolve, reject) => {
       const request = send(url, { method: 'POST', headers, agent: this.agent, signal }, (response) => {
         // An open watch must not keep the process alive. While a caller waits, its timer keeps the process alive.
-        response.socket.setKeepAlive(true, KEEP_ALIVE_MS).unref();
+        response.socket.setKeepAlive(true, KEEP_ALIVE_DELAY_MS).unref();
         resolve(response.setEncoding('utf8'));
       });
       request.on('error', reject);

@@ -12,8 +12,8 @@ const MIN_LIFETIME_FACTOR = 1.25;
  * them when a new leader is elected.
  *
  * Each write attaches the queue to an etcd lease that outlasts the claims in the queue. An etcd lease is never renewed.
- * So a queue is only deleted when no process writes it anymore. An etcd lease lasts about twice as long as the claims,
- * and is shared by many writes.
+ * So etcd deletes a queue once no process writes that queue anymore, and not earlier. An etcd lease lasts about twice
+ * as long as the claims, and is shared by many writes.
  */
 export class EtcdLeases {
   /** The most recent etcd lease for each duration in seconds. */
@@ -26,22 +26,22 @@ export class EtcdLeases {
 
   /** Returns the id of an etcd lease that lasts longer than `deadAfterMs`. Requests a new one if necessary. */
   getLeaseId(deadAfterMs: number): Promise<string> {
-    const seconds = Math.max(1, Math.round((2 * deadAfterMs) / 1_000));
-    const cached = this.leases.get(seconds);
+    const ttlSeconds = Math.max(1, Math.round((2 * deadAfterMs) / 1_000));
+    const cached = this.leases.get(ttlSeconds);
     // An etcd lease is not reused if this machine may have been suspended, because the lease kept running on the
     // server.
-    const remainingMs = cached && getRemainingLeaseMs(this.clock, cached.requestedAt, 1_000 * seconds);
+    const remainingMs = cached && getRemainingLeaseMs(this.clock, cached.requestedAt, 1_000 * ttlSeconds);
     if (cached !== undefined && remainingMs !== undefined && remainingMs > deadAfterMs * MIN_LIFETIME_FACTOR)
       return cached.id;
     const requestedAt = readClocks(this.clock);
-    const id = this.gateway.call<{ readonly ID: string }>('/v3/lease/grant', { TTL: seconds }).then(
+    const id = this.gateway.call<{ readonly ID: string }>('/v3/lease/grant', { TTL: ttlSeconds }).then(
       ({ ID }) => ID,
       (error: Error) => {
         this.clear();
         throw toNotSentError(error);
       },
     );
-    this.leases.set(seconds, { requestedAt, id });
+    this.leases.set(ttlSeconds, { requestedAt, id });
     return id;
   }
 

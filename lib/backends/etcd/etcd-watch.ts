@@ -41,7 +41,8 @@ export class EtcdWatch {
 
   /**
    * Aborts the connection unless the watch receives `revision` within `timeoutMs`. The store calls this method after
-   * its own writes, because a member that is partitioned from its cluster stays connected but sends nothing.
+   * each of its own writes that notifies watchers, because a member that is partitioned from its cluster stays
+   * connected but sends nothing.
    */
   expectRevision(revision: bigint): void {
     const { connection } = this;

@@ -17,7 +17,10 @@ export interface EtcdBackendOptions extends ClockDriftOptions {
    * members of one cluster. If a member fails, the backend switches to the next one.
    */
   readonly url: string | readonly string[];
-  /** The prefix of all keys in etcd. Applications that share locks need the same prefix. Default: `'lock/'`. */
+  /**
+   * The prefix of all keys that the backend stores in etcd. Applications that share locks need the same prefix.
+   * Default: `'lock/'`.
+   */
   readonly prefix?: string | undefined;
   /** The name of the etcd user. Requires `password`. By default, the backend does not authenticate. */
   readonly username?: string | undefined;

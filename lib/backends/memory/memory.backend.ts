@@ -45,7 +45,7 @@ export class MemoryBackend implements LockBackend {
   private readonly shouldExpire: boolean;
   /** The IDs of evicted claims that have not been withdrawn yet. */
   private readonly evictedIds = new Set<string>();
-  /** The process reports by the ID of their lock manager. */
+  /** The stored reports, keyed by the ID of the lock manager that wrote them. */
   private readonly reports = new Map<string, { readonly report: string; readonly writtenAt: number }>();
   private lastSequence = 0;
 
@@ -144,8 +144,9 @@ export class MemoryBackend implements LockBackend {
   }
 
   /**
-   * Adds a claim to the queue. Its sequence is the time in microseconds since 1970, so that sequences keep increasing
-   * across restarts. If the clock has not advanced, the sequence is the previous one plus one.
+   * Adds a claim to the queue. The claim's sequence number is the time in microseconds since 1970, so that the numbers
+   * keep increasing across restarts. If the clock has not advanced, the previous sequence number is incremented
+   * instead.
    */
   private addEntry(queue: Queue, request: ClaimRequest): Entry {
     const since = this.clock.wall();

@@ -32,7 +32,7 @@ const SHORTEN_TIMEOUTS_SQL =
   'innodb_lock_wait_timeout = 1, lock_wait_timeout = 1';
 /**
  * Restores the saved timeouts. The variables are NULL if `SHORTEN_TIMEOUTS_SQL` never ran, which happens when the pool
- * provides the connection after `commandTimeoutMs`.
+ * provides the connection only after `commandTimeoutMs` has elapsed.
  */
 const RESTORE_TIMEOUTS_SQL =
   'SET innodb_lock_wait_timeout = ' +
@@ -148,7 +148,7 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
     getSocket(connection).destroy();
   }
 
-  /** Ignores the error that `end` reports if a connection attempt was in progress and fails. */
+  /** Ends the pool and ignores any error. `end` reports an error if a connection attempt in progress fails. */
   protected endPool(): Promise<void> {
     return new Promise((resolve) => this.pool.end(() => resolve()));
   }

@@ -68,7 +68,10 @@ export class MysqlStore implements CasStore {
     await this.pool.close();
   }
 
-  /** Returns the version of the write, or undefined if the key does not have the expected version. */
+  /**
+   * Returns the version of the write, or undefined if the key does not have the expected version or the write ran into
+   * a deadlock.
+   */
   private async compareAndSwap(
     key: string,
     next: Uint8Array | null,
@@ -114,8 +117,8 @@ export class MysqlStore implements CasStore {
    * Removes the rows of deleted keys, including those that a crashed process left behind.
    *
    * **The versions of a key must increase in the order of its writes, even across a deletion.** So a deletion keeps the
-   * row with the value NULL, and the next insertion continues from the version of that row. Two rules make it safe to
-   * remove such rows later:
+   * row and sets its value to NULL, and the next insertion continues from the version of that row. Two rules make it
+   * safe to remove such rows later:
    *
    * 1. The row with the empty key stores a version floor. Before rows are removed, the floor is raised to at least
    *    their highest version.

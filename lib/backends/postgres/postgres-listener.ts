@@ -32,7 +32,7 @@ export async function receiveNotifications(
     const send = (callback: typeof settleProbe): void => {
       settleProbe = callback;
       // Send the probe on another connection. Behind a pooler, a connection may receive its own notifications even
-      // though it receives no others.
+      // though it receives none from other connections.
       pool.run({ text: 'SELECT pg_notify($1, $2)', values: [channel, PROBE_PAYLOAD] }).catch(callback);
     };
     await awaitCallback(send, timeoutMs, 'no notification arrived');

@@ -19,9 +19,9 @@ const TEXT_TYPE_PARSERS = { getTypeParser: () => String };
  * because a plan that was made for a nearly empty table would still scan the whole table after the table has grown to
  * thousands of rows.
  *
- * The statement returns a row only on a direct connection. Behind a pooler such as PgBouncer, the client's process id
- * differs from the server's, so the statement changes nothing. This is intended, because a pooler shares its server
- * connections between clients.
+ * The statement returns a row only on a direct connection. Behind a pooler such as PgBouncer, the process id that the
+ * client was given differs from the id of the server process, so the statement changes nothing. This is intended,
+ * because a pooler shares its server connections between clients.
  */
 const SESSION_SETUP_SQL = `SELECT set_config('enable_seqscan', 'off', false),
   set_config('plan_cache_mode', 'force_generic_plan', false)
@@ -62,8 +62,9 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
   }
 
   /**
-   * Gets a connection for long-term use. Rejects if the pool is too small. The pool needs one dedicated connection for
-   * each store that uses it, one connection for the lock statements and one for the application.
+   * Gets a dedicated connection, which the caller keeps for a long time. Rejects if the pool is too small. The pool
+   * needs one dedicated connection for each store that uses it, one connection for the lock statements and one for the
+   * application.
    */
   async acquireDedicatedConnection(): Promise<PoolClient> {
     const storeCount = this.pool.listeners('release').filter((listener) => listener === onRelease).length;

@@ -8,7 +8,7 @@ import { quote } from '../../errors/messages.js';
  * keep increasing even if the table is dropped and created again.
  *
  * @param table The same value as the backend's `table` option. Default: `'nestjs_locks'`.
- * @throws LockConfigError if the name is invalid.
+ * @throws LockConfigError if the table name is invalid.
  */
 export function postgresTableSql(table?: string): string {
   const { name, sequence } = resolveObjectNames(table);
@@ -26,8 +26,8 @@ export function postgresTableSql(table?: string): string {
  */
 export function resolveObjectNames(table = 'nestjs_locks'): Readonly<Record<'name' | 'sequence' | 'channel', string>> {
   // The table name is limited to 51 characters, because the longer names of the sequence and the channel must fit into
-  // 63 bytes. The names always include the schema, because connections with different search paths would otherwise use
-  // different tables.
+  // 63 bytes. The names of the table and the sequence always include the schema, because connections with different
+  // search paths would otherwise use different tables.
   const [, schema = 'public', tableName] = /^(?:([A-Za-z_]\w{0,62})\.)?([A-Za-z_]\w{0,50})$/.exec(String(table)) ?? [];
   if (tableName === undefined) {
     throw new LockConfigError(

@@ -23,7 +23,7 @@ const RETURNED_COLUMNS = 'array_position($1::bytea[], key)::text AS key_index, v
 
 /** The result of any statement in this file. Each statement returns only some of these columns. */
 type Rows = { readonly rows: readonly Readonly<Record<'key_index' | 'version' | 'value' | 'age', string>>[] };
-/** A key, with its value for an insertion, or its expected version for a deletion. */
+/** A key and one argument: the value to insert, or the expected version of the row to delete. */
 type BatchedWrite = readonly [key: Buffer, argument: Uint8Array | string];
 
 /** The compare-and-swap store of `PostgresBackend`. */
@@ -43,16 +43,16 @@ export class PostgresStore implements CasStore {
     this.table = resolveObjectNames(table);
     const { name, sequence, channel } = this.table;
     // Take an advisory lock first, because concurrent CREATE … IF NOT EXISTS statements can fail.
-    const tableLockId = buildAdvisoryLockIdSql(name, `''`);
-    const createTableSql = `SELECT pg_advisory_xact_lock(${tableLockId});\n${postgresTableSql(table)}`;
+    const tableLockIdSql = buildAdvisoryLockIdSql(name, `''`);
+    const createTableSql = `SELECT pg_advisory_xact_lock(${tableLockIdSql});\n${postgresTableSql(table)}`;
     const settings = resolvePoolSettings('PostgresBackend', options, ['postgres:', 'postgresql:'], createTableSql);
     this.pool = new PostgresPool(settings);
-    const advisoryLocks = buildAdvisoryLocksSql(name, settings.timeoutMs);
+    const advisoryLocksSql = buildAdvisoryLocksSql(name, settings.timeoutMs);
     const insertSql = `INSERT INTO ${name} (key, value, version) SELECT key, value, nextval('${sequence}')
-      FROM unnest($1::bytea[], $2::bytea[]) AS given (key, value) WHERE ${advisoryLocks}
+      FROM unnest($1::bytea[], $2::bytea[]) AS given (key, value) WHERE ${advisoryLocksSql}
       ON CONFLICT (key) DO NOTHING RETURNING ${RETURNED_COLUMNS}`;
     const deleteSql = `DELETE FROM ${name} WHERE key = ANY ($1::bytea[])
-      AND version = ($2::bigint[])[array_position($1::bytea[], key)] AND ${advisoryLocks}
+      AND version = ($2::bigint[])[array_position($1::bytea[], key)] AND ${advisoryLocksSql}
       RETURNING ${RETURNED_COLUMNS}`;
     this.insertions = this.createBatcher('insert', insertSql);
     this.deletions = this.createBatcher('delete', deleteSql);
@@ -89,7 +89,10 @@ export class PostgresStore implements CasStore {
     await this.pool.close();
   }
 
-  /** Returns the version of the write, or undefined if the key does not have the expected version. */
+  /**
+   * Returns the version of the write, or undefined if the key does not have the expected version or the write
+   * conflicted with a concurrent one.
+   */
   private async compareAndSwap(
     key: string,
     next: Uint8Array | null,
@@ -99,7 +102,8 @@ export class PostgresStore implements CasStore {
     if (next === null && expected === null) return (await this.read(key)) === null ? 0n : undefined;
     if (expected === null) return this.insertions.add([Buffer.from(key), next!]);
     if (next === null) return this.deletions.add([Buffer.from(key), String(expected)]);
-    // Updates are not batched, so that a manually locked row cannot block the renewals of other locks.
+    // Updates are not batched, so that a row that another transaction has locked cannot block the renewals of other
+    // locks.
     const { name: table, sequence, channel } = this.table;
     const notification = shouldNotify ? `, pg_notify('${channel}', encode($1, 'hex'))` : '';
     const text = `UPDATE ${table} SET value = $2, version = nextval('${sequence}'), written_at = clock_timestamp()

@@ -4,8 +4,9 @@ import { classifyError } from './redis.errors.js';
 import type { RedisTransport } from './redis-transport.interface.js';
 
 /**
- * The maximum batch size. With larger batches, the server and this process would take turns being idle instead of
- * working in parallel. The server needs about 0.2 ms for 32 calls.
+ * The maximum number of calls in a batch, unless renewals fill it further (see `MAX_RENEWALS_PER_COMMAND`). With larger
+ * batches, the server and this process would take turns being idle instead of working in parallel. The server needs
+ * about 0.2 ms for 32 calls.
  */
 const MAX_CALLS_PER_COMMAND = 32;
 /**
@@ -119,8 +120,8 @@ export class RedisBucket {
   }
 
   /**
-   * Sends the withdrawals of a batch when the process exits. The other calls are skipped, because an attempt would
-   * leave a claim behind.
+   * Sends the withdrawals of a batch when the process exits. The other calls are skipped, because an attempt to acquire
+   * a lock would leave a claim behind.
    */
   sendWithdrawals({ keys, verbs, payloads }: Batch): void {
     const indexes = payloads.flatMap((_, index) => (verbs[index] === VERB_CODES.withdraw ? index : []));

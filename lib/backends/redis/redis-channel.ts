@@ -3,7 +3,10 @@ import type { RedisTransport } from './redis-transport.interface.js';
 
 /** Receives the notifications for one claim. */
 interface ChannelListener {
-  /** If `held` is set, the claim was granted in `epoch`. Otherwise the claim should query the server. */
+  /**
+   * If `held` is set, the claim was granted, and `epoch` identifies the server that granted it. Otherwise the claim
+   * should query the server.
+   */
   onNotification(held?: HeldStatus, epoch?: string): void;
 }
 

@@ -12,7 +12,7 @@ import type { RedisBucket } from './redis-bucket.js';
  * The longest delay between the attempts of a waiting claim, as a multiple of the lease duration. The Lua script keeps
  * a waiting claim in the queue for 1.6 times the lease duration.
  */
-const LEASES_PER_RETRY = 1.1;
+const RETRY_DELAY_LEASE_FACTOR = 1.1;
 
 type NotificationCallback = (status?: ClaimStatus) => void;
 
@@ -27,29 +27,29 @@ type AttemptReply =
 export class RedisClaim implements BackendClaim {
   private readonly queueKey: string;
   /** The claim in the format of `queue.lua.ts`, without the owner. Only attempts need to send the owner. */
-  private readonly name: string;
+  private readonly encodedClaim: string;
   /**
    * The channel subscription that an attempt had to wait for, if any. Later attempts and the withdrawal wait for it
    * too, so that all requests are sent in order.
    */
   private pendingSubscription: Promise<void> | undefined = undefined;
   /** The serial number of the latest attempt or withdrawal that was sent. The first request has the number 1. */
-  private lastSentNumber = 0;
+  private lastRequestNumber = 0;
   /** The serial number of the latest attempt whose reply contained a sequence. */
-  private lastRespondedNumber = 0;
+  private sequenceAttemptNumber = 0;
   /**
-   * The sequence from the reply to attempt `lastRespondedNumber`. It is recorded even if that attempt has already timed
-   * out in the core.
+   * The sequence from the reply to attempt `sequenceAttemptNumber`. The sequence is recorded even if that attempt has
+   * already timed out in the core.
    */
   private sequence = 0;
   /**
    * The sequence and the epoch of the last `waiting` reply. The epoch is empty once the claim has given up that
    * sequence.
    */
-  private queuedAs = { sequence: 0, epoch: '' };
+  private lastWaitingReply = { sequence: 0, epoch: '' };
   private notify: NotificationCallback | undefined = undefined;
 
-  /** @param processId Identifies this process in claim names and channel names. */
+  /** @param processId Identifies this process in encoded claims and in channel names. */
   constructor(
     private readonly bucket: RedisBucket,
     private readonly request: ClaimRequest,
@@ -58,7 +58,7 @@ export class RedisClaim implements BackendClaim {
     const { key, id, maxHolders, leaseMs, hasExactLease } = request;
     this.queueKey = bucket.getQueueKey(key);
     // Use `join`, because the result of a template literal would keep its intermediate strings in memory.
-    this.name = [
+    this.encodedClaim = [
       maxHolders === Infinity ? 0 : maxHolders,
       Math.ceil(leaseMs),
       hasExactLease ? '' : processId,
@@ -78,7 +78,7 @@ export class RedisClaim implements BackendClaim {
   }
 
   renew(leaseMs: number): Promise<RenewResult> {
-    const payload = `${Math.ceil(leaseMs)} ${this.sequence} ${this.name}`;
+    const payload = `${Math.ceil(leaseMs)} ${this.sequence} ${this.encodedClaim}`;
     return this.bucket.call('renew', this.queueKey, payload, (reply) => {
       if (reply === 1) return 'renewed';
       return reply === 0 ? 'lost' : 'evicted';
@@ -106,27 +106,28 @@ export class RedisClaim implements BackendClaim {
    * count as a grant is passed on without a status, so the core queries the server.
    */
   onNotification(held?: HeldStatus, epoch?: string): void {
-    const { sequence, queuedAs } = this;
-    const isSameEpoch = sequence !== queuedAs.sequence || epoch === queuedAs.epoch;
+    const { sequence, lastWaitingReply } = this;
+    // The epoch is known, and so is checked, only if the current sequence comes from a `waiting` reply.
+    const passesEpochCheck = sequence !== lastWaitingReply.sequence || epoch === lastWaitingReply.epoch;
     const isGrant =
-      this.lastRespondedNumber === this.lastSentNumber && isSameEpoch && held?.sequence === BigInt(sequence);
+      this.sequenceAttemptNumber === this.lastRequestNumber && passesEpochCheck && held?.sequence === BigInt(sequence);
     this.notify?.(isGrant ? held : undefined);
   }
 
   private sendWithdrawal(): Promise<boolean> {
-    this.lastSentNumber += 1;
-    return this.bucket.call('withdraw', this.queueKey, `${this.sequence} ${this.name}`, (reply) => reply === 1);
+    this.lastRequestNumber += 1;
+    return this.bucket.call('withdraw', this.queueKey, `${this.sequence} ${this.encodedClaim}`, (reply) => reply === 1);
   }
 
   private sendAttempt(enqueue: boolean, isResend = false): Promise<ClaimStatus> {
-    const { bucket, queueKey, request, queuedAs } = this;
-    const claim = this.name + (request.owner ?? '');
-    const attemptNumber = (this.lastSentNumber += 1);
+    const { bucket, queueKey, request, lastWaitingReply } = this;
+    const claim = this.encodedClaim + (request.owner ?? '');
+    const attemptNumber = (this.lastRequestNumber += 1);
     const parseReply = (reply: unknown): ClaimStatus | Promise<ClaimStatus> => {
       if (typeof reply === 'number') {
         // The claim was granted while it was waiting, but no notification arrived. The subscriber connection may be
         // dead.
-        if (reply === this.queuedAs.sequence) bucket.channel.checkConnection();
+        if (reply === this.lastWaitingReply.sequence) bucket.channel.checkConnection();
         this.recordSequence(attemptNumber, reply);
         return { held: true, sequence: BigInt(reply), leaseMs: request.leaseMs };
       }
@@ -137,7 +138,7 @@ export class RedisClaim implements BackendClaim {
     };
     // Later attempts use other verbs, because by then the claim may have been evicted or have an outdated sequence.
     if (attemptNumber === 1) return bucket.call(enqueue ? 'join' : 'try', queueKey, claim, parseReply);
-    const payload = `${queuedAs.sequence}@${queuedAs.epoch} ${claim}`;
+    const payload = `${lastWaitingReply.sequence}@${lastWaitingReply.epoch} ${claim}`;
     return bucket.call(enqueue ? 'rejoin' : 'retry', queueKey, payload, parseReply);
   }
 
@@ -147,10 +148,10 @@ export class RedisClaim implements BackendClaim {
    */
   private prepareResend(attemptNumber: number, [outcome]: Exclude<AttemptReply, number>): boolean {
     // Do not resend if a later attempt has superseded this one, or if the claim has been withdrawn since.
-    if (attemptNumber !== this.lastSentNumber) return false;
-    if (outcome === 'outdated') this.queuedAs = { sequence: this.queuedAs.sequence, epoch: '' };
-    // `late` may only mean that the server's clock was set forward. The reply has updated the bucket's estimate of that
-    // clock, so a second attempt can succeed.
+    if (attemptNumber !== this.lastRequestNumber) return false;
+    if (outcome === 'outdated') this.lastWaitingReply = { sequence: this.lastWaitingReply.sequence, epoch: '' };
+    // A `late` reply can be a false alarm, caused by the server's clock being set forward. The reply has updated the
+    // bucket's estimate of that clock, so a second attempt can succeed.
     return outcome === 'outdated' || outcome === 'late';
   }
 
@@ -160,7 +161,7 @@ export class RedisClaim implements BackendClaim {
     switch (reply[0]) {
       case 'waiting': {
         const [, sequence, ahead, holderRemainingMs, holderLeaseMs, epoch] = reply;
-        if (this.recordSequence(attemptNumber, sequence)) this.queuedAs = { sequence, epoch };
+        if (this.recordSequence(attemptNumber, sequence)) this.lastWaitingReply = { sequence, epoch };
         const retryAfterMs = getRetryAfterMs(leaseMs, ahead, holderRemainingMs, holderLeaseMs);
         return { held: false, ahead, sequence: BigInt(sequence), retryAfterMs };
       }
@@ -183,23 +184,24 @@ export class RedisClaim implements BackendClaim {
    * was recorded.
    */
   private recordSequence(attemptNumber: number, sequence: number): boolean {
-    if (attemptNumber < this.lastRespondedNumber) return false;
-    this.lastRespondedNumber = attemptNumber;
+    if (attemptNumber < this.sequenceAttemptNumber) return false;
+    this.sequenceAttemptNumber = attemptNumber;
     this.sequence = sequence;
     return true;
   }
 }
 
 /**
- * Returns the delay until the next attempt of a waiting claim, in milliseconds. The default is about one lease
- * duration. If the holder's lease expires sooner, the claim retries at that expiry in either of these cases:
+ * Returns the delay until the next attempt of a waiting claim, in milliseconds. The default is 1.1 times the lease
+ * duration of the claim or of the holder, whichever is shorter. If the holder's lease expires sooner, the claim retries
+ * at that expiry in either of these cases:
  *
  * - The claim is next in the queue. If the holder is dead, no notification will arrive.
  * - Less than 60 % of the holder's lease is left. A live holder renews after a third of its lease, so this holder may
  *   be dead.
  */
 function getRetryAfterMs(leaseMs: number, ahead: number, holderRemainingMs: number, holderLeaseMs: number): number {
-  const pollIntervalMs = LEASES_PER_RETRY * Math.min(leaseMs, holderLeaseMs);
+  const pollIntervalMs = RETRY_DELAY_LEASE_FACTOR * Math.min(leaseMs, holderLeaseMs);
   const shouldRetryAtExpiry = ahead === 1 || holderRemainingMs < 0.6 * holderLeaseMs;
   return shouldRetryAtExpiry ? Math.min(Math.max(0, holderRemainingMs) + 10, pollIntervalMs) : pollIntervalMs;
 }

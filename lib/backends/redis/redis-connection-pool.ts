@@ -124,7 +124,8 @@ class ServerConnection {
     try {
       return await this.client!.send(command, args);
     } catch (error) {
-      // READONLY means that the primary was demoted. Close the connection, so that the next one finds the new primary.
+      // READONLY means that the primary was demoted. Close the connection, so that a new connection finds the new
+      // primary.
       if ((error as Error).message.includes('READONLY')) this.close(error as Error);
       throw this.closeReason ?? classifyError(error, this.driver.isCluster);
     } finally {
@@ -152,14 +153,15 @@ class ServerConnection {
     else client.disconnect();
   }
 
-  private readonly onTimeout = (): void => this.close(new Error(`no answer within ${this.timeoutMs} ms`));
+  private readonly onTimeout = (): void => this.close(new Error(`no response within ${this.timeoutMs} ms`));
 }
 
 /**
  * Waits for a prerequisite of a request, such as a connection. Gives up after 90 % of `timeoutMs`, so that a request is
  * never sent after its caller has timed out.
  *
- * @throws NotSentError if the prerequisite fails or takes too long. A lock error is passed on unchanged.
+ * @throws NotSentError if the prerequisite fails or takes too long. If the prerequisite fails with a `LockError`, that
+ * error is thrown instead.
  */
 export function waitBeforeSending<T>(prerequisite: Promise<T>, timeoutMs: number): Promise<T> {
   return new Promise((resolve, reject) => {

@@ -23,7 +23,7 @@ export class RedisRouter implements RedisTransport {
   private readonly channelsToResubscribe = new Set<string>();
   /** The cached addresses of all primaries. */
   private primaries: Promise<readonly string[]> | undefined;
-  /** The address of the server that is believed to store each bucket. */
+  /** The address of the server that is believed to store each bucket, by the part of the bucket's keys before `}`. */
   private readonly addressByBucket = new Map<string, string>();
 
   constructor(
@@ -99,7 +99,7 @@ export class RedisRouter implements RedisTransport {
   }
 
   /**
-   * Schedules `onUnsubscribed` for the channel. The timer is not canceled if another request subscribes in the
+   * Schedules `onUnsubscribed` for the channel. The timer is not canceled even if another request subscribes in the
    * meantime, because the claims of the channel may have missed notifications and must query the server in any case.
    */
   private scheduleResubscribe(channel: string): void {

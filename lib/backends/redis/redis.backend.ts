@@ -20,7 +20,7 @@ import { getServerWarnings } from './server-warnings.js';
 import { RedisRouter } from './redis-router.js';
 
 /** The length of the random process id. 12 characters contain 72 random bits. */
-const PROCESS_ID_CHARACTERS = 12;
+const PROCESS_ID_LENGTH = 12;
 
 /**
  * Stores locks on Redis or Valkey: a standalone server, a primary managed by Sentinel, or a Cluster. When a lock is
@@ -37,7 +37,7 @@ export class RedisBackend implements LockBackend {
   /** The prefix of all keys and channels. */
   private readonly prefix: string;
   private readonly buckets: readonly RedisBucket[];
-  /** Identifies this process in claim names and channel names. */
+  /** Identifies this process in encoded claims and in channel names. */
   private readonly processId: string;
   private readonly onWarning: (warning: string) => void;
   private readonly reportedWarnings = new Set<string>();
@@ -58,7 +58,7 @@ export class RedisBackend implements LockBackend {
   ) {
     const { connection, prefix, commandTimeoutMs, onWarning } = resolveOptions(options);
     this.onWarning = onWarning;
-    this.processId = (dependencies.random ?? systemRandom).id().slice(0, PROCESS_ID_CHARACTERS);
+    this.processId = (dependencies.random ?? systemRandom).id().slice(0, PROCESS_ID_LENGTH);
     const listeners: RedisTransportListeners = {
       onMessage: (name, message) => this.findChannel(name)?.onMessage(message),
       onUnsubscribed: (name) => void this.findChannel(name)?.resubscribe(),
@@ -153,8 +153,8 @@ export class RedisBackend implements LockBackend {
 
   /** Checks the server settings and the permission to subscribe, and reports each new warning to `onWarning`. */
   private async checkServer(): Promise<void> {
-    // Try to subscribe, because a new ACL user of Redis 7 may not use any channel. Without a warning about that missing
-    // permission, the application would start normally and fail at its first lock.
+    // Try to subscribe, because in Redis 7 a new ACL user has no access to channels by default. Without a warning about
+    // that missing permission, the application would start normally and fail at its first lock.
     const subscriptionWarnings = this.buckets[0]!.channel.subscribe().then(
       () => [],
       (error: unknown) =>

@@ -33,7 +33,8 @@ const MESSAGE_REPLACEMENTS = [
 
 /**
  * Converts the error of a failed command into the error that the core expects. Returns a LockConfigError or a
- * LockBackendError for a permanent failure. Otherwise returns a plain Error, after which the core retries:
+ * LockBackendError for a permanent failure. Otherwise returns a plain Error, after which the core retries. A plain
+ * Error means one of two things:
  *
  * - The command did not run, but a retry may succeed: READONLY, LOADING, MASTERDOWN, MISCONF, NOREPLICAS, BUSY,
  *   CLUSTERDOWN, TRYAGAIN, too many clients, or a refused connection.
@@ -57,8 +58,8 @@ export function classifyError(error: unknown, isCluster: boolean): Error {
   );
   // A redirect to another node is a configuration error unless the client is a Cluster client. With a Cluster client,
   // `RedisRouter` follows the redirect.
-  const isRedirected = !isCluster && /^(MOVED|ASK) /.test(message);
-  const advice = isRedirected
+  const isUnexpectedRedirect = !isCluster && /^(MOVED|ASK) /.test(message);
+  const advice = isUnexpectedRedirect
     ? 'this server belongs to a Cluster. Set client to a Cluster client'
     : CONFIG_ERRORS.find(([pattern]) => pattern.test(message))?.[1];
   if (advice !== undefined) return new LockConfigError(`redis: ${advice} (${detail})`, undefined, { cause });

@@ -77,7 +77,8 @@ export function resolveOptions(options: RedisBackendOptions) {
 function resolveConnection(options: Partial<Record<'url' | 'options' | 'client', unknown>>): RedisConnection {
   const presentNames = (['url', 'options', 'client'] as const).filter((name) => name in options);
   const [optionName, ...otherNames] = presentNames.filter((name) => options[name] !== undefined);
-  // Reject an option that is present but undefined. Otherwise ioredis would silently connect to localhost.
+  // Reject a connection option that is present but undefined, unless another connection option has a value. With an
+  // undefined option, ioredis would silently connect to localhost.
   if (optionName === undefined && presentNames[0] !== undefined)
     throw new LockConfigError(
       `RedisBackend: ${presentNames[0]} is undefined. Is a setting missing, such as REDIS_URL?`,
@@ -125,7 +126,10 @@ export function isIoredis(client: object): client is Redis | Cluster {
   return typeof duplicate === 'function' && typeof defineCommand === 'function';
 }
 
-/** Returns whether the value is a client of redis 5 or later. A pool is rejected, because it cannot be duplicated. */
+/**
+ * Returns whether the value is a client of redis 5 or later. Returns false for a client pool, because a pool cannot be
+ * duplicated.
+ */
 function isNodeRedis(value: object): value is NodeRedisClient {
   const { connect, destroy, sendCommand, duplicate } = value as Partial<Record<string, unknown>>;
   const isClient = [connect, destroy, sendCommand].every((method) => typeof method === 'function');

@@ -5,7 +5,7 @@ import { REPORT_PREFIX } from '../cas/cas-store.interface.js';
 export interface SharedMemorySize {
   /**
    * The expected number of keys that are in use at the same time, from 1 to 30,000. It determines the number of hash
-   * buckets. You can use more keys, but then more of them share the space of a bucket.
+   * buckets. You can use more keys, but then more keys have to share each bucket.
    *
    * @default 1024
    */
@@ -55,7 +55,7 @@ enum Header {
   magic,
   buckets,
   blockBytes,
-  /** The base of all versions. Every write gets a larger version. */
+  /** The base of all versions. The version of a write is this value plus the new change counter of its bucket. */
   firstVersion,
   /** The index of the first head, which follows the header. */
   heads,
@@ -69,8 +69,8 @@ const BLOCK_MASK = (1n << BLOCK_BITS) - 1n;
 /** Extra blocks for writes in progress. A worker that is terminated during a write leaks one block permanently. */
 const SPARE_BLOCKS = 1_024;
 /**
- * The number of buckets for process reports. They follow the buckets for queues, and are separate so that a report
- * never takes space from a queue.
+ * The number of buckets for process reports, which are stored under keys that start with `REPORT_PREFIX`. These buckets
+ * follow the buckets for queues, and are separate so that a report never takes space from a queue.
  */
 const REPORT_BUCKETS = 64;
 const REPORT_PREFIX_BYTES = Buffer.from(REPORT_PREFIX);
@@ -89,26 +89,26 @@ export function allocateBuffer({ keys = 1_024, bytesPerBucket = 8_192 }: SharedM
   if (!isInRange(keys, 1, 30_000) || !isInRange(bytesPerBucket, 256, 2 ** 20)) {
     throw new LockConfigError('SharedMemoryBackend: keys must be from 1 to 30000, and bytesPerBucket from 256 to 2^20');
   }
-  const buckets = 2 ** Math.ceil(Math.log2(keys));
+  const bucketCount = 2 ** Math.ceil(Math.log2(keys));
   const blockBytes = Math.ceil(bytesPerBucket / WORD_BYTES) * WORD_BYTES;
-  const { freeListIndex, blockCount, blocksOffset } = computeLayout(buckets);
+  const { freeListIndex, blockCount, blocksOffset } = computeLayout(bucketCount);
   const words = new BigInt64Array(new SharedArrayBuffer(blocksOffset + blockCount * blockBytes));
   // Versions start at the current time in microseconds, so that they keep increasing across restarts of the process.
-  words.set([MAGIC, BigInt(buckets), BigInt(blockBytes), BigInt(Date.now()) * 1_000n]);
+  words.set([MAGIC, BigInt(bucketCount), BigInt(blockBytes), BigInt(Date.now()) * 1_000n]);
   for (let block = 1; block <= blockCount; block += 1) words[freeListIndex + block - 1] = BigInt(block);
   return words.buffer as SharedArrayBuffer;
 }
 
 /** Computes the layout of a buffer. `freeListIndex` is in words, and `blocksOffset` is in bytes. */
-function computeLayout(buckets: number): {
+function computeLayout(bucketCount: number): {
   readonly freeListIndex: number;
   readonly blockCount: number;
   readonly blocksOffset: number;
 } {
-  const heads = buckets + REPORT_BUCKETS;
+  const headCount = bucketCount + REPORT_BUCKETS;
   // There is a block for every bucket, so that a withdrawal always finds a free block.
-  const blockCount = heads + SPARE_BLOCKS;
-  const freeListIndex = Header.heads + heads;
+  const blockCount = headCount + SPARE_BLOCKS;
+  const freeListIndex = Header.heads + headCount;
   return { freeListIndex, blockCount, blocksOffset: (freeListIndex + blockCount) * WORD_BYTES };
 }
 

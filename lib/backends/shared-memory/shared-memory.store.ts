@@ -69,8 +69,8 @@ export class SharedMemoryStore implements CasStore {
         head = Atomics.load(buckets.words, index);
         // Call `onChange` once per change, because waiting claims count the calls. The bucket may have changed several
         // times before this thread woke up.
-        const changes = Number(buckets.getNextVersion(head) - buckets.getNextVersion(previousHead));
-        for (let calls = 0; calls < changes && !watch.isStopped; calls += 1) onChange();
+        const changeCount = Number(buckets.getNextVersion(head) - buckets.getNextVersion(previousHead));
+        for (let calls = 0; calls < changeCount && !watch.isStopped; calls += 1) onChange();
       }
     };
     void watchLoop();

@@ -25,7 +25,7 @@ const SKIPPED_VERSIONS = 2 ** 17;
  */
 const RESERVED_BYTES = 5 * 2 ** 20;
 /**
- * The free disk space below which new claims are refused. New claims may need more than the preallocated space.
+ * The free disk space below which new claims are refused, because they may need more than the preallocated space.
  */
 const MIN_FREE_BYTES = 2 ** 24;
 
@@ -43,11 +43,11 @@ const SCHEMA_SQL = `
  * Versions come from a single counter, which each write increments within its transaction. Versions therefore increase
  * in the order of the writes, across all keys.
  *
- * Writes are not synced to the disk, because that would block the event loop for several milliseconds. A process crash
- * loses no data, but a power failure may undo the last writes, including their increments of the counter. That is safe,
- * because a power failure also ends all processes that held those locks, and opening the file skips more versions than
- * the failure can have undone. In a new file, the counter starts at the current time, so that versions also keep
- * increasing if the file is deleted.
+ * Except when the file is opened, writes are not synced to the disk, because that would block the event loop for
+ * several milliseconds. A process crash loses no data, but a power failure may undo the last writes, including their
+ * increments of the counter. That is safe, because a power failure also ends all processes that held those locks, and
+ * opening the file skips more versions than the failure can have undone. In a new file, the counter starts at the
+ * current time, so that versions also keep increasing if the file is deleted.
  */
 export class SqliteFile {
   private readonly database: SqliteDatabase;
@@ -197,7 +197,7 @@ function prepareStatements(database: SqliteDatabase) {
   };
 }
 
-/** Returns the time since the machine booted. All its processes share this clock, and no process can set it. */
+/** Returns the time since the machine booted. All processes share this clock, and none of them can set it. */
 function getUptimeMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }

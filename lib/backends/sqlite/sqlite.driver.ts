@@ -22,8 +22,8 @@ export type OpenSqlite = (path: string) => SqliteDatabase;
 type DatabaseClass = new (path: string) => SqliteDatabase;
 
 /**
- * The loaded driver. It is cached because a store may reopen its file between two tests, and Jest does not allow an
- * import at that time.
+ * The result of `loadSqlite`. It is cached because a store may reopen its file between two tests, and Jest does not
+ * allow an import at that time.
  */
 let cachedOpen: OpenSqlite | undefined;
 
@@ -69,16 +69,16 @@ async function loadInstalledDriver(): Promise<OpenSqlite> {
 }
 
 /**
- * Checks that this version of Node can run the installed `better-sqlite3`. Version 13 crashes the process unless Node
- * supports Node-API 10. Version 13 is recognized by its new method `explain`.
+ * Checks that this version of Node can run the installed `better-sqlite3`. Version 13 of the package crashes the
+ * process unless Node supports Node-API 10. Version 13 is recognized by its new method `explain`.
  *
  * @throws LockConfigError if the versions are incompatible.
  */
 export function assertNodeApiSupported(
   Database: { readonly prototype: object },
-  nodeApi = Number(process.versions['napi']),
+  nodeApiVersion = Number(process.versions['napi']),
 ): void {
-  if (nodeApi >= 10 || !('explain' in Database.prototype)) return;
+  if (nodeApiVersion >= 10 || !('explain' in Database.prototype)) return;
   throw new LockConfigError(
     `SqliteBackend: better-sqlite3 13 needs Node 22.14 or later, and this is Node ${process.versions.node}. Update Node, or ` +
       'run npm install better-sqlite3@12.',

@@ -177,7 +177,10 @@ export class SqliteStore implements CasStore {
     }
   }
 
-  /** Returns the open file. Reopens it if it was deleted or replaced, because other processes use the new file. */
+  /**
+   * Returns the open file. If the file was deleted or replaced, opens the path again, because other processes use the
+   * new file.
+   */
   private async open(): Promise<SqliteFile> {
     const open = await loadSqlite();
     if (this.isClosed) throw new LockBackendError(undefined, 'sqlite: the backend is closed');

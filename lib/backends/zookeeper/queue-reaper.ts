@@ -13,11 +13,11 @@ const CLOSE_TIMEOUT_MS = 1_000;
  * node until the server deletes the node. By default, the server deletes only 10,000 container nodes per minute.
  *
  * A queue counts as used when this process removes a claim from it. The queue is deleted if it was not used between two
- * sweeps. A key that is locked often therefore keeps its queue, which saves the round trip that creates the queue. The
- * deletion is safe: the server refuses to delete a queue that contains claims, and a claim that arrives just after the
- * deletion creates the queue again.
+ * sweeps. A key that is locked often therefore keeps its queue, which saves the round trip that creates the queue.
+ * Deleting a queue is safe: the server refuses to delete a queue that contains claims, and a claim that arrives just
+ * after the deletion creates the queue again.
  *
- * If a process crashes or loses its connection, the server deletes the empty queues of that process.
+ * If a process crashes or loses its connection, the empty queues that it has used remain until the server deletes them.
  */
 export class QueueReaper {
   /** The paths of the queues that were used since the last sweep. */
@@ -31,7 +31,7 @@ export class QueueReaper {
     private readonly clock: Clock,
   ) {}
 
-  /** Returns whether this process has used the queue in the last few seconds, so that the queue probably exists. */
+  /** Returns whether this process has used the queue in the last few seconds. If so, the queue probably exists. */
   wasRecentlyUsed(path: string): boolean {
     return this.recentPaths.has(path) || this.olderPaths.has(path);
   }

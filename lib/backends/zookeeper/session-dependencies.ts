@@ -23,14 +23,14 @@ export interface Relay {
   /** The session timeout in milliseconds: first the requested value, and then the value that the server granted. */
   timeoutMs: number;
   /**
-   * When the last handshake was sent to a server, measured with `uptime`. If the driver is connected, the leader has
-   * created or refreshed the session after this time.
+   * When the last handshake was sent to a server, measured with `uptime`. If the driver is connected, the ZooKeeper
+   * leader has created or refreshed the session after this time.
    */
   readonly handshakeSentAt: number;
   /**
-   * The monotonic time at which the driver connected or last received data, or Infinity while it has no connection. The
-   * value stops advancing once the connection has been idle for `MAX_IDLE_RATIO` of the session timeout, because the
-   * driver may then close the connection without reading any new data.
+   * The monotonic time at which the driver connected or last received data, or Infinity while the driver has no
+   * connection. The value stops advancing once the connection has been idle for `MAX_IDLE_RATIO` of the session
+   * timeout, because the driver may then close the connection without reading any new data.
    */
   readonly lastReceivedAt: number;
   /** Starts listening, and resolves to the `host:port` address that the driver must connect to. */
@@ -79,7 +79,7 @@ export async function waitWithTimeout<T>(
   clock: Clock,
   timeoutMs: number,
   promise: Promise<T>,
-  message = 'no answer',
+  message = 'no response',
 ): Promise<T> {
   let cancel = (): void => undefined;
   const timeout = new Promise<never>((_, reject) => {

@@ -1,7 +1,7 @@
 import type { SessionClock } from './session-dependencies.js';
 
-// These ratios are fractions of the session timeout. The lease and the maximum age of a confirmation add up to 15/16.
-// The remaining 1/16 is a margin for clock drift.
+// These ratios are fractions of the session timeout. The lease and the maximum age of the last confirmed heartbeat (see
+// `SessionLease`) add up to 15/16. The remaining 1/16 is a margin for clock drift.
 const LEASE_RATIO = 1 / 2;
 const FOLLOWER_REPORT_INTERVAL_RATIO = 1 / 4;
 const MAX_CONFIRMATION_AGE_RATIO = 7 / 16;
@@ -14,8 +14,8 @@ export const HEARTBEATS_PER_TIMEOUT = 16;
  *
  * The ZooKeeper leader expires a session after one session timeout without activity. A request to a follower does not
  * count as activity until the follower reports its live clients to the leader. The follower reports them twice per
- * `tickTime`, and `tickTime` is at most half a session timeout. The follower's messages reach the leader in order. A
- * heartbeat is called confirmed once it is known to have been reported to the leader. Heartbeat A is therefore
+ * `tickTime`, a server setting that is at most half a session timeout. The follower's messages reach the leader in
+ * order. A heartbeat is called confirmed once it is known to have been reported to the leader. Heartbeat A is therefore
  * confirmed when heartbeat B gets a response, if B was sent at least a quarter of a timeout after the response to A.
  *
  * A lease lasts half a timeout, and is granted only while the last confirmed heartbeat is less than 7/16 of a timeout

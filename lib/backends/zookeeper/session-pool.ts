@@ -53,8 +53,9 @@ export class SessionPool {
   /** Frees the capacity that was reserved for a node, and ends the session if it is no longer needed. */
   free(session: ZooKeeperSession, bytes: number): void {
     session.nodeBytes -= bytes;
-    // The first session stays open for the next lock, unless unused watches take up half of its capacity. A watch
-    // cannot be removed, so only ending the session frees that capacity.
+    // A session without nodes is ended. The exception is the first session, which stays open for the next lock unless
+    // unused watches take up at least half of its capacity. A watch cannot be removed, so only ending the session frees
+    // that capacity.
     const [first] = this.sessions;
     const shouldStayOpen = session === first && session.usedBytes < MAX_BYTES_PER_SESSION / 2;
     if (session.nodeBytes === 0 && !shouldStayOpen)

@@ -31,8 +31,8 @@ export class SessionWatches {
    * the connection is lost before the watch is set. The driver restores existing watches after a reconnect.
    *
    * @returns A promise of whether the node exists, or undefined if the session has no capacity for another watch. The
-   * result reflects every deletion up to the last response that the session received, because the server reports a
-   * deletion before it responds to any later request.
+   * value of the promise reflects every deletion up to the last response that the session received, because the server
+   * reports a deletion before it responds to any later request.
    */
   watch(path: string, watcher: () => void): Promise<boolean> | undefined {
     const existing = this.watches.get(path);

@@ -30,7 +30,9 @@ export class ZooKeeperClaim implements BackendClaim {
   private node: ZooKeeperNode | undefined;
   /** The paths that the claim watches: its own node and, while the claim waits, some of the nodes ahead. */
   private readonly watchedPaths = new Set<string>();
-  /** Whether another client has deleted the claim's node. The claim creates no new node until it is withdrawn. */
+  /**
+   * Whether another client has deleted the claim's node. If so, the claim creates no new node until it is withdrawn.
+   */
   private isEvicted = false;
   /** Resolves when the most recent call of `attempt`, `renew` or `withdraw` has finished. */
   private lastCall: Promise<unknown> = Promise.resolve();
@@ -74,8 +76,8 @@ export class ZooKeeperClaim implements BackendClaim {
       if (this.isEvicted) return 'evicted';
       if (node?.path === undefined) return 'lost';
       const { path, session } = node;
-      // If `leaseMs` differs from the lease of the request, the claim should expire after `leaseMs`. A node lives as
-      // long as its session, so a timer has to withdraw the claim instead.
+      // If `leaseMs` differs from `this.request.leaseMs`, the claim should expire after `leaseMs`. A node lives as long
+      // as its session, so a timer has to withdraw the claim instead.
       if (leaseMs !== this.request.leaseMs) session.retainFor(leaseMs, this.withdrawInBackground);
       await session.confirm();
       // The first renewal sets a watch on the claim's node. The holder is then notified of an eviction immediately, and

@@ -104,7 +104,7 @@ export class ZooKeeperClient {
     return this.handle.timeout;
   }
 
-  // The next methods are reads. The connected server handles reads without the leader, so the data may be out of date.
+  // The next methods are reads. A server handles reads without the ZooKeeper leader, so the data may be out of date.
 
   /** Returns the metadata and the data of a node, or undefined if it does not exist or this client may not read it. */
   async read(path: string): Promise<(Stat & { readonly data: string }) | undefined> {
@@ -191,7 +191,10 @@ export class ZooKeeperClient {
     for (const reject of [...this.pendingRejects]) reject(error);
   }
 
-  /** Closes the driver. A connected driver blocks the event loop until the server responds, for up to 1.5 seconds. */
+  /**
+   * Closes the driver. If it is connected, this call blocks the event loop until the server responds, but for no longer
+   * than 1.5 seconds.
+   */
   close(): void {
     this.handle.close();
   }
@@ -199,7 +202,7 @@ export class ZooKeeperClient {
   /**
    * Sends a request immediately, and resolves to the result code and the values of the response.
    *
-   * @param expectedCodes The codes other than OK that resolve the promise. All remaining codes reject it.
+   * @param expectedCodes The codes that resolve the promise in addition to `OK`. All other codes reject it.
    */
   private send<Values extends unknown[] = []>(
     expectedCodes: readonly number[],

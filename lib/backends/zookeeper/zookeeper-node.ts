@@ -36,7 +36,9 @@ interface QueuePosition {
 export class ZooKeeperNode {
   /** The node's name, including its number. Undefined unless the node is known to have been created. */
   private createdName: string | undefined;
-  /** The id of the ZooKeeper transaction that created the node, if known. It is the sequence number of the claim. */
+  /**
+   * The id of the ZooKeeper transaction that created the node, if known. This id is the sequence number of the claim.
+   */
   private creationZxid: bigint | undefined;
   /** Whether a request to create or delete the node is in flight, or has failed without a response. */
   private isExistenceUnknown = false;
@@ -178,7 +180,8 @@ export class ZooKeeperNode {
 /**
  * Infers the sequence number of a new claim. That number is the id of the transaction that created the claim's node.
  * The response to the creation does not contain that id. But if the creation is the only change between two reads of
- * the queue, the id is that of the queue's last change. Returns undefined if there were other changes.
+ * the queue, the id is that of the queue's last change. Returns undefined if the queue had other changes between the
+ * two reads.
  *
  * @param before The queue's metadata just before the creation, or undefined if the queue was created in the same
  * pipeline.
@@ -187,7 +190,7 @@ export class ZooKeeperNode {
 export function inferSequence(before: Stat | undefined, after: Stat): bigint | undefined {
   const isSameQueue = before === undefined || before.czxid === after.czxid;
   // `cversion` counts both the creations and the deletions of children.
-  const changes = after.cversion - (before?.cversion ?? 0);
-  const added = after.numChildren - (before?.numChildren ?? 0);
-  return isSameQueue && changes === 1 && added === 1 ? BigInt(after.pzxid) : undefined;
+  const changeCount = after.cversion - (before?.cversion ?? 0);
+  const addedCount = after.numChildren - (before?.numChildren ?? 0);
+  return isSameQueue && changeCount === 1 && addedCount === 1 ? BigInt(after.pzxid) : undefined;
 }

@@ -23,7 +23,7 @@ const CLOSE_SESSION_REQUEST = Buffer.from('000000087ffffffefffffff5', 'hex');
  * the connection is idle for too long, or the server addresses change. The next socket of the process reuses the
  * descriptor, and then that socket receives no data or the process crashes.
  *
- * The relay therefore accepts every connection, and closes it gracefully before the driver would abandon it. For each
+ * The relay therefore accepts every connection, and closes it gracefully before any of these cases can occur. For each
  * connection, the relay resolves the host names again and chooses a server.
  */
 export class ZooKeeperRelay implements Relay {
@@ -36,7 +36,10 @@ export class ZooKeeperRelay implements Relay {
   );
   private driverSocket: Socket | undefined;
   private serverSocket: Socket | undefined;
-  /** The data that the driver has sent so far, for replay to each server. Undefined once a server has responded. */
+  /**
+   * The data that the driver has sent so far. It is replayed to each server that the relay tries. Undefined once a
+   * server has responded.
+   */
   private handshakeChunks: Buffer[] | undefined;
   /** The first bytes of a request that the driver has not finished sending. */
   private partialRequest = Buffer.alloc(0);
@@ -80,7 +83,7 @@ export class ZooKeeperRelay implements Relay {
     serverSocket?.destroy();
   }
 
-  /** How long the relay tries to connect to a server, and how long a connected server may send nothing. */
+  /** How long the relay tries to connect to a server, and how long it waits for data from a connected server. */
   private get serverTimeoutMs(): number {
     return Math.min(MAX_SERVER_TIMEOUT_MS, this.timeoutMs * SERVER_TIMEOUT_RATIO);
   }

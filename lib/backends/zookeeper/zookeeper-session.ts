@@ -39,7 +39,10 @@ export class ZooKeeperSession {
   /** The monotonic time until which a claim must stay in its queue, even if the backend is closed. */
   private retainedUntil = -Infinity;
   private heartbeatTimer: TimerHandle | undefined;
-  /** The monotonic time of the last `checkAlive` or connect. A long gap means that the event loop was blocked. */
+  /**
+   * The monotonic time at which `checkAlive` was last called or the session last connected. If that was long ago, the
+   * event loop was blocked.
+   */
   private lastLivenessCheckAt: number;
   /**
    * The callbacks that resume the pending calls of `waitUntil` when the session connects, gets a heartbeat response, or
@@ -69,7 +72,8 @@ export class ZooKeeperSession {
   ) {
     this.ended = new Promise((resolve) => (this.resolveEnded = resolve));
     this.lastLivenessCheckAt = dependencies.clock.now();
-    // This placeholder grants no leases, because the leader does not know the session yet.
+    // Until the session connects, use a placeholder that grants no leases, because the leader does not know the session
+    // yet.
     this.lease = new SessionLease(dependencies.clock, settings.sessionTimeoutMs, -Infinity);
     this.client = new ZooKeeperClient(driver, dependencies, settings, address, {
       onConnected: () => this.onConnected(),
@@ -163,8 +167,8 @@ export class ZooKeeperSession {
   }
 
   /**
-   * Runs the callback after `ms` milliseconds. If `close` is called earlier, the session stays alive until that time,
-   * but for no longer than `leaseMs`.
+   * Runs the callback after `ms` milliseconds. If `close` is called earlier, a connected session stays alive until the
+   * callback is due, but for no longer than `leaseMs` after `close`.
    */
   retainFor(ms: number, callback: () => void): void {
     const { clock } = this.dependencies;
@@ -173,9 +177,9 @@ export class ZooKeeperSession {
   }
 
   /**
-   * Rejects new requests, and ends the session. If a claim is retained (see `retainFor`), this method returns
-   * immediately, and the session ends when the retention is over, or after `leaseMs` at the latest. The connection
-   * keeps the process alive until then.
+   * Rejects new requests, and ends the session. If the session is connected and a claim is retained (see `retainFor`),
+   * this method returns immediately, and the session ends when the retention is over, or after `leaseMs` at the latest.
+   * The connection keeps the process alive until then.
    */
   async close(reason: Error): Promise<void> {
     const { clock } = this.dependencies;

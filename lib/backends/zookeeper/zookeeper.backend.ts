@@ -37,8 +37,9 @@ const REPORTS_NODE = ',reports';
 export class ZooKeeperBackend implements LockBackend {
   readonly name = 'zookeeper';
   /**
-   * The driver reads only one response per turn of the event loop, so renewals and releases wait behind all earlier
-   * requests. A higher limit would delay renewals and releases without making attempts faster.
+   * Limits the number of attempts in flight. The driver reads only one response per turn of the event loop, so renewals
+   * and releases wait behind all earlier requests. A higher limit would delay renewals and releases without making
+   * attempts faster.
    */
   readonly maxConcurrentAttempts = 100;
   private readonly context: ZooKeeperContext;
@@ -89,8 +90,8 @@ export class ZooKeeperBackend implements LockBackend {
         entries.push({ id, maxHolders, sequence: BigInt(node.czxid), leaseLeftMs, since, ...owner });
       }
     }
-    const holders = countHolders(entries);
-    return entries.map((entry, index) => ({ ...entry, held: index < holders }));
+    const holderCount = countHolders(entries);
+    return entries.map((entry, index) => ({ ...entry, held: index < holderCount }));
   }
 
   async *list({ prefix = '' }: { readonly prefix?: string } = {}): AsyncIterable<string> {
@@ -117,9 +118,9 @@ export class ZooKeeperBackend implements LockBackend {
   }
 
   /**
-   * Stores a process report as a new ephemeral node. The node is deleted when the session ends. The previous report is
-   * kept until the next write, because another process may be about to read that report. If `report` is undefined,
-   * deletes all reports of the process.
+   * Stores a process report as a new ephemeral node. The node is deleted when the session ends. Deletes the older
+   * reports of the process except for the previous one, which another process may be about to read. If `report` is
+   * undefined, deletes all reports of the process.
    */
   async writeReport(id: string, report: string | undefined): Promise<void> {
     const { root, sessions } = this.context;

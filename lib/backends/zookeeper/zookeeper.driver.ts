@@ -49,7 +49,10 @@ export type OpenDriver = () => Promise<DriverHandle>;
 
 type DriverClass = new () => DriverHandle;
 
-/** The class is cached, because a session may be replaced between two tests, when Jest does not allow an import. */
+/**
+ * The driver's class. It is cached because a session may be replaced between two tests, and Jest does not allow an
+ * import at that time.
+ */
 let loadedDriver: DriverClass | undefined;
 
 /**
@@ -73,7 +76,8 @@ export const openDriver: OpenDriver = async () => {
 /**
  * Imports the driver with `load`, and returns its class.
  *
- * @throws LockConfigError with advice on the fix if the package is missing, was not built, or cannot be loaded.
+ * @throws LockConfigError if the package is missing, was not built, or cannot be loaded. The message explains the
+ * problem.
  * @internal
  */
 export async function loadDriver(load: () => Promise<unknown>): Promise<DriverClass> {

@@ -4,15 +4,15 @@ import { assertKnownOptions } from '../../core/utils/validate-options.js';
 /** The options of a `ZooKeeperBackend`. */
 export interface ZooKeeperBackendOptions {
   /**
-   * The connection string: a comma-separated list of servers and an optional chroot, such as
+   * The connection string: a comma-separated list of servers and an optional chroot (a prefix for all paths), such as
    * `host:2181,host:2181/chroot`. The default port is 2181. Without a chroot, paths start at the top of the ZooKeeper
    * tree. The chroot node is created if it does not exist.
    */
   readonly connect: string;
   /**
    * How long ZooKeeper keeps the session and its locks after this process stops responding, in milliseconds. The
-   * minimum is 100. The server may grant a different value: by default, the server allows 2 to 20 times its `tickTime`.
-   * The lease of every lock is half of the granted timeout.
+   * minimum is 100. The server may grant a shorter or longer timeout than you request: by default, the server allows 2
+   * to 20 times its `tickTime`. The lease of every lock is half of the granted timeout.
    *
    * @default 10000
    */
@@ -25,8 +25,8 @@ export interface ZooKeeperBackendOptions {
    */
   readonly root?: string | undefined;
   /**
-   * The credentials for ZooKeeper's digest authentication. Only this user can access the nodes that are created under
-   * `root`. By default, the backend does not authenticate, and its nodes are open to all clients.
+   * The credentials for ZooKeeper's digest authentication. Only the given user can access the nodes that are created
+   * under `root`. By default, the backend does not authenticate, and its nodes are open to all clients.
    */
   readonly auth?: { readonly user: string; readonly password: string } | undefined;
 }

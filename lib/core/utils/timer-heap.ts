@@ -19,8 +19,8 @@ const MAX_CANCELED = 1_000;
  * Most timers are canceled long before they are due. Canceling therefore only removes the callback, and leaves the
  * system timer as it is, even if the system timer then fires too early.
  *
- * A timer keeps the process alive only if a caller waits for it. No caller waits for the renewal timer of a lease, so a
- * process that has nothing else to do can exit, and its locks expire.
+ * A timer keeps the process alive only if a caller waits for that timer. No caller waits for the renewal timer of a
+ * lease, so a process that has nothing else to do can exit, and its locks expire.
  */
 export class TimerHeap {
   private heap: Timer[] = [];

@@ -52,8 +52,8 @@ export class AccessGuard implements CanActivate {
     const { guard, hosts } = this.config;
     const { headers } = context.switchToHttp().getRequest<IncomingMessage>();
     const name = parseHostName(headers.host ?? String(headers[':authority'] ?? ''));
-    const isLocal = name === 'localhost' || name.endsWith('.localhost') || isIP(name) !== 0;
-    if (isLocal || hosts.includes(name)) return guard === undefined || guard.canActivate(context);
+    const isAlwaysAllowed = name === 'localhost' || name.endsWith('.localhost') || isIP(name) !== 0;
+    if (isAlwaysAllowed || hosts.includes(name)) return guard === undefined || guard.canActivate(context);
     const quoted = JSON.stringify(name);
     throw new ForbiddenException(
       `The lock dashboard does not know the host ${quoted}. If it is a name of your application, add it to the ` +

@@ -13,7 +13,7 @@ export interface BasicAuthOptions {
   readonly password: string;
 }
 
-/** After a wrong password, all logins from the same IP address are rejected for this long, without being checked. */
+/** After a failed login, all logins from the same IP address are rejected for this long, without being checked. */
 const LOCKOUT_MS = 1_000;
 
 /**

@@ -17,8 +17,8 @@ export function validateRequestOrigin(headers: IncomingHttpHeaders): string | un
  * Returns whether the browser headers show that a page of the same origin sent the request.
  *
  * All requests that read or change locks must pass this check. So no other website can read or release keys, even if
- * the application enables CORS for all origins and its guard authorizes users by IP address. A request with neither
- * `sec-fetch-site` nor `origin` is rejected, because every browser sends at least one of them with a POST.
+ * the application enables CORS for all origins and the dashboard guard authorizes users by IP address. A request with
+ * neither `sec-fetch-site` nor `origin` is rejected, because every browser sends at least one of them with a POST.
  */
 function isSameOrigin({ 'sec-fetch-site': site, origin, host }: IncomingHttpHeaders): boolean {
   // Scripts cannot set `sec-fetch-site`. The browser compares the origins itself, so the result is correct even if a

@@ -15,14 +15,14 @@ import { sleep } from '../../core/utils/sleep.js';
 const MAX_WITHDRAWAL_RETRIES = 20;
 
 /**
- * A store for the official package `@nestjs/locks`, backed by Redis, PostgreSQL, MySQL, SQLite or etcd. Its locks and
- * the locks of nestjs-locked on the same backend exclude each other. If you pass the `LocksStorage` of `@nestjs/locks`
- * as `storage`, the store registers itself there.
+ * A store for the official package `@nestjs/locks`, backed by Redis, PostgreSQL, MySQL, SQLite or etcd. The locks of
+ * this store and the locks of nestjs-locked exclude each other if they use the same backend. If you pass the
+ * `LocksStorage` of `@nestjs/locks` as `storage`, the store registers itself there.
  *
  * All durations are in milliseconds. The methods reject with LockBackendError if the backend does not respond.
  *
  * Limitation: on etcd, the lock of a crashed process becomes free after `ttl` only for processes that have already
- * tried to acquire that lock. Other processes must wait up to twice as long, and at least about three seconds.
+ * tried to acquire that lock. Other processes must wait up to twice the `ttl`, and at least about three seconds.
  *
  * @throws LockConfigError on ZooKeeper, where a lock expires with its session and not after its `ttl`.
  */
@@ -66,7 +66,7 @@ export class NestLocksStore {
       owner: this.ownerDescription,
     };
     const claim = backend.claim({ ...request, hasExactLease: true });
-    // Withdraw the claim if the attempt fails, because the backend may have granted it anyway.
+    // Withdraw the claim if the request fails, because the backend may have granted the claim anyway.
     const status = await this.callBackend(key, () => claim.attempt({ enqueue: false })).catch((error: unknown) =>
       this.withdrawAndRethrow(claim, error),
     );
@@ -142,13 +142,13 @@ export class NestLocksStore {
    */
   private withdrawAndRethrow(claim: BackendClaim, error: unknown): never {
     const runtime = this.locks[INTERNALS].runtime;
-    const withdraw = async (failures: number): Promise<unknown> => {
+    const withdraw = async (failureCount: number): Promise<unknown> => {
       if (
-        failures > MAX_WITHDRAWAL_RETRIES ||
-        !(await sleep(runtime, getRetryDelayMs(runtime, failures), runtime.closingSignal))
+        failureCount > MAX_WITHDRAWAL_RETRIES ||
+        !(await sleep(runtime, getRetryDelayMs(runtime, failureCount), runtime.closingSignal))
       )
         return undefined;
-      return withTimeout(runtime, () => claim.withdraw()).catch(() => withdraw(failures + 1));
+      return withTimeout(runtime, () => claim.withdraw()).catch(() => withdraw(failureCount + 1));
     };
     void withdraw(1);
     throw error;

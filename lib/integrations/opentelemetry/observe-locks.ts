@@ -28,7 +28,7 @@ const stopCallbacks = new Set<() => void>();
  * Nest application, LockTelemetryModule calls `observeLocks` for you.
  *
  * Start the OpenTelemetry SDK first, otherwise nothing is reported. Errors of the SDK do not affect locks, and are
- * logged to the `diag` logger of OpenTelemetry. If you call this function twice, each lock is still counted once.
+ * logged to the `diag` logger of OpenTelemetry. If you call `observeLocks` twice, each lock is still counted once.
  *
  * @throws LockConfigError if `keyTemplate` is not a function, or if locks are already observed with a different
  * `keyTemplate`.

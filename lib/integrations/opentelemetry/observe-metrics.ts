@@ -24,8 +24,8 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
   /** The acquisitions in progress. An acquisition that started before this function was called is not recorded. */
   const pendingAcquisitions = new WeakMap<LockTrace, { readonly startedAt: number; readonly attributes: Attributes }>();
   /**
-   * The attributes of the held locks, by `getHoldId`. The entry is removed when a hold ends, so a lock that is reported
-   * as lost after its release is counted only once.
+   * The attributes of the held locks, by `getHoldId`. The entry is removed when a hold ends, so the end is recorded
+   * only once, even if the lock is reported as lost after its release.
    */
   const heldLocks = new Map<string, Attributes>();
 
@@ -96,7 +96,8 @@ function withErrorType(attributes: Attributes, errorType: string | undefined): A
 
 /**
  * Registers the gauge `lock.hold.contended`: for each operation, the longest time for which this process has been
- * holding a key that has waiters. The gauge reads the reports of all processes whenever metrics are collected.
+ * holding a key that has waiters. Whenever metrics are collected, the gauge reads the reports that all processes store
+ * in the backend.
  *
  * @returns A function that stops the reporting.
  */

@@ -1,4 +1,3 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { tracingChannel } from 'node:diagnostics_channel';
 import { context, type Context, type Span, SpanStatusCode, trace as tracing, type Tracer } from '@opentelemetry/api';
 import { INTERNALS } from '../../core/internals.js';
@@ -11,16 +10,6 @@ const acquireChannel = tracingChannel<Context, LockTrace>(`${INSTRUMENTATION_NAM
 const holdChannel = tracingChannel<Context, LockTrace>(`${INSTRUMENTATION_NAME}:hold`);
 
 /**
- * A store for `bindStore` that sets the active OpenTelemetry context. It is needed because a diagnostics channel can
- * bind only an AsyncLocalStorage, and OpenTelemetry's own storage is private.
- */
-class OpenTelemetryContextStore extends AsyncLocalStorage<Context> {
-  override run<R>(activeContext: Context, body: () => R): R {
-    return context.with(activeContext, () => body());
-  }
-}
-
-/**
  * Creates two spans for each lock, both as children of the caller's active span, until `stopSignal` aborts.
  * `lock.acquire` ends when the lock is acquired or the call fails. `lock.hold` ends when the lock is released or lost.
  * Spans that are started in the body of a `run` are children of `lock.hold`.
@@ -30,10 +19,10 @@ export function observeSpans(tracer: Tracer, getAttributes: AttributeFactory, st
   const pendingAcquisitions = new WeakMap<LockTrace, { readonly span: Span; readonly callerContext: Context }>();
   const holdSpans = new WeakMap<object, Span>();
 
-  const startSpan = (spanType: string, trace: LockTrace, parent: Context): Span => {
+  const startSpan = (spanNamePrefix: string, trace: LockTrace, parent: Context): Span => {
     const attributes = getAttributes(trace, trace.keys);
     const name = attributes['lock.operation'] ?? attributes['lock.key.template'] ?? trace.service;
-    return tracer.startSpan(`${spanType} ${String(name)}`, { attributes }, parent);
+    return tracer.startSpan(`${spanNamePrefix} ${String(name)}`, { attributes }, parent);
   };
   /** Starts the `lock.acquire` span. In the returned context, that span is the parent of the backend client's spans. */
   const onAcquireStart = (trace: LockTrace): Context => {
@@ -63,13 +52,14 @@ export function observeSpans(tracer: Tracer, getAttributes: AttributeFactory, st
     return holdSpan === undefined ? context.active() : tracing.setSpan(context.active(), holdSpan);
   };
 
-  const contextStore = new OpenTelemetryContextStore();
-  acquireChannel.start.bindStore(contextStore, (trace) => runSafely(() => onAcquireStart(trace)) ?? context.active());
-  holdChannel.start.bindStore(contextStore, (trace) => runSafely(() => onBodyStart(trace)) ?? context.active());
-  stopSignal.addEventListener('abort', () =>
-    [acquireChannel, holdChannel].forEach((channel) => channel.start.unbindStore(contextStore)),
-  );
+  safeSubscribe<LockTrace>(acquireChannel.start, (trace) => runCallInContext(trace, onAcquireStart(trace)), stopSignal);
+  safeSubscribe<LockTrace>(holdChannel.start, (trace) => runCallInContext(trace, onBodyStart(trace)), stopSignal);
   safeSubscribe(acquireChannel.asyncEnd, onAcquireEnd, stopSignal);
+}
+
+/** Makes the lock manager run the traced call with this context as the active one. */
+function runCallInContext(trace: LockTrace, activeContext: Context): void {
+  trace[INTERNALS] = (call) => context.with(activeContext, call);
 }
 
 /** Ends a span. An error status gets no message, because error messages contain keys. */

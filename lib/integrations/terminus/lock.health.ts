@@ -53,8 +53,9 @@ export class LockHealthIndicator implements OnModuleDestroy {
   }
 
   /**
-   * Returns `up` if a lock could be acquired. In the result, `latencyMs` is the duration of the acquisition, and
-   * `warnings` lists server settings that can cause locks to fail or be lost.
+   * Returns `up` if a lock could be acquired, or if the server responded that its key is busy. In the result,
+   * `latencyMs` is the duration of the acquisition, and `warnings` lists server settings that can cause locks to fail
+   * or be lost.
    *
    * Returns `down` if the server failed or did not respond within `timeoutMs`. The error is logged instead of returned,
    * because it may contain server names. Also returns `down` as soon as the application starts to shut down, so that
@@ -82,7 +83,7 @@ export class LockHealthIndicator implements OnModuleDestroy {
       const { warnings = [] } = locks.backend;
       return createResult(key, 'up', { backend, latencyMs, ...(warnings.length > 0 && { warnings }) });
     } catch (error) {
-      const timeoutMessage = error === timeoutSignal.reason ? `no answer within ${timeoutMs} ms` : undefined;
+      const timeoutMessage = error === timeoutSignal.reason ? `no response within ${timeoutMs} ms` : undefined;
       const knownMessage = timeoutMessage ?? (isLockError(error) ? error.message : undefined);
       this.logger.warn(knownMessage === undefined ? error : `Health check '${key}' failed: ${knownMessage}`);
       return reportDown(key, { backend, message: timeoutMessage ?? 'the backend failed. The log has the error.' });
@@ -113,7 +114,8 @@ function createResult<Key extends string>(key: Key, status: 'up' | 'down', detai
  */
 function reportDown<Key extends string>(key: Key, details: object): HealthResult<Key> {
   const result = createResult(key, 'down', details);
-  // Read the exports from a copy, because bundlers reject a reference to an export that the installed version lacks.
+  // Read the exports from a copy of the module object, because bundlers reject a reference to an export that the
+  // installed version lacks.
   const { HealthIndicatorService, HealthCheckError } = { ...terminus } as {
     readonly HealthIndicatorService?: unknown;
     readonly HealthCheckError?: new (message: string, causes: unknown) => Error;

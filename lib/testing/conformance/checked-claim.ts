@@ -69,7 +69,10 @@ export class CheckedClaim {
     return this.assertHeld(await this.attempt());
   }
 
-  /** Sends an attempt, and asserts that the claim waits behind `ahead` claims, not counting background holders. */
+  /**
+   * Sends an attempt, and asserts that the claim waits behind `ahead` claims, not counting background holders (see
+   * `MutexMode`).
+   */
   async attemptAndExpectWaiting(ahead: number): Promise<WaitingStatus> {
     return this.assertWaiting(await this.attempt(), ahead);
   }
@@ -165,7 +168,7 @@ export class CheckedClaim {
     assert.equal(await this.renew(), 'evicted', `the renewal of claim ${this.id}, which was evicted`);
   }
 
-  /** Sends a final renewal with a shorter lease, so that the claim expires after `afterMs`. */
+  /** Sends a final renewal that shortens the lease to `afterMs`, so that the claim expires after that time. */
   async shortenLease(afterMs: number): Promise<void> {
     assert.equal(await this.renew(afterMs), 'renewed', `the last renewal of claim ${this.id}`);
   }
@@ -193,8 +196,9 @@ export class CheckedClaim {
   }
 
   /**
-   * Asserts that at least `leaseMs` has passed since the last attempt or renewal of this claim. A case calls this
-   * method when the next claim is granted, to check that the backend did not expire this claim early.
+   * Asserts that at least `leaseMs` has passed since the last attempt or successful renewal of this claim, allowing for
+   * clock drift. A case calls this method when the next claim is granted, to check that the backend did not expire this
+   * claim early.
    */
   assertLeaseExpired(leaseMs: number): void {
     // Allow for 1 % of drift between the clocks of this process and of the store.

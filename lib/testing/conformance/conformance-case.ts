@@ -2,7 +2,7 @@ import type { LockTestContext } from './lock-test-context.js';
 
 /** A test of one requirement that every backend must meet. */
 export interface ConformanceCase {
-  /** A sentence that states the requirement. It must be unique within its part of the suite. */
+  /** A sentence that states the requirement. It must be unique within its part of the suite (`claims` or `locks`). */
   readonly name: string;
   /**
    * With `'every mutex'`, the case runs once for each mode that behaves like a mutex (see `mutexModes`). With
@@ -24,8 +24,9 @@ export function defineMutexCase(name: string, run: ConformanceCase['run']): Conf
  * Defines a case like `defineMutexCase`, for cases that fail if a short lease expires unexpectedly.
  *
  * No fixed lease duration is both short enough for a fast test and safe on a busy machine, because a correct backend
- * expires the claim of a process that pauses for too long. So the suite measures all delays during the case. If the
- * case fails and a delay could be the cause, the suite retries the case with a longer `context.shortLeaseMs`.
+ * expires the claim of a process that pauses for too long. So the suite measures all delays during the case: pauses of
+ * the process, and the durations of backend calls. If the case fails and a delay could be the cause, the suite retries
+ * the case with a longer `context.shortLeaseMs`.
  */
 export function defineTimedCase(name: string, run: ConformanceCase['run']): ConformanceCase {
   return { name, modes: 'every mutex', isTimed: true, run };

@@ -10,7 +10,7 @@ import type { TestContext } from './test-context.js';
  * A delay of at least this fraction of `context.shortLeaseMs` can explain the failure of a timed case. The
  * fraction is small, because several delays can add up within one lease.
  */
-const SIGNIFICANT_DELAY_RATIO = 1 / 10;
+const SIGNIFICANT_DELAY_FRACTION = 1 / 10;
 /** The longest `shortLeaseMs` with which a timed case is retried, as a multiple of `fixture.leaseMs`. */
 const MAX_LEASE_FACTOR = 8;
 
@@ -23,8 +23,8 @@ export interface TestRunner {
 /** Selects the cases to run. */
 export interface ConformanceSelection {
   /**
-   * The name of one case, which selects it in all its modes, or a regular expression that is matched against
-   * `<part>: <title>` of each case. The part is `claims` or `locks`. Default: all cases.
+   * The name of one case, or a regular expression. A name selects that case in all its modes. A regular expression is
+   * matched against `<part>: <title>` of each case. The part is `claims` or `locks`. Default: all cases.
    */
   readonly only?: string | RegExp | undefined;
 }
@@ -84,8 +84,8 @@ function isMatch({ part, name, title }: CaseVariant, test: string | RegExp): boo
 /**
  * Runs a timed case. If the case fails after a measured delay that was too long for its lease, the backend may not be
  * at fault. The case then runs again with twice the lease duration, and the failure is reported as a process warning.
- * The case is never retried after a `SafetyViolationError`, such as two holders at once or a fencing token that does
- * not increase.
+ * The retries end at `MAX_LEASE_FACTOR`, or when the runs have taken `caseTimeoutMs` in total. The case is never
+ * retried after a `SafetyViolationError`, such as two holders at once or a fencing token that does not increase.
  */
 async function runTimedCase(
   fixture: BackendFixture,
@@ -99,7 +99,7 @@ async function runTimedCase(
     try {
       return await context.delayMeter.recordPausesDuring(() => runCase(context, variant));
     } catch (error) {
-      const wasDelayed = context.delayMeter.longestMs >= SIGNIFICANT_DELAY_RATIO * context.shortLeaseMs;
+      const wasDelayed = context.delayMeter.longestMs >= SIGNIFICANT_DELAY_FRACTION * context.shortLeaseMs;
       const isLastRun = leaseFactor === MAX_LEASE_FACTOR || clock.now() - startedAt >= context.caseTimeoutMs;
       if (!wasDelayed || isLastRun || error instanceof SafetyViolationError) throw error;
       const delay = `a delay of ${Math.round(context.delayMeter.longestMs)} ms`;

@@ -53,7 +53,7 @@ export const edgeCaseKeys: readonly string[] = [
     '\u05d0\u05d1',
     '\u202ea',
   ],
-  // The last code points of the first and the last plane, and the code points on either side of the surrogates.
+  // The last code points of the first and the last Unicode plane, and the code points on either side of the surrogates.
   ...['\uffff', '\u{10ffff}', '\ud7ff', '\ue000'],
   // The longest keys, with 1024 bytes, and keys that differ only at the end.
   ...[

@@ -20,7 +20,8 @@ export interface FaultyCall {
  * - `{ delayMs }`: The call is executed after this delay.
  * - `{ replyDelayMs }`: The call is executed immediately, and its response arrives after this delay.
  *
- * A notification can also be delayed or duplicated. All other faults drop the notification.
+ * For a notification, `delayMs` and `replyDelayMs` delay the delivery, and `'duplicate'` repeats the delivery. All
+ * other faults drop the notification.
  */
 export type Fault =
   | 'fail'

@@ -59,7 +59,7 @@ export class LockTestContext extends TestContext {
     return { manager, faults, backend, disconnect };
   }
 
-  /** Calls `tryAcquire` in the mode of this run. Returns null if a key is held. */
+  /** Calls `tryAcquire` in the mode of this run. Returns null if one of the keys is already held. */
   async tryAcquire(manager: LockManager, keys: LockKeys, options: AcquireOptions = {}): Promise<Lock | null> {
     const defaults = { mode: this.mutex.mode, backendTimeoutMs: this.waitTimeoutMs };
     const { response } = await this.callWithRetry(() => manager.tryAcquire(keys, { ...defaults, ...options }));
@@ -68,7 +68,7 @@ export class LockTestContext extends TestContext {
 
   /**
    * Acquires keys in the mode of this run, and fails if they are not free. If the fixture sets `mayReject`, this method
-   * retries for a while, because a rejected withdrawal can delay an earlier release.
+   * retries for a while, because a key that was released earlier may still be held if its withdrawal was rejected.
    */
   async acquireFree(manager: LockManager, keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
     const deadline = this.now() + (this.fixture.mayReject === true ? this.waitTimeoutMs : 0);

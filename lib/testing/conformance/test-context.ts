@@ -11,7 +11,7 @@ import type { MutexMode } from './mutex-modes.js';
 import { DelayMeter } from './delay-meter.js';
 
 /** A random prefix for keys and IDs, so that they differ from those of other processes that use the same store. */
-const PROCESS_ID = randomUUID().slice(0, 8);
+const PROCESS_PREFIX = randomUUID().slice(0, 8);
 let contextCount = 0;
 /**
  * A call that rejects after at least this time may have timed out, which the contract of `LockBackend` allows. The
@@ -34,15 +34,15 @@ export class TestContext implements Timeouts {
   readonly longLeaseMs: number;
   readonly delayMeter: DelayMeter;
   protected readonly clock: Clock;
-  private readonly namePrefix = `${PROCESS_ID}-${(contextCount += 1)}`;
+  private readonly namePrefix = `${PROCESS_PREFIX}-${(contextCount += 1)}`;
   private nameCount = 0;
   private isTornDown = false;
   /** Maps each key of the case to the IDs of its background holders (see `MutexMode`). */
   private readonly keys = new Map<string, ReadonlySet<string>>();
   private readonly clients = new Set<LockBackend>();
   /**
-   * The clients that have a short session. Their calls may reject, because a pause of the process can expire the
-   * session.
+   * The clients whose session is shorter than `stableLeaseMs`. Their calls may reject, because a pause of the process
+   * can expire the session.
    */
   private readonly shortSessionClients = new Set<LockBackend>();
   private readonly claims: CheckedClaim[] = [];
@@ -227,8 +227,8 @@ export class TestContext implements Timeouts {
 
   /**
    * Calls the backend and returns its response. A rejected call is retried up to 100 times if `canReject` is true, if
-   * the fixture sets `mayReject`, or if the call may have timed out. Otherwise, the error is rethrown. An error that
-   * reports an eviction is always rethrown.
+   * the fixture sets `mayReject`, or if the call may have timed out. Otherwise, the error is rethrown. Exception: a
+   * call whose error reports an eviction is never retried.
    */
   async callWithRetry<T>(
     call: () => MaybePromise<T>,

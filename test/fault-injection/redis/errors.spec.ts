@@ -119,7 +119,7 @@ const TEMPORARY: readonly Trouble[] = [
   },
   {
     name: 'LOADING',
-    pattern: /LOADING|no connection|no answer/,
+    pattern: /LOADING|no connection|no response/,
     begins: async ({ admin }) => {
       await admin.eval(`for i = 1, 1000 do redis.call('SET', 'x' .. i, string.rep('x', 100)) end`, 0);
       // Loading takes 8 ms for each key, and the server reads requests every 1024 bytes.
@@ -156,7 +156,7 @@ const TEMPORARY: readonly Trouble[] = [
   },
   {
     name: 'no response',
-    pattern: /no answer|no connection|ETIMEDOUT/,
+    pattern: /no response|no connection|ETIMEDOUT/,
     begins: (server) => server.pause(),
     ends: (server) => server.resume(),
   },

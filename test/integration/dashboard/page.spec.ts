@@ -120,7 +120,7 @@ describe('the page', () => {
     const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
     await page.getByText('Nothing is wrong. 1 key locked.').waitFor();
     backend.hang();
-    await page.getByText('Memory does not answer: no answer within 2000 ms.').waitFor();
+    await page.getByText('Memory does not answer: no response within 2000 ms.').waitFor();
     backend.resume();
     await page.getByText('Nothing is wrong. 1 key locked.').waitFor();
     expect(consoleProblems).toEqual([]);

@@ -253,7 +253,7 @@ describe('the connections of MariaDB', () => {
 
   it('are given by a url or by a pool', () => {
     for (const wrong of [{}, { url: 'user:swordfish@host' }, { url: server.url, pool: newPool() }]) {
-      expect(() => new MysqlStore(wrong)).toThrow(/^(?!.*swordfish)MysqlStore: /);
+      expect(() => new MysqlStore(wrong)).toThrow(/^(?!.*swordfish)MysqlBackend: /);
     }
   });
 });

@@ -76,11 +76,11 @@ describe('LockHealthIndicator', () => {
       const sentAt = performance.now();
       const { locks } = await app.get(LockHealthIndicator).pingCheck('locks', { timeoutMs: TIMEOUT_MS });
       const tookMs = performance.now() - sentAt;
-      expect(locks).toEqual({ status: 'down', backend: 'memory', message: `no answer within ${TIMEOUT_MS} ms` });
+      expect(locks).toEqual({ status: 'down', backend: 'memory', message: `no response within ${TIMEOUT_MS} ms` });
       expect(tookMs).toBeGreaterThan(TIMEOUT_MS - 5);
       expect(tookMs).toBeLessThan(TIMEOUT_MS + 10_000);
       expect(log.warnings).toEqual([
-        `[LockHealthIndicator] Health check 'locks' failed: no answer within ${TIMEOUT_MS} ms`,
+        `[LockHealthIndicator] Health check 'locks' failed: no response within ${TIMEOUT_MS} ms`,
       ]);
 
       backend.plan = () => undefined;

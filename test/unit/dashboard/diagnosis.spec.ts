@@ -144,8 +144,8 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   ],
   [
     'a backend that does not answer',
-    { backendError: 'no answer within 2000 ms' },
-    ['Redis does not answer: no answer within 2000 ms.'],
+    { backendError: 'no response within 2000 ms' },
+    ['Redis does not answer: no response within 2000 ms.'],
   ],
   [
     'a backend that restarted without its data',

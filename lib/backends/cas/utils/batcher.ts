@@ -14,8 +14,8 @@ export class Batcher<Request, Result> {
   /**
    * @param sendBatch Sends a batch, and returns the results in the order of the requests. If it rejects, all requests
    * of the batch are rejected.
-   * @param shouldRetryIndividually Returns true if a single request caused the error and no request of the batch has
-   * taken effect. Each request is then sent again by itself.
+   * @param shouldRetryIndividually Returns true if the error was caused by just one of the requests, and no request of
+   * the batch has taken effect. Each request is then sent again by itself.
    */
   constructor(
     private readonly sendBatch: (requests: readonly Request[]) => Promise<readonly Result[]>,

@@ -39,7 +39,7 @@ export function getErrorDetails(error: unknown): {
  * error becomes a plain Error, which the core retries. Only the message and the code are kept, because clients attach
  * statements, values and passwords to their errors.
  */
-export function classifyError(store: string, { config, refused }: PermanentErrors, error: unknown): Error {
+export function classifyError(storeName: string, { config, refused }: PermanentErrors, error: unknown): Error {
   if (isLockError(error)) return error;
   const { message, code } = getErrorDetails(error);
   const cause = Object.assign(new Error(message), code === '' ? {} : { code });
@@ -47,9 +47,9 @@ export function classifyError(store: string, { config, refused }: PermanentError
     rules.find(([pattern]) => pattern.test(code === '' ? message : `${code} ${message}`))?.[1];
   const configAdvice = findAdvice(config);
   if (configAdvice !== undefined)
-    return new LockConfigError(`${store}: ${configAdvice} (${message})`, undefined, { cause });
+    return new LockConfigError(`${storeName}: ${configAdvice} (${message})`, undefined, { cause });
   const refusalAdvice = findAdvice(refused);
   return refusalAdvice === undefined
     ? cause
-    : new LockBackendError(undefined, `${store}: ${refusalAdvice} (${message})`, cause);
+    : new LockBackendError(undefined, `${storeName}: ${refusalAdvice} (${message})`, cause);
 }

@@ -40,7 +40,8 @@ export function markConnectionAlive(connection: object): void {
  * A firewall or a restarted host may drop all open connections without informing the client. Each of those connections
  * would make a statement wait for the full timeout, and locks would be lost in the meantime. So after a statement gets
  * no response, a connection is only used if it was opened or has responded since that statement was sent. All other
- * connections are suspect, and are closed.
+ * connections are suspect, and are closed. As an exception, a suspect connection is used if the pool cannot provide a
+ * replacement.
  */
 export abstract class SqlPool<Pool extends EventEmitter, Connection extends object> {
   protected abstract readonly name: string;
@@ -52,7 +53,8 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   protected readonly ownsPool: boolean;
   private readonly inFlight = new WaitGroup();
   /**
-   * When the last statement whose connection failed was sent. A connection is suspect if its `lastAliveAt` is earlier.
+   * The send time of the latest statement that left its connection unusable. A connection is suspect if its
+   * `lastAliveAt` is earlier than this time.
    */
   private lastFailureSentAt = -Infinity;
   private closing: Promise<void> | undefined;
@@ -121,7 +123,10 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
     }
   }
 
-  /** Gets a connection that is not in a transaction, and closes suspect connections. The caller must release it. */
+  /**
+   * Gets a connection that is not in a transaction, and closes suspect connections. The caller must release the
+   * returned connection.
+   */
   protected async acquireConnection(): Promise<Connection> {
     let suspect: Connection | undefined;
     for (;;) {
@@ -176,7 +181,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
 /**
  * Calls a function that takes a Node-style callback, and returns its result as a promise.
  *
- * @param timeoutMessage The start of the error message for a timeout. The function appends `within <timeoutMs> ms`.
+ * @param timeoutMessage The start of the error message for a timeout. `awaitCallback` appends `within <timeoutMs> ms`.
  * @param onLateResult Receives a result that arrives after the timeout.
  */
 export function awaitCallback<T>(

@@ -6,8 +6,8 @@ const POLL_INTERVAL_MS = 100;
 const MAX_RECONNECT_DELAY_MS = 30_000;
 
 /**
- * Returns the event name for a topic. The prefix is needed because any program can send the topic `error`, and an
- * EventEmitter throws for an event with that name.
+ * Returns the event name for a topic, which is the string that identifies a key in a notification. The prefix is needed
+ * because any program can send the topic `error`, and an EventEmitter throws for an event with that name.
  */
 const toEventName = (topic: string): string => `change of ${topic}`;
 

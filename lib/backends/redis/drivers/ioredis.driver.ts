@@ -67,7 +67,7 @@ function parseUrl(Client: typeof Redis, url: string): RedisOptions {
 function createClusterDriver(client: Cluster, timeoutMs: number): RedisDriver {
   const overrides = getOptionOverrides(timeoutMs);
   /** The client of an arbitrary node. This client is duplicated to connect to other nodes. Set by `findPrimaries`. */
-  let template: Redis | undefined;
+  let templateClient: Redis | undefined;
   return {
     isCluster: true,
     writesSynchronously: true,
@@ -86,7 +86,7 @@ function createClusterDriver(client: Cluster, timeoutMs: number): RedisDriver {
       try {
         await cluster.connect();
         const nodes = cluster.nodes('master');
-        [template] = nodes;
+        [templateClient] = nodes;
         return nodes.map(({ options }) => formatAddress(options as ServerAddress));
       } catch (error) {
         throw lastError ?? error;
@@ -98,7 +98,7 @@ function createClusterDriver(client: Cluster, timeoutMs: number): RedisDriver {
       const { natMap, redisOptions } = client.options;
       const mappedAddress = typeof natMap === 'function' ? natMap(address) : natMap?.[address];
       return connect(
-        template!.duplicate({ ...redisOptions, ...overrides, ...(mappedAddress ?? parseAddress(address)) }),
+        templateClient!.duplicate({ ...redisOptions, ...overrides, ...(mappedAddress ?? parseAddress(address)) }),
         listeners,
       );
     },
@@ -107,7 +107,7 @@ function createClusterDriver(client: Cluster, timeoutMs: number): RedisDriver {
 
 async function connect(redis: Redis, { onConnected, onError, onMessage }: ClientListeners): Promise<void> {
   const client: DriverClient = {
-    // `call` accepts the arguments as one array, which is much faster than spreading 400 of them.
+    // `call` accepts the arguments as one array, which is much faster than spreading 400 arguments.
     send: redis.call.bind(redis) as DriverClient['send'],
     disconnect: () => redis.disconnect(),
   };

@@ -55,7 +55,7 @@ function createStandaloneConnector(client: ServerClient, timeoutMs: number): Con
  */
 function createSentinelConnector(sentinel: RedisSentinelType, timeoutMs: number): Connector {
   /** The Sentinel client's internal client for a primary. The internal client is duplicated to reuse its options. */
-  let template: ServerClient | undefined;
+  let templateClient: ServerClient | undefined;
   return {
     findPrimaries: async () => {
       const primary = sentinel.getMasterNode();
@@ -64,8 +64,10 @@ function createSentinelConnector(sentinel: RedisSentinelType, timeoutMs: number)
     },
     connect: async (address, listeners) => {
       // oxlint-disable-next-line no-underscore-dangle -- node-redis defines this name
-      template ??= (await sentinel._execute(false, async (client) => client)) as unknown as ServerClient;
-      const copy = template.duplicate(getOptionOverrides(template.options, timeoutMs, parseAddress(address)));
+      templateClient ??= (await sentinel._execute(false, async (client) => client)) as unknown as ServerClient;
+      const copy = templateClient.duplicate(
+        getOptionOverrides(templateClient.options, timeoutMs, parseAddress(address)),
+      );
       return attachListeners(copy, copy.connect(), listeners, () => {
         const primary = sentinel.getMasterNode();
         return primary === undefined || formatAddress(primary) === address;
@@ -132,8 +134,8 @@ async function attachListeners(
       command === 'subscribe'
         ? client.subscribe(channel, messageListener)
         : client.sSubscribe(channel, messageListener);
-    // node-redis sends nothing for a channel that is already subscribed. So add a PING to force a round trip. An error
-    // reply is good enough, because the ACL user may not be allowed to send PING.
+    // node-redis sends nothing for a channel that is already subscribed. So add a PING to force a round trip. The ACL
+    // user might lack the permission for PING, but an error reply also completes the round trip.
     return Promise.all([subscribing, client.sendCommand(['PING']).catch(() => undefined)]);
   };
   client.on('connect', () => {
@@ -178,9 +180,9 @@ function getOptionOverrides(options: Options, timeoutMs: number, socketOverrides
 }
 
 /**
- * Converts a streaming credentials provider into one that is read once for each login. With a streaming provider, a
- * client stays subscribed to the stream even after it has failed. The client also authenticates again when the
- * credentials change, and the server rejects that login on a connection with subscriptions.
+ * Converts a streaming credentials provider into one that is read once for each login. With a streaming provider, even
+ * a client that has failed stays subscribed to the stream. The client also authenticates again when the credentials
+ * change, and the server rejects that login on a connection with subscriptions.
  */
 function toOneShotProvider(provider: CredentialsProvider): CredentialsProvider {
   if (provider?.type !== 'streaming-credentials-provider') return provider;

@@ -22,7 +22,7 @@ import { REPORTS_LUA } from './reports.lua.js';
  *                                             does not join again
  * T  retry        <sequence>@<epoch> <claim>  like try, for all attempts after the first
  * r  renew        <ms> <sequence> <name>      sets the lease to expire in <ms>. Removes the claim if its stored
- *                                             sequence is a different one
+ *                                             sequence differs from <sequence>
  * w  withdraw     <sequence> <name>           removes the claim, and notifies the claims that hold the key as a result.
  *                                             The sequence may be outdated, or 0
  * e  evict        <id>                        like withdraw, for a claim of any process, and notifies that process
@@ -35,7 +35,7 @@ import { REPORTS_LUA } from './reports.lua.js';
  * VERB     REPLY                                               MEANING
  * j t J T  sequence                                            the claim holds the key
  *          { 'waiting', sequence, ahead, left, lease, epoch }  ahead: the number of claims before this one
- *                                                              left: ms until the first lease of a holder expires
+ *                                                              left: ms until the earliest expiry of a holder's lease
  *                                                              lease: the duration of that lease in ms
  *          { 'refused', ahead }                                the key is taken, and the claim is not in the queue
  *          { 'late' }                                          the call arrived after the time in ARGV[1]
@@ -55,7 +55,8 @@ import { REPORTS_LUA } from './reports.lua.js';
 const CALLS_LUA = `
 local notAfter, verbs, lastSequenceKey = tonumber(ARGV[1]), ARGV[2], KEYS[#KEYS]
 
--- The server time. The clock is read only on demand, because renewing or releasing a thin lock does not need the time.
+-- The server time. The clock is read only on demand, because renewing or releasing a thin lock (see queue.lua.ts) does
+-- not need the time.
 local nowMicros, nowMs = 0, 0
 local function readClock()
   if nowMicros > 0 then return end
@@ -95,8 +96,8 @@ local function createSlowPath()
   -- can then retry when the lease expires, in case the holder is dead. Checks only the first 16 holders: among 16 or
   -- more holders, one is likely to release soon anyway. Also repairs leases after the server clock was set back. A
   -- lease then seems to expire far in the future, and a dead holder would block the queue until that time. Such a lease
-  -- is shortened to one lease duration from now. An exact lease is not shortened, because a renewal may have extended
-  -- it.
+  -- is shortened to one lease duration from now. The exception is an exact lease: it is not shortened, because a
+  -- renewal may have extended it.
   local function findEarliestExpiry(queue, holders)
     local size = countClaims(queue)
     local minRemainingMs, holderLeaseMs = math.huge, 0
@@ -206,8 +207,8 @@ local function createSlowPath()
     end
     extendQueueTtl(queue, leaseMs)
     redis.call('ZADD', queue, -(nowMs + leaseMs), '~' .. claim)
-    -- A renewal with a shorter lease means that the holder is shutting down and keeps the key for a fixed time. Notify
-    -- the first waiter, so that it retries and learns the new expiry time.
+    -- A renewal for less than the claim's lease duration means that the holder is shutting down and keeps the key for a
+    -- fixed time. Notify the first waiter, so that it retries and learns the new expiry time.
     local firstWaiter = firstWaiterRank and leaseMs < parseLeaseMs(claim)
       and redis.call('ZRANGE', queue, firstWaiterRank, firstWaiterRank)[1]
     if firstWaiter then

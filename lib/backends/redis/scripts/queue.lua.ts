@@ -1,7 +1,7 @@
 /**
  * The Lua helpers for a queue that may contain several claims. The script in `calls.lua.ts` defines the helpers only
- * when a call needs them, because defining them takes 10 µs and most locks are thin. A queue is stored in one of two
- * forms.
+ * when a call needs them, because defining them takes 10 µs and most locks are thin (see below). A queue is stored in
+ * one of two forms.
  *
  * A thin lock is a claim that is alone in its queue. It is stored as the string `<sequence> <claim>`, which expires
  * with the lease.
@@ -12,9 +12,9 @@
  *   keep the two kinds of members apart, whatever the clock shows. In a queue of n claims, the `<claim>` members start
  *   at rank n.
  *
- * When a claim joins, 0.5 is added to its score if the previous claim has a different `maxHolders`, or if the score of
- * the previous claim already has the extra 0.5. So if the score of the last claim is an integer, all claims have the
- * same `maxHolders`, and the number of holders is known without reading the queue.
+ * When a claim joins, 0.5 is added to its score if its `maxHolders` differs from that of the previous claim, or if the
+ * score of the previous claim already has the extra 0.5. So if the score of the last claim is an integer, all claims
+ * have the same `maxHolders`, and the number of holders is known without reading the queue.
  *
  * A claim has the format `<maxHolders>:<lease in ms>:<process>:<id> <owner>`:
  * - `maxHolders` is 0 for Infinity;
@@ -47,7 +47,7 @@ local function getSequence(queue, claim)
 end
 
 -- Returns whether a claim with this maxHolders may hold the key together with the current holders. This is the same
--- rule as countHolders in the core. Shared claims share the key only with other shared claims.
+-- rule as countHolders in the core. Shared claims (maxHolders is Infinity) share the key only with other shared claims.
 local function canAdmit(holders, maxHolders)
   return holders.count < math.min(holders.lowestLimit, maxHolders)
     and (holders.count == 0 or (maxHolders == math.huge) == (holders.lowestLimit == math.huge))
@@ -222,7 +222,7 @@ end
 
 -- Extends the TTL of the queue to at least remainingMs, so that the queue expires with its last lease. Use this
 -- function before a ZADD that must succeed on a server that is out of memory. Such a server rejects a script only if
--- the script's first write may allocate memory, and PEXPIRE allocates none.
+-- the script's first write is a command that can allocate memory, and PEXPIRE allocates none.
 local function extendQueueTtl(queue, remainingMs)
   redis.call('PEXPIRE', queue, math.max(remainingMs, redis.call('PTTL', queue)))
 end

@@ -2,8 +2,8 @@ import { REPORT_LIFETIME_MS } from '../../../core/lock-backend.interface.js';
 
 /**
  * The Lua functions that write and read process reports, for the script in `calls.lua.ts`. Each report is stored in its
- * own key, which expires. The index is a sorted set of the report ids. The score of an id is the time of its last
- * write, in ms of the server's clock.
+ * own key, which expires. The index is a sorted set of the report ids. The score of an id is the time at which its
+ * report was last written, in ms of the server's clock.
  */
 export const REPORTS_LUA = `
 local function writeReport(indexKey, payload)
@@ -46,7 +46,7 @@ local function readReports(ownIndexKey)
   if CLUSTER then return reply end
   for _, channel in ipairs(redis.call('PUBSUB', 'CHANNELS', '*:{0}:notify:*')) do
     local bucketPrefix = string.match(channel, '^(.-:{0}:)notify:')
-    -- Ignore errors, because the ACL user may not be allowed to read another prefix.
+    -- Ignore errors, because the ACL user might lack the permission to read the keys of another prefix.
     if bucketPrefix then pcall(addReports, bucketPrefix .. 'reports') end
   end
   return reply

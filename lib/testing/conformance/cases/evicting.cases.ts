@@ -15,8 +15,8 @@ export const evictingCases = [
       await waiter.attemptAndExpectWaiting(1);
       await holder.evictAndExpectRemoved(clientB);
       await context.waitForQueue(key, waiter);
-      const next = await waiter.attemptUntilHeld();
-      assert.ok(next.sequence > sequence, `sequence ${next.sequence} of the next holder after ${sequence}`);
+      const grant = await waiter.attemptUntilHeld();
+      assert.ok(grant.sequence > sequence, `sequence ${grant.sequence} of the next holder after ${sequence}`);
       await holder.renewAndExpectEvicted();
       await holder.attemptAndExpectEvicted();
       await context.waitForQueue(key, waiter);
@@ -70,14 +70,14 @@ export const evictingCases = [
   defineMutexCase('an eviction returns true once, and false if the claim is not in the queue', async (context) => {
     const key = await context.createMutexKey();
     const [clientA, clientB] = await context.connectTwo();
-    const [holder, waiter, absent, withdrawn] = [clientA, clientB, clientA, clientB].map((client) =>
+    const [holder, waiter, unusedClaim, withdrawnClaim] = [clientA, clientB, clientA, clientB].map((client) =>
       context.createClaim(client, key),
     );
-    await withdrawn!.attemptAndExpectHeld();
-    await withdrawn!.withdrawAndExpectRemoved();
+    await withdrawnClaim!.attemptAndExpectHeld();
+    await withdrawnClaim!.withdrawAndExpectRemoved();
     await holder!.attemptAndExpectHeld();
     await waiter!.attemptAndExpectWaiting(1);
-    for (const claim of [absent!, withdrawn!]) await claim.evictAndExpectAbsent(clientB);
+    for (const claim of [unusedClaim!, withdrawnClaim!]) await claim.evictAndExpectAbsent(clientB);
     await context.waitForQueue(key, holder!, waiter!);
     await holder!.evictAndExpectRemoved(clientB);
     await holder!.evictAndExpectAbsent(clientB);

@@ -4,7 +4,7 @@ import type { LockManager } from '../../../core/lock-manager.js';
 import { defineMutexCase, defineSingleCase } from '../conformance-case.js';
 import { GuardedCounter } from '../guarded-counter.js';
 
-/** For this time after a claim is granted, a lock manager lets further readers share that claim. */
+/** How long a lock manager lets further readers share a claim after that claim is granted. */
 const HAND_OFF_WINDOW_MS = 50;
 
 /** Tests mutual exclusion: a lock never has more holders at the same time than its mode allows. */
@@ -65,17 +65,17 @@ export const exclusionCases = [
   defineSingleCase('a lock with a limit of n has n holders at the same time, and never more', async (context) => {
     const key = context.createKey();
     const managers = [await context.createManager(), await context.createManager()];
-    let holders = 0;
+    let holderCount = 0;
     let maxConcurrentHolders = 0;
     const tokens = new Set<bigint>();
     const callers = Array.from({ length: 12 }, async (_, n) =>
       managers[n % 2]!.run(key, { mode: { limit: 3 } }, async ({ fencingToken }) => {
         tokens.add(fencingToken);
-        holders += 1;
-        maxConcurrentHolders = Math.max(maxConcurrentHolders, holders);
+        holderCount += 1;
+        maxConcurrentHolders = Math.max(maxConcurrentHolders, holderCount);
         await context.waitUntil('three callers hold the lock at the same time', () => maxConcurrentHolders >= 3);
         await context.sleep(2);
-        holders -= 1;
+        holderCount -= 1;
       }),
     );
     await Promise.all(callers.map((caller) => context.awaitLater(caller)));
@@ -95,10 +95,10 @@ export const exclusionCases = [
       const readers = await Promise.all(Array.from({ length: 50 }, acquireShared));
       // If the process pauses while the readers join, the remaining readers need another claim.
       const maxClaims = 1 + Math.floor((context.now() - startedAt) / HAND_OFF_WINDOW_MS);
-      const holders = (await context.readQueue(key)).length;
-      assert.ok(holders >= 1 && holders <= maxClaims, `the readers have ${holders} claims`);
+      const claimCount = (await context.readQueue(key)).length;
+      assert.ok(claimCount >= 1 && claimCount <= maxClaims, `the readers have ${claimCount} claims`);
       const pendingWriter = context.awaitLater(other.acquire(key));
-      await context.waitForQueueCounts(key, { holders, waiters: 1 });
+      await context.waitForQueueCounts(key, { holders: claimCount, waiters: 1 });
       for (const reader of readers) await context.release(reader);
       const { fencingToken } = await pendingWriter;
       for (const reader of readers)

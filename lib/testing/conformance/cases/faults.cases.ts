@@ -6,7 +6,7 @@ import { GuardedCounter } from '../guarded-counter.js';
 import type { LockTestContext } from '../lock-test-context.js';
 
 /**
- * Tests lock managers whose calls to the backend fail or whose responses are lost. Cases that expect a claim to be
+ * Tests lock managers whose calls to the backend fail or whose responses are lost. Most cases that expect a claim to be
  * withdrawn use a lease that outlasts the case, so that the claim cannot simply expire instead.
  */
 export const faultsCases = [
@@ -72,10 +72,10 @@ export const faultsCases = [
     const other = await context.createManager();
     const controller = new AbortController();
     const reason = new Error('aborted by the test');
-    const waiting = context.awaitLater(replica.manager.acquire(key, { mode, signal: controller.signal }));
+    const pendingLock = context.awaitLater(replica.manager.acquire(key, { mode, signal: controller.signal }));
     await context.waitUntil('the attempt is in flight', () => replica.faults.countCalls('attempt') > 0);
     controller.abort(reason);
-    await assert.rejects(waiting, (error) => error === reason);
+    await assert.rejects(pendingLock, (error) => error === reason);
     await context.sleep(300);
     await other.run(key, { mode }, () => undefined);
   }),
@@ -86,11 +86,11 @@ export const faultsCases = [
       const leaseMs = 3 * context.shortLeaseMs;
       const replica = await context.createFaultyReplica({ leaseMs }, injectFirst(2, 'renew', fault));
       const other = await context.createManager();
-      const events = collectEventTypes(replica.manager);
+      const eventTypes = collectEventTypes(replica.manager);
       const lock = await context.acquireFree(replica.manager, key);
-      await context.waitUntil('a later renewal succeeds', () => events.has('renewed') || events.has('lost'));
+      await context.waitUntil('a later renewal succeeds', () => eventTypes.has('renewed') || eventTypes.has('lost'));
       await context.assertRefused(other, key);
-      assert.ok(lock.held && events.has('renewal-failed') && !events.has('lost'));
+      assert.ok(lock.held && eventTypes.has('renewal-failed') && !eventTypes.has('lost'));
       await lock.release();
     });
     await Promise.all(checks.map((check) => context.awaitLater(check)));
@@ -112,9 +112,9 @@ export const faultsCases = [
       await context.createFaultyReplica({ maxLocalHandOffs: 0 }, duplicatePlan),
     ];
     const managers = replicas.map(({ manager }) => manager);
-    const events = managers.map(collectEventTypes);
+    const eventTypesPerManager = managers.map(collectEventTypes);
     await assertNoLostUpdates(context, key, managers);
-    for (const types of events) assert.ok(!types.has('lost'));
+    for (const types of eventTypesPerManager) assert.ok(!types.has('lost'));
   }),
 
   defineMutexCase(
@@ -149,13 +149,13 @@ export const faultsCases = [
       await replica.manager.run(key, { mode }, () => undefined);
       const lock = await holder.acquire(key, { mode });
       await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
-      const events = collectEventTypes(replica.manager);
+      const eventTypes = collectEventTypes(replica.manager);
       const options = { mode, waitMs: 2 * context.shortLeaseMs, backendTimeoutMs: 100 };
-      const waiting = context.awaitLater(replica.manager.acquire(key, options));
-      await context.waitUntil('the caller waits', () => events.has('queued') || events.has('acquire-failed'));
+      const pendingLock = context.awaitLater(replica.manager.acquire(key, options));
+      await context.waitUntil('the caller waits', () => eventTypes.has('queued') || eventTypes.has('acquire-failed'));
       assert.equal((await context.readQueue(key)).length, 2, 'number of claims in the queue');
       replica.faults.plan = injectAlways(['attempt', 'withdraw'], 'fail');
-      await context.assertBackendError(waiting);
+      await context.assertBackendError(pendingLock);
       replica.faults.plan = noFaults;
       await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
       assert.ok(lock.held);
@@ -213,16 +213,16 @@ async function assertReleaseIsRetried(context: LockTestContext, fault: Fault): P
     injectFirst(2, 'withdraw', fault),
   );
   const other = await context.createManager();
-  const events = collectEventTypes(replica.manager);
+  const eventTypes = collectEventTypes(replica.manager);
   const lock = await context.acquireFree(replica.manager, key);
-  const waiting = context.awaitLater(other.acquire(key, { mode }));
+  const pendingLock = context.awaitLater(other.acquire(key, { mode }));
   await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
   await lock.release();
-  assert.ok(events.has('release-failed'));
-  const next = await waiting;
+  assert.ok(eventTypes.has('release-failed'));
+  const nextLock = await pendingLock;
   await context.waitUntil('the withdrawal is repeated', () => replica.faults.countCalls('withdraw') >= 3);
   await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
-  assert.ok(next.held);
+  assert.ok(nextLock.held);
 }
 
 /** Increments one counter under the lock from all managers concurrently, and asserts that no update is lost. */

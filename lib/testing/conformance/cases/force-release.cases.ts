@@ -13,12 +13,12 @@ export const forceReleaseCases = [
     async (context) => {
       const { mode } = context.mutex;
       const key = await context.createMutexKey();
-      const [holder, next, other] = await createThreeManagers(context);
+      const [holder, nextManager, other] = await createThreeManagers(context);
       const lock = await context.acquireFree(holder, key);
-      const waiting = context.awaitLater(next.acquire(key, { mode }));
+      const pendingLock = context.awaitLater(nextManager.acquire(key, { mode }));
       await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
       await forceReleaseAt(context, other, key, 0);
-      const nextLock = await waiting;
+      const nextLock = await pendingLock;
       await context.waitUntil('the lock is lost', () => lock.signal.aborted);
       assert.ok(lock.signal.reason instanceof LockLostError);
       assert.equal(lock.signal.reason.reason, 'forced');
@@ -36,11 +36,11 @@ export const forceReleaseCases = [
     async (context) => {
       const { mode } = context.mutex;
       const key = await context.createMutexKey();
-      const [holder, second, third] = await createThreeManagers(context);
+      const [holder, secondManager, thirdManager] = await createThreeManagers(context);
       const lock = await context.acquireFree(holder, key);
-      const evictedWaiter = context.awaitLater(second.acquire(key, { mode }));
+      const evictedWaiter = context.awaitLater(secondManager.acquire(key, { mode }));
       await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
-      const nextWaiter = context.awaitLater(third.acquire(key, { mode }));
+      const nextWaiter = context.awaitLater(thirdManager.acquire(key, { mode }));
       await context.waitForQueueCounts(key, { holders: 1, waiters: 2 });
       await forceReleaseAt(context, holder, key, 1);
       const error = await captureRejection(evictedWaiter);
@@ -62,7 +62,8 @@ async function createThreeManagers(context: LockTestContext) {
 }
 
 /**
- * Calls `forceRelease` for the claim at the zero-based `position` in the queue. Background holders are not counted.
+ * Calls `forceRelease` for the claim at the zero-based `position` in the queue. The position does not count background
+ * holders (see `createMutexKey`).
  */
 async function forceReleaseAt(
   context: LockTestContext,

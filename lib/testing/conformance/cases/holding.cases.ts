@@ -46,8 +46,8 @@ export const holdingCases = [
       await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
       await context.assertRefused(previous.manager, key);
       await context.release(next.lock);
-      const regained = await previous.manager.acquire(key, { mode: context.mutex.mode });
-      assert.ok(regained.fencingToken > next.lock.fencingToken, 'the fencing token of the third holder is larger');
+      const regainedLock = await previous.manager.acquire(key, { mode: context.mutex.mode });
+      assert.ok(regainedLock.fencingToken > next.lock.fencingToken, 'the fencing token of the third holder is larger');
     },
   ),
 
@@ -67,10 +67,10 @@ export const holdingCases = [
     'a renewal that is confirmed after the end of the lease does not restore the lock',
     async (context) => {
       const { key, replica, lock } = await acquireOnFaultyReplica(context, context.shortLeaseMs);
-      const leaseMs = lock.remainingMs;
-      replica.faults.plan = injectAlways('renew', { replyDelayMs: leaseMs });
+      const leaseLeftMs = lock.remainingMs;
+      replica.faults.plan = injectAlways('renew', { replyDelayMs: leaseLeftMs });
       await assertLost(context, lock, 'lease-expired');
-      await context.sleep(leaseMs / 2);
+      await context.sleep(leaseLeftMs / 2);
       assert.ok(!lock.held);
       const other = await context.createManager();
       await other.acquire(key, { mode: context.mutex.mode });
@@ -98,10 +98,10 @@ export const holdingCases = [
       const results = await Promise.all([lock.release(), lock.release(), lock[Symbol.asyncDispose](), lock.release()]);
       assert.deepEqual(results, [true, true, undefined, true]);
       assert.equal(faults.countCalls('withdraw'), 1, 'number of withdrawals');
-      const next = await context.acquireFree(other, key);
+      const nextLock = await context.acquireFree(other, key);
       assert.equal(await lock.release(), true);
       await context.assertRefused(manager, key);
-      assert.ok(next.held && !lock.held && !signal.aborted);
+      assert.ok(nextLock.held && !lock.held && !signal.aborted);
     },
   ),
 
@@ -152,9 +152,11 @@ async function simulateTakeover(context: LockTestContext): Promise<Takeover> {
   const { manager, disconnect } = await context.createFaultyReplica({ leaseMs: context.shortLeaseMs });
   const other = await context.createManager();
   const lock = await manager.acquire(key, { mode });
-  const waiting = context.awaitLater(other.acquire(key, { mode }).then((next) => ({ next, isStillHeld: lock.held })));
+  const pendingTakeover = context.awaitLater(
+    other.acquire(key, { mode }).then((next) => ({ next, isStillHeld: lock.held })),
+  );
   const reconnect = await disconnect();
-  const { next, isStillHeld } = await waiting;
+  const { next, isStillHeld } = await pendingTakeover;
   assert.ok(!isStillHeld, 'two callers hold the lock at the same time');
   return { key, previous: { lock, manager }, next: { lock: next }, reconnect };
 }

@@ -97,21 +97,23 @@ export const inspectionCases = [
     async (context) => {
       const client = await context.connect();
       const prefix = context.createKey();
-      const [plain, starred, prefixed, upper] = ['axe', 'a*', 'a*e', 'A*'].map((suffix) =>
+      const [plainKey, starKey, longerStarKey, upperCaseKey] = ['axe', 'a*', 'a*e', 'A*'].map((suffix) =>
         context.registerKey(`${prefix}:${suffix}`),
       );
-      const claims = [plain!, starred!, prefixed!, upper!].map((key) => context.createClaim(client, key));
+      const claims = [plainKey!, starKey!, longerStarKey!, upperCaseKey!].map((key) =>
+        context.createClaim(client, key),
+      );
       for (const claim of claims) await claim.attemptAndExpectHeld();
-      const allKeys = [starred!, prefixed!, plain!, upper!];
+      const allKeys = [starKey!, longerStarKey!, plainKey!, upperCaseKey!];
       await waitForListedKeys(context, client, `${prefix}:`, allKeys);
-      await waitForListedKeys(context, client, `${prefix}:a*`, [starred!, prefixed!]);
+      await waitForListedKeys(context, client, `${prefix}:a*`, [starKey!, longerStarKey!]);
       await waitForListedKeys(context, client, `${prefix}:a*e!`, []);
       await context.waitUntil('list without a prefix returns all keys', async () => {
         const listed = await context.listKeys(client);
         return allKeys.every((key) => listed.has(key));
       });
       await claims[1]!.withdrawAndExpectRemoved();
-      await waitForListedKeys(context, client, `${prefix}:a*`, [prefixed!]);
+      await waitForListedKeys(context, client, `${prefix}:a*`, [longerStarKey!]);
     },
   ),
 
@@ -124,10 +126,10 @@ export const inspectionCases = [
     const waitForReports = async (expected: readonly string[]): Promise<void> => {
       const read = async (): Promise<readonly string[]> => {
         const { response } = await context.callWithRetry(() => client.readReports!());
-        const matching = response.filter(
+        const ownReports = response.filter(
           ({ report, ageMs }) => report.includes(firstId) && ageMs >= 0 && ageMs < 30_000,
         );
-        return matching.map(({ report }) => report).toSorted();
+        return ownReports.map(({ report }) => report).toSorted();
       };
       await context.waitForValue(expected, read, 'the reports');
     };

@@ -64,16 +64,16 @@ export const joiningCases = [
     const holder = context.createClaim(clientA, key);
     const { sequence } = await holder.attemptAndExpectHeld();
     const readLeaseLeftMs = async (): Promise<number> => (await context.readQueue(key))[0]!.leaseLeftMs;
-    const before = await readLeaseLeftMs();
+    const leaseLeftBeforeMs = await readLeaseLeftMs();
     for (const client of [clientA, clientB, clientB]) {
-      const refused = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
-      await refused.tryAndExpectRefused();
-      await refused.withdrawAndExpectAbsent();
+      const refusedClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      await refusedClaim.tryAndExpectRefused();
+      await refusedClaim.withdrawAndExpectAbsent();
     }
-    const after = await readLeaseLeftMs();
+    const leaseLeftAfterMs = await readLeaseLeftMs();
     assert.ok(
-      after > before / 2,
-      `the lease of the holder has ${after} ms left, and had ${before} ms before the attempts`,
+      leaseLeftAfterMs > leaseLeftBeforeMs / 2,
+      `the lease of the holder has ${leaseLeftAfterMs} ms left, and had ${leaseLeftBeforeMs} ms before the attempts`,
     );
     const status = await holder.attemptAndExpectHeld();
     assert.equal(status.sequence, sequence, 'sequence of the holder');
@@ -134,15 +134,17 @@ export const joiningCases = [
       const clients = await context.connectTwo();
       const claims = Array.from({ length: 12 }, (_, n) => context.createClaim(clients[n % 2]!, key));
       const statuses = await Promise.all(claims.map((claim) => claim.attempt()));
-      const ahead = statuses.map((status) => (status.held ? 0 : status.ahead - context.countBackgroundHolders(key)));
+      const aheadCounts = statuses.map((status) =>
+        status.held ? 0 : status.ahead - context.countBackgroundHolders(key),
+      );
       assert.deepEqual(
-        ahead.toSorted((a, b) => a - b),
+        aheadCounts.toSorted((a, b) => a - b),
         claims.map((_, position) => position),
         'number of claims ahead of each claim',
       );
       await context.waitForQueue(
         key,
-        ...claims.toSorted((a, b) => ahead[claims.indexOf(a)]! - ahead[claims.indexOf(b)]!),
+        ...claims.toSorted((a, b) => aheadCounts[claims.indexOf(a)]! - aheadCounts[claims.indexOf(b)]!),
       );
     },
   ),

@@ -8,18 +8,18 @@ import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conforman
  *
  * A claim that is meant to expire uses a separate client, because some backends expire all claims of a client together.
  * Only that claim has a short lease, and no step relies on it still being in the queue, so a slow machine cannot fail
- * these cases. The cases that must keep a short lease alive use `defineTimedCase`.
+ * these cases. The exceptions are the cases that must keep a short lease alive, which use `defineTimedCase`.
  */
 export const leasesCases = [
   defineMutexCase('the claim of a silent holder expires when its lease has ended, and not before', async (context) => {
     const key = await context.createMutexKey();
     const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
-    const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+    const expiringClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
     const waiter = context.createClaim(other, key);
-    const { leaseMs } = await expiring.attemptUntilHeld();
+    const { leaseMs } = await expiringClaim.attemptUntilHeld();
     await context.disconnect(client);
     await waiter.attemptUntilHeld();
-    expiring.assertLeaseExpired(leaseMs);
+    expiringClaim.assertLeaseExpired(leaseMs);
     await context.waitForQueue(key, waiter);
   }),
 
@@ -30,15 +30,15 @@ export const leasesCases = [
       const [clientA, clientB] = await context.connectTwo();
       const client = await context.connect(context.shortLeaseMs);
       const holder = context.createClaim(clientA, key);
-      const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      const expiringClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
       const waiter = context.createClaim(clientB, key);
       const { leaseMs } = await holder.attemptAndExpectHeld();
-      await expiring.attemptUntilWaiting(1);
+      await expiringClaim.attemptUntilWaiting(1);
       await context.disconnect(client);
       await waiter.attempt();
       await holder.withdrawAndExpectRemoved();
       await waiter.attemptUntilHeld();
-      expiring.assertLeaseExpired(Math.min(leaseMs, context.shortLeaseMs));
+      expiringClaim.assertLeaseExpired(Math.min(leaseMs, context.shortLeaseMs));
       await context.waitForQueue(key, waiter);
     },
   ),
@@ -47,17 +47,17 @@ export const leasesCases = [
     const key = await context.createMutexKey();
     const [clientA, client] = [await context.connect(), await context.connect(context.shortLeaseMs)];
     const holder = context.createClaim(clientA, key);
-    const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+    const expiringClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
     const waiter = context.createClaim(clientA, key);
     const { leaseMs, sequence } = await holder.attemptAndExpectHeld();
-    await expiring.attemptUntilWaiting(1);
+    await expiringClaim.attemptUntilWaiting(1);
     const reconnect = await context.disconnect(client);
     await waiter.attemptUntilWaiting(1);
-    expiring.assertLeaseExpired(Math.min(leaseMs, context.shortLeaseMs));
+    expiringClaim.assertLeaseExpired(Math.min(leaseMs, context.shortLeaseMs));
     assert.equal((await holder.attemptAndExpectHeld()).sequence, sequence, 'sequence of the holder');
     await context.waitForQueue(key, holder, waiter);
     await reconnect();
-    await expiring.withdrawAndExpectAbsent();
+    await expiringClaim.withdrawAndExpectAbsent();
   }),
 
   defineSingleCase(
@@ -65,21 +65,21 @@ export const leasesCases = [
     async (context) => {
       const key = context.createKey();
       const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
-      const others = [
+      const otherHolders = [
         context.createClaim(other, key, { maxHolders: 3 }),
         context.createClaim(other, key, { maxHolders: 3 }),
       ];
-      const expiring = context.createClaim(client, key, { maxHolders: 3, leaseMs: context.shortLeaseMs });
+      const expiringClaim = context.createClaim(client, key, { maxHolders: 3, leaseMs: context.shortLeaseMs });
       const waiter = context.createClaim(other, key, { maxHolders: 3 });
-      const sequences = [(await others[0]!.attemptAndExpectHeld()).sequence];
-      const { leaseMs } = await expiring.attemptUntilHeld();
-      sequences.push((await others[1]!.attemptUntilHeld()).sequence);
+      const sequences = [(await otherHolders[0]!.attemptAndExpectHeld()).sequence];
+      const { leaseMs } = await expiringClaim.attemptUntilHeld();
+      sequences.push((await otherHolders[1]!.attemptUntilHeld()).sequence);
       await context.disconnect(client);
       await waiter.attemptUntilHeld();
-      expiring.assertLeaseExpired(leaseMs);
-      for (const [n, other] of others.entries())
-        assert.equal((await other.attemptAndExpectHeld()).sequence, sequences[n], 'sequence of another holder');
-      await context.waitForQueue(key, ...others, waiter);
+      expiringClaim.assertLeaseExpired(leaseMs);
+      for (const [n, holder] of otherHolders.entries())
+        assert.equal((await holder.attemptAndExpectHeld()).sequence, sequences[n], 'sequence of another holder');
+      await context.waitForQueue(key, ...otherHolders, waiter);
     },
   ),
 
@@ -88,8 +88,8 @@ export const leasesCases = [
     async (context) => {
       const key = context.createKey();
       const client = await context.connect(context.shortLeaseMs);
-      const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
-      const { leaseMs } = await expiring.attemptUntilHeld();
+      const expiringClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      const { leaseMs } = await expiringClaim.attemptUntilHeld();
       await context.disconnect(client);
       await context.sleep(2 * leaseMs);
       const canNewClientAcquire = async (): Promise<boolean> =>
@@ -125,10 +125,10 @@ export const leasesCases = [
     ];
     const holder = context.createClaim(clientA, key, { leaseMs });
     const waiter = context.createClaim(clientB, key, { leaseMs });
-    const later = context.createClaim(clientA, key);
+    const lastWaiter = context.createClaim(clientA, key);
     const { sequence } = await holder.attemptAndExpectHeld();
     await waiter.attemptAndExpectWaiting(1);
-    await later.attemptAndExpectWaiting(2);
+    await lastWaiter.attemptAndExpectWaiting(2);
     const endTime = context.now() + 1.4 * leaseMs;
     while (context.now() < endTime) {
       await context.sleep(leaseMs / 10);
@@ -136,7 +136,7 @@ export const leasesCases = [
       await waiter.attemptAndExpectWaiting(1);
     }
     await holder.withdrawAndExpectRemoved();
-    await later.attemptAndExpectWaiting(1);
+    await lastWaiter.attemptAndExpectWaiting(1);
     await waiter.attemptAndExpectHeld();
   }),
 
@@ -150,7 +150,8 @@ export const leasesCases = [
       await holder.attemptAndExpectHeld();
       await waiter.attemptAndExpectWaiting(1);
       await holder.shortenLease(context.shortLeaseMs);
-      // The original lease is much longer than the timeout of this call, so only the shortened lease can free the key.
+      // The original lease is much longer than the timeout of `attemptUntilHeld`, so only the shortened lease can free
+      // the key.
       await waiter.attemptUntilHeld();
       holder.assertLeaseExpired(context.shortLeaseMs);
     },
@@ -161,17 +162,17 @@ export const leasesCases = [
     async (context) => {
       const key = await context.createMutexKey();
       const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
-      const expired = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
-      const next = context.createClaim(other, key);
-      await expired.attemptUntilHeld();
+      const expiredClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      const nextHolder = context.createClaim(other, key);
+      await expiredClaim.attemptUntilHeld();
       const reconnect = await context.disconnect(client);
-      const { sequence } = await next.attemptUntilHeld();
+      const { sequence } = await nextHolder.attemptUntilHeld();
       await reconnect();
-      await expired.renewAndExpectLost();
-      await expired.withdrawAndExpectAbsent();
-      assert.equal((await next.attemptAndExpectHeld()).sequence, sequence, 'sequence of the next holder');
-      await next.renewAndExpectHeld();
-      await context.waitForQueue(key, next);
+      await expiredClaim.renewAndExpectLost();
+      await expiredClaim.withdrawAndExpectAbsent();
+      assert.equal((await nextHolder.attemptAndExpectHeld()).sequence, sequence, 'sequence of the next holder');
+      await nextHolder.renewAndExpectHeld();
+      await context.waitForQueue(key, nextHolder);
     },
   ),
 
@@ -179,19 +180,19 @@ export const leasesCases = [
     const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
     const createClaim = (): CheckedClaim =>
       context.createClaim(client, context.createKey(), { leaseMs: context.shortLeaseMs });
-    const [renewing, withdrawing, attempting] = [createClaim(), createClaim(), createClaim()];
-    await renewing.attemptUntilHeld();
-    await withdrawing.attemptUntilHeld();
-    const { leaseMs, sequence } = await attempting.attemptUntilHeld();
+    const [claimToRenew, claimToWithdraw, claimToAttempt] = [createClaim(), createClaim(), createClaim()];
+    await claimToRenew.attemptUntilHeld();
+    await claimToWithdraw.attemptUntilHeld();
+    const { leaseMs, sequence } = await claimToAttempt.attemptUntilHeld();
     const reconnect = await context.disconnect(client);
     // A session may last twice as long as the leases that it grants.
     await context.sleep(3 * leaseMs);
     await reconnect();
-    await renewing.renewAndExpectLost();
-    await withdrawing.withdrawAndExpectAbsent();
-    const regained = await attempting.attemptUntilHeld();
-    assert.ok(regained.sequence > sequence, `sequence ${regained.sequence} after ${sequence}`);
-    await context.createClaim(other, renewing.request.key).attemptUntilHeld();
+    await claimToRenew.renewAndExpectLost();
+    await claimToWithdraw.withdrawAndExpectAbsent();
+    const secondGrant = await claimToAttempt.attemptUntilHeld();
+    assert.ok(secondGrant.sequence > sequence, `sequence ${secondGrant.sequence} after ${sequence}`);
+    await context.createClaim(other, claimToRenew.request.key).attemptUntilHeld();
   }),
 
   defineMutexCase(
@@ -199,22 +200,22 @@ export const leasesCases = [
     async (context) => {
       const key = await context.createMutexKey();
       const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
-      const expired = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
-      const next = context.createClaim(other, key);
+      const expiredClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+      const nextHolder = context.createClaim(other, key);
       const waiter = context.createClaim(other, key);
-      const firstGrant = await expired.attemptUntilHeld();
+      const firstGrant = await expiredClaim.attemptUntilHeld();
       const reconnect = await context.disconnect(client);
-      await next.attemptUntilHeld();
+      await nextHolder.attemptUntilHeld();
       await waiter.attemptAndExpectWaiting(1);
       await reconnect();
-      await expired.attemptUntilWaiting(2);
-      await next.withdrawAndExpectRemoved();
+      await expiredClaim.attemptUntilWaiting(2);
+      await nextHolder.withdrawAndExpectRemoved();
       const { sequence } = await waiter.attemptAndExpectHeld();
       await waiter.withdrawAndExpectRemoved();
-      const regained = await expired.attemptUntilHeld();
+      const secondGrant = await expiredClaim.attemptUntilHeld();
       assert.ok(
-        sequence > firstGrant.sequence && regained.sequence > sequence,
-        `sequences ${firstGrant.sequence}, ${sequence} and ${regained.sequence} should rise`,
+        sequence > firstGrant.sequence && secondGrant.sequence > sequence,
+        `sequences ${firstGrant.sequence}, ${sequence} and ${secondGrant.sequence} should rise`,
       );
     },
   ),

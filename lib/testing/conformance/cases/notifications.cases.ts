@@ -28,16 +28,17 @@ export const notificationsCases = [
 
   defineSingleCase('every claim that a withdrawal grants is notified', async (context) => {
     const clients = await context.connectTwo();
+    // `withdrawn` and `granted` are zero-based positions in the queue, and `limits` has the `maxHolders` of each claim.
     const scenarios = [
-      { queue: [1, Infinity, Infinity], withdrawn: 0, granted: [1, 2] },
-      { queue: [Infinity, 1, Infinity, Infinity], withdrawn: 1, granted: [2, 3] },
-      { queue: [2, 2, 2, 2], withdrawn: 1, granted: [2] },
-      { queue: [Infinity, 1], withdrawn: 0, granted: [1] },
-      { queue: [3, 3, 2, 3, 1], withdrawn: 2, granted: [3] },
+      { limits: [1, Infinity, Infinity], withdrawn: 0, granted: [1, 2] },
+      { limits: [Infinity, 1, Infinity, Infinity], withdrawn: 1, granted: [2, 3] },
+      { limits: [2, 2, 2, 2], withdrawn: 1, granted: [2] },
+      { limits: [Infinity, 1], withdrawn: 0, granted: [1] },
+      { limits: [3, 3, 2, 3, 1], withdrawn: 2, granted: [3] },
     ];
-    for (const { queue, withdrawn, granted } of scenarios) {
+    for (const { limits, withdrawn, granted } of scenarios) {
       const key = context.createKey();
-      const claims = queue.map((maxHolders, n) => context.createClaim(clients[n % 2]!, key, { maxHolders }));
+      const claims = limits.map((maxHolders, n) => context.createClaim(clients[n % 2]!, key, { maxHolders }));
       const notifications = claims.map(collectNotifications);
       for (const claim of claims) await claim.attempt();
       await waitForInFlightNotifications(context);
@@ -45,7 +46,7 @@ export const notificationsCases = [
       await claims[withdrawn]!.withdrawAndExpectRemoved();
       const areAllNotified = (): boolean => granted.every((position) => notifications[position]!.length > 0);
       await context.waitUntil(
-        `after claim ${withdrawn} of ${queue.join(', ')} withdraws, claims ${granted.join(', ')} are notified`,
+        `after claim ${withdrawn} of ${limits.join(', ')} withdraws, claims ${granted.join(', ')} are notified`,
         areAllNotified,
       );
       for (const position of granted) await claims[position]!.attemptAndExpectHeld();
@@ -60,10 +61,10 @@ export const notificationsCases = [
     for (const claim of queue) await claim.attempt();
     for (let position = 0; position < queue.length; position += 1) {
       await waitForInFlightNotifications(context);
-      const reported = notifications.map((received) => received.some((status) => status?.held));
+      const wasReportedAsHeld = notifications.map((received) => received.some((status) => status?.held));
       assert.ok(
-        !reported.includes(true, position + 1),
-        `while claim ${position} holds the key, reported as held: ${reported.join(', ')}`,
+        !wasReportedAsHeld.includes(true, position + 1),
+        `while claim ${position} holds the key, reported as held: ${wasReportedAsHeld.join(', ')}`,
       );
       await queue[position]!.withdrawAndExpectRemoved();
     }
@@ -104,7 +105,7 @@ export const notificationsCases = [
       await waitForInFlightNotifications(context);
       for (const received of notifications) received.length = 0;
       for (let round = 0; round < 10; round += 1) {
-        // Skip the holder, because a backend may have to write to the store to restart its lease.
+        // Skip the holder, because a backend may have to write to the store to restart the holder's lease.
         for (const claim of queue.slice(1)) await claim.attempt();
         await context.createClaim(clients[round % 2]!, key).tryAndExpectRefused();
       }

@@ -121,14 +121,14 @@ export const orderCases = [
   defineSingleCase('the smallest limit applies if the limits of claims differ', async (context) => {
     const key = context.createKey();
     const [clientA, clientB] = await context.connectTwo();
-    const highLimit = context.createClaim(clientA, key, { maxHolders: 5 });
-    const lowLimit = context.createClaim(clientB, key, { maxHolders: 2 });
-    const secondHighLimit = context.createClaim(clientA, key, { maxHolders: 5 });
-    await highLimit.attemptAndExpectHeld();
-    await lowLimit.attemptAndExpectHeld();
-    await secondHighLimit.attemptAndExpectWaiting(2);
-    await highLimit.withdrawAndExpectRemoved();
-    await secondHighLimit.attemptAndExpectHeld();
+    const highLimitClaim = context.createClaim(clientA, key, { maxHolders: 5 });
+    const lowLimitClaim = context.createClaim(clientB, key, { maxHolders: 2 });
+    const secondHighLimitClaim = context.createClaim(clientA, key, { maxHolders: 5 });
+    await highLimitClaim.attemptAndExpectHeld();
+    await lowLimitClaim.attemptAndExpectHeld();
+    await secondHighLimitClaim.attemptAndExpectWaiting(2);
+    await highLimitClaim.withdrawAndExpectRemoved();
+    await secondHighLimitClaim.attemptAndExpectHeld();
     await context.createClaim(clientA, key, { maxHolders: Infinity }).tryAndExpectRefused();
   }),
 
@@ -151,9 +151,9 @@ export const orderCases = [
           else queue.push((await claim.tryAndExpectHeld(), claim));
         } else if (queue.length > 0) await queue.splice(queue.indexOf(pick(queue)), 1)[0]!.withdrawAndExpectRemoved();
         const holders = countHolders(queue);
-        for (const [position, queued] of queue.entries()) {
-          if (position >= holders) await queued.attemptAndExpectWaiting(position);
-          else await queued.attemptAndExpectHeld();
+        for (const [position, queuedClaim] of queue.entries()) {
+          if (position >= holders) await queuedClaim.attemptAndExpectWaiting(position);
+          else await queuedClaim.attemptAndExpectHeld();
         }
         await context.waitForQueueCounts(key, { holders, waiters: queue.length - holders });
       }

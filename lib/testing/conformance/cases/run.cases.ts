@@ -4,7 +4,7 @@ import type { Lock } from '../../../core/lock.interface.js';
 import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conformance-case.js';
 import { injectFirst, noFaults } from '../fault-plan.js';
 
-/** Tests `run`, which calls a body under a lock, and locks that have several keys. */
+/** Tests `run`, which calls a body under a lock. Also tests locks that have several keys. */
 export const runCases = [
   defineMutexCase('run returns the result of the body after the lock is released', async (context) => {
     const { mode } = context.mutex;
@@ -60,21 +60,21 @@ export const runCases = [
         await context.waitUntil('the signal of the lock aborts', () => signal.aborted);
         return 'done';
       };
-      const throwing = context.awaitLater(replica.manager.run(await context.createMutexKey(), { mode }, body));
-      const ignoring = replica.manager.run(await context.createMutexKey(), { mode, onLost: 'ignore' }, body);
-      assert.equal(await ignoring, 'done');
-      await assert.rejects(throwing, LockLostError);
+      const defaultRun = context.awaitLater(replica.manager.run(await context.createMutexKey(), { mode }, body));
+      const ignoringRun = replica.manager.run(await context.createMutexKey(), { mode, onLost: 'ignore' }, body);
+      assert.equal(await ignoringRun, 'done');
+      await assert.rejects(defaultRun, LockLostError);
     },
   ),
 
   defineMutexCase('callers that acquire several keys in opposite orders do not deadlock', async (context) => {
     const { mode } = context.mutex;
     const keys = [await context.createMutexKey(), await context.createMutexKey(), await context.createMutexKey()];
-    const reversed = keys.toReversed();
+    const reversedKeys = keys.toReversed();
     const managers = [await context.createManager(), await context.createManager()];
     let runningCount = 0;
     const runs = Array.from({ length: 10 }, (_, n) =>
-      managers[n % 2]!.run(n % 3 === 0 ? keys : reversed, { mode }, async () => {
+      managers[n % 2]!.run(n % 3 === 0 ? keys : reversedKeys, { mode }, async () => {
         runningCount += 1;
         assert.equal(runningCount, 1, 'number of bodies that run at the same time');
         await context.sleep(1);

@@ -7,11 +7,11 @@ export const sequencesCases = [
   defineMutexCase('sequences rise from each holder to the next, over all clients', async (context) => {
     const key = await context.createMutexKey();
     const clients = await context.connectTwo();
-    const sequences = new SequenceChecker();
+    const checker = new SequenceChecker();
     const queue = Array.from({ length: 6 }, (_, n) => context.createClaim(clients[n % 2]!, key));
     for (const claim of queue) await claim.attempt();
     for (const claim of queue) {
-      sequences.add(await claim.attemptAndExpectHeld());
+      checker.add(await claim.attemptAndExpectHeld());
       await claim.withdrawAndExpectRemoved();
     }
   }),
@@ -19,10 +19,10 @@ export const sequencesCases = [
   defineSingleCase('sequences rise over an empty queue, over all clients', async (context) => {
     const key = context.createKey();
     const clients = await context.connectTwo();
-    const sequences = new SequenceChecker();
+    const checker = new SequenceChecker();
     for (let round = 0; round < 8; round += 1) {
       const claim = context.createClaim(clients[round % 2]!, key);
-      sequences.add(await (round % 3 === 0 ? claim.tryAndExpectHeld() : claim.attemptAndExpectHeld()));
+      checker.add(await (round % 3 === 0 ? claim.tryAndExpectHeld() : claim.attemptAndExpectHeld()));
       await claim.withdrawAndExpectRemoved();
       await context.waitForQueue(key);
     }
@@ -31,14 +31,14 @@ export const sequencesCases = [
   defineSingleCase('sequences rise over a lease that has ended', async (context) => {
     const key = context.createKey();
     const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];
-    const sequences = new SequenceChecker();
-    const expiring = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
-    sequences.add(await expiring.attemptUntilHeld());
+    const checker = new SequenceChecker();
+    const expiringClaim = context.createClaim(client, key, { leaseMs: context.shortLeaseMs });
+    checker.add(await expiringClaim.attemptUntilHeld());
     await context.disconnect(client);
-    const next = context.createClaim(other, key);
-    sequences.add(await next.attemptUntilHeld());
-    await next.withdrawAndExpectRemoved();
-    sequences.add(await context.createClaim(other, key).attemptAndExpectHeld());
+    const nextHolder = context.createClaim(other, key);
+    checker.add(await nextHolder.attemptUntilHeld());
+    await nextHolder.withdrawAndExpectRemoved();
+    checker.add(await context.createClaim(other, key).attemptAndExpectHeld());
   }),
 
   defineSingleCase(
@@ -47,9 +47,9 @@ export const sequencesCases = [
       for (const maxHolders of [3, Infinity]) {
         const key = context.createKey();
         const clients = await context.connectTwo();
-        const sequences = new SequenceChecker();
+        const checker = new SequenceChecker();
         for (const n of [0, 1, 2])
-          sequences.add(await context.createClaim(clients[n % 2]!, key, { maxHolders }).attemptAndExpectHeld());
+          checker.add(await context.createClaim(clients[n % 2]!, key, { maxHolders }).attemptAndExpectHeld());
       }
     },
   ),
@@ -70,19 +70,20 @@ export const sequencesCases = [
     };
     await assertSequenceUnchanged();
     const waiter = context.createClaim(clientB, key);
-    const returned = (await waiter.attemptAndExpectWaiting(1)).sequence;
-    const inspected = (await context.readQueue(key)).find(({ id }) => id === waiter.id)?.sequence;
+    const attemptSequence = (await waiter.attemptAndExpectWaiting(1)).sequence;
+    const inspectedSequence = (await context.readQueue(key)).find(({ id }) => id === waiter.id)?.sequence;
     await assertSequenceUnchanged();
     await context.createClaim(clientB, key).tryAndExpectRefused();
     await assertSequenceUnchanged();
     await holder.withdrawAndExpectRemoved();
-    const granted = (await waiter.attemptAndExpectHeld()).sequence;
-    // Some backends assign the sequence only when they grant the claim, so a waiter may not have one.
-    for (const known of [returned, inspected]) {
-      if (known !== undefined) assert.equal(granted, known, 'the sequence that the claim had while it waited');
+    const grantedSequence = (await waiter.attemptAndExpectHeld()).sequence;
+    // Some backends assign the sequence only when they grant the claim, so a waiter might not have a sequence yet.
+    for (const waitingSequence of [attemptSequence, inspectedSequence]) {
+      if (waitingSequence !== undefined)
+        assert.equal(grantedSequence, waitingSequence, 'the sequence that the claim had while it waited');
     }
     await context.waitForValue(
-      granted,
+      grantedSequence,
       async () => (await context.readQueue(key))[0]?.sequence,
       'sequence in the result of inspect',
     );

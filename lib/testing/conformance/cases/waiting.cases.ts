@@ -8,7 +8,7 @@ import type { LockTestContext } from '../lock-test-context.js';
 /** Tests callers that wait for a lock: the order in which they acquire it, timeouts, and aborts. */
 export const waitingCases = [
   defineMutexCase(
-    'callers of all managers acquire the lock in order of arrival without local hand-offs',
+    'with maxLocalHandOffs: 0, callers of all managers acquire the lock in order of arrival',
     async (context) => {
       const key = await context.createMutexKey();
       const [managerA, managerB] = [
@@ -28,21 +28,27 @@ export const waitingCases = [
     },
   ),
 
-  defineSingleCase('a manager passes the lock to another one after maxLocalHandOffs turns', async (context) => {
-    const key = context.createKey();
-    const [busyManager, other] = [await context.createManager({ maxLocalHandOffs: 2 }), await context.createManager()];
-    const lock = await busyManager.acquire(key);
-    const grantOrder: string[] = [];
-    const run = (manager: LockManager, name: string): Promise<void> =>
-      context.awaitLater(manager.run(key, () => void grantOrder.push(name)));
-    const callers = Array.from({ length: 8 }, () => run(busyManager, 'busy'));
-    callers.push(run(other, 'other'));
-    // When its hand-off window has ended, the busy manager adds a second claim to the queue.
-    await context.waitForQueueCounts(key, { holders: 1, waiters: 2 });
-    await lock.release();
-    await Promise.all(callers);
-    assert.ok(grantOrder.indexOf('other') <= 3, `callers acquired the lock in the order ${grantOrder.join(', ')}`);
-  }),
+  defineSingleCase(
+    'a manager lets another manager acquire the lock after maxLocalHandOffs hand-offs',
+    async (context) => {
+      const key = context.createKey();
+      const [busyManager, other] = [
+        await context.createManager({ maxLocalHandOffs: 2 }),
+        await context.createManager(),
+      ];
+      const lock = await busyManager.acquire(key);
+      const grantOrder: string[] = [];
+      const run = (manager: LockManager, name: string): Promise<void> =>
+        context.awaitLater(manager.run(key, () => void grantOrder.push(name)));
+      const callers = Array.from({ length: 8 }, () => run(busyManager, 'busy'));
+      callers.push(run(other, 'other'));
+      // When its hand-off window has ended, the busy manager adds a second claim to the queue.
+      await context.waitForQueueCounts(key, { holders: 1, waiters: 2 });
+      await lock.release();
+      await Promise.all(callers);
+      assert.ok(grantOrder.indexOf('other') <= 3, `callers acquired the lock in the order ${grantOrder.join(', ')}`);
+    },
+  ),
 
   defineMutexCase(
     'acquire rejects with LockNotAcquiredError after waitMs, not before, and leaves no claim behind',
@@ -125,8 +131,8 @@ export const waitingCases = [
       await context.createManager({ leaseMs: context.longLeaseMs }),
     ];
     for (let round = 0; round < 12; round += 1) {
-      // An attempt in flight may still enqueue a claim after its caller has stopped waiting. That claim must be
-      // withdrawn soon, so wait for the lock here instead of expecting it to be free.
+      // An attempt in flight may still enqueue a claim after its caller has stopped waiting. That claim is withdrawn
+      // shortly afterwards, so wait for the lock here instead of expecting the key to be free.
       const lock = await manager.acquire(key, { mode });
       const controller = new AbortController();
       const { signal } = controller;
