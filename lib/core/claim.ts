@@ -10,8 +10,10 @@
  * | acquiring, waiting | releasing | an attempt fails, and will not be retried              | onFailed          |
  * | acquiring, waiting | releasing | `release` is called                                    |                   |
  * | held               | releasing | `release` is called                                    |                   |
- * | held               | releasing | the lease expires, or the claim is revoked or evicted  | onLost, afterLoss |
+ * | held               | releasing | the lease expires, or the claim is revoked or evicted  | onLost (*)        |
  * | releasing          | closed    | the claim has left the queue, or will expire by itself | onClosed          |
+ *
+ * (*) `onLostClaimWithdrawing` follows as soon as the withdrawal of the lost claim has started.
  */
 import { isLockError } from '../errors/lock.error.js';
 import type { LossReason } from '../errors/lock-lost.error.js';
@@ -63,7 +65,7 @@ export interface ClaimListener<C> {
   /** The claim no longer holds the key. Called before the claim is withdrawn from the backend. */
   onLost(claim: C, reason: LossReason): void;
   /** The withdrawal of a lost claim has started, so a new claim will reach the backend after the withdrawal. */
-  afterLoss(): void;
+  onLostClaimWithdrawing(): void;
   /** The claim sends no more requests. Called exactly once. */
   onClosed(): void;
 }
@@ -230,7 +232,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.listener.onLost(this, reason);
     // Even a lost claim is withdrawn, because the backend may still count it as held, or remember its eviction.
     this.withdraw(undefined, keepLockedMs);
-    this.listener.afterLoss();
+    this.listener.onLostClaimWithdrawing();
   }
 
   // The next three methods implement BackendCall for attempts, so that an attempt needs no separate object.

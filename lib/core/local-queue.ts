@@ -27,9 +27,8 @@ const HAND_OFF_WINDOW_MS = 50;
 const CONFLICT_BACKOFF_MS = 100;
 
 /**
- * The callers of this process that wait for one key. Each waiter is in one of two sets. An `acquiring` waiter has a
- * pending claim in the backend. A `queued` waiter has no claim, and waits only in this local queue, in order of
- * arrival.
+ * The callers of this process that wait for one key. A waiter either has a pending claim in the backend, or it is in
+ * the backlog. The waiters in the backlog have no claim, and wait only in this process, in order of arrival.
  *
  * Most callers do not need to send their own request to the backend:
  * - Shared callers join the claim of the first shared caller.
@@ -42,8 +41,8 @@ const CONFLICT_BACKOFF_MS = 100;
  */
 export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   readonly holders: LocalHolders;
-  private readonly acquiring = new SharingSet<LocalWaiter>();
-  private readonly queued = new SharingSet<LocalWaiter>();
+  private readonly waitersWithClaim = new SharingSet<LocalWaiter>();
+  private readonly backlog = new SharingSet<LocalWaiter>();
   /** The number of this queue's claims that are not closed yet. */
   private openClaimCount = 0;
   /** The only claim that a shared caller can join. A search through thousands of granted claims would be slow. */
@@ -64,21 +63,21 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   /** The number of waiters. */
   get size(): number {
-    return this.acquiring.size + this.queued.size;
+    return this.waitersWithClaim.size + this.backlog.size;
   }
 
   /** Returns the waiters in order of arrival. */
   getWaiters(): readonly LocalWaiter[] {
-    return [...this.acquiring, ...this.queued];
+    return [...this.waitersWithClaim, ...this.backlog];
   }
 
   /**
-   * Returns how many queued waiters are behind the claim with this ID. All queued waiters are attributed to the first
-   * pending claim. If no claim is pending, they are attributed to the first granted claim.
+   * Returns how many backlogged waiters are behind the claim with this ID. All backlogged waiters are attributed to the
+   * first pending claim. If no claim is pending, they are attributed to the first granted claim.
    */
   countWaitersBehind(claimId: string): number {
-    const claim = this.acquiring.first?.claim ?? this.holders.claims.first;
-    return claim?.spec.id === claimId ? this.queued.size : 0;
+    const claim = this.waitersWithClaim.first?.claim ?? this.holders.claims.first;
+    return claim?.spec.id === claimId ? this.backlog.size : 0;
   }
 
   /**
@@ -104,7 +103,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   /** Rejects the given waiters, or all of them, each with its own error. */
   rejectAll(createError: (waiter: LocalWaiter) => unknown, waiters = this.getWaiters()): void {
     // Dequeue all of these waiters first, so that no claim is reassigned to a waiter that is about to be rejected.
-    for (const waiter of waiters) this.queued.delete(waiter);
+    for (const waiter of waiters) this.backlog.delete(waiter);
     // Reject them in reverse order. Otherwise, withdrawing a claim could grant the key to the claim behind it.
     for (const waiter of waiters.toReversed()) this.reject(waiter, createError(waiter));
   }
@@ -113,7 +112,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
    * Makes every claim send a request now. A shutdown calls this method to find out whether the backend still responds.
    */
   probeBackend(): void {
-    for (const { claim } of [...this.acquiring]) claim?.retryNow();
+    for (const { claim } of [...this.waitersWithClaim]) claim?.retryNow();
     for (const { lease } of this.holders.claims) lease.renewNow();
   }
 
@@ -127,7 +126,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     } else {
       this.handleConflictingGrant(claim, waiter);
     }
-    if (this.queued.size > 0) this.dispatch();
+    if (this.backlog.size > 0) this.dispatch();
     this.watchSignalAndDeadline(waiter);
   }
 
@@ -136,12 +135,12 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (waiter === undefined) return;
     const keepsWaiting = claim.isPending && !waiter.isPastDeadline;
     if (keepsWaiting) this.emitQueued(waiter, ahead);
-    // The key is taken, so also reject the queued waiters whose deadline has passed. Exception: if this claim stops
-    // waiting, a non-exclusive waiter whose mode differs from the claim's mode gets its own attempt, because the
-    // holders may admit the waiter's mode.
+    // The key is taken, so also reject the backlogged waiters whose deadline has passed. Exception: if this claim gives
+    // up, keep the waiters that request a different, non-exclusive mode. They may be able to share the key with its
+    // holders, so they get their own attempt.
     const isAlsoRefused = ({ isPastDeadline, maxHolders }: LocalWaiter): boolean =>
       isPastDeadline && (keepsWaiting || maxHolders === 1 || maxHolders === waiter.maxHolders);
-    const others = [...this.queued].filter(isAlsoRefused);
+    const others = [...this.backlog].filter(isAlsoRefused);
     this.rejectAll((each) => this.createNotAcquiredError(each), keepsWaiting ? others : [waiter, ...others]);
     this.watchSignalAndDeadline(waiter);
   }
@@ -155,10 +154,10 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     } else if (isForcedRelease(error)) {
       this.reject(waiter, this.createNotAcquiredError(waiter, { reason: 'forced' }));
     } else {
-      // The queued waiters that expected to share or take over this claim fail too, unless this was a final attempt,
-      // whose claim is never passed on.
+      // The backlogged waiters that expected to share or take over this claim fail too, unless this was a final
+      // attempt, whose claim is never passed on.
       const othersRelyOnClaim = !claim.isFinalAttempt && this.options.maxLocalHandOffs > 0;
-      const others = [...this.queued].filter(
+      const others = [...this.backlog].filter(
         ({ request }) => othersRelyOnClaim && hasSameModeAndLease(request, waiter.request),
       );
       this.rejectAll(() => this.createBackendError(error), [waiter, ...others]);
@@ -169,7 +168,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     this.holders.handleLostClaim(claim, reason);
   }
 
-  afterLoss(): void {
+  onLostClaimWithdrawing(): void {
     this.dispatch();
   }
 
@@ -180,7 +179,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   /**
-   * Gives locks or claims to as many queued waiters as possible, and removes this queue if it is empty. A recursive
+   * Gives locks or claims to as many backlogged waiters as possible, and removes this queue if it is empty. A recursive
    * call returns at once and leaves the work to the running loop. Otherwise, a synchronous backend would cause one
    * level of recursion for each waiter.
    */
@@ -188,22 +187,22 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (this.isDispatching) return;
     this.isDispatching = true;
     try {
-      while (this.queued.size > 0 && this.dispatchNext());
+      while (this.backlog.size > 0 && this.dispatchNext());
     } finally {
       this.isDispatching = false;
     }
-    const isEmpty = this.openClaimCount + this.queued.size + this.holders.claims.size === 0;
+    const isEmpty = this.openClaimCount + this.backlog.size + this.holders.claims.size === 0;
     if (!isEmpty) return;
     if (this.conflictBackoffTimer !== undefined) this.runtime.timers.cancel(this.conflictBackoffTimer);
     if (this.queues.get(this.key) === this) this.queues.delete(this.key);
   }
 
   dequeueForHandOff(claim: LocalClaim): LocalWaiter | undefined {
-    const next = this.queued.size === 0 ? undefined : this.queued.first;
+    const next = this.backlog.size === 0 ? undefined : this.backlog.first;
     if (next === undefined || this.hasClaimThatMayWait || !this.canHandOff(claim, next) || !claim.lease.isHealthy) {
       return undefined;
     }
-    this.queued.delete(next);
+    this.backlog.delete(next);
     return next;
   }
 
@@ -211,28 +210,28 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
    * Whether there is a pending claim that will wait in the backend's queue if it is refused.
    */
   private get hasClaimThatMayWait(): boolean {
-    for (const { claim } of this.acquiring) if (claim?.isFinalAttempt === false) return true;
+    for (const { claim } of this.waitersWithClaim) if (claim?.isFinalAttempt === false) return true;
     return false;
   }
 
   private addWaiter(waiter: LocalWaiter): void {
-    const { acquiring, holders, options, queued } = this;
-    const ahead = holders.claims.size + acquiring.size + queued.size;
+    const { waitersWithClaim, holders, options, backlog } = this;
+    const ahead = holders.claims.size + waitersWithClaim.size + backlog.size;
     if (ahead === 0) {
       this.createClaim(waiter);
       return;
     }
-    const sharedClaim = queued.size === 0 ? this.findSharedClaim(waiter) : undefined;
+    const sharedClaim = backlog.size === 0 ? this.findSharedClaim(waiter) : undefined;
     if (sharedClaim !== undefined) holders.grant(sharedClaim, waiter);
     else if (waiter.isPastDeadline) {
       // This caller tries only once. If the holders in this process already exclude the caller, no request is needed.
       if (holders.claims.canAdmit(waiter.maxHolders)) this.createClaim(waiter);
       else this.reject(waiter, this.createNotAcquiredError(waiter, { ahead }));
-    } else if (acquiring.size + queued.size >= options.maxWaiters) {
+    } else if (waitersWithClaim.size + backlog.size >= options.maxWaiters) {
       const advice = `maxWaiters (${options.maxWaiters}) callers of this process already wait for it. Retry later.`;
       this.reject(waiter, this.createNotAcquiredError(waiter, { ahead, advice }));
     } else {
-      queued.add(waiter);
+      backlog.add(waiter);
       this.dispatch();
       if (!waiter.isSettled && waiter.claim === undefined) this.emitQueued(waiter, ahead);
     }
@@ -258,18 +257,18 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   private assign(claim: LocalClaim, waiter: LocalWaiter): void {
     claim.assignTo(waiter);
-    this.acquiring.add(waiter);
+    this.waitersWithClaim.add(waiter);
   }
 
   private unassign(claim: LocalClaim, waiter: LocalWaiter): void {
     claim.assignTo(undefined);
-    this.acquiring.delete(waiter);
+    this.waitersWithClaim.delete(waiter);
   }
 
   /**
    * Handles a grant that conflicts with a holder in this process. Such a grant means that the backend has lost or
    * expired the holder's claim, but the holder's body may still be running. The new claim is released, and its waiter
-   * is queued again.
+   * returns to the backlog.
    */
   private handleConflictingGrant(claim: LocalClaim, waiter: LocalWaiter): void {
     const { claims } = this.holders;
@@ -281,7 +280,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     timers.cancel(this.conflictBackoffTimer);
     this.conflictBackoffTimer = timers.set(clock.now() + CONFLICT_BACKOFF_MS, true, () => this.dispatch());
     if (!waiter.isPastDeadline) {
-      this.queued.add(waiter);
+      this.backlog.add(waiter);
       this.emitQueued(waiter, claims.size);
     }
     claim.release();
@@ -299,21 +298,21 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   /**
    * Handles a waiter whose `waitMs` is over. This method is called again every 100 ms until the waiter is settled. One
    * more response from the backend decides whether the waiter gets the lock:
-   * - A waiter with a claim retries at once. That attempt is final, unless a queued waiter can take over the claim (see
-   *   `findSuccessor`).
-   * - A queued waiter depends on the next response to the first pending claim.
-   * - A queued waiter behind a holder in this process needs no response, and is rejected at once.
+   * - A waiter with a claim retries at once. That attempt is final, unless a backlogged waiter can take over the claim
+   *   (see `findSuccessor`).
+   * - A backlogged waiter depends on the next response to the first pending claim.
+   * - A backlogged waiter behind a holder in this process needs no response, and is rejected at once.
    *
    * @param isGraceOver Whether `backendTimeoutMs` has also passed since the waiter's deadline.
    */
   private onDeadline(waiter: LocalWaiter, isGraceOver: boolean): void {
     const { claim } = waiter;
-    const decidingClaim = claim ?? (this.holders.claims.size === 0 ? this.acquiring.first?.claim : undefined);
+    const decidingClaim = claim ?? (this.holders.claims.size === 0 ? this.waitersWithClaim.first?.claim : undefined);
     if (!waiter.isPastDeadline) {
       waiter.markPastDeadline();
       claim?.retryNow(this.findSuccessor(waiter) === undefined);
     } else if (claim === undefined && decidingClaim?.error === undefined) {
-      // A queued waiter does not trigger a retry in the first call of this method, so that waiters with similar
+      // A backlogged waiter does not trigger a retry in the first call of this method, so that waiters with similar
       // deadlines share one retry.
       decidingClaim?.retryNow();
     }
@@ -349,7 +348,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private reject(waiter: LocalWaiter, reason: unknown, isAborted = false): void {
     const { events } = this.runtime;
     const { request, waitedMs } = waiter;
-    this.queued.delete(waiter);
+    this.backlog.delete(waiter);
     this.reassignOrRelease(waiter);
     waiter.reject(reason);
     if (events.hasListeners) {
@@ -371,14 +370,14 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const successor = claim.isPending && !claim.isFinalAttempt ? this.findSuccessor(waiter) : undefined;
     if (successor === undefined) claim.release();
     else {
-      this.queued.delete(successor);
+      this.backlog.delete(successor);
       this.assign(claim, successor);
     }
   }
 
-  /** Returns the first queued waiter, but only if that waiter could take over the given waiter's pending claim. */
+  /** Returns the first backlogged waiter, but only if that waiter could take over the given waiter's pending claim. */
   private findSuccessor({ request }: LocalWaiter): LocalWaiter | undefined {
-    const next = this.queued.first;
+    const next = this.backlog.first;
     return next !== undefined && !next.isPastDeadline && hasSameModeAndLease(next.request, request) ? next : undefined;
   }
 
@@ -390,41 +389,42 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (events.hasListeners) events.emit({ type: 'queued', key: this.key, operation: waiter.request.operation, ahead });
   }
 
-  /** Gives the first queued waiter a lock or a claim. Returns false if that waiter has to stay queued. */
+  /** Gives the first backlogged waiter a lock or a claim. Returns false if that waiter has to stay in the backlog. */
   private dispatchNext(): boolean {
-    const { acquiring, holders, options, queued } = this;
-    const next = queued.first;
+    const { waitersWithClaim, holders, options, backlog } = this;
+    const next = backlog.first;
     if (next === undefined || holders.isBlockedByLostLock(next)) return false;
     const sharedClaim = this.findSharedClaim(next);
     if (sharedClaim !== undefined) {
-      queued.delete(next);
+      backlog.delete(next);
       holders.grant(sharedClaim, next);
       return true;
     }
     const isBackingOff = this.conflictBackoffTimer?.callback !== undefined;
     if (holders.claims.size > 0 && isBackingOff) return false;
     // A waiter that is past its deadline depends on the response to a pending claim. See `onDeadline`.
-    if (next.isPastDeadline && acquiring.size > 0) return false;
+    if (next.isPastDeadline && waitersWithClaim.size > 0) return false;
     if (options.maxLocalHandOffs > 0 && !this.needsOwnClaim(next)) return false;
-    queued.delete(next);
+    backlog.delete(next);
     this.createClaim(next);
     return true;
   }
 
   /**
-   * Returns whether the first queued waiter should get a claim now, instead of waiting for another claim of this
+   * Returns whether the first backlogged waiter should get a claim now, instead of waiting for another claim of this
    * process. If the waiter should wait for a hand-off, this method sets a timer that checks again when the hand-off
    * window ends.
    */
   private needsOwnClaim(next: LocalWaiter): boolean {
-    const { acquiring } = this;
+    const { waitersWithClaim } = this;
     const { claims } = this.holders;
     const { maxHolders } = next;
-    const hasRoom = claims.canAdmit(maxHolders, acquiring.size) && acquiring.canAdmit(maxHolders, claims.size);
+    const hasRoom =
+      claims.canAdmit(maxHolders, waitersWithClaim.size) && waitersWithClaim.canAdmit(maxHolders, claims.size);
     if (this.hasClaimThatMayWait) {
       // One pending claim is normally enough. Exception: waiters with `mode: { limit }` get as many claims as the limit
       // allows, but only while this process holds a claim and the backend has not refused the first pending claim.
-      const wasRefused = acquiring.first?.claim?.position !== undefined;
+      const wasRefused = waitersWithClaim.first?.claim?.position !== undefined;
       return hasRoom && claims.size > 0 && maxHolders !== Infinity && !wasRefused;
     }
     const grantedClaim = claims.first;

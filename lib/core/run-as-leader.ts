@@ -42,8 +42,8 @@ export async function runAsLeader(
     while (!stop.signal.aborted) {
       let result: TermResult | undefined;
       try {
-        // The body gets the lock of a nested call. Ending that lock tells the body to stop, while the outer lock keeps
-        // the key until the body has really stopped.
+        // Acquire the key a second time, reentrantly, and give the body the inner lock. Ending that lock tells the body
+        // to stop, while the outer lock keeps the key until the body has really stopped.
         result = await locks.run(key, runOptions, () =>
           locks.run(key, { reentrant: true, onLost: 'ignore' }, (lock) => runTerm(lock, body, stop.signal)),
         );

@@ -74,8 +74,9 @@ export interface Invocation {
   /** The arguments for the key function and the signal function. */
   readonly args: unknown[];
   /**
-   * The data that the caller sent. If it contains the text "undefined", a key such as `order:undefined` is accepted.
-   * See `normalizeComputedKeys`. Default: `args`.
+   * The raw input of the call, such as the data of an HTTP request. A key such as `order:undefined` is normally
+   * rejected, but is accepted if this input contains the text "undefined". See `normalizeComputedKeys`. Default:
+   * `args`.
    */
   readonly input?: readonly unknown[];
   /** The connection of the HTTP client, if any. The call stops waiting for the lock when the client disconnects. */

@@ -42,11 +42,11 @@ export function getTimeZone({ timeZone, utcOffset }: Pick<CronTime, 'timeZone' |
  * repeated hour, it returns the same ticks as `cron` does in a process that started before that hour.
  */
 export function createCronSchedule(cronTime: CronTime): CronSchedule {
-  // `cron` treats an offset of 0 as if no offset were set, so pass the name of the zone instead.
-  const zoneName = getTimeZone(cronTime) || 'UTC';
+  // `cron` treats an offset of 0 as if no offset were set, so replace an offset of 0 with 'UTC'.
+  const zoneOrOffset = getTimeZone(cronTime) || 'UTC';
   // Round the time down to a full second. `cron` 3 would round it up, and then miss a tick at the start of daylight
   // saving time.
-  const getNextDate = (time: number) => cronTime.getNextDateFrom(new Date(time - (time % SECOND_MS)), zoneName);
+  const getNextDate = (time: number) => cronTime.getNextDateFrom(new Date(time - (time % SECOND_MS)), zoneOrOffset);
   const getNextTick = (time: number): number => {
     const date = getNextDate(time);
     const { zone } = date;
@@ -61,7 +61,7 @@ export function createCronSchedule(cronTime: CronTime): CronSchedule {
     const firstAfterChange = getNextDate(changedAt - SECOND_MS).toMillis();
     return firstAfterChange > time ? firstAfterChange : next > time ? next : next + repeatedMs;
   };
-  return { name: `${String(cronTime.source)} ${zoneName}`, getNextTick };
+  return { name: `${String(cronTime.source)} ${zoneOrOffset}`, getNextTick };
 }
 
 /**

@@ -68,7 +68,7 @@ export class LeaseExpiry {
   }
 
   /** Returns how long the owner may rely on its claim after sending a heartbeat, in milliseconds. */
-  getOwnerLeaseMs(heartbeat: RoundTrip, leaseMs: number): number {
-    return leaseRule.getOwnerDeadline(heartbeat, leaseMs, this.driftRatio) - heartbeat.sentAt;
+  getOwnerLeaseMs(roundTrip: RoundTrip, leaseMs: number): number {
+    return leaseRule.getOwnerDeadline(roundTrip, leaseMs, this.driftRatio) - roundTrip.sentAt;
   }
 }

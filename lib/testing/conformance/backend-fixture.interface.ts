@@ -18,7 +18,7 @@ export interface BackendFixture {
    * whose claims live as long as the client's session. For such a backend, derive the session timeout from `leaseMs`,
    * so that a session is short only if the case waits for it to expire.
    */
-  connect(client: { readonly leaseMs: number }): LockBackend | Promise<LockBackend>;
+  connect(options: { readonly leaseMs: number }): LockBackend | Promise<LockBackend>;
 
   /**
    * Cuts the connection of a client without closing the client, as if its process were stopped. Resolves to a function

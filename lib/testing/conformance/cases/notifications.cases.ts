@@ -26,7 +26,7 @@ export const notificationsCases = [
       if (status?.held) assert.equal(status.sequence, sequence, 'sequence in the notification');
   }),
 
-  defineSingleCase('every claim that a withdrawal grants is notified', async (context) => {
+  defineSingleCase('after a withdrawal, every newly granted claim is notified', async (context) => {
     const clients = await context.connectTwo();
     // `withdrawn` and `granted` are zero-based positions in the queue, and `limits` has the `maxHolders` of each claim.
     const scenarios = [
