@@ -25,7 +25,7 @@ import { AccountTable, Transactional } from '../../docs/snippets/transaction.js'
 import { Accounts } from '../../docs/snippets/transactional.js';
 import { AppModule as StoreModule } from '../../docs/snippets/folder-store/module.js';
 import { LeaderController } from '../../docs/snippets/who-leads.js';
-import { freezeTime } from '../support/apps.js';
+import { advanceSeconds, freezeTime } from '../support/apps.js';
 import { withApplication } from '../support/documentation.js';
 import { Telemetry } from '../support/telemetry.js';
 import { until } from '../support/until.js';
@@ -115,7 +115,7 @@ describe('the code of the documentation', () => {
 
   it('events: an alert is sent when a lock is lost', async () => {
     await withApplication(withLocks({ providers: [Alerts] }), async (app) => {
-      const run = app.get(LockService).run('a', { maxHoldMs: 1 }, waitForLoss);
+      const run = exceedMaxHold(app.get(LockService));
       await expect(run).rejects.toThrow(LockLostError);
       expect(app.get(Alerts).sent).toEqual(['Lock a was lost: max-hold']);
     });
@@ -204,7 +204,7 @@ describe('the code of the documentation', () => {
       const held = await locks.acquire('a');
       expect(explain(await failure(locks.run('a', { waitMs: 1 }, () => 1)))).toMatch(/^busy: 1 ahead after \d/);
       await held.release();
-      const lost = await failure(locks.run('a', { maxHoldMs: 1 }, waitForLoss));
+      const lost = await failure(exceedMaxHold(locks));
       expect(explain(lost)).toBe('the lock was lost while it ran: max-hold');
       await app.close();
       const closed = await failure(locks.run('a', () => 1));
@@ -235,9 +235,11 @@ function withLocks(metadata: ModuleMetadata = {}): DynamicModule {
   return { module: ReadmeModule, ...metadata, imports: [LockModule.forRoot({ drainMs: 20 })] };
 }
 
-/** Resolves when the lock is lost. */
-async function waitForLoss({ signal }: Lock): Promise<void> {
-  if (!signal.aborted) await once(signal, 'abort');
+/**
+ * Runs a body for longer than its `maxHoldMs`. Only the body moves the time, so the lock is not lost before it starts.
+ */
+function exceedMaxHold(locks: LockService): Promise<void> {
+  return withStoppedTime(() => locks.run('a', { maxHoldMs: 1_000 }, () => advanceSeconds(1)));
 }
 
 /** Runs the body while the time of the locks stands still, so that the short `waitMs` of a sample cannot expire. */

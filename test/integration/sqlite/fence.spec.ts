@@ -87,7 +87,7 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
     let end: () => void;
     const hanging = locks.run('hanging', inTransaction, () => new Promise<void>((resolve) => (end = resolve)));
     let calls = 0;
-    const waiting = locks.run('other', { ...inTransaction, maxHoldMs: 100 }, () => (calls += 1));
+    const waiting = locks.run('other', { ...inTransaction, maxHoldMs: 3_000 }, () => (calls += 1));
     await expect(waiting).rejects.toMatchObject({ reason: 'max-hold' });
     end!();
     await hanging;
