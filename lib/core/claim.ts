@@ -13,7 +13,7 @@
  * | held               | releasing | the lease expires, or the claim is revoked or evicted  | onLost (*)        |
  * | releasing          | closed    | the claim has left the queue, or will expire by itself | onClosed          |
  *
- * (*) `onLostClaimWithdrawing` follows as soon as the withdrawal of the lost claim has started.
+ * (*) `onWithdrawalStartedAfterLoss` follows as soon as the withdrawal of the lost claim has started.
  */
 import { isLockError } from '../errors/lock.error.js';
 import type { LossReason } from '../errors/lock-lost.error.js';
@@ -65,7 +65,7 @@ export interface ClaimListener<C> {
   /** The claim no longer holds the key. Called before the claim is withdrawn from the backend. */
   onLost(claim: C, reason: LossReason): void;
   /** The withdrawal of a lost claim has started, so a new claim will reach the backend after the withdrawal. */
-  onLostClaimWithdrawing(): void;
+  onWithdrawalStartedAfterLoss(): void;
   /** The claim sends no more requests. Called exactly once. */
   onClosed(): void;
 }
@@ -103,7 +103,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   /** How long the claim waits for the response to an attempt or a withdrawal, in milliseconds. */
   readonly timeoutMs: number;
   readonly lease: Lease;
-  /** The subclass provides the listener, so that the listener receives the type of that subclass. */
+  /** This field is abstract, so that the listener's `claim` parameter is typed as the subclass. */
   protected abstract readonly listener: ClaimListener<this>;
 
   private state: ClaimState = 'acquiring';
@@ -151,7 +151,10 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     return this.attemptInFlight;
   }
 
-  /** Whether the current attempt is the last one. If a final attempt is refused, the backend removes the claim. */
+  /**
+   * Whether a refusal of the current attempt ends the claim instead of making it wait. A final attempt that fails with
+   * an error is still retried.
+   */
   get isFinalAttempt(): boolean {
     return this.finalAttempt;
   }
@@ -232,7 +235,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.listener.onLost(this, reason);
     // Even a lost claim is withdrawn, because the backend may still count it as held, or remember its eviction.
     this.withdraw(undefined, keepLockedMs);
-    this.listener.onLostClaimWithdrawing();
+    this.listener.onWithdrawalStartedAfterLoss();
   }
 
   // The next three methods implement BackendCall for attempts, so that an attempt needs no separate object.
@@ -387,6 +390,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
    * receives the result of the first withdrawal request. If that request fails, the withdrawal is retried in the
    * background until it succeeds, the backend reports a permanent error, the claim has certainly expired, or the lock
    * manager is closed.
+   *
+   * @param keepLockedMs If above 0, a claim with a finite lease is renewed for this time instead, and then expires.
    */
   private withdraw(onReleased?: ReleaseCallback, keepLockedMs = 0): void {
     const { backendClaim, lease, runtime, spec, timeoutMs } = this;

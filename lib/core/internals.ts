@@ -7,7 +7,7 @@ import type { LockLostError } from '../errors/lock-lost.error.js';
  */
 export const INTERNALS: unique symbol = Symbol.for('nestjs-locked:internals');
 
-/** The members of a lock that transactions, tracing and leader election use. */
+/** The fields and methods of a lock that transactions, tracing and leader election use. */
 export interface LockInternals {
   /** Whether this lock belongs to a nested call for a key that the calling code already holds. */
   readonly isReentered: boolean;

@@ -43,7 +43,7 @@ export function getRemainingLeaseMs(clock: Clock, sentAt: Instant, leaseMs: numb
   return undefined;
 }
 
-/** The members of a claim that its lease uses. */
+/** The fields and methods of a claim that its lease uses. */
 interface LeasedClaim {
   readonly backendClaim: BackendClaim;
   /** `leaseMs` is the duration that each renewal requests. */
@@ -139,8 +139,8 @@ export class Lease {
   }
 
   /**
-   * Calls `callback` when no renewal is in flight, because the requests of one claim must not overlap. Waits at most
-   * for `CALL_TIMEOUT_MS`, and not beyond the deadline of the lease.
+   * Calls `callback` when no renewal is in flight, because a withdrawal must not overtake a renewal of the same claim.
+   * Waits at most for `CALL_TIMEOUT_MS`, and not beyond the deadline of the lease.
    */
   afterRenewal(callback: () => void): void {
     const { renewalInFlight, runtime } = this;

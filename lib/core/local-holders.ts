@@ -11,7 +11,7 @@ import { type LockReleaser, SingleLockHandle } from './single-lock-handle.js';
  */
 const ACCIDENTAL_LOSSES: readonly LossReason[] = ['lease-expired', 'not-found'];
 
-/** The members of the local queue that the holders use. */
+/** The methods of LocalQueue that LocalHolders calls. */
 export interface WaiterSource {
   /** Removes and returns the next waiter if the claim can be handed off to that waiter. */
   dequeueForHandOff(claim: LocalClaim): LocalWaiter | undefined;

@@ -45,7 +45,10 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private readonly backlog = new SharingSet<LocalWaiter>();
   /** The number of this queue's claims that are not closed yet. */
   private openClaimCount = 0;
-  /** The only claim that a shared caller can join. A search through thousands of granted claims would be slow. */
+  /**
+   * Shared callers try to join only the most recently granted claim, because searching all granted claims would be
+   * slow.
+   */
   private lastGrantedClaim: LocalClaim | undefined = undefined;
   private isDispatching = false;
   private conflictBackoffTimer: Timer | undefined = undefined;
@@ -168,7 +171,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     this.holders.handleLostClaim(claim, reason);
   }
 
-  onLostClaimWithdrawing(): void {
+  onWithdrawalStartedAfterLoss(): void {
     this.dispatch();
   }
 

@@ -37,7 +37,7 @@ const NO_OPTIONS: RunOptions = Object.freeze({});
 type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
 /**
- * The members of a lock manager that jobs, diagnostics and integrations use.
+ * The fields and methods of a lock manager that jobs, diagnostics and integrations use.
  *
  * @internal
  */

@@ -19,8 +19,8 @@ export function assertCanReenter(lock: LockHandle, key: string, request: LockReq
       key,
       'The two calls could wait for each other for ever. Set reentrant: true to run under the lock that is already ' +
         "held, or reentrant: 'wait' for work that is not awaited, such as the listener of an event. If this call " +
-        'belongs to another request, a queue or pool has started it in the context of this one: pass it ' +
-        'AsyncResource.bind(task).',
+        "belongs to a different request, then a queue or pool has run it in the lock holder's async context. Wrap the " +
+        'task in AsyncResource.bind(task) before you enqueue it.',
     );
   }
   if (request.maxHolders < lock.getMaxHolders(key)) {

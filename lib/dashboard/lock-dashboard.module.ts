@@ -49,7 +49,8 @@ function createController(path = '/locks'): typeof LockDashboardController {
 /**
  * Adds the lock dashboard: a web page that shows what is wrong with the locks of the application, which process causes
  * each problem, and how to fix the problem. The page can also force-release the key of a holder that hangs. If a caller
- * in this process times out after a long wait or loses a lock, the findings are also logged.
+ * in this process times out after a long wait or loses a lock, the module also writes the problems that it finds to the
+ * log.
  */
 @Module({})
 export class LockDashboardModule extends ConfigurableModuleClass {

@@ -34,7 +34,7 @@ const HISTORY_WINDOW_MS = 300_000;
  */
 const MAX_ENTRIES = 40;
 
-/** The members of a lock service that the reporter uses. */
+/** The fields and methods of a lock service that the reporter uses. */
 interface ReportSource extends LockManagerInternals {
   /** Logs a warning. */
   warn(text: string): void;

@@ -16,7 +16,7 @@ import { CasReports } from './cas-reports.js';
 const FIRST_SWEEP_DELAY_MS = 60_000;
 const SWEEP_INTERVAL_MS = 3_600_000;
 
-/** The options that all backends on a compare-and-swap store have. */
+/** The option for clock drift, which all compare-and-swap backends share. */
 export interface ClockDriftOptions {
   /**
    * How much the speed of a process's clock may differ from real time, as a ratio from 0 to 0.5. The default, 0.01,
@@ -121,9 +121,9 @@ export class CasBackend implements LockBackend {
   }
 
   /**
-   * Deletes the queues in which all claims have expired. Some keys are never used again, such as the keys of a job's
-   * ticks, so no other write would remove their queues. The keys are processed sequentially, so that lock requests do
-   * not have to wait for a connection.
+   * Deletes the queues in which all claims have expired. Some keys are never used again, such as the key that a
+   * scheduled job uses for a single run, so no other write would remove their queues. The keys are processed
+   * sequentially, so that lock requests do not have to wait for a connection.
    */
   private async sweep(): Promise<void> {
     const { leaseExpiry, writer } = this.context;

@@ -95,7 +95,7 @@ export class QueueDraft {
     return holders.size === this.inQueue.size && holders.canAdmit(maxHolders);
   }
 
-  /** Returns the milliseconds until the first of these claims may expire. */
+  /** Returns the shortest remaining lease among these claims, in milliseconds. */
   getFirstExpiryMs(entries: readonly ClaimEntry[]): number {
     return Math.min(...entries.map((entry) => this.leaseExpiry.getRemainingMs(this.queue, entry)));
   }

@@ -38,7 +38,7 @@ const PERMANENT_ERRORS: PermanentErrors = {
       'permission denied. Create the table in a migration, and grant the privileges listed in docs/backends/postgres.md',
     ],
     [/^(42|0A000)/, 'the table was not made for locks. Set another name with the option table'],
-    [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and ssl of the pool'],
+    [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and the ssl option of the pool'],
     [/after calling end on the pool/, 'the pool was ended. End it after the application has closed its locks'],
   ],
   refused: [[/^53100/, 'the disk of the server is full. It accepts no new claims until space is freed']],
@@ -90,7 +90,9 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
     });
   }
 
-  /** Returns false if the connection has an open transaction. Changes none of the connection's settings. */
+  /**
+   * A PostgreSQL connection needs no preparation, so this only returns false if the connection has an open transaction.
+   */
   protected prepareConnection(client: PoolClient): boolean | Promise<boolean> {
     if ((client as Partial<PoolClient>).getTransactionStatus !== undefined)
       return isIdle(client.getTransactionStatus());

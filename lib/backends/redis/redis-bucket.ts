@@ -4,16 +4,17 @@ import { classifyError } from './redis.errors.js';
 import type { RedisTransport } from './redis-transport.interface.js';
 
 /**
- * The maximum number of calls in a batch, unless renewals fill it further (see `MAX_RENEWALS_PER_COMMAND`). With larger
+ * Adding a call other than a renewal closes the batch if the batch then has at least this many calls. With larger
  * batches, the server and this process would take turns being idle instead of working in parallel. The server needs
  * about 0.2 ms for 32 calls.
  */
 const MAX_CALLS_PER_COMMAND = 32;
 /**
- * The maximum number of calls up to which renewals may fill a batch. This limit is larger than `MAX_CALLS_PER_COMMAND`,
- * because callers rarely wait for renewals. An even larger batch would block the server for its other clients.
+ * Adding a renewal closes the batch only if the batch then has this many calls. This limit is larger than
+ * `MAX_CALLS_PER_COMMAND`, because callers rarely wait for renewals. An even larger batch would block the server for
+ * its other clients.
  */
-const MAX_RENEWALS_PER_COMMAND = 250;
+const MAX_BATCH_SIZE_AFTER_RENEWAL = 250;
 
 /** The letter that encodes each verb in a command. `calls.lua.ts` documents the verbs. */
 const VERB_CODES = {
@@ -93,10 +94,13 @@ export class RedisBucket {
     const batch = (this.openBatch ??= this.createBatch());
     batch.keys.push(key);
     batch.verbs += VERB_CODES[verb];
-    const index = batch.payloads.push(payload);
-    if (index >= (verb === 'renew' ? MAX_RENEWALS_PER_COMMAND : MAX_CALLS_PER_COMMAND)) this.openBatch = undefined;
+    const batchSize = batch.payloads.push(payload);
+    const maxBatchSize = verb === 'renew' ? MAX_BATCH_SIZE_AFTER_RENEWAL : MAX_CALLS_PER_COMMAND;
+    if (batchSize >= maxBatchSize) this.openBatch = undefined;
+    // The replies to the calls start at index 1, because the first reply is the server's time.
+    const replyIndex = batchSize;
     return batch.replies.then((replies) => {
-      const reply = replies[index];
+      const reply = replies[replyIndex];
       // This call failed in the script. The other calls of the batch are not affected.
       if (Array.isArray(reply) && reply[0] === 'failed')
         throw classifyError(new Error(reply[1] as string), this.transport.isCluster);

@@ -13,7 +13,7 @@ import type {
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
 
-/** The members of the test context that a checked claim uses. */
+/** The fields and methods of the test context that a checked claim uses. */
 interface ClaimTestContext {
   readonly fixture: BackendFixture;
   readonly shortLeaseMs: number;

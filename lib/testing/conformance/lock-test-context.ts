@@ -14,13 +14,17 @@ export interface FaultyReplica {
   readonly manager: LockManager;
   /** The wrapper between the manager and `backend` that injects the faults. */
   readonly faults: FaultyBackend;
-  /** The unwrapped client. Calls that are sent directly to it get no faults. */
+  /**
+   * The backend instance, without the wrapper that injects faults. Calls that are sent directly to it get no faults.
+   */
   readonly backend: LockBackend;
   /** Makes all calls of the manager fail. Resolves to a function that restores the connection. */
   disconnect(): Promise<() => Promise<void>>;
 }
 
-/** A test context that also creates lock managers. Each manager has its own client, like a separate process. */
+/**
+ * A test context that also creates lock managers. Each manager has its own backend instance, like a separate process.
+ */
 export class LockTestContext extends TestContext {
   private readonly managers: LockManager[] = [];
 
@@ -59,7 +63,7 @@ export class LockTestContext extends TestContext {
     return { manager, faults, backend, disconnect };
   }
 
-  /** Calls `tryAcquire` in the mode of this run. Returns null if one of the keys is already held. */
+  /** Calls `tryAcquire` in the lock mode under test. Returns null if one of the keys is already held. */
   async tryAcquire(manager: LockManager, keys: LockKeys, options: AcquireOptions = {}): Promise<Lock | null> {
     const defaults = { mode: this.mutex.mode, backendTimeoutMs: this.waitTimeoutMs };
     const { response } = await this.callWithRetry(() => manager.tryAcquire(keys, { ...defaults, ...options }));
@@ -67,8 +71,9 @@ export class LockTestContext extends TestContext {
   }
 
   /**
-   * Acquires keys in the mode of this run, and fails if they are not free. If the fixture sets `mayReject`, this method
-   * retries for a while, because a key that was released earlier may still be held if its withdrawal was rejected.
+   * Acquires keys in the lock mode under test, and fails if they are not free. If the fixture sets `mayReject`, this
+   * method retries for a while, because a key that was released earlier may still be held if its withdrawal was
+   * rejected.
    */
   async acquireFree(manager: LockManager, keys: LockKeys, options?: AcquireOptions): Promise<Lock> {
     const deadline = this.now() + (this.fixture.mayReject === true ? this.waitTimeoutMs : 0);
@@ -80,7 +85,7 @@ export class LockTestContext extends TestContext {
     }
   }
 
-  /** Asserts that `tryAcquire` returns null in the mode of this run. */
+  /** Asserts that `tryAcquire` returns null in the lock mode under test. */
   async assertRefused(manager: LockManager, keys: LockKeys, options?: AcquireOptions): Promise<void> {
     const lock = await this.tryAcquire(manager, keys, options);
     assert.equal(lock, null, `${JSON.stringify(keys)} should be held, but is free`);

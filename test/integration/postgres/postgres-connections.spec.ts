@@ -267,7 +267,7 @@ describe('a pool of PostgreSQL', () => {
     ['no password', { user: 'needs a password' }, 'Check user name'],
     ['a user without access', { user: 'not welcome', password: secret }, 'pg_hba.conf'],
     ['a missing database', { database: 'nothing', password: secret }, 'the database does not exist'],
-    ['a server without TLS', { ssl: true, password: secret }, 'Check the certificates, and ssl of the pool'],
+    ['a server without TLS', { ssl: true, password: secret }, 'Check the certificates, and the ssl option of the pool'],
   ])('causes a LockConfigError with advice and without secrets: %s', async (_name, config: pg.PoolConfig, advice) => {
     await expectAdvice(openStore({ pool: createPool(config) }).write('key', Buffer.from(secret), null), advice);
   });

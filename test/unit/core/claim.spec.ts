@@ -18,7 +18,7 @@ class RecordingClaim extends Claim {
     onRefused: () => this.events.push('onRefused'),
     onFailed: () => this.events.push('onFailed'),
     onLost: () => this.events.push('onLost'),
-    onLostClaimWithdrawing: () => this.events.push('onLostClaimWithdrawing'),
+    onWithdrawalStartedAfterLoss: () => this.events.push('onWithdrawalStartedAfterLoss'),
     onClosed: () => this.events.push('onClosed'),
   };
 }
@@ -52,7 +52,7 @@ describe('a claim', () => {
     const claim = startClaim(new MemoryBackend(), '1');
     claim.markLost('max-hold');
     claim.markLost('max-hold');
-    expect(claim.events).toEqual(['onGranted', 'onLost', 'onClosed', 'onLostClaimWithdrawing']);
+    expect(claim.events).toEqual(['onGranted', 'onLost', 'onClosed', 'onWithdrawalStartedAfterLoss']);
   });
 
   it('stops after a permanent error', () => {

@@ -5,8 +5,8 @@ interface PendingRequest<Request, Result> {
 }
 
 /**
- * Collects the requests of one turn of the event loop, and sends them in batches. Many locks then cost one round trip
- * and one transaction, while a single request is not delayed.
+ * Collects the requests of one turn of the event loop, and sends them in batches. Concurrent requests share one round
+ * trip and one transaction, and a lone request is not delayed.
  */
 export class Batcher<Request, Result> {
   private pending: PendingRequest<Request, Result>[] = [];

@@ -79,7 +79,7 @@ function createSentinelConnector(sentinel: RedisSentinelType, timeoutMs: number)
 function createClusterConnector(cluster: ClusterClient, timeoutMs: number): Connector {
   if (!('_options' in (cluster as object))) {
     throw new LockConfigError(
-      'RedisBackend: a Cluster client of redis before 5.1.1 does not expose its login. Update redis to 5.1.1 or later',
+      'RedisBackend: a Cluster client of redis before 5.1.1 does not expose its credentials. Update redis to 5.1.1 or later',
     );
   }
   const duplicate = (socket?: object): ClusterClient => {
@@ -181,8 +181,8 @@ function getOptionOverrides(options: Options, timeoutMs: number, socketOverrides
 
 /**
  * Converts a streaming credentials provider into one that is read once for each login. With a streaming provider, even
- * a client that has failed stays subscribed to the stream. The client also authenticates again when the credentials
- * change, and the server rejects that login on a connection with subscriptions.
+ * a client that has failed keeps listening for new credentials. The client also logs in again when they change, which
+ * the server rejects on a Pub/Sub connection.
  */
 function toOneShotProvider(provider: CredentialsProvider): CredentialsProvider {
   if (provider?.type !== 'streaming-credentials-provider') return provider;
