@@ -44,8 +44,8 @@ export class StreamScope {
   /**
    * Adds a stream, which keeps the scope open.
    *
-   * @returns A function to call when the stream has ended. For the last stream, the promise of that function resolves
-   * when the lock has been released, and rejects with LockLostError if the lock was lost.
+   * @returns A function to call when the stream has ended. It returns a promise. For the last stream, that promise
+   * resolves when the lock has been released, and rejects with LockLostError if the lock was lost.
    * @throws LockLostError in the same cases as `assertOpen`.
    */
   addStream(): () => Promise<void> {

@@ -8,11 +8,11 @@ const SECOND_MS = 1_000;
 const DAY_MS = 86_400_000;
 const WEEK_MS = 7 * DAY_MS;
 /**
- * The history window of a tick lasts until `ticks` further ticks have become due, but at least `minMs` and at most
+ * The history window of a tick lasts until the next `tickCount` ticks have become due, but at least `minMs` and at most
  * `maxMs`. The maximum exists because backends do not accept leases that are much longer than `maxMs`. As an exception,
  * the window is only `GRACE_PERIOD_MS` if the backend drops the keys of a process that exits.
  */
-const HISTORY = { ticks: 10, minMs: 300 * SECOND_MS, maxMs: 12 * DAY_MS };
+const HISTORY = { tickCount: 10, minMs: 300 * SECOND_MS, maxMs: 12 * DAY_MS };
 /** The largest allowed value of the `catchUpMs` option. */
 export const MAX_CATCH_UP_MS = WEEK_MS;
 /** Used in place of a schedule name to record that the application changes the schedule of the job at run time. */
@@ -174,7 +174,7 @@ export class MissedTickDetector {
         this.warn(`${job.operation}: catchUpMs cannot catch up after a restart, because ${reason}.`);
       return;
     }
-    let hasNoHistory = false;
+    let laterTickHasNoHistory = false;
     let isLatestTick = true;
     for (const tick of this.iterateTicksBackward(schedule, knownSince + 1, startedAt)) {
       let attemptNumber = 1;
@@ -189,14 +189,15 @@ export class MissedTickDetector {
       let needsCatchUp = result === undefined;
       // The keys of this tick may have expired. The tick counts as missed only if the tick that was due after it has no
       // history either.
-      if (now > tick.dueAt + tick.historyWindowMs) needsCatchUp &&= hasNoHistory;
+      if (now > tick.dueAt + tick.historyWindowMs) needsCatchUp &&= laterTickHasNoHistory;
       // Do not retry a crash after the start deadline, because an operator may have done the work by hand since then.
       else if (result?.outcome === 'crashed') needsCatchUp = now < tick.startDeadline;
-      hasNoHistory = result === undefined && (await readFirstClaim(runtime, runner.getKey(tick))) === undefined;
+      const hasNoHistory = result === undefined && (await readFirstClaim(runtime, runner.getKey(tick))) === undefined;
       // Only the latest tick is caught up. Before an earlier tick without a history is reported as missed, wait for its
       // start deadline, because a replica that was only busy may still run it.
       const waitMs = isLatestTick || !hasNoHistory ? 0 : tick.startDeadline + SECOND_MS - now;
       isLatestTick = false;
+      laterTickHasNoHistory = hasNoHistory;
       if (needsCatchUp)
         void sleep(runtime, waitMs, runtime.closingSignal).then(() => runner.catchUp(tick, attemptNumber));
     }
@@ -224,7 +225,7 @@ export class MissedTickDetector {
       const isWithinHistory = this.runner.runtime.clock.wall() <= dueAt + tick.historyWindowMs;
       yield tick;
       if (!isWithinHistory) return;
-      laterTicks = [dueAt, ...laterTicks].slice(0, HISTORY.ticks);
+      laterTicks = [dueAt, ...laterTicks].slice(0, HISTORY.tickCount);
     }
   }
 
@@ -253,7 +254,7 @@ export class MissedTickDetector {
  */
 function getTicksAfter(schedule: CronSchedule, time: number, knownTicks: readonly number[] = []): readonly number[] {
   const ticks = [...knownTicks];
-  for (let last = ticks.at(-1) ?? time; ticks.length < HISTORY.ticks && last - time < HISTORY.maxMs;) {
+  for (let last = ticks.at(-1) ?? time; ticks.length < HISTORY.tickCount && last - time < HISTORY.maxMs;) {
     ticks.push((last = schedule.getNextTick(last)));
   }
   return ticks;

@@ -81,8 +81,8 @@ export class ScheduleAdapter {
       return createStandaloneTick('start', startedAt === undefined ? now : startedAt + timeout.timeout);
     }
     if (interval !== undefined) {
-      // Other replicas may be due up to two intervals later: they start at any point within an interval, and a late
-      // call is rounded to the nearest tick.
+      // On other replicas, the call for this tick may come up to two intervals later: their timers start at any point
+      // within an interval, and a late call is rounded to the nearest tick.
       return createStandaloneTick(
         formatTickName(this.getIntervalTickTime(interval.timeout, now)),
         now,
@@ -128,9 +128,9 @@ export class ScheduleAdapter {
 }
 
 /**
- * Creates a tick that has no cron schedule: that of a `@Timeout`, an `@Interval`, or a `@Cron` with a date. Another
- * replica may be due up to `GRACE_PERIOD_MS + spreadMs` later, and may then start up to `GRACE_PERIOD_MS` late. The key
- * of the tick stays locked long enough to cover both delays.
+ * Creates a tick that has no cron schedule: that of a `@Timeout`, an `@Interval`, or a `@Cron` with a date. On another
+ * replica, the tick may become due up to `GRACE_PERIOD_MS + spreadMs` later, and may then start up to `GRACE_PERIOD_MS`
+ * late. The key of the tick stays locked long enough to cover both delays.
  */
 function createStandaloneTick(name: string, dueAt: number, spreadMs = 0): Tick {
   const retentionMs = Math.min(2 * GRACE_PERIOD_MS + spreadMs, MAX_RETENTION_MS);
@@ -199,9 +199,11 @@ function findCallingJob(
   modules: ModulesContainer,
   now: number,
 ): CronJob | undefined {
+  // A job that is known to be the caller counts however long ago it fired, because this process may have been paused.
   const recentJobs = findAndPatchCronJobs(cron, modules)
     .filter(
-      (job) => isCalling(job) || now - Number(job.lastDate()) < (job.waitForCompletion ? SECOND_MS : GRACE_PERIOD_MS),
+      (job) =>
+        isKnownToBeCaller(job) || now - Number(job.lastDate()) < (job.waitForCompletion ? SECOND_MS : GRACE_PERIOD_MS),
     )
     .toSorted((a, b) => Number(b.lastDate()) - Number(a.lastDate()));
   // Fall back to the job that fired last, because its callback may already have returned if another decorator delays
@@ -210,11 +212,10 @@ function findCallingJob(
 }
 
 /**
- * Returns whether the job is calling its method now. The time at which the job fired is ignored, because this process
- * may have been paused since then. As an exception, returns false for a job with `waitForCompletion`, because its
- * `isCallbackRunning` stays true for the whole run and so does not identify the caller.
+ * Returns whether `isCallbackRunning` proves that this job is making the current call. With `waitForCompletion`, it
+ * proves nothing, because it then stays true for the whole run.
  */
-function isCalling({ isCallbackRunning = false, waitForCompletion = false }: CronJob): boolean {
+function isKnownToBeCaller({ isCallbackRunning = false, waitForCompletion = false }: CronJob): boolean {
   return isCallbackRunning && !waitForCompletion;
 }
 

@@ -13,7 +13,7 @@ const ERROR_CODES = {
   staleToken: [],
 };
 
-/** Message fragments that identify the errors without a specific code. All clients preserve these fragments. */
+/** Message fragments for the errors that have no code of their own. All clients preserve these fragments. */
 const MESSAGE_FRAGMENTS: Partial<Record<keyof typeof ERROR_CODES, string>> = {
   // SQLite reports a missing table with this message.
   missingTable: 'no such table: ',
