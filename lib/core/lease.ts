@@ -7,7 +7,7 @@ import { getRetryDelayMs } from './utils/backoff.js';
 import type { Timer } from './utils/timer-heap.js';
 
 const RENEWALS_PER_LEASE = 3;
-/** A renewal is retried only if more than this time is left of the lease. A later retry could not complete in time. */
+/** The minimum remaining lease time for retrying a renewal. With less time, a retry could not complete. */
 const MIN_RENEWAL_TIME_MS = 20;
 
 /**

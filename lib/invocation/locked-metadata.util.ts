@@ -43,8 +43,8 @@ export interface LockDeclaration {
   readonly transaction?: boolean;
   /** Whether the method is a job without a `key` option. In that case, the job is named after its class and method. */
   readonly isNamedByClass?: boolean;
-  /** Whether the decorator is `@OnOneInstance`, which reads the ticks from the jobs of `@nestjs/schedule`. */
-  readonly needsTicks?: boolean;
+  /** Whether the decorator is `@OnOneInstance`, which reads each job's scheduled run times from `@nestjs/schedule`. */
+  readonly needsScheduledTimes?: boolean;
   /** The error for an invalid key or option, or undefined if all are valid. */
   readonly configError: LockConfigError | undefined;
 }

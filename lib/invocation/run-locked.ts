@@ -31,7 +31,8 @@ export function runLocked(
   }
   if (onBusy === 'throw') return result;
   return result.catch((error: unknown) => {
-    // If the body has started, the error comes from a nested lock, so `onBusy` does not apply.
+    // A LockNotAcquiredError that is thrown after the body has started comes from a nested lock, so `onBusy` does not
+    // apply.
     if (hasStarted || !isNotAcquiredError(error)) throw error;
     return onBusy === 'skip' ? undefined : onBusy({ key: keys.join(' + '), keys, error });
   });

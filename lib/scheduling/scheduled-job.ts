@@ -156,7 +156,7 @@ export class ScheduledJob {
     const { key, service = DEFAULT_MODULE_NAME } = options;
     const operation = this.getOperation(target);
     const configError = captureConfigError(operation, () => validateOptions(decorator, options));
-    const jobFlags = { isNamedByClass: key === undefined, needsTicks: decorator === 'oneInstance' };
+    const jobFlags = { isNamedByClass: key === undefined, needsScheduledTimes: decorator === 'oneInstance' };
     addLockDeclaration(target, { name: this.name, operation, method, service, configError, ...jobFlags });
     const getLockManager = addBootstrapHook(target, service, operation, (instance) => {
       if (decorator === 'withoutOverlapping' || configError !== undefined) return;

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { type DriverHandle, openDriver } from '../../lib/backends/zookeeper/zookeeper.driver.js';
+import { type DriverHandle, createDriverHandle } from '../../lib/backends/zookeeper/zookeeper.driver.js';
 
 type Callback = (code: number, text: string, ...values: unknown[]) => void;
 
@@ -13,7 +13,7 @@ export class RawZooKeeperClient {
   private constructor(private readonly driver: FullDriver) {}
 
   static async connect(connect: string): Promise<RawZooKeeperClient> {
-    const driver = (await openDriver()) as FullDriver;
+    const driver = (await createDriverHandle()) as FullDriver;
     const connected = once(driver as unknown as NodeJS.EventEmitter, 'connect');
     driver.init({
       connect,

@@ -22,7 +22,10 @@ interface Entry {
   notify: ((status?: ClaimStatus) => void) | undefined;
 }
 
-/** The queue of one key. The cost of a call does not grow with the number of holders. */
+/**
+ * The queue of one key. Holders are stored separately, so that admitting or removing a holder does not scan the other
+ * holders.
+ */
 interface Queue {
   /** All claims by ID, in order of arrival. */
   readonly entries: Map<string, Entry>;

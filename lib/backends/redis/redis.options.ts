@@ -97,13 +97,14 @@ function resolveConnection(options: Partial<Record<'url' | 'options' | 'client',
   }
   if (optionName === 'client' && isNodeRedis4(value ?? {})) {
     throw new LockConfigError(
-      'RedisBackend: client is one of redis 4 or older. Update redis to 5 or later, ' +
+      'RedisBackend: client comes from redis 4 or older. Update redis to 5 or later, ' +
         'or install ioredis and set url in place of client',
     );
   }
   if (optionName === 'client' && !isIoredis(value ?? {}) && !isNodeRedis(value ?? {})) {
     throw new LockConfigError(
-      'RedisBackend: client must be a Redis or a Cluster of ioredis, or a client of redis 5 or later, and no pool',
+      'RedisBackend: client must be a Redis or a Cluster of ioredis, or a client of redis 5 or later. ' +
+        'Client pools are not supported',
     );
   }
   return { [optionName]: value } as unknown as RedisConnection;

@@ -1,12 +1,12 @@
 import { uptime } from 'node:os';
 import { type Clock, systemClock } from '../../core/clock.js';
-import type { OpenDriver } from './zookeeper.driver.js';
+import type { DriverHandleFactory } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
 
 /** The clock, the driver and the network access of a session. Tests and the simulation replace them. */
 export interface SessionDependencies {
   readonly clock: SessionClock;
-  readonly openDriver: OpenDriver;
+  readonly createDriverHandle: DriverHandleFactory;
   readonly createRelay: (settings: ZooKeeperSettings, clock: SessionClock) => Relay;
   /** Runs the callback after the current call stack has returned, like `setImmediate`. */
   readonly defer: (callback: () => void) => void;

@@ -58,7 +58,7 @@ export class ZooKeeperSession {
    * @throws LockConfigError if the driver cannot be used.
    */
   static async open(settings: ZooKeeperSettings, dependencies: SessionDependencies): Promise<ZooKeeperSession> {
-    const driver = await dependencies.openDriver();
+    const driver = await dependencies.createDriverHandle();
     const relay = dependencies.createRelay(settings, dependencies.clock);
     return new ZooKeeperSession(settings, dependencies, relay, await relay.open(), driver);
   }

@@ -10,7 +10,7 @@ import { countHolders } from '../../core/lock-mode.js';
 import { ReportAges } from '../../diagnostics/report-ages.js';
 import { ZooKeeperClaim, type ZooKeeperContext } from './zookeeper-claim.js';
 import { splitIntoBatches } from './zookeeper-client.js';
-import { openDriver } from './zookeeper.driver.js';
+import { createDriverHandle } from './zookeeper.driver.js';
 import { resolveOptions, type ZooKeeperBackendOptions } from './zookeeper.options.js';
 import { type SessionDependencies, systemDependencies } from './session-dependencies.js';
 import { formatClaimPrefix, decodeNodeName, encodeNodeName, parseClaimData, parseQueue } from './node-names.js';
@@ -56,7 +56,7 @@ export class ZooKeeperBackend implements LockBackend {
     const settings = resolveOptions(options);
     const resolvedDependencies: SessionDependencies = {
       ...systemDependencies,
-      openDriver,
+      createDriverHandle,
       createRelay: (...args) => new ZooKeeperRelay(...args),
       ...dependencies,
     };

@@ -45,7 +45,7 @@ export interface DriverHandle {
 }
 
 /** Creates a driver handle that has not been initialized yet. */
-export type OpenDriver = () => Promise<DriverHandle>;
+export type DriverHandleFactory = () => Promise<DriverHandle>;
 
 type DriverClass = new () => DriverHandle;
 
@@ -62,7 +62,7 @@ let loadedDriver: DriverClass | undefined;
  * @throws LockConfigError if the package cannot be loaded, or if this is a worker thread.
  * @internal
  */
-export const openDriver: OpenDriver = async () => {
+export const createDriverHandle: DriverHandleFactory = async () => {
   // The driver has process-wide state, and loading it in a second thread would crash the process.
   if (!isMainThread) {
     throw new LockConfigError(

@@ -37,7 +37,7 @@ export function validateOptions(options: object, rules: Readonly<Record<string, 
  * Rejects options that do not exist, because a typo would otherwise be ignored silently. For example, `mod: 'shared'`
  * would acquire an exclusive lock.
  *
- * @throws LockConfigError if an option that is not undefined is missing from `knownOptions`.
+ * @throws LockConfigError if an option is not in `knownOptions`. Options whose value is `undefined` are ignored.
  */
 export function assertKnownOptions(options: object, knownOptions: Readonly<Record<string, unknown>>): void {
   for (const name of Object.keys(options)) {

@@ -1,6 +1,9 @@
 import { AssertionError } from 'node:assert';
 
-/** A failure that no delay can explain, such as two holders at once. A case that fails with it is never retried. */
+/**
+ * A failure that a slow backend or machine cannot cause, such as two holders at once. A test case that throws this
+ * error is never retried.
+ */
 export class SafetyViolationError extends AssertionError {}
 
 /** @throws SafetyViolationError with this message if the condition is false. */

@@ -8,7 +8,7 @@ import { isLockError, LockManager } from '../../../lib/index.js';
 import { CLOSE_INHERITED } from '../../support/close-inherited.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
-import { openDriver } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
+import { createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 
 /** The longest session that the server grants. It is for clients that never have to wait for a timeout. */
@@ -150,8 +150,8 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const backend = new ZooKeeperBackend(
       { connect: `127.0.0.1:${proxy}`, sessionTimeoutMs: 4_000 },
       {
-        openDriver: async () => {
-          const driver = await openDriver();
+        createDriverHandle: async () => {
+          const driver = await createDriverHandle();
           driver.on('connecting', () => {
             setTimeout(() => {
               for (let n = 0; n < 3; n += 1) others.push(connect(echo.port, '127.0.0.1'));

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
-import { type DriverHandle, openDriver } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
+import { type DriverHandle, createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { until } from '../../support/until.js';
 import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
 import { TestZooKeeper } from '../../support/test-zookeeper.js';
@@ -76,11 +76,11 @@ describe('sessions on ZooKeeper', () => {
     const openSilenceable = async (): Promise<DriverHandle> => {
       const state = { silent: false };
       states.push(state);
-      return silenceable(await openDriver(), state);
+      return silenceable(await createDriverHandle(), state);
     };
     const backend = new ZooKeeperBackend(
       { connect: zooKeeper.server.connect, sessionTimeoutMs: 4_000 },
-      { openDriver: openSilenceable },
+      { createDriverHandle: openSilenceable },
     );
     const manager = new LockManager({ backend, drainMs: 500, waitMs: 20_000 });
     const lock = await manager.acquire('a');

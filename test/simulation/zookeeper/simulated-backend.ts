@@ -23,7 +23,7 @@ export function createSimulatedBackend(
         relays.push(relay);
         return relay;
       },
-      openDriver: async () => new SimulatedDriver(link, (address) => relays[Number(address)]!),
+      createDriverHandle: async () => new SimulatedDriver(link, (address) => relays[Number(address)]!),
     },
   );
 }
