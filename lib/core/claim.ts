@@ -78,8 +78,8 @@ type ReleaseCallback = (wasHeld: boolean | undefined) => void;
  */
 const MIN_ATTEMPT_DELAY_MS = 1;
 /**
- * A grant is not accepted, and the attempt is repeated, if this fraction of its lease has passed, because the remaining
- * time may be too short for a renewal.
+ * If this fraction of the lease has passed when a grant arrives, the attempt is repeated, because too little time may
+ * be left for a renewal.
  */
 const MAX_GRANT_AGE_FRACTION = 0.75;
 /**
@@ -118,7 +118,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   private wasNotifiedDuringAttempt = false;
   private attemptSentAt: Instant = NEVER;
   /** The send time of the last attempt that got a response. The lease of a grant counts from that time. */
-  private respondedAttemptSentAt: Instant = NEVER;
+  private lastAnsweredAttemptSentAt: Instant = NEVER;
   /** Whether the claim may be in the backend's queue, judging by the attempts that have ended. */
   private mayBeInBackend = false;
   private consecutiveFailures = 0;
@@ -254,7 +254,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     }
     this.finishAttempt();
     runtime.recordResponse();
-    this.respondedAttemptSentAt = attemptSentAt;
+    this.lastAnsweredAttemptSentAt = attemptSentAt;
     this.lastError = undefined;
     this.consecutiveFailures = 0;
     this.mayBeInBackend = status.held || !this.finalAttempt;
@@ -314,7 +314,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.transition('held');
     this.grant = status;
     this.grantTime = now;
-    this.lease.start(this.respondedAttemptSentAt, status.leaseMs);
+    this.lease.start(this.lastAnsweredAttemptSentAt, status.leaseMs);
     this.listener.onGranted(this);
   }
 
@@ -358,7 +358,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
    */
   private isValidGrant(status: ClaimStatus | undefined): status is HeldStatus {
     const isCurrent = status?.held === true && status.sequence === this.lastPosition?.sequence;
-    return isCurrent && !isGrantTooOld(status, this.respondedAttemptSentAt, this.runtime.clock.now());
+    return isCurrent && !isGrantTooOld(status, this.lastAnsweredAttemptSentAt, this.runtime.clock.now());
   }
 
   /** Enters the state `releasing`, and stops renewals, attempts and notifications. */

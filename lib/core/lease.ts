@@ -153,7 +153,7 @@ export class Lease {
     callWithTimeout(runtime, call, now, Math.min(this.deadline - now, CALL_TIMEOUT_MS));
   }
 
-  /** Lets the lease count from `sentAt`, and schedules its next renewal. */
+  /** Restarts the lease at `sentAt`, and schedules its next renewal. */
   private restart(sentAt: Instant): void {
     const { grantedMs } = this;
     this.confirmedAt = sentAt;

@@ -82,7 +82,7 @@ export class LocalWaiter extends Waiter<LockHandle> {
   private assignedClaim: LocalClaim | undefined = undefined;
   private pastDeadline = this.request.waitMs === 0;
   private responseCountAtDeadline = this.runtime.responseCount;
-  private initialAhead: number | undefined = undefined;
+  private aheadWhenQueued: number | undefined = undefined;
 
   /** @param context The locks that the caller holds while it waits. The dashboard uses them to find deadlocks. */
   constructor(
@@ -111,8 +111,8 @@ export class LocalWaiter extends Waiter<LockHandle> {
   }
 
   /** How many claims and waiters were ahead at this waiter's `queued` event, or undefined before that event. */
-  get ahead(): number | undefined {
-    return this.initialAhead;
+  get initialAhead(): number | undefined {
+    return this.aheadWhenQueued;
   }
 
   /** Only `LocalClaim.assignTo` calls this method, so that both sides of the link stay in sync. */
@@ -126,6 +126,6 @@ export class LocalWaiter extends Waiter<LockHandle> {
   }
 
   recordInitialAhead(ahead: number): void {
-    this.initialAhead = ahead;
+    this.aheadWhenQueued = ahead;
   }
 }

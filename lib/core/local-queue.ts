@@ -202,7 +202,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   dequeueForHandOff(claim: LocalClaim): LocalWaiter | undefined {
     const next = this.backlog.size === 0 ? undefined : this.backlog.first;
-    if (next === undefined || this.hasClaimThatMayWait || !this.canHandOff(claim, next) || !claim.lease.isHealthy) {
+    if (next === undefined || this.hasNonFinalPendingClaim || !this.canHandOff(claim, next) || !claim.lease.isHealthy) {
       return undefined;
     }
     this.backlog.delete(next);
@@ -212,7 +212,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   /**
    * Whether there is a pending claim that will wait in the backend's queue if it is refused.
    */
-  private get hasClaimThatMayWait(): boolean {
+  private get hasNonFinalPendingClaim(): boolean {
     for (const { claim } of this.waitersWithClaim) if (claim?.isFinalAttempt === false) return true;
     return false;
   }
@@ -315,7 +315,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       waiter.markPastDeadline();
       claim?.retryNow(this.findSuccessor(waiter) === undefined);
     } else if (claim === undefined && decidingClaim?.error === undefined) {
-      // A backlogged waiter does not trigger a retry in the first call of this method, so that waiters with similar
+      // Retry for a backlogged waiter only from the second call of this method on, so that waiters with similar
       // deadlines share one retry.
       decidingClaim?.retryNow();
     }
@@ -344,7 +344,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     waiter: LocalWaiter,
     details: { ahead?: number; reason?: 'forced'; advice?: string } = {},
   ): LockError {
-    const ahead = waiter.claim?.position?.ahead ?? waiter.ahead ?? this.holders.claims.size;
+    const ahead = waiter.claim?.position?.ahead ?? waiter.initialAhead ?? this.holders.claims.size;
     return new LockNotAcquiredError(this.key, { waitedMs: waiter.waitedMs, ahead, ...details });
   }
 
@@ -387,7 +387,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   /** Emits the event `queued`, at most once for each waiter. */
   private emitQueued(waiter: LocalWaiter, ahead: number): void {
     const { events } = this.runtime;
-    if (waiter.ahead !== undefined) return;
+    if (waiter.initialAhead !== undefined) return;
     waiter.recordInitialAhead(ahead);
     if (events.hasListeners) events.emit({ type: 'queued', key: this.key, operation: waiter.request.operation, ahead });
   }
@@ -424,7 +424,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const { maxHolders } = next;
     const hasRoom =
       claims.canAdmit(maxHolders, waitersWithClaim.size) && waitersWithClaim.canAdmit(maxHolders, claims.size);
-    if (this.hasClaimThatMayWait) {
+    if (this.hasNonFinalPendingClaim) {
       // One pending claim is normally enough. Exception: waiters with `mode: { limit }` get as many claims as the limit
       // allows, but only while this process holds a claim and the backend has not refused the first pending claim.
       const wasRefused = waitersWithClaim.first?.claim?.position !== undefined;
@@ -438,7 +438,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   /** Returns a granted shared claim that a shared waiter may join without overtaking a pending claim. */
   private findSharedClaim({ request }: LocalWaiter): LocalClaim | undefined {
-    if (request.maxHolders !== Infinity || this.options.maxLocalHandOffs === 0 || this.hasClaimThatMayWait)
+    if (request.maxHolders !== Infinity || this.options.maxLocalHandOffs === 0 || this.hasNonFinalPendingClaim)
       return undefined;
     const claim = this.lastGrantedClaim;
     const isCompatible = claim?.maxHolders === Infinity && request.leaseMs <= claim.spec.leaseMs;

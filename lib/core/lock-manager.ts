@@ -115,7 +115,7 @@ export class LockManager {
    * either explicitly or with `await using`. Prefer `run`, which always releases the lock and detects a nested call
    * that would deadlock.
    *
-   * @throws LockNotAcquiredError if other callers held the lock for `waitMs`.
+   * @throws LockNotAcquiredError if the lock is still taken after `waitMs`.
    * @throws LockBackendError if the backend did not respond, or the lock manager is closed.
    * @throws LockReentrancyError if the running code already holds the lock.
    * @throws LockConfigError if a key or an option is invalid.
@@ -162,15 +162,15 @@ export class LockManager {
     const { lifecycle } = this;
     // A shutdown waits for this call. Exception: with `waitMs: Infinity`, the shutdown waits only if the call already
     // has its lock.
-    let waitGroup = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
+    let pendingCall = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
     try {
       const lock = this.activate(await this.acquireWithTracing(normalizedKeys, request), request);
-      waitGroup ??= lifecycle.calls.add();
+      pendingCall ??= lifecycle.calls.add();
       if (!holdChannel.hasSubscribers) return await this.runAndRelease(lock, request, body);
       const trace = this.createTrace(normalizedKeys, request, lock);
       return await traceCall(holdChannel, trace, () => this.runAndRelease(lock, request, body));
     } finally {
-      waitGroup?.done();
+      pendingCall?.done();
     }
   }
 
@@ -285,7 +285,7 @@ export class LockManager {
 
   /**
    * Shuts the lock manager down:
-   * 1. It drains, and waits until no `run` call is left, at most for `drainMs`. If no `run` callback is running and the
+   * 1. It drains, and waits up to `drainMs` for all `run` calls to finish. If no `run` callback is running and the
    *    backend does not respond for 1.25 s, the waiters get LockBackendError early.
    * 2. It revokes the remaining locks, which aborts their signals. A key stays locked until its `minHoldMs` is over,
    *    except with `MemoryBackend`.
@@ -320,14 +320,14 @@ export class LockManager {
     const work = transaction && transactions !== undefined ? wrapInTransaction(transactions, body) : body;
     const context = new LockContext(backend, lock, lockContextStorage.getStore());
     let result: T;
-    const bodyWaitGroup = this.lifecycle.runningBodies.add();
+    const runningBody = this.lifecycle.runningBodies.add();
     try {
       result = await lockContextStorage.run(context, invokeEagerly<T>, work, lock);
     } catch (error) {
       markThrownByBody(error);
       throw error;
     } finally {
-      bodyWaitGroup.done();
+      runningBody.done();
       // If the lock is healthy and the backend guarantees that the release is sent, do not wait for the response.
       if (backend.flushesReleases === true && lock.isHealthy) void lock.release();
       else await lock.release();

@@ -19,7 +19,7 @@ const STARTUP_KEY = 'nestjs-locked:startup';
 /**
  * Validates all LockModules, and all methods with a lock decorator such as `@Locked`, when the application starts. This
  * service throws a single LockConfigError that lists everything that would fail at the first call. It logs one warning
- * that lists the methods that their lock may not protect, and one warning for each backend that does not respond. The
+ * that lists the methods whose lock may be ineffective, and one warning for each backend that does not respond. The
  * locks themselves do not depend on this validation.
  *
  * The constructor also wraps listeners and route handlers, because it runs before Nest reads those methods.

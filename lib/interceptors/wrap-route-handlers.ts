@@ -27,7 +27,9 @@ export function wrapRouteHandlers(modules: ModulesContainer): void {
     // A method without metadata is not a handler, because Nest's decorators add metadata such as the route.
     if (Reflect.getOwnMetadataKeys(method).length === 0) continue;
     if (Reflect.hasMetadata('__sse__', method) && getLockedMetadata(method).length > 0)
-      wrapMethod(prototype, name, 'client', (lockedMethod) => addClientArgument(lockedMethod, prototype, name));
+      wrapMethod(prototype, name, 'client', (lockedMethod) =>
+        addClientConnectionArgument(lockedMethod, prototype, name),
+      );
     // `trackHandler` must be applied last, because its wrapper compares itself with `context.getHandler()`.
     if (hasLockInterceptor) wrapMethod(prototype, name, 'track', trackHandler);
   }
@@ -67,7 +69,7 @@ function trackHandler(method: Method): Method {
  * An interceptor cannot pass the request instead: the response would start before the lock is acquired, so its status
  * could not be 423.
  */
-function addClientArgument(lockedMethod: Method, prototype: object, name: string): Method {
+function addClientConnectionArgument(lockedMethod: Method, prototype: object, name: string): Method {
   const parameters = Reflect.getMetadata('design:paramtypes', prototype, name) as readonly unknown[] | undefined;
   const { length } = parameters ?? lockedMethod;
   Req()(prototype, name, length);

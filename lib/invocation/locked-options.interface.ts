@@ -13,8 +13,8 @@ export interface LockedOptions<OnBusyOption extends OnBusy = OnBusy, Signal = Ab
   'signal'
 > {
   /**
-   * What happens if other callers hold the lock for `waitMs`. The method does not run in any of these cases. Default:
-   * `'throw'`.
+   * What happens if the lock is still taken after `waitMs`. Whichever value you choose, the method does not run.
+   * Default: `'throw'`.
    * - `'throw'`: the call fails with LockNotAcquiredError.
    * - `'skip'`: the call returns undefined.
    * - a function: the call returns the result of the function.

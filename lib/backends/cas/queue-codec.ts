@@ -16,8 +16,8 @@ export interface ClaimEntry {
   /** The version of the write that last restarted the claim's lease. */
   readonly heartbeat: Version;
   /**
-   * The minimum age of the heartbeat when this queue was read, in milliseconds. Every write stores the updated age,
-   * because the store itself only reports the age of the last write.
+   * A lower bound on the heartbeat's age at the time when this queue was read, in milliseconds. Every write stores the
+   * updated age, because the store itself only reports the age of the last write.
    */
   readonly heartbeatAgeMs: number;
   /** A human-readable description of the claim's process. */
@@ -32,8 +32,9 @@ export interface ClaimEntry {
 
 /**
  * A placeholder for the version of the write that is being prepared. The real version is only known from the store's
- * response. The placeholder is stored as it is, and readers replace it with the version of the value. No real version
- * has more digits than the placeholder, so replacing it never makes the queue grow beyond a store's size limit.
+ * response. The placeholder is stored as it is, and readers replace it with the version that the store reports for the
+ * queue. No real version has more digits than the placeholder, so replacing it never makes the queue grow beyond a
+ * store's size limit.
  */
 export const PENDING_VERSION: Version = BigInt(Number.MAX_SAFE_INTEGER);
 

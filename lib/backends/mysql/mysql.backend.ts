@@ -7,8 +7,8 @@ import { MysqlStore } from './mysql.store.js';
  * first use. Each write is a separate transaction.
  *
  * These servers cannot notify their clients. A waiter sees a release in its own process immediately, but has to poll
- * for releases in other processes. On average, polling delays the hand-off by a quarter of the time for which the lock
- * was held. That average delay is at most 50 ms.
+ * for releases in other processes. On average, a waiter in another process notices a release late, by a quarter of the
+ * time for which the lock was held. That average delay is at most 50 ms.
  *
  * Limitation: if the database loses confirmed writes, it also loses locks. That can happen if
  * `innodb_flush_log_at_trx_commit` is not 1, or after a failover to an asynchronous replica.
