@@ -315,7 +315,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       waiter.markPastDeadline();
       claim?.retryNow(this.findSuccessor(waiter) === undefined);
     } else if (claim === undefined && decidingClaim?.error === undefined) {
-      // Retry for a backlogged waiter only from the second call of this method on, so that waiters with similar
+      // Retry for a backlogged waiter. The first call of this method skips the retry, so that waiters with similar
       // deadlines share one retry.
       decidingClaim?.retryNow();
     }

@@ -265,8 +265,8 @@ export class LockManager {
 
   /**
    * Begins a graceful shutdown, and tells leaders to stop. Call `drain` when your server stops accepting requests, and
-   * call `close` when the server has closed. Locks are still granted between `drain` and `close`, but at most for
-   * `drainMs`.
+   * call `close` when the server has closed. The lock manager keeps granting locks until `close` is called or `drainMs`
+   * has passed.
    *
    * Resolves when `otherWork` has settled and the `run` calls that started earlier have finished. A `run` call with
    * `waitMs: Infinity` is awaited only if it already has its lock. Do not await `drain` inside a `run` callback,

@@ -37,6 +37,8 @@ export interface LockRequest extends Resolved<Omit<RunOptions, 'mode' | 'signal'
 const MIN_LEASE_MS = 100;
 /** About 24 days, which is the longest duration that all timers and stores can represent exactly. */
 const MAX_LEASE_MS = 2 ** 31 - 1;
+/** The largest `limit` of a lock mode, which is the largest signed 32-bit integer. */
+const MAX_HOLDER_LIMIT = 2 ** 31 - 1;
 
 const DURATION_RULE: OptionRule = ['a number of milliseconds, 0 or more', (value) => isNumberInRange(value, 0)];
 const LEASE_RULE: OptionRule = [
@@ -136,5 +138,5 @@ function toMaxHolders(mode: unknown): number {
   if (mode === 'exclusive') return 1;
   if (mode === 'shared') return Infinity;
   const { limit } = Object(mode) as { readonly limit?: unknown };
-  return isIntegerInRange(limit, 1, MAX_LEASE_MS) ? limit : 0;
+  return isIntegerInRange(limit, 1, MAX_HOLDER_LIMIT) ? limit : 0;
 }

@@ -40,7 +40,7 @@ import type {
  * @param options The lock options. For example, `waitMs` sets how long a call waits for the lock, in milliseconds
  * (default: `waitMs` of LockModule, 20,000). `onBusy` sets what happens after that time (default: `'throw'`).
  *
- * @throws LockNotAcquiredError from the method, if other callers held the lock for `waitMs`. The method did not run.
+ * @throws LockNotAcquiredError from the method, if the lock is still taken after `waitMs`. The method did not run.
  * @throws LockBackendError from the method, if the backend did not respond or the application is shutting down. The
  * method did not run.
  * @throws LockLostError from the method, if the lock was lost while the method ran, for example because the process was

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, jest } from '@jest/globals';
 import { Controller, type DynamicModule, Get, Inject, Module, type ModuleMetadata } from '@nestjs/common';
-import { type Lock, Locked, LockLostError, LockModule, LockService } from 'nestjs-locked';
+import { Locked, LockLostError, LockModule, LockService } from 'nestjs-locked';
 import { Balances } from '../../docs/snippets/balances.js';
 import { Reports as DailyReports } from '../../docs/snippets/cron.js';
 import { answeringModule, explain } from '../../docs/snippets/errors.js';

@@ -24,15 +24,15 @@ export interface CasStore {
    * @param expected The version that the key must have, or null if the key must not exist.
    * @param notify Whether watchers need to be notified. It is false for the many writes that do not affect other
    * processes, such as heartbeats and the writes for uncontended locks. Default: true.
-   * @param deadAfterMs If the key is not written again for this many milliseconds, all its claims have expired. A store
-   * that cannot report `ageMs` may then delete the value. By default, the value never expires.
+   * @param claimLifetimeMs If the key is not written again for this many milliseconds, all its claims have expired. A
+   * store that cannot report `ageMs` may then delete the value. By default, the value never expires.
    */
   write(
     key: string,
     next: Uint8Array | null,
     expected: Version | null,
     notify?: boolean,
-    deadAfterMs?: number,
+    claimLifetimeMs?: number,
   ): Promise<WriteResult>;
 
   /**

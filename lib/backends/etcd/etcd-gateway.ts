@@ -4,7 +4,7 @@ import { toNotSentError } from '../../errors/not-sent.error.js';
 import {
   classifyError,
   getErrorDetails,
-  type PermanentErrors,
+  type NonRetryableErrors,
   TLS_ERROR_PATTERN,
 } from '../cas/utils/classify-error.js';
 import type { EtcdTls } from './etcd.options.js';
@@ -35,7 +35,7 @@ const KEEP_ALIVE_DELAY_MS = 5_000;
 /** The maximum number of connections to one cluster member. More connections did not increase the throughput. */
 const MAX_CONNECTIONS = 64;
 
-const PERMANENT_ERRORS: PermanentErrors = {
+const PERMANENT_ERRORS: NonRetryableErrors = {
   config: [
     [/user name is empty/, 'authentication is required. Set username and password'],
     [/authentication failed|invalid user ID|user name not found/, 'login refused. Check username and password'],

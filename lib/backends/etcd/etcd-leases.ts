@@ -24,14 +24,14 @@ export class EtcdLeases {
     private readonly clock: Clock = systemClock,
   ) {}
 
-  /** Returns the id of an etcd lease that lasts longer than `deadAfterMs`. Requests a new one if necessary. */
-  getLeaseId(deadAfterMs: number): Promise<string> {
-    const ttlSeconds = Math.max(1, Math.round((2 * deadAfterMs) / 1_000));
+  /** Returns the id of an etcd lease that lasts longer than `claimLifetimeMs`. Requests a new one if necessary. */
+  getLeaseId(claimLifetimeMs: number): Promise<string> {
+    const ttlSeconds = Math.max(1, Math.round((2 * claimLifetimeMs) / 1_000));
     const cached = this.leases.get(ttlSeconds);
     // An etcd lease is not reused if this machine may have been suspended, because the lease kept running on the
     // server.
     const remainingMs = cached && getRemainingLeaseMs(this.clock, cached.requestedAt, 1_000 * ttlSeconds);
-    if (cached !== undefined && remainingMs !== undefined && remainingMs > deadAfterMs * MIN_LIFETIME_FACTOR)
+    if (cached !== undefined && remainingMs !== undefined && remainingMs > claimLifetimeMs * MIN_LIFETIME_FACTOR)
       return cached.id;
     const requestedAt = readClocks(this.clock);
     const id = this.gateway.call<{ readonly ID: string }>('/v3/lease/grant', { TTL: ttlSeconds }).then(

@@ -77,12 +77,12 @@ export class EtcdStore implements CasStore {
     next: Uint8Array | null,
     expected: Version | null,
     notify = true,
-    deadAfterMs?: number,
+    claimLifetimeMs?: number,
   ): Promise<WriteResult> {
     const queueKey = toBase64(this.prefix, key);
     const markerKey = toBase64(this.markerPrefix, key);
     const createPuts = async (value: Uint8Array): Promise<object[]> => {
-      const lease = deadAfterMs === undefined ? undefined : await this.leases.getLeaseId(deadAfterMs);
+      const lease = claimLifetimeMs === undefined ? undefined : await this.leases.getLeaseId(claimLifetimeMs);
       const puts = [{ request_put: { key: queueKey, value: toBase64(value), lease } }];
       return notify ? [...puts, { request_put: { key: markerKey, lease } }] : puts;
     };

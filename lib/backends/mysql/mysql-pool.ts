@@ -3,7 +3,7 @@ import mysql, { type Pool, type PoolConnection, type QueryOptions, type ResultSe
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
 import { Batcher } from '../cas/utils/batcher.js';
-import { getErrorDetails, type PermanentErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
+import { getErrorDetails, type NonRetryableErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
 import {
   type Callback,
   markConnectionAlive,
@@ -56,7 +56,7 @@ const RESULT_OPTIONS: Partial<QueryOptions> = {
 /** The maximum number of writes in one request. The server commits them sequentially, all within one timeout. */
 const MAX_BATCH_SIZE = 4;
 
-const PERMANENT_ERRORS: PermanentErrors = {
+const PERMANENT_ERRORS: NonRetryableErrors = {
   config: [
     [/^ER_(ACCESS_DENIED|NOT_SUPPORTED_AUTH|HOST_NOT)/, 'login refused. Check user name and password'],
     [/^ER_(DBACCESS_DENIED|BAD_DB|NO_DB)/, 'the database does not exist, or the user may not use it'],

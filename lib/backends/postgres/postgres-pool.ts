@@ -2,7 +2,7 @@ import type { EventEmitter } from 'node:events';
 import pg, { type ClientBase, type Pool, type PoolClient, type QueryConfig } from 'pg';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
-import { type PermanentErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
+import { type NonRetryableErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
 import {
   type Callback,
   markConnectionAlive,
@@ -28,7 +28,7 @@ const SESSION_SETUP_SQL = `SELECT set_config('enable_seqscan', 'off', false),
   WHERE pg_backend_pid() = $1`;
 
 /** The patterns match an SQLSTATE, an error code of Node, or a message of `pg`. */
-const PERMANENT_ERRORS: PermanentErrors = {
+const PERMANENT_ERRORS: NonRetryableErrors = {
   config: [
     [/^28|SASL|password must be/, 'login refused. Check user name, password and pg_hba.conf'],
     [/^3D000/, 'the database does not exist'],

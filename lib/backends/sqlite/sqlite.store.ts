@@ -7,7 +7,7 @@ import { NotSentError } from '../../errors/not-sent.error.js';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
-import { classifyError, type PermanentErrors } from '../cas/utils/classify-error.js';
+import { classifyError, type NonRetryableErrors } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { loadSqlite } from './sqlite.driver.js';
 import { SqliteFile } from './sqlite-file.js';
@@ -39,7 +39,7 @@ interface Watcher {
 }
 
 /** The errors that a retry cannot fix. They are matched by SQLite's messages, which are the same with both drivers. */
-const PERMANENT_ERRORS: PermanentErrors = {
+const PERMANENT_ERRORS: NonRetryableErrors = {
   config: [
     [
       /unable to open|directory does not exist/,

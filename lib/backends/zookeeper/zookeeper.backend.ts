@@ -126,6 +126,8 @@ export class ZooKeeperBackend implements LockBackend {
     const { root, sessions } = this.context;
     const path = `${root}/${REPORTS_NODE}`;
     const session = await sessions.reserve();
+    // `create` returns false if the root node does not exist. Report nodes reuse the name format of claims, in which
+    // `maxHolders` is only a placeholder.
     const [hasRoot, , , children] = await session.request((client) =>
       Promise.all([
         report === undefined || client.create(path, { container: true }),

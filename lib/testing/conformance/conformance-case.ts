@@ -9,8 +9,8 @@ export interface ConformanceCase {
    * `'custom'`, it runs only once and chooses the lock modes itself.
    */
   readonly modes: 'every mutex' | 'custom';
-  /** Whether a slow machine can fail the case by letting a short lease expire. See `defineTimedCase`. */
-  readonly isTimed?: boolean;
+  /** Whether a slow machine can fail the case by letting a short lease expire. See `defineTimingSensitiveCase`. */
+  readonly isTimingSensitive?: boolean;
   /** Runs the case. Rejects if the backend does not meet the requirement. */
   run(context: LockTestContext): Promise<void>;
 }
@@ -28,8 +28,8 @@ export function defineMutexCase(name: string, run: ConformanceCase['run']): Conf
  * the process, and the durations of backend calls. If the case fails and a delay could be the cause, the suite retries
  * the case with a longer `context.shortLeaseMs`.
  */
-export function defineTimedCase(name: string, run: ConformanceCase['run']): ConformanceCase {
-  return { name, modes: 'every mutex', isTimed: true, run };
+export function defineTimingSensitiveCase(name: string, run: ConformanceCase['run']): ConformanceCase {
+  return { name, modes: 'every mutex', isTimingSensitive: true, run };
 }
 
 /** Defines a case that runs only once, and that chooses its lock modes itself. */

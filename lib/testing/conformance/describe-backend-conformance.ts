@@ -7,11 +7,11 @@ import { SafetyViolationError } from './safety-violation.error.js';
 import type { TestContext } from './test-context.js';
 
 /**
- * A delay of at least this fraction of `context.shortLeaseMs` can explain the failure of a timed case. The
+ * A delay of at least this fraction of `context.shortLeaseMs` can explain the failure of a timing-sensitive case. The
  * fraction is small, because several delays can add up within one lease.
  */
 const SIGNIFICANT_DELAY_FRACTION = 1 / 10;
-/** The longest `shortLeaseMs` with which a timed case is retried, as a multiple of `fixture.leaseMs`. */
+/** The longest `shortLeaseMs` with which a timing-sensitive case is retried, as a multiple of `fixture.leaseMs`. */
 const MAX_LEASE_FACTOR = 8;
 
 /** The functions of a test runner that the suite needs. Jest, Vitest, Mocha and `node:test` have them. */
@@ -54,8 +54,8 @@ export function describeBackendConformance(
   }
   const selected = conformanceCases.filter((variant) => isMatch(variant, only));
   if (selected.length === 0) throw new Error(`No conformance case matches ${only}.`);
-  // The case, its teardown, and the earlier runs of a timed case may each take `caseTimeoutMs`. The factor of
-  // 3.5 instead of 3 adds a safety margin.
+  // The case, its teardown, and the earlier runs of a timing-sensitive case may each take `caseTimeoutMs`. The factor
+  // of 3.5 instead of 3 adds a safety margin.
   const testTimeoutMs = 3.5 * getTimeouts(fixture).caseTimeoutMs;
   const activeContexts = new Set<TestContext>();
 
@@ -65,7 +65,7 @@ export function describeBackendConformance(
     const body = function (this: { timeout?: unknown } | undefined): Promise<void> {
       // Mocha ignores the third argument of `it`.
       if (typeof this?.timeout === 'function') this.timeout(testTimeoutMs);
-      if (variant.isTimed) return runTimedCase(fixture, variant, activeContexts);
+      if (variant.isTimingSensitive) return runTimingSensitiveCase(fixture, variant, activeContexts);
       return runCase(new LockTestContext(fixture, variant.mode, activeContexts), variant);
     };
     it(variant.title, body, testTimeoutMs);
@@ -82,12 +82,12 @@ function isMatch({ part, name, title }: CaseVariant, test: string | RegExp): boo
 }
 
 /**
- * Runs a timed case. If the case fails after a measured delay that was too long for its lease, the backend may not be
- * at fault. The case then runs again with twice the lease duration, and the failure is reported as a process warning.
- * The retries end at `MAX_LEASE_FACTOR`, or when the runs have taken `caseTimeoutMs` in total. The case is never
- * retried after a `SafetyViolationError`, such as two holders at once or a fencing token that does not increase.
+ * Runs a timing-sensitive case. If the case fails after a measured delay that was too long for its lease, the backend
+ * may not be at fault. The case then runs again with twice the lease duration, and the failure is reported as a process
+ * warning. The retries end at `MAX_LEASE_FACTOR`, or when the runs have taken `caseTimeoutMs` in total. The case is
+ * never retried after a `SafetyViolationError`, such as two holders at once or a fencing token that does not increase.
  */
-async function runTimedCase(
+async function runTimingSensitiveCase(
   fixture: BackendFixture,
   variant: CaseVariant,
   activeContexts: Set<TestContext>,

@@ -9,8 +9,8 @@ import { type FaultPlan, noFaults, createRandomGenerator } from './fault-plan.js
 import { FaultyBackend } from './faulty.backend.js';
 import { TestContext } from './test-context.js';
 
-/** A simulated replica: a lock manager whose calls to the backend can be made to fail. */
-export interface FaultyReplica {
+/** A simulated process: a lock manager whose calls to the backend can be made to fail. */
+export interface FaultyProcess {
   readonly manager: LockManager;
   /** The wrapper between the manager and `backend` that injects the faults. */
   readonly faults: FaultyBackend;
@@ -44,10 +44,10 @@ export class LockTestContext extends TestContext {
   }
 
   /** Creates a lock manager whose calls to the backend get the faults of `plan`. */
-  async createFaultyReplica(
+  async createFaultyProcess(
     options: Partial<LockManagerOptions> = {},
     plan: FaultPlan = noFaults,
-  ): Promise<FaultyReplica> {
+  ): Promise<FaultyProcess> {
     const backend = await this.openClient(options.leaseMs ?? this.stableLeaseMs);
     const faults = new FaultyBackend(backend, { plan, clock: this.clock, delayMeter: this.delayMeter });
     const manager = await this.createManager({ ...options, backend: faults });

@@ -66,12 +66,12 @@ function withExpiringKey(store: CasStore, { simulation }: SimulationContext, dri
     current && { ...current, ageMs: undefined };
   const special: CasStore = Object.create(store);
   special.read = async (key) => (key === DELETED_KEY ? withoutAge(await store.read(key)) : store.read(key));
-  special.write = async (key, next, expected, notify, deadAfterMs) => {
+  special.write = async (key, next, expected, notify, claimLifetimeMs) => {
     const written = await store.write(key, next, expected, notify);
     if (key !== DELETED_KEY) return written;
     if (!written.ok) return { ok: false, current: withoutAge(written.current) };
     const { version } = written;
-    const deadAt = simulation.time + deadAfterMs! / (1 + drift);
+    const deadAt = simulation.time + claimLifetimeMs! / (1 + drift);
     if (next !== null) simulation.at(deadAt, () => void store.write(key, null, version));
     return written;
   };

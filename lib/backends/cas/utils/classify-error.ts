@@ -9,7 +9,7 @@ type ErrorRules = readonly (readonly [RegExp, string])[];
  * The errors of a store that must not be retried, with advice for the user. Each pattern is matched against
  * `<code> <message>`, or against the message alone if the error has no code. The core retries all other errors.
  */
-export interface PermanentErrors {
+export interface NonRetryableErrors {
   /** Configuration errors, which a retry cannot fix. They become a LockConfigError. */
   readonly config: ErrorRules;
   /** Writes that the server refused and will keep refusing for a while. They become a LockBackendError. */
@@ -39,7 +39,7 @@ export function getErrorDetails(error: unknown): {
  * error becomes a plain Error, which the core retries. Only the message and the code are kept, because clients attach
  * statements, values and passwords to their errors.
  */
-export function classifyError(storeName: string, { config, refused }: PermanentErrors, error: unknown): Error {
+export function classifyError(storeName: string, { config, refused }: NonRetryableErrors, error: unknown): Error {
   if (isLockError(error)) return error;
   const { message, code } = getErrorDetails(error);
   const cause = Object.assign(new Error(message), code === '' ? {} : { code });

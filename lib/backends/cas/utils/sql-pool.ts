@@ -1,7 +1,7 @@
 import type { EventEmitter } from 'node:events';
 import { toNotSentError, NotSentError } from '../../../errors/not-sent.error.js';
 import { WaitGroup } from '../../../core/utils/wait-group.js';
-import { classifyError, getErrorDetails, type PermanentErrors } from './classify-error.js';
+import { classifyError, getErrorDetails, type NonRetryableErrors } from './classify-error.js';
 
 /** An SQL statement. Each statement runs as a separate transaction. */
 export interface Statement {
@@ -45,7 +45,7 @@ export function markConnectionAlive(connection: object): void {
  */
 export abstract class SqlPool<Pool extends EventEmitter, Connection extends object> {
   protected abstract readonly name: string;
-  protected abstract readonly permanentErrors: PermanentErrors;
+  protected abstract readonly permanentErrors: NonRetryableErrors;
   /** The error code that the server returns if the table does not exist. */
   protected abstract readonly missingTableCode: string;
   protected readonly pool: Pool;

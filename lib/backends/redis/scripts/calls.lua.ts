@@ -23,7 +23,7 @@ import { REPORTS_LUA } from './reports.lua.js';
  * T  retry        <sequence>@<epoch> <claim>  like try, for all attempts after the first
  * r  renew        <ms> <sequence> <name>      sets the lease to expire in <ms>. Removes the claim if its stored
  *                                             sequence differs from <sequence>
- * w  withdraw     <sequence> <name>           removes the claim, and notifies the claims that hold the key as a result.
+ * w  withdraw     <sequence> <name>           removes the claim, and notifies the waiters that now hold the key.
  *                                             The sequence may be outdated, or 0
  * e  evict        <id>                        like withdraw, for a claim of any process, and notifies that process
  * i  inspect                                  returns the claims of the queue, in order
@@ -47,7 +47,7 @@ import { REPORTS_LUA } from './reports.lua.js';
  * w e      1 | 0                                               0: the claim was no longer in the queue
  * i        { number of holders, claim, sequence, left, … }     left: ms until the lease of this claim expires
  * p        1
- * s        { key, age, report, … }                             key: the index that lists the report; age: in ms
+ * s        { key, age, report, … }                             key: Redis key of the report index; age: in ms
  * any      { 'failed', reason }                                this call failed and its outcome is unknown, for
  *                                                              example because its queue is damaged
  * ```
@@ -96,8 +96,8 @@ local function createSlowPath()
   -- can then retry when the lease expires, in case the holder is dead. Checks only the first 16 holders: among 16 or
   -- more holders, one is likely to release soon anyway. Also repairs leases after the server clock was set back. A
   -- lease then seems to expire far in the future, and a dead holder would block the queue until that time. Such a lease
-  -- is shortened to one lease duration from now. The exception is an exact lease: it is not shortened, because a
-  -- renewal may have extended it.
+  -- is shortened to one lease duration from now. Exception: a claim with hasExactLease is not shortened, because its
+  -- renewals may request more than its original duration.
   local function findEarliestExpiry(queue, holders)
     local size = countClaims(queue)
     local minRemainingMs, holderLeaseMs = math.huge, 0
@@ -197,9 +197,9 @@ local function createSlowPath()
       removeAndGrant(queue, { claim })
       return 0
     end
-    -- A stale copy may also list this claim as waiting behind a claim that has been withdrawn since. But that other
-    -- claim could also be alive and renewing on this server. So fail the renewal, and let the client retry: if the
-    -- other claim was withdrawn, its lease expires first.
+    -- A stale copy may also list this claim as waiting behind another claim. That other claim is either alive, or its
+    -- withdrawal was lost in the failover. Fail the renewal, so that the client retries: a leftover entry expires
+    -- before this claim does.
     local size = countClaims(queue)
     local firstWaiterRank = size > 1 and size + getHolders(queue, size).count
     if firstWaiterRank and redis.call('ZRANK', queue, claim) >= firstWaiterRank then

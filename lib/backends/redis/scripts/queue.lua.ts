@@ -8,9 +8,9 @@
  *
  * A queue that is not a thin lock is stored as a sorted set with two members for each claim:
  * - `<claim>`, whose score is the sequence of the claim;
- * - `~<claim>`, whose score is the expiry time of the lease in ms of the server's clock, negated. The negative scores
- *   keep the two kinds of members apart, whatever the clock shows. In a queue of n claims, the `<claim>` members start
- *   at rank n.
+ * - `~<claim>`, whose score is the negated expiry time of the lease (server time, in ms). Negative scores always sort
+ *   before the sequences, so the two kinds of members never mix. In a queue of n claims, the `<claim>` members start at
+ *   rank n.
  *
  * When a claim joins, 0.5 is added to its score if its `maxHolders` differs from that of the previous claim, or if the
  * score of the previous claim already has the extra 0.5. So if the score of the last claim is an integer, all claims
@@ -18,7 +18,7 @@
  *
  * A claim has the format `<maxHolders>:<lease in ms>:<process>:<id> <owner>`:
  * - `maxHolders` is 0 for Infinity;
- * - `process` identifies the notification channel. It is empty if the claim has an exact lease, because such a claim
+ * - `process` identifies the notification channel. It is empty for a claim with `hasExactLease`, because such a claim
  *   never waits;
  * - `owner` describes the process and may be empty.
  *
@@ -168,8 +168,8 @@ local function getHolders(queue, size)
   return holders
 end
 
--- Removes the claims from the queue, and notifies the claims that hold the key as a result. The notification contains
--- the whole grant, so those claims need no further request.
+-- Removes the given claims from the queue, and notifies the waiters that become holders. The notification contains the
+-- whole grant, so those claims need no further request.
 local function removeAndGrant(queue, claims)
   local size = countClaims(queue)
   if size == #claims then

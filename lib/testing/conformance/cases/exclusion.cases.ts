@@ -9,7 +9,7 @@ const HAND_OFF_WINDOW_MS = 50;
 
 /** Tests mutual exclusion: a lock never has more holders at the same time than its mode allows. */
 export const exclusionCases = [
-  defineSingleCase('the counter of the next cases loses updates without a lock', async (context) => {
+  defineSingleCase('the test counter loses updates if it is used without a lock', async (context) => {
     const counter = new GuardedCounter(context);
     await Promise.all(Array.from({ length: 24 }, () => counter.add()));
     assert.throws(() => counter.assertExact(24), /at the same time/);
@@ -134,7 +134,7 @@ export const exclusionCases = [
   }),
 
   defineSingleCase(
-    'a process that shares a lock is notified when a writer waits, and then refuses later readers',
+    'a process that holds a shared lock eventually refuses new readers while a writer waits',
     async (context) => {
       const key = context.createKey();
       const [manager, other] = [await context.createManager(), await context.createManager()];

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { LockManager } from '../../../core/lock-manager.js';
-import { defineMutexCase, defineTimedCase } from '../conformance-case.js';
+import { defineMutexCase, defineTimingSensitiveCase } from '../conformance-case.js';
 import { injectAlways, type Fault, injectFirst, noFaults, injectRandomly } from '../fault-plan.js';
 import { GuardedCounter } from '../guarded-counter.js';
 import type { LockTestContext } from '../lock-test-context.js';
@@ -19,11 +19,11 @@ export const faultsCases = [
   defineMutexCase('tryAcquire asks again if its reply is lost, and finds that it holds the key', async (context) => {
     const { mode } = context.mutex;
     const key = await context.createMutexKey();
-    const replica = await context.createFaultyReplica(
+    const faultyProcess = await context.createFaultyProcess(
       { leaseMs: context.longLeaseMs },
       injectFirst(1, 'attempt', 'lose-reply'),
     );
-    const lock = await replica.manager.tryAcquire(key, { mode, backendTimeoutMs: context.longLeaseMs });
+    const lock = await faultyProcess.manager.tryAcquire(key, { mode, backendTimeoutMs: context.longLeaseMs });
     assert.ok(lock?.held);
     await context.assertRefused(await context.createManager(), key);
     await lock.release();
@@ -34,11 +34,11 @@ export const faultsCases = [
     async (context) => {
       const { mode } = context.mutex;
       const key = await context.createMutexKey();
-      const replica = await context.createFaultyReplica(
+      const faultyProcess = await context.createFaultyProcess(
         { leaseMs: context.longLeaseMs },
         injectAlways(['attempt'], 'lose-reply'),
       );
-      await context.assertBackendError(replica.manager.tryAcquire(key, { mode, backendTimeoutMs: 100 }));
+      await context.assertBackendError(faultyProcess.manager.tryAcquire(key, { mode, backendTimeoutMs: 100 }));
       const other = await context.createManager();
       await other.run(key, { mode }, () => undefined);
     },
@@ -51,11 +51,13 @@ export const faultsCases = [
       const other = await context.createManager();
       const checks = (['hang', 'no-reply'] as const).map(async (fault) => {
         const key = await context.createMutexKey();
-        const replica = await context.createFaultyReplica(
+        const faultyProcess = await context.createFaultyProcess(
           { leaseMs: context.shortLeaseMs },
           injectAlways('attempt', fault),
         );
-        await context.assertBackendError(replica.manager.acquire(key, { mode, waitMs: 50, backendTimeoutMs: 50 }));
+        await context.assertBackendError(
+          faultyProcess.manager.acquire(key, { mode, waitMs: 50, backendTimeoutMs: 50 }),
+        );
         await other.run(key, { mode }, () => undefined);
       });
       await Promise.all(checks.map((check) => context.awaitLater(check)));
@@ -65,29 +67,29 @@ export const faultsCases = [
   defineMutexCase('an abort during an attempt leaves no claim behind', async (context) => {
     const { mode } = context.mutex;
     const key = await context.createMutexKey();
-    const replica = await context.createFaultyReplica(
+    const faultyProcess = await context.createFaultyProcess(
       { leaseMs: context.longLeaseMs },
       injectFirst(1, 'attempt', { delayMs: 150 }),
     );
     const other = await context.createManager();
     const controller = new AbortController();
     const reason = new Error('aborted by the test');
-    const pendingLock = context.awaitLater(replica.manager.acquire(key, { mode, signal: controller.signal }));
-    await context.waitUntil('the attempt is in flight', () => replica.faults.countCalls('attempt') > 0);
+    const pendingLock = context.awaitLater(faultyProcess.manager.acquire(key, { mode, signal: controller.signal }));
+    await context.waitUntil('the attempt is in flight', () => faultyProcess.faults.countCalls('attempt') > 0);
     controller.abort(reason);
     await assert.rejects(pendingLock, (error) => error === reason);
     await context.sleep(300);
     await other.run(key, { mode }, () => undefined);
   }),
 
-  defineTimedCase('a lock is kept if only its first renewals fail', async (context) => {
+  defineTimingSensitiveCase('a lock is kept if only its first renewals fail', async (context) => {
     const checks = (['fail', 'lose-reply'] as const).map(async (fault) => {
       const key = await context.createMutexKey();
       const leaseMs = 3 * context.shortLeaseMs;
-      const replica = await context.createFaultyReplica({ leaseMs }, injectFirst(2, 'renew', fault));
+      const faultyProcess = await context.createFaultyProcess({ leaseMs }, injectFirst(2, 'renew', fault));
       const other = await context.createManager();
-      const eventTypes = collectEventTypes(replica.manager);
-      const lock = await context.acquireFree(replica.manager, key);
+      const eventTypes = collectEventTypes(faultyProcess.manager);
+      const lock = await context.acquireFree(faultyProcess.manager, key);
       await context.waitUntil('a later renewal succeeds', () => eventTypes.has('renewed') || eventTypes.has('lost'));
       await context.assertRefused(other, key);
       assert.ok(lock.held && eventTypes.has('renewal-failed') && !eventTypes.has('lost'));
@@ -107,11 +109,11 @@ export const faultsCases = [
   defineMutexCase('calls that arrive twice take effect once', async (context) => {
     const key = await context.createMutexKey();
     const duplicatePlan = injectAlways(['attempt', 'renew', 'withdraw', 'notify'], 'duplicate');
-    const replicas = [
-      await context.createFaultyReplica({}, duplicatePlan),
-      await context.createFaultyReplica({ maxLocalHandOffs: 0 }, duplicatePlan),
+    const faultyProcesses = [
+      await context.createFaultyProcess({}, duplicatePlan),
+      await context.createFaultyProcess({ maxLocalHandOffs: 0 }, duplicatePlan),
     ];
-    const managers = replicas.map(({ manager }) => manager);
+    const managers = faultyProcesses.map(({ manager }) => manager);
     const eventTypesPerManager = managers.map(collectEventTypes);
     await assertNoLostUpdates(context, key, managers);
     for (const types of eventTypesPerManager) assert.ok(!types.has('lost'));
@@ -122,47 +124,47 @@ export const faultsCases = [
     async (context) => {
       const { mode } = context.mutex;
       const key = await context.createMutexKey();
-      const replica = await context.createFaultyReplica({}, () => 'fail');
+      const faultyProcess = await context.createFaultyProcess({}, () => 'fail');
       let hasRun = false;
       const body = (): void => void (hasRun = true);
       for (const waitMs of [0, 200]) {
-        await context.assertBackendError(replica.manager.run(key, { mode, waitMs, backendTimeoutMs: 100 }, body));
+        await context.assertBackendError(faultyProcess.manager.run(key, { mode, waitMs, backendTimeoutMs: 100 }, body));
       }
-      await context.assertBackendError(replica.manager.inspect(key));
+      await context.assertBackendError(faultyProcess.manager.inspect(key));
       assert.ok(!hasRun, 'the body ran without the lock');
-      replica.faults.plan = noFaults;
-      await replica.manager.run(key, { mode }, body);
+      faultyProcess.faults.plan = noFaults;
+      await faultyProcess.manager.run(key, { mode }, body);
       assert.ok(hasRun);
     },
   ),
 
-  defineTimedCase(
+  defineTimingSensitiveCase(
     'a wait that ends while the backend fails rejects with LockBackendError, and leaves no claim behind',
     async (context) => {
       const { mode } = context.mutex;
       const key = await context.createMutexKey();
-      const [holder, replica] = [
+      const [holder, faultyProcess] = [
         await context.createManager(),
-        await context.createFaultyReplica({ leaseMs: context.longLeaseMs }),
+        await context.createFaultyProcess({ leaseMs: context.longLeaseMs }),
       ];
       // Run once first, so that the time to connect does not use up `waitMs`.
-      await replica.manager.run(key, { mode }, () => undefined);
+      await faultyProcess.manager.run(key, { mode }, () => undefined);
       const lock = await holder.acquire(key, { mode });
       await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
-      const eventTypes = collectEventTypes(replica.manager);
+      const eventTypes = collectEventTypes(faultyProcess.manager);
       const options = { mode, waitMs: 2 * context.shortLeaseMs, backendTimeoutMs: 100 };
-      const pendingLock = context.awaitLater(replica.manager.acquire(key, options));
+      const pendingLock = context.awaitLater(faultyProcess.manager.acquire(key, options));
       await context.waitUntil('the caller waits', () => eventTypes.has('queued') || eventTypes.has('acquire-failed'));
       assert.equal((await context.readQueue(key)).length, 2, 'number of claims in the queue');
-      replica.faults.plan = injectAlways(['attempt', 'withdraw'], 'fail');
+      faultyProcess.faults.plan = injectAlways(['attempt', 'withdraw'], 'fail');
       await context.assertBackendError(pendingLock);
-      replica.faults.plan = noFaults;
+      faultyProcess.faults.plan = noFaults;
       await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
       assert.ok(lock.held);
     },
   ),
 
-  defineTimedCase(
+  defineTimingSensitiveCase(
     'a contended counter loses no update while calls fail, are delayed and arrive twice',
     async (context) => {
       const key = await context.createMutexKey();
@@ -171,7 +173,7 @@ export const faultsCases = [
       for (const maxLocalHandOffs of [0, 2, 16]) {
         // Use a short lease, because a waiter whose notification is dropped may wait for `leaseMs` before it retries.
         const options = { maxLocalHandOffs, leaseMs: 2 * context.shortLeaseMs };
-        managers.push((await context.createFaultyReplica(options, injectRandomly(maxLocalHandOffs, rates))).manager);
+        managers.push((await context.createFaultyProcess(options, injectRandomly(maxLocalHandOffs, rates))).manager);
       }
       await assertNoLostUpdates(context, key, managers);
     },
@@ -187,7 +189,7 @@ async function assertAttemptsAreRetried(context: LockTestContext, fault: Fault):
   const key = await context.createMutexKey();
   const managers: LockManager[] = [];
   for (let n = 0; n < 3; n += 1)
-    managers.push((await context.createFaultyReplica({}, injectFirst(2, 'attempt', fault))).manager);
+    managers.push((await context.createFaultyProcess({}, injectFirst(2, 'attempt', fault))).manager);
   const grantOrder: number[] = [];
   const lock = await managers[0]!.acquire(key, { mode });
   await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
@@ -208,19 +210,19 @@ async function assertAttemptsAreRetried(context: LockTestContext, fault: Fault):
 async function assertReleaseIsRetried(context: LockTestContext, fault: Fault): Promise<void> {
   const { mode } = context.mutex;
   const key = await context.createMutexKey();
-  const replica = await context.createFaultyReplica(
+  const faultyProcess = await context.createFaultyProcess(
     { leaseMs: context.longLeaseMs },
     injectFirst(2, 'withdraw', fault),
   );
   const other = await context.createManager();
-  const eventTypes = collectEventTypes(replica.manager);
-  const lock = await context.acquireFree(replica.manager, key);
+  const eventTypes = collectEventTypes(faultyProcess.manager);
+  const lock = await context.acquireFree(faultyProcess.manager, key);
   const pendingLock = context.awaitLater(other.acquire(key, { mode }));
   await context.waitForQueueCounts(key, { holders: 1, waiters: 1 });
   await lock.release();
   assert.ok(eventTypes.has('release-failed'));
   const nextLock = await pendingLock;
-  await context.waitUntil('the withdrawal is repeated', () => replica.faults.countCalls('withdraw') >= 3);
+  await context.waitUntil('the withdrawal is repeated', () => faultyProcess.faults.countCalls('withdraw') >= 3);
   await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });
   assert.ok(nextLock.held);
 }

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { LockLostError } from '../../../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../../../errors/lock-not-acquired.error.js';
 import type { LockManager } from '../../../core/lock-manager.js';
-import { defineTimedCase } from '../conformance-case.js';
+import { defineTimingSensitiveCase } from '../conformance-case.js';
 import { assertSafe } from '../safety-violation.error.js';
 import { type LockTestContext, captureRejection } from '../lock-test-context.js';
 
 /** Tests `forceRelease`, which revokes the lock of a holder or rejects a waiting caller. */
 export const forceReleaseCases = [
-  defineTimedCase(
+  defineTimingSensitiveCase(
     'forceRelease of a held lock aborts its signal, and the next fencing token is larger',
     async (context) => {
       const { mode } = context.mutex;
@@ -31,7 +31,7 @@ export const forceReleaseCases = [
     },
   ),
 
-  defineTimedCase(
+  defineTimingSensitiveCase(
     'forceRelease of a waiting claim rejects its caller, and keeps the claims behind it',
     async (context) => {
       const { mode } = context.mutex;
@@ -57,7 +57,7 @@ export const forceReleaseCases = [
 /** Creates three managers with a short lease, because a manager may not detect an eviction until its next renewal. */
 async function createThreeManagers(context: LockTestContext) {
   const leaseMs = 3 * context.shortLeaseMs;
-  const createManager = async () => (await context.createFaultyReplica({ leaseMs })).manager;
+  const createManager = async () => (await context.createFaultyProcess({ leaseMs })).manager;
   return [await createManager(), await createManager(), await createManager()] as const;
 }
 

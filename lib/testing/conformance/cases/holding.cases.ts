@@ -2,28 +2,31 @@ import assert from 'node:assert/strict';
 import { LockLostError, type LossReason } from '../../../errors/lock-lost.error.js';
 import type { Lock } from '../../../core/lock.interface.js';
 import type { LockManager } from '../../../core/lock-manager.js';
-import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conformance-case.js';
+import { defineMutexCase, defineSingleCase, defineTimingSensitiveCase } from '../conformance-case.js';
 import { injectAlways, noFaults } from '../fault-plan.js';
-import type { FaultyReplica, LockTestContext } from '../lock-test-context.js';
+import type { FaultyProcess, LockTestContext } from '../lock-test-context.js';
 
 /** Tests that a lock is held until it is released or lost, and that a former holder cannot affect the next holder. */
 export const holdingCases = [
-  defineTimedCase('a lock is renewed for longer than its lease, and keeps its fencing token', async (context) => {
-    const key = await context.createMutexKey();
-    const leaseMs = 3 * context.shortLeaseMs;
-    const [{ manager }, other] = [await context.createFaultyReplica({ leaseMs }), await context.createManager()];
-    const lock = await context.acquireFree(manager, key);
-    const { fencingToken } = lock;
-    const endTime = context.now() + 1.4 * leaseMs;
-    while (context.now() < endTime) {
-      await context.sleep(leaseMs / 5);
-      await context.assertRefused(other, key);
-      lock.assertHeld();
-    }
-    assert.equal(lock.fencingToken, fencingToken);
-    await context.release(lock);
-    await context.acquireFree(other, key);
-  }),
+  defineTimingSensitiveCase(
+    'a lock is renewed for longer than its lease, and keeps its fencing token',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const leaseMs = 3 * context.shortLeaseMs;
+      const [{ manager }, other] = [await context.createFaultyProcess({ leaseMs }), await context.createManager()];
+      const lock = await context.acquireFree(manager, key);
+      const { fencingToken } = lock;
+      const endTime = context.now() + 1.4 * leaseMs;
+      while (context.now() < endTime) {
+        await context.sleep(leaseMs / 5);
+        await context.assertRefused(other, key);
+        lock.assertHeld();
+      }
+      assert.equal(lock.fencingToken, fencingToken);
+      await context.release(lock);
+      await context.acquireFree(other, key);
+    },
+  ),
 
   defineMutexCase('a disconnected holder loses the lock before the next caller acquires it', async (context) => {
     const { previous, next } = await simulateTakeover(context);
@@ -54,10 +57,10 @@ export const holdingCases = [
   defineMutexCase(
     'a lock whose renewals are not answered is lost when its lease ends, and is free then',
     async (context) => {
-      const { key, replica, lock } = await acquireOnFaultyReplica(context, context.shortLeaseMs);
-      replica.faults.plan = injectAlways('renew', 'hang');
+      const { key, faultyProcess, lock } = await acquireOnFaultyProcess(context, context.shortLeaseMs);
+      faultyProcess.faults.plan = injectAlways('renew', 'hang');
       await assertLost(context, lock, 'lease-expired');
-      replica.faults.plan = noFaults;
+      faultyProcess.faults.plan = noFaults;
       const other = await context.createManager();
       await other.acquire(key, { mode: context.mutex.mode });
     },
@@ -66,9 +69,9 @@ export const holdingCases = [
   defineMutexCase(
     'a renewal that is confirmed after the end of the lease does not restore the lock',
     async (context) => {
-      const { key, replica, lock } = await acquireOnFaultyReplica(context, context.shortLeaseMs);
+      const { key, faultyProcess, lock } = await acquireOnFaultyProcess(context, context.shortLeaseMs);
       const leaseLeftMs = lock.remainingMs;
-      replica.faults.plan = injectAlways('renew', { replyDelayMs: leaseLeftMs });
+      faultyProcess.faults.plan = injectAlways('renew', { replyDelayMs: leaseLeftMs });
       await assertLost(context, lock, 'lease-expired');
       await context.sleep(leaseLeftMs / 2);
       assert.ok(!lock.held);
@@ -78,20 +81,20 @@ export const holdingCases = [
     },
   ),
 
-  defineTimedCase('a lock whose claim was removed is lost at the next renewal', async (context) => {
-    const { key, replica, lock } = await acquireOnFaultyReplica(context, 2 * context.shortLeaseMs);
+  defineTimingSensitiveCase('a lock whose claim was removed is lost at the next renewal', async (context) => {
+    const { key, faultyProcess, lock } = await acquireOnFaultyProcess(context, 2 * context.shortLeaseMs);
     const [entry] = await context.readQueue(key);
-    await context.createClaim(replica.backend, key, { id: entry!.id }).withdrawAndExpectRemoved();
+    await context.createClaim(faultyProcess.backend, key, { id: entry!.id }).withdrawAndExpectRemoved();
     await assertLost(context, lock, 'not-found');
     assert.equal(await lock.release(), false, 'whether the lock was held until its release');
-    await context.acquireFree(replica.manager, key);
+    await context.acquireFree(faultyProcess.manager, key);
   }),
 
   defineMutexCase(
     'a repeated release withdraws the claim once, and does not affect the next holder',
     async (context) => {
       const key = await context.createMutexKey();
-      const { manager, faults } = await context.createFaultyReplica();
+      const { manager, faults } = await context.createFaultyProcess();
       const other = await context.createManager();
       const lock = await context.acquireFree(manager, key);
       const { signal } = lock;
@@ -149,7 +152,7 @@ interface Takeover {
 async function simulateTakeover(context: LockTestContext): Promise<Takeover> {
   const { mode } = context.mutex;
   const key = await context.createMutexKey();
-  const { manager, disconnect } = await context.createFaultyReplica({ leaseMs: context.shortLeaseMs });
+  const { manager, disconnect } = await context.createFaultyProcess({ leaseMs: context.shortLeaseMs });
   const other = await context.createManager();
   const lock = await manager.acquire(key, { mode });
   const pendingTakeover = context.awaitLater(
@@ -161,15 +164,15 @@ async function simulateTakeover(context: LockTestContext): Promise<Takeover> {
   return { key, previous: { lock, manager }, next: { lock: next }, reconnect };
 }
 
-/** Creates a key and a replica into which faults can be injected, and acquires the key on that replica. */
-async function acquireOnFaultyReplica(
+/** Creates a key and a process into which faults can be injected, and acquires the key in that process. */
+async function acquireOnFaultyProcess(
   context: LockTestContext,
   leaseMs: number,
-): Promise<{ key: string; replica: FaultyReplica; lock: Lock }> {
+): Promise<{ key: string; faultyProcess: FaultyProcess; lock: Lock }> {
   const key = await context.createMutexKey();
-  const replica = await context.createFaultyReplica({ leaseMs });
-  const lock = await replica.manager.acquire(key, { mode: context.mutex.mode });
-  return { key, replica, lock };
+  const faultyProcess = await context.createFaultyProcess({ leaseMs });
+  const lock = await faultyProcess.manager.acquire(key, { mode: context.mutex.mode });
+  return { key, faultyProcess, lock };
 }
 
 /** Waits until the lock is lost, and asserts the reason of the loss. */

@@ -27,7 +27,7 @@ export interface CaseVariant {
   /** `name`, followed by the mode if the case runs in several modes. */
   readonly title: string;
   readonly mode: MutexMode;
-  readonly isTimed: boolean;
+  readonly isTimingSensitive: boolean;
   readonly run: ConformanceCase['run'];
 }
 
@@ -63,9 +63,9 @@ function createVariants(
   cases: readonly ConformanceCase[],
   mutexes: readonly MutexMode[],
 ): CaseVariant[] {
-  return cases.flatMap(({ name, modes, isTimed = false, run }) =>
+  return cases.flatMap(({ name, modes, isTimingSensitive = false, run }) =>
     modes === 'every mutex'
-      ? mutexes.map((mode) => ({ part, name, title: `${name} [${mode.name}]`, mode, isTimed, run }))
-      : [{ part, name, title: name, mode: mutexModes[0], isTimed, run }],
+      ? mutexes.map((mode) => ({ part, name, title: `${name} [${mode.name}]`, mode, isTimingSensitive, run }))
+      : [{ part, name, title: name, mode: mutexModes[0], isTimingSensitive, run }],
   );
 }

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conformance-case.js';
+import { defineMutexCase, defineSingleCase, defineTimingSensitiveCase } from '../conformance-case.js';
 
 /** Tests how `attempt` adds claims to the queue of a key. */
 export const joiningCases = [
@@ -163,32 +163,35 @@ export const joiningCases = [
     }
   }),
 
-  defineTimedCase('a waiter gets a time after which to retry, and stays in the queue until then', async (context) => {
-    const key = await context.createMutexKey();
-    const [clientA, clientB] = [await context.connect(), await context.connect(context.shortLeaseMs)];
-    // Find out which lease duration the backend grants to the waiters below. It may differ from the requested one.
-    const { leaseMs } = await context
-      .createClaim(clientB, context.createKey(), { leaseMs: context.shortLeaseMs })
-      .attemptAndExpectHeld();
-    await context.createClaim(clientA, key).attemptAndExpectHeld();
-    for (const ahead of [1, 2]) {
-      const waiter = context.createClaim(clientB, key, { leaseMs: context.shortLeaseMs });
-      const { retryAfterMs } = await waiter.attemptAndExpectWaiting(ahead);
-      assert.ok(retryAfterMs > 0, `a retryAfterMs of ${retryAfterMs} makes the claim retry without a delay`);
-      assert.ok(
-        retryAfterMs <= 2 * leaseMs,
-        `a retryAfterMs of ${retryAfterMs} is too long for a lease of ${leaseMs} ms`,
-      );
-      await context.sleep(retryAfterMs);
-      const { response: queue } = await context.callWithRetry(() => clientB.inspect(key));
-      assert.ok(
-        queue.some(({ id }) => id === waiter.id),
-        `the waiter is no longer in the queue after ${retryAfterMs} ms`,
-      );
-      await waiter.withdrawAndExpectRemoved();
-      await context.createClaim(clientA, key).attemptAndExpectWaiting(ahead);
-    }
-  }),
+  defineTimingSensitiveCase(
+    'a waiter gets a time after which to retry, and stays in the queue until then',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const [clientA, clientB] = [await context.connect(), await context.connect(context.shortLeaseMs)];
+      // Find out which lease duration the backend grants to the waiters below. It may differ from the requested one.
+      const { leaseMs } = await context
+        .createClaim(clientB, context.createKey(), { leaseMs: context.shortLeaseMs })
+        .attemptAndExpectHeld();
+      await context.createClaim(clientA, key).attemptAndExpectHeld();
+      for (const ahead of [1, 2]) {
+        const waiter = context.createClaim(clientB, key, { leaseMs: context.shortLeaseMs });
+        const { retryAfterMs } = await waiter.attemptAndExpectWaiting(ahead);
+        assert.ok(retryAfterMs > 0, `a retryAfterMs of ${retryAfterMs} makes the claim retry without a delay`);
+        assert.ok(
+          retryAfterMs <= 2 * leaseMs,
+          `a retryAfterMs of ${retryAfterMs} is too long for a lease of ${leaseMs} ms`,
+        );
+        await context.sleep(retryAfterMs);
+        const { response: queue } = await context.callWithRetry(() => clientB.inspect(key));
+        assert.ok(
+          queue.some(({ id }) => id === waiter.id),
+          `the waiter is no longer in the queue after ${retryAfterMs} ms`,
+        );
+        await waiter.withdrawAndExpectRemoved();
+        await context.createClaim(clientA, key).attemptAndExpectWaiting(ahead);
+      }
+    },
+  ),
 
   defineSingleCase('claims of one client on two keys do not affect each other', async (context) => {
     const [clientA, clientB] = await context.connectTwo();

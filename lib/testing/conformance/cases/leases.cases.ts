@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { CheckedClaim } from '../checked-claim.js';
-import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conformance-case.js';
+import { defineMutexCase, defineSingleCase, defineTimingSensitiveCase } from '../conformance-case.js';
 
 /**
  * Tests that a claim expires when its process stops sending requests. The titles call such a claim "silent". A claim
@@ -8,7 +8,7 @@ import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conforman
  *
  * A claim that is meant to expire uses a separate client, because some backends expire all claims of a client together.
  * Only that claim has a short lease, and no step relies on it still being in the queue, so a slow machine cannot fail
- * these cases. The exceptions are the cases that must keep a short lease alive, which use `defineTimedCase`.
+ * these cases. The exceptions are the cases that must keep a short lease alive, which use `defineTimingSensitiveCase`.
  */
 export const leasesCases = [
   defineMutexCase('the claim of a silent holder expires when its lease has ended, and not before', async (context) => {
@@ -98,7 +98,7 @@ export const leasesCases = [
     },
   ),
 
-  defineTimedCase('renewals keep a claim held for longer than its lease', async (context) => {
+  defineTimingSensitiveCase('renewals keep a claim held for longer than its lease', async (context) => {
     const key = await context.createMutexKey();
     const leaseMs = 3 * context.shortLeaseMs;
     const [clientA, clientB] = [
@@ -116,29 +116,32 @@ export const leasesCases = [
     assert.equal((await holder.attemptAndExpectHeld()).sequence, sequence, 'sequence after the renewals');
   }),
 
-  defineTimedCase('attempts keep holders and waiters in the queue for longer than their lease', async (context) => {
-    const key = await context.createMutexKey();
-    const leaseMs = 3 * context.shortLeaseMs;
-    const [clientA, clientB] = [
-      await context.connectAndWarmUp(key, leaseMs),
-      await context.connectAndWarmUp(key, leaseMs),
-    ];
-    const holder = context.createClaim(clientA, key, { leaseMs });
-    const waiter = context.createClaim(clientB, key, { leaseMs });
-    const lastWaiter = context.createClaim(clientA, key);
-    const { sequence } = await holder.attemptAndExpectHeld();
-    await waiter.attemptAndExpectWaiting(1);
-    await lastWaiter.attemptAndExpectWaiting(2);
-    const endTime = context.now() + 1.4 * leaseMs;
-    while (context.now() < endTime) {
-      await context.sleep(leaseMs / 10);
-      assert.equal((await holder.attemptAndExpectHeld()).sequence, sequence, 'sequence after a repeated attempt');
+  defineTimingSensitiveCase(
+    'attempts keep holders and waiters in the queue for longer than their lease',
+    async (context) => {
+      const key = await context.createMutexKey();
+      const leaseMs = 3 * context.shortLeaseMs;
+      const [clientA, clientB] = [
+        await context.connectAndWarmUp(key, leaseMs),
+        await context.connectAndWarmUp(key, leaseMs),
+      ];
+      const holder = context.createClaim(clientA, key, { leaseMs });
+      const waiter = context.createClaim(clientB, key, { leaseMs });
+      const lastWaiter = context.createClaim(clientA, key);
+      const { sequence } = await holder.attemptAndExpectHeld();
       await waiter.attemptAndExpectWaiting(1);
-    }
-    await holder.withdrawAndExpectRemoved();
-    await lastWaiter.attemptAndExpectWaiting(1);
-    await waiter.attemptAndExpectHeld();
-  }),
+      await lastWaiter.attemptAndExpectWaiting(2);
+      const endTime = context.now() + 1.4 * leaseMs;
+      while (context.now() < endTime) {
+        await context.sleep(leaseMs / 10);
+        assert.equal((await holder.attemptAndExpectHeld()).sequence, sequence, 'sequence after a repeated attempt');
+        await waiter.attemptAndExpectWaiting(1);
+      }
+      await holder.withdrawAndExpectRemoved();
+      await lastWaiter.attemptAndExpectWaiting(1);
+      await waiter.attemptAndExpectHeld();
+    },
+  ),
 
   defineMutexCase(
     'a holder that renews for a shorter time keeps the key until that is over, and no longer',

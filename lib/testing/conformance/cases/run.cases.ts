@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { LockLostError } from '../../../errors/lock-lost.error.js';
 import type { Lock } from '../../../core/lock.interface.js';
-import { defineMutexCase, defineSingleCase, defineTimedCase } from '../conformance-case.js';
+import { defineMutexCase, defineSingleCase, defineTimingSensitiveCase } from '../conformance-case.js';
 import { injectFirst, noFaults } from '../fault-plan.js';
 
 /** Tests `run`, which calls a body under a lock. Also tests locks that have several keys. */
@@ -25,7 +25,7 @@ export const runCases = [
     async (context) => {
       const { mode } = context.mutex;
       const key = await context.createMutexKey();
-      const { manager, faults } = await context.createFaultyReplica({ leaseMs: context.longLeaseMs });
+      const { manager, faults } = await context.createFaultyProcess({ leaseMs: context.longLeaseMs });
       const other = await context.createManager();
       const failure = new Error('thrown by the body');
       for (const plan of [noFaults, injectFirst(2, 'withdraw', 'fail')]) {
@@ -49,19 +49,19 @@ export const runCases = [
     assert.ok(!hasRun);
   }),
 
-  defineTimedCase(
+  defineTimingSensitiveCase(
     'run rejects with LockLostError if the lock was lost while the body ran, unless onLost is ignore',
     async (context) => {
       const { mode } = context.mutex;
-      const replica = await context.createFaultyReplica({ leaseMs: 2 * context.shortLeaseMs });
+      const faultyProcess = await context.createFaultyProcess({ leaseMs: 2 * context.shortLeaseMs });
       const body = async ({ key, signal }: Lock): Promise<string> => {
         const [entry] = await context.readQueue(key);
-        await context.createClaim(replica.backend, key, { id: entry!.id }).withdrawAndExpectRemoved();
+        await context.createClaim(faultyProcess.backend, key, { id: entry!.id }).withdrawAndExpectRemoved();
         await context.waitUntil('the signal of the lock aborts', () => signal.aborted);
         return 'done';
       };
-      const defaultRun = context.awaitLater(replica.manager.run(await context.createMutexKey(), { mode }, body));
-      const ignoringRun = replica.manager.run(await context.createMutexKey(), { mode, onLost: 'ignore' }, body);
+      const defaultRun = context.awaitLater(faultyProcess.manager.run(await context.createMutexKey(), { mode }, body));
+      const ignoringRun = faultyProcess.manager.run(await context.createMutexKey(), { mode, onLost: 'ignore' }, body);
       assert.equal(await ignoringRun, 'done');
       await assert.rejects(defaultRun, LockLostError);
     },

@@ -104,7 +104,7 @@ export const waitingCases = [
 
   defineMutexCase('acquire sends no request if its signal is already aborted', async (context) => {
     const key = await context.createMutexKey();
-    const { manager, faults } = await context.createFaultyReplica();
+    const { manager, faults } = await context.createFaultyProcess();
     const reason = new Error('aborted by the test');
     const signal = AbortSignal.abort(reason);
     await assert.rejects(manager.acquire(key, { mode: context.mutex.mode, signal }), (error) => error === reason);
@@ -152,15 +152,15 @@ export const waitingCases = [
     const { mode } = context.mutex;
     const key = await context.createMutexKey();
     const leaseMs = context.shortLeaseMs;
-    const replicas = [
-      await context.createFaultyReplica({ leaseMs }),
-      await context.createFaultyReplica({ leaseMs, maxLocalHandOffs: 0 }),
+    const faultyProcesses = [
+      await context.createFaultyProcess({ leaseMs }),
+      await context.createFaultyProcess({ leaseMs, maxLocalHandOffs: 0 }),
     ];
-    for (const { faults } of replicas) faults.plan = injectAlways('notify', 'fail');
+    for (const { faults } of faultyProcesses) faults.plan = injectAlways('notify', 'fail');
     let completedCount = 0;
     // The lease is short, so that the waiter retries soon. Ignore a lost lock, because a pause of the process may let
     // that lease expire while a body runs.
-    const callers = replicas.map(({ manager }) =>
+    const callers = faultyProcesses.map(({ manager }) =>
       manager.run(key, { mode, onLost: 'ignore' }, async () => {
         await context.sleep(20);
         completedCount += 1;
