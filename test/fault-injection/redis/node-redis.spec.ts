@@ -18,7 +18,7 @@ describe('a lock manager with a client of node-redis', () => {
         return far.tryAcquire(`after ${afterMs} ms`).catch(({ cause }) => (cause as Error).message);
       }),
     );
-    for (const reason of reasons) expect(reason).toMatch(/^no (answer|connection)/);
+    for (const reason of reasons) expect(reason).toMatch(/^no (response|connection)/);
     proxy.toServer.forward();
   });
 });
