@@ -14,7 +14,8 @@ export type {
   WaitingStatus,
 } from '../core/lock-backend.interface.js';
 export { countHolders } from '../core/lock-mode.js';
+export { ResponseTimeouts } from '../core/response-timeouts.js';
 export { NotSentError } from '../errors/not-sent.error.js';
 export { CasBackend, type CasBackendOptions } from './cas/cas.backend.js';
-export type { CasStore, Version, VersionedValue, WriteResult } from './cas/cas-store.interface.js';
+export type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from './cas/cas-store.interface.js';
 export { MemoryStore } from './cas/memory.store.js';

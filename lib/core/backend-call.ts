@@ -1,51 +1,68 @@
 import { BackendTimeoutError } from '../errors/backend-timeout.error.js';
 import type { MaybePromise } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';
+import type { Timer } from './utils/timer-heap.js';
 
 /** The longest time that the core waits for a response, in milliseconds. A backend's own timeout should be shorter. */
 export const CALL_TIMEOUT_MS = 5_000;
 
+/**
+ * How long after its timeout a request counts as ended, even if its promise is still pending. A backend whose promises
+ * never settle would otherwise use up its limit of concurrent attempts for ever.
+ */
+const ABANDON_AFTER_MS = 30_000;
+
 /** A request to the backend, with the callbacks for its result. */
 export interface BackendCall<T> {
   send(): MaybePromise<T>;
+  /** Called once when the backend has ended the request: before the result, or some time after a timeout. */
+  onSettled?(): void;
   onSuccess(value: T): void;
   onError(error: unknown): void;
 }
 
 /**
- * Sends a request, and then calls exactly one of its callbacks. If no response arrives within `timeoutMs` after `now`,
- * `onError` receives a BackendTimeoutError. A synchronous response is handled at once, without a timer or a promise.
+ * Sends a request, and then calls either `onSuccess` or `onError`. If no response arrives within `timeoutMs`, `onError`
+ * receives a BackendTimeoutError. Time in which this process does not run is not counted (see ResponseTimeouts). A
+ * synchronous response is handled at once, without a timer or a promise.
  *
- * @param keepsProcessAlive Whether the timeout's timer prevents the process from exiting.
+ * @param keepsProcessAlive Whether the process must stay alive for the response. Pass false if no caller awaits it.
  */
 export function callWithTimeout<T>(
   runtime: Runtime,
   call: BackendCall<T>,
-  now: number,
   timeoutMs: number,
-  keepsProcessAlive = false,
+  keepsProcessAlive = true,
 ): void {
-  const { timers } = runtime;
+  const { timeouts } = runtime;
   let response: MaybePromise<T>;
   try {
     response = call.send();
   } catch (error) {
+    call.onSettled?.();
     call.onError(error);
     return;
   }
   if (!isPromise(response)) {
+    call.onSettled?.();
     call.onSuccess(response);
     return;
   }
-  const onTimeout = (): void => call.onError(new BackendTimeoutError(runtime.backend.name, timeoutMs));
-  const timer = timers.set(now + timeoutMs, keepsProcessAlive, onTimeout);
+  let abandonTimeout: Timer | undefined;
+  const timeout = timeouts.start(timeoutMs, keepsProcessAlive, () => {
+    if (call.onSettled !== undefined)
+      abandonTimeout = timeouts.start(ABANDON_AFTER_MS, false, () => call.onSettled?.());
+    call.onError(new BackendTimeoutError(runtime.backend.name, timeoutMs));
+  });
+  /** Reports that the request has ended, and returns whether that was before its timeout. */
+  const settle = (): boolean => {
+    const isInTime = timeouts.cancel(timeout);
+    if (isInTime || timeouts.cancel(abandonTimeout)) call.onSettled?.();
+    return isInTime;
+  };
   response.then(
-    (value) => {
-      if (timers.cancel(timer)) call.onSuccess(value);
-    },
-    (error: unknown) => {
-      if (timers.cancel(timer)) call.onError(error);
-    },
+    (value) => settle() && call.onSuccess(value),
+    (error: unknown) => settle() && call.onError(error),
   );
 }
 
@@ -54,9 +71,7 @@ export function callWithTimeout<T>(
  * arrives within `timeoutMs`.
  */
 export function withTimeout<T>(runtime: Runtime, send: () => MaybePromise<T>, timeoutMs = CALL_TIMEOUT_MS): Promise<T> {
-  return new Promise((onSuccess, onError) => {
-    callWithTimeout(runtime, { send, onSuccess, onError }, runtime.clock.now(), timeoutMs);
-  });
+  return new Promise((onSuccess, onError) => callWithTimeout(runtime, { send, onSuccess, onError }, timeoutMs));
 }
 
 /** Checks for `then` instead of using `instanceof`, because a backend may return a promise of another library. */

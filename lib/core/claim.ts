@@ -151,6 +151,11 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     return this.attemptInFlight;
   }
 
+  /** Whether an attempt has not been sent yet, because too many attempts of other claims are in flight. */
+  get isThrottled(): boolean {
+    return this.runtime.attemptSemaphore.isWaiting(this);
+  }
+
   /**
    * Whether a refusal of the current attempt ends the claim instead of making it wait. A final attempt that fails with
    * an error is still retried.
@@ -193,7 +198,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   attempt(): void {
     const { attemptSemaphore } = this.runtime;
     this.attemptInFlight = true;
-    if (attemptSemaphore === undefined) this.startAttempt();
+    if (attemptSemaphore.tryAcquire()) this.startAttempt();
     else attemptSemaphore.acquire(this, () => this.startAttempt());
   }
 
@@ -219,7 +224,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     if (!this.isPending) return;
     this.startReleasing();
     // If an attempt is in flight, its response decides whether there is anything to withdraw.
-    if (!this.attemptInFlight || this.runtime.attemptSemaphore?.cancel(this) === true) this.withdrawIfInBackend();
+    if (!this.attemptInFlight || this.runtime.attemptSemaphore.cancel(this)) this.withdrawIfInBackend();
   }
 
   /**
@@ -238,10 +243,18 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.listener.onWithdrawalStartedAfterLoss();
   }
 
-  // The next three methods implement BackendCall for attempts, so that an attempt needs no separate object.
+  // The next four methods implement BackendCall for attempts, so that an attempt needs no separate object.
 
   send(): MaybePromise<ClaimStatus> {
     return this.backendClaim.attempt({ enqueue: !this.finalAttempt });
+  }
+
+  /**
+   * Frees the attempt's permit. An attempt that has timed out keeps its permit until the backend has ended it. Otherwise
+   * the retries would pile up in a backend that is already too slow.
+   */
+  onSettled(): void {
+    this.runtime.attemptSemaphore.release();
   }
 
   onSuccess(status: ClaimStatus): void {
@@ -252,7 +265,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
       this.onError(new Error(`the backend responded too late for a lease of ${status.leaseMs} ms`));
       return;
     }
-    this.finishAttempt();
+    this.attemptInFlight = false;
     runtime.recordResponse();
     this.lastAnsweredAttemptSentAt = attemptSentAt;
     this.lastError = undefined;
@@ -265,7 +278,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
 
   onError(error: unknown): void {
     if (!(error instanceof NotSentError)) this.mayBeInBackend = true;
-    this.finishAttempt();
+    this.attemptInFlight = false;
     if (this.state === 'releasing') {
       this.withdrawIfInBackend();
       return;
@@ -288,15 +301,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   private startAttempt(): void {
     const { runtime } = this;
     this.attemptSentAt = readClocks(runtime.clock);
-    // A caller waits for the response, so the timeout of this call keeps the process alive.
-    runtime.runDetached(() => callWithTimeout(runtime, this, this.attemptSentAt.monotonic, this.timeoutMs, true));
-  }
-
-  private finishAttempt(): void {
-    // Release the semaphore while `attemptInFlight` is still true. The next claim's attempt may complete synchronously,
-    // and that claim's listener must not start another attempt of this claim.
-    this.runtime.attemptSemaphore?.release();
-    this.attemptInFlight = false;
+    runtime.runDetached(() => callWithTimeout(runtime, this, this.timeoutMs));
   }
 
   /**
@@ -381,7 +386,6 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   private withdrawIfInBackend(): void {
     const { withdrawalSemaphore } = this.runtime;
     if (!this.mayBeInBackend) this.close();
-    else if (withdrawalSemaphore === undefined) this.withdraw();
     else withdrawalSemaphore.acquire(this, () => this.withdraw(() => withdrawalSemaphore.release()));
   }
 
@@ -400,13 +404,16 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     // A claim with an infinite lease never expires, so it must always be withdrawn.
     const shouldExpire = keepLockedMs > 0 && lease.durationMs !== Infinity;
     let failures = 0;
-    const sendWithdrawal = (): void => callWithTimeout(runtime, withdrawal, clock.now(), timeoutMs);
+    // No caller waits for a retry, so only the first request keeps the process alive.
+    const sendWithdrawal = (): void => callWithTimeout(runtime, withdrawal, timeoutMs, failures === 0);
     const withdrawal: BackendCall<boolean | RenewResult> = {
       send: () => (shouldExpire ? backendClaim.renew(keepLockedMs) : backendClaim.withdraw()),
       onSuccess: (result) => {
         runtime.recordResponse();
         this.close();
-        if (failures === 0) onReleased?.(result !== false);
+        // A slow withdrawal finds nothing if the lease has expired on its way. That is no loss, because the lease was
+        // valid for as long as the caller used it.
+        if (failures === 0) onReleased?.(result !== false || lease.hasExpiredSince(startedAt));
       },
       onError: (error) => {
         if (events.hasListeners) events.emit({ type: 'release-failed', error, ...this.eventFields });
@@ -415,13 +422,12 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
         if (isLockError(error) || hasExpired || runtime.stage === 'closed') this.close();
         else {
           const delayMs = getRetryDelayMs(runtime, Math.min(failures, MAX_WITHDRAWAL_BACKOFF_STEPS));
-          timers.set(clock.now() + delayMs, true, sendWithdrawal);
+          timers.set(clock.now() + delayMs, false, sendWithdrawal);
         }
         if (failures === 1) onReleased?.(undefined);
       },
     };
-    if (lease.isRenewing) lease.afterRenewal(sendWithdrawal);
-    else callWithTimeout(runtime, withdrawal, startedAt, timeoutMs);
+    lease.afterRenewal(sendWithdrawal);
   }
 }
 

@@ -2,6 +2,7 @@ import type { LossReason } from '../errors/lock-lost.error.js';
 import { CALL_TIMEOUT_MS, callWithTimeout } from './backend-call.js';
 import { type Clock, type Instant, NEVER, readClocks } from './clock.js';
 import type { BackendClaim, RenewResult } from './lock-backend.interface.js';
+import { getNextRenewalTime } from './renewal-groups.js';
 import type { Runtime } from './runtime.js';
 import { getRetryDelayMs } from './utils/backoff.js';
 import type { Timer } from './utils/timer-heap.js';
@@ -63,6 +64,8 @@ export class Lease {
   /** The send time of the last request that confirmed the lease. */
   private confirmedAt: Instant = NEVER;
   private deadline = Infinity;
+  /** The index of the lease's group in RenewalGroups, while the lease is running and needs renewals. */
+  private renewalGroup: number | undefined = undefined;
   private timer: Timer | undefined = undefined;
   private renewalInFlight: Promise<void> | undefined = undefined;
   private consecutiveFailures = 0;
@@ -111,6 +114,13 @@ export class Lease {
   stop(): void {
     this.isRunning = false;
     this.runtime.timers.cancel(this.timer);
+    if (this.renewalGroup !== undefined) this.runtime.renewalGroups.leave(this.renewalGroup);
+    this.renewalGroup = undefined;
+  }
+
+  /** Returns whether the lease was valid at the monotonic time `time`, and has expired since. */
+  hasExpiredSince(time: number): boolean {
+    return time < this.deadline && this.hasExpired && this.suspectSince === -Infinity;
   }
 
   /**
@@ -148,9 +158,8 @@ export class Lease {
       callback();
       return;
     }
-    const now = runtime.clock.now();
     const call = { send: () => renewalInFlight, onSuccess: callback, onError: callback };
-    callWithTimeout(runtime, call, now, Math.min(this.deadline - now, CALL_TIMEOUT_MS));
+    callWithTimeout(runtime, call, Math.min(this.deadline - runtime.clock.now(), CALL_TIMEOUT_MS));
   }
 
   /** Restarts the lease at `sentAt`, and schedules its next renewal. */
@@ -159,11 +168,8 @@ export class Lease {
     this.confirmedAt = sentAt;
     if (grantedMs === Infinity) return;
     this.deadline = getLeaseDeadline(sentAt, grantedMs);
-    // Renewals are aligned to multiples of the period, so that a backend can batch the renewals of many claims.
-    const periodMs = grantedMs / RENEWALS_PER_LEASE;
-    const dueAt = (Math.floor(sentAt.monotonic / periodMs) + 1) * periodMs;
-    // If `dueAt` is very close, wait one more period, so that a lock which is held only briefly needs no renewal.
-    this.scheduleRenewalAt(dueAt - sentAt.monotonic < periodMs / 4 ? dueAt + periodMs : dueAt);
+    this.renewalGroup ??= this.runtime.renewalGroups.join();
+    this.scheduleRenewalAt(getNextRenewalTime(this.renewalGroup, sentAt.monotonic, grantedMs / RENEWALS_PER_LEASE));
   }
 
   /** Sets the timer that renews the lease at `time`, or that reports the loss if the deadline comes first. */

@@ -1,6 +1,4 @@
 import { LockBackendError } from '../errors/lock-backend.error.js';
-import { withTimeout } from './backend-call.js';
-import { BackendTimeoutError } from '../errors/backend-timeout.error.js';
 import type { LocalQueue } from './local-queue.js';
 import type { LockBackend } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';
@@ -127,14 +125,23 @@ export class Lifecycle {
       await this.waitAtMost(cleanupDeadline - runtime.clock.now(), () => closeIfUnused(runtime.backend));
     } finally {
       runtime.timers.unref();
+      runtime.timeouts.unref();
     }
   }
 
-  /** Waits for `work`, but resolves after `timeoutMs`, because a shutdown must finish even if the backend is down. */
+  /**
+   * Waits for `work`, but resolves after `timeoutMs`, because a shutdown must finish even if the backend is down. The
+   * timer keeps the process alive, so that the code after `await close()` runs.
+   */
   private async waitAtMost(timeoutMs: number, work: () => Promise<unknown>): Promise<void> {
-    await withTimeout(this.runtime, work, timeoutMs).catch((error: unknown) => {
-      if (!(error instanceof BackendTimeoutError)) throw error;
-    });
+    const { clock, timers } = this.runtime;
+    let timer: Timer | undefined;
+    const timeout = new Promise<void>((resolve) => (timer = timers.set(clock.now() + timeoutMs, true, resolve)));
+    try {
+      await Promise.race([work(), timeout]);
+    } finally {
+      timers.cancel(timer);
+    }
   }
 }
 

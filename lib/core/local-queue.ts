@@ -95,12 +95,11 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   ): void {
     const waiter = new LocalWaiter(this.runtime, request, context, resolve, reject);
     this.addWaiter(waiter);
-    // Fast path: a waiter without a signal needs no timer yet if its first attempt is certain to end before `waitMs` is
-    // over. That is never certain if a semaphore can delay the attempt. If the attempt does not get the lock,
-    // `onRefused`, `onFailed` or `onGranted` starts the timer.
+    // Fast path: a waiter without a signal needs no timer yet if its first attempt has been sent, and times out before
+    // `waitMs` is over. If the attempt does not get the lock, `onRefused`, `onFailed` or `onGranted` starts the timer.
     const { claim } = waiter;
     const canDeferWatching = request.signal === undefined && claim !== undefined && request.waitMs > claim.timeoutMs;
-    if (!canDeferWatching || this.runtime.attemptSemaphore !== undefined) this.watchSignalAndDeadline(waiter);
+    if (!canDeferWatching || claim.isThrottled) this.watchSignalAndDeadline(waiter);
   }
 
   /** Rejects the given waiters, or all of them, each with its own error. */
@@ -304,13 +303,14 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
    * - A waiter with a claim retries at once. That attempt is final, unless a backlogged waiter can take over the claim
    *   (see `findSuccessor`).
    * - A backlogged waiter depends on the next response to the first pending claim.
-   * - A backlogged waiter behind a holder in this process needs no response, and is rejected at once.
+   * - A backlogged waiter that a holder in this process excludes needs no response, and is rejected at once.
    *
    * @param isGraceOver Whether `backendTimeoutMs` has also passed since the waiter's deadline.
    */
   private onDeadline(waiter: LocalWaiter, isGraceOver: boolean): void {
     const { claim } = waiter;
-    const decidingClaim = claim ?? (this.holders.claims.size === 0 ? this.waitersWithClaim.first?.claim : undefined);
+    const isExcluded = !this.holders.claims.canAdmit(waiter.maxHolders);
+    const decidingClaim = claim ?? (isExcluded ? undefined : this.waitersWithClaim.first?.claim);
     if (!waiter.isPastDeadline) {
       waiter.markPastDeadline();
       claim?.retryNow(this.findSuccessor(waiter) === undefined);
@@ -333,6 +333,10 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     const isUnresponsive = isGraceOver && claim?.isAttempting === true && !waiter.hasBackendResponded;
     const isKnownToBeTaken = claim === undefined || claim.position !== undefined;
     if (isKnownToBeTaken && !isUnresponsive) return this.createNotAcquiredError(waiter);
+    if (claim?.isThrottled === true) {
+      const description = 'the server is overloaded or does not respond: too many earlier requests are in flight';
+      return this.createBackendError(new Error(description));
+    }
     return this.createBackendError(new BackendTimeoutError(this.runtime.backend.name, waiter.waitedMs));
   }
 

@@ -23,6 +23,9 @@ export type MaybePromise<T> = T | Promise<T>;
  * - A claim whose lease has expired is no longer in the queue, for all processes. Only `attempt` adds it again, at the
  *   end of the queue and with a new sequence.
  * - A call settles in bounded time. A backend that has the result synchronously may return it without a promise.
+ * - A timeout measures the server (see ResponseTimeouts), and a request that has timed out is canceled on the server.
+ * - Renewals and withdrawals do not wait behind attempts for longer than `maxConcurrentAttempts` attempts take.
+ * - A backend without claims sends nothing once its cleanup has ended. Only a pending call keeps the process alive.
  * - An attempt or a withdrawal rejects with a LockError only if a retry is pointless, for example because the server is
  *   out of memory or the password is wrong. It rejects with a NotSentError only if it had no effect. Any other
  *   rejection means that the outcome is unknown, and the core retries.
@@ -42,7 +45,8 @@ export interface LockBackend {
   /**
    * How many attempts of one lock manager may be in flight at the same time. Further claims wait in the process until
    * an attempt completes, and that time counts toward the `waitMs` of their callers. The limit keeps renewals and
-   * withdrawals from waiting behind thousands of attempts. Default: no limit.
+   * withdrawals from waiting behind thousands of attempts. An attempt counts until its promise settles, even after it
+   * has timed out in the core. Default: 1,000.
    */
   readonly maxConcurrentAttempts?: number;
 

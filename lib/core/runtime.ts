@@ -4,6 +4,8 @@ import type { Clock, Random } from './clock.js';
 import type { LockBackend } from './lock-backend.interface.js';
 import type { EventOrigin } from './lock-event.interface.js';
 import { LockEvents } from './lock-events.js';
+import { RenewalGroups } from './renewal-groups.js';
+import { ResponseTimeouts } from './response-timeouts.js';
 import { Semaphore } from './utils/semaphore.js';
 import { TimerHeap } from './utils/timer-heap.js';
 import { WaitGroup } from './utils/wait-group.js';
@@ -17,6 +19,9 @@ import { WaitGroup } from './utils/wait-group.js';
  */
 const STAGES = ['open', 'draining', 'drained', 'closed'] as const;
 type Stage = (typeof STAGES)[number];
+
+/** The default of `LockBackend.maxConcurrentAttempts`. */
+const DEFAULT_MAX_CONCURRENT_ATTEMPTS = 1_000;
 
 /** The number of recent losses that a lock manager keeps for diagnostics. */
 const MAX_LOSSES = 1_000;
@@ -35,12 +40,16 @@ export interface RecordedLoss extends Loss {
 
 /** The services and the state that all queues, claims and locks of one lock manager share. */
 export class Runtime {
+  /** The timers that run by the clock, such as those of leases and of `waitMs`. */
   readonly timers: TimerHeap;
+  /** The timeouts of requests to the backend. */
+  readonly timeouts: ResponseTimeouts;
   readonly events: LockEvents;
-  /** Limits the concurrent attempts of all claims. It is undefined if the backend has no such limit. */
-  readonly attemptSemaphore: Semaphore | undefined;
+  readonly renewalGroups = new RenewalGroups();
+  /** Limits the concurrent attempts of all claims. Renewals and the releases of held claims never wait for it. */
+  readonly attemptSemaphore: Semaphore;
   /** Limits the concurrent withdrawals of claims that were canceled before their grant. */
-  readonly withdrawalSemaphore: Semaphore | undefined;
+  readonly withdrawalSemaphore: Semaphore;
   /** Counts the open claims and other work on the backend that `close` waits for. */
   readonly pendingWork = new WaitGroup();
   /**
@@ -64,10 +73,11 @@ export class Runtime {
     const context = new AsyncResource('LockManager');
     this.runDetached = (callback) => context.runInAsyncScope(callback);
     this.timers = new TimerHeap(clock, this.runDetached);
+    this.timeouts = new ResponseTimeouts(clock, this.runDetached);
     this.events = new LockEvents(origin, this.runDetached);
-    const limit = backend.maxConcurrentAttempts;
-    this.attemptSemaphore = limit === undefined ? undefined : new Semaphore(limit);
-    this.withdrawalSemaphore = limit === undefined ? undefined : new Semaphore(limit);
+    const { maxConcurrentAttempts = DEFAULT_MAX_CONCURRENT_ATTEMPTS } = backend;
+    this.attemptSemaphore = new Semaphore(maxConcurrentAttempts);
+    this.withdrawalSemaphore = new Semaphore(maxConcurrentAttempts);
   }
 
   get stage(): Stage {

@@ -14,3 +14,15 @@ export class LockConfigError extends LockError {
 if (typeof String.prototype.isWellFormed !== 'function') {
   throw new LockConfigError(`nestjs-locked needs Node.js 20.19 or newer. This is Node.js ${process.version}.`);
 }
+
+/**
+ * Returns the error for a request to a backend that has been closed.
+ *
+ * @internal
+ */
+export function createBackendClosedError(backend: string): LockConfigError {
+  return new LockConfigError(
+    `${backend}: the backend was closed together with the application that used it. Create a new backend for each ` +
+      'application, for example in the factory of LockModule.forRootAsync',
+  );
+}

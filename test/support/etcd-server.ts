@@ -17,11 +17,15 @@ interface Member {
   readonly peerPort: number;
 }
 
-/** Starts an etcd server on free loopback ports. With `tls`, it uses TLS and requires a client certificate. */
-export function startEtcd(tls?: EtcdFiles): Promise<EtcdServer> {
+/**
+ * Starts an etcd server on free loopback ports. With `tls`, it uses TLS and requires a client certificate.
+ *
+ * @param flags Further command-line options, without their dashes.
+ */
+export function startEtcd(tls?: EtcdFiles, flags: Readonly<Record<string, string>> = {}): Promise<EtcdServer> {
   return startWithRetry(async () => {
     const member = await createMember('one');
-    return new EtcdServer(member, [member], tls);
+    return new EtcdServer(member, [member], tls, flags);
   });
 }
 
@@ -49,6 +53,7 @@ export class EtcdServer extends TestServer {
     private readonly member: Member,
     private readonly cluster: readonly Member[],
     private readonly tls?: EtcdFiles,
+    private readonly flags: Readonly<Record<string, string>> = {},
   ) {
     super('etcd');
     this.url = `${tls === undefined ? 'http' : 'https'}://127.0.0.1:${member.port}`;
@@ -83,6 +88,7 @@ export class EtcdServer extends TestServer {
         'trusted-ca-file': this.tls.ca,
         'client-cert-auth': 'true',
       }),
+      ...this.flags,
     };
     return {
       command: this.program,

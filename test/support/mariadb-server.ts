@@ -10,16 +10,23 @@ import { getAccountIds } from './postgres-server.js';
 /** Each server gets a copy of this file, which has 96 MB by default. */
 const SMALL_LOG = '--innodb-log-file-size=16M';
 
-/** Starts a MariaDB server on a free loopback port, with a user `root` without a password and a database `test`. */
-export function startMariaDb(): Promise<MariaDbServer> {
-  return startWithRetry(async () => new MariaDbServer(await findFreePort()));
+/**
+ * Starts a MariaDB server on a free loopback port, with a user `root` without a password and a database `test`.
+ *
+ * @param extraArgs Further command-line options of the server.
+ */
+export function startMariaDb(extraArgs: readonly string[] = []): Promise<MariaDbServer> {
+  return startWithRetry(async () => new MariaDbServer(await findFreePort(), extraArgs));
 }
 
 export class MariaDbServer extends TestServer {
   readonly url: string;
   private readonly data = join(this.folder, 'data');
 
-  constructor(readonly port: number) {
+  constructor(
+    readonly port: number,
+    private readonly extraArgs: readonly string[],
+  ) {
     // MariaDB refuses to run as root.
     super('mariadb', process.getuid?.() === 0 ? getAccountIds('mysql') : undefined);
     this.url = `mysql://root@127.0.0.1:${port}/test`;
@@ -36,6 +43,7 @@ export class MariaDbServer extends TestServer {
       ...[`--socket=${join(this.folder, 'socket')}`, `--pid-file=${join(this.folder, 'pid')}`],
       // The data need not survive a crash of the machine.
       ...['--innodb-flush-log-at-trx-commit=2', '--innodb-buffer-pool-size=32M', SMALL_LOG],
+      ...this.extraArgs,
     ];
     const isReady = async (): Promise<boolean> => {
       const connection = await createConnection(this.url.replace(/test$/, ''));

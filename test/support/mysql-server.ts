@@ -16,7 +16,9 @@ export class MySqlServer extends TestServer {
   private readonly options = [
     ...['--no-defaults', `--datadir=${this.data}`, '--skip-log-bin', '--performance-schema=OFF'],
     // The data need not survive a crash of the machine.
-    ...['--innodb-flush-log-at-trx-commit=2', '--innodb-doublewrite=OFF', '--innodb-redo-log-capacity=16M'],
+    ...['--innodb-flush-log-at-trx-commit=2', '--innodb-doublewrite=OFF'],
+    // With the prefix `loose`, MySQL 5.7 ignores the options that it does not know.
+    ...['--loose-innodb-redo-log-capacity=16M', '--loose-mysqlx=OFF'],
     // MySQL runs as root only if it is told to.
     ...(process.getuid?.() === 0 ? ['--user=root'] : []),
   ];
@@ -35,7 +37,7 @@ export class MySqlServer extends TestServer {
   protected command(): ServerCommand {
     const args = [
       ...this.options,
-      ...[`--port=${this.port}`, '--bind-address=127.0.0.1', '--mysqlx=OFF', `--socket=${join(this.folder, 'socket')}`],
+      ...[`--port=${this.port}`, '--bind-address=127.0.0.1', `--socket=${join(this.folder, 'socket')}`],
     ];
     const isReady = async (): Promise<boolean> => {
       const connection = await createConnection(this.url.replace(/test$/, ''));

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, jest } from '@jest/globals';
 import type pg from 'pg';
 import type { PostgresBackendOptions } from '../../lib/backends/postgres/index.js';
 import { PostgresStore } from '../../lib/backends/postgres/postgres.store.js';
-import { COMMAND_TIMEOUT_MS, useFakeTimeouts } from './fake-timeouts.js';
+import { COMMAND_TIMEOUT_MS } from './fake-timeouts.js';
 import { type PostgresServer, startPostgres } from './postgres-server.js';
 import { afterTest, closeAfterTest } from './store-setup.js';
 import { until } from './until.js';
@@ -35,7 +35,8 @@ export async function inOpenTransaction(sql: string): Promise<pg.PoolClient> {
 
 /** Stops the timers of stores and pools until the end of the test. Call it before any of them is created. */
 export function stopTimers(): void {
-  useFakeTimeouts();
+  // The timeouts of a pool read `performance.now`, so that clock must move together with the timers.
+  jest.useFakeTimers({ doNotFake: ['Date', 'hrtime', 'nextTick', 'queueMicrotask', 'setImmediate', 'clearImmediate'] });
   afterTest(() => jest.useRealTimers());
 }
 

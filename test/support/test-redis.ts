@@ -1,8 +1,9 @@
-import { jest, test } from '@jest/globals';
+import { test } from '@jest/globals';
 import { type Redis } from 'ioredis';
+import { type Clock, systemClock } from '../../lib/core/clock.js';
 import { LockManager, type LockManagerOptions } from '../../lib/core/index.js';
 import { RedisBackend, type RedisBackendOptions, type RedisConnection } from '../../lib/backends/redis/index.js';
-import { COMMAND_TIMEOUT_MS, useFakeTimeouts } from './fake-timeouts.js';
+import { COMMAND_TIMEOUT_MS } from './fake-timeouts.js';
 import { findFreePort } from './free-port.js';
 import { CommandRecorder } from './command-recorder.js';
 import { startRedisProxy } from './redis-proxy.js';
@@ -17,6 +18,8 @@ interface ManagerOptions extends Partial<Omit<LockManagerOptions, 'backend'>> {
   readonly commandTimeoutMs?: number;
   /** Whether the manager runs on the `time` of the test instead of the real clock. */
   readonly virtual?: boolean;
+  /** The clock of the backend, with which a test can let `commandTimeoutMs` expire. Default: the real clock. */
+  readonly backendClock?: Clock;
 }
 
 /** A privileged port on which nothing listens. A free port could be taken by the server of another test. */
@@ -27,23 +30,6 @@ export function it(name: string, run: (redis: TestRedis) => Promise<void>): void
   test.concurrent(name, async () => {
     const redis = new TestRedis(await startRedisServer());
     await run(redis).finally(() => redis.closeAll().finally(() => redis.server.stop()));
-  });
-}
-
-/**
- * Registers a test that can let a command timeout expire with `jest.advanceTimersByTime`. Timers are global, so its
- * file must have no concurrent test.
- */
-export function itWithFakeTimeouts(name: string, run: (redis: TestRedis) => Promise<void>): void {
-  test(name, async () => {
-    const redis = new TestRedis(await startRedisServer());
-    useFakeTimeouts({ advanceTimers: true });
-    try {
-      await run(redis).finally(() => redis.closeAll());
-    } finally {
-      jest.useRealTimers();
-      await redis.server.stop();
-    }
   });
 }
 
@@ -59,9 +45,15 @@ export class TestRedis {
   }
 
   /** Returns a manager whose lease and timeouts are by default too long to expire on a busy machine. */
-  manager({ via = this.server, commandTimeoutMs, virtual = false, ...options }: ManagerOptions = {}): LockManager {
+  manager({
+    via = this.server,
+    commandTimeoutMs,
+    virtual = false,
+    backendClock,
+    ...options
+  }: ManagerOptions = {}): LockManager {
     const connection: RedisConnection = 'port' in via ? { url: `redis://127.0.0.1:${via.port}` } : via;
-    const backend = this.backend({ ...connection, commandTimeoutMs });
+    const backend = this.backend({ ...connection, commandTimeoutMs }, backendClock);
     if (virtual) this.time.observe(backend);
     const defaults = { drainMs: 500, leaseMs: 60_000, waitMs: 120_000 };
     const manager = new LockManager({ ...defaults, ...options, backend }, virtual ? { clock: this.time.clock } : {});
@@ -69,9 +61,9 @@ export class TestRedis {
     return manager;
   }
 
-  backend(options: RedisBackendOptions = { url: this.server.url }): RedisBackend {
+  backend(options: RedisBackendOptions = { url: this.server.url }, clock: Clock = systemClock): RedisBackend {
     const { commandTimeoutMs = COMMAND_TIMEOUT_MS } = options;
-    const backend = new RedisBackend({ onWarning: () => undefined, ...options, commandTimeoutMs });
+    const backend = new RedisBackend({ onWarning: () => undefined, ...options, commandTimeoutMs }, { clock });
     this.cleanups.push(() => backend.close());
     return backend;
   }

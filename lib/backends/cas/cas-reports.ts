@@ -1,7 +1,14 @@
 import { REPORT_LIFETIME_MS, type StoredReport } from '../../core/lock-backend.interface.js';
 import type { Clock } from '../../core/clock.js';
 import { ReportAges } from '../../diagnostics/report-ages.js';
-import { type CasStore, REPORT_PREFIX, type Version, type VersionedValue } from './cas-store.interface.js';
+import {
+  type CasStore,
+  REPORT_PREFIX,
+  type Version,
+  type VersionedValue,
+  type WriteResult,
+} from './cas-store.interface.js';
+import type { RequestScheduler } from './request-scheduler.js';
 
 /**
  * Writes and reads process reports. Each report has its own key in the store, so the writes of different processes
@@ -15,6 +22,7 @@ export class CasReports {
 
   constructor(
     private readonly store: CasStore,
+    private readonly scheduler: RequestScheduler,
     private readonly clock: Clock,
   ) {}
 
@@ -26,7 +34,7 @@ export class CasReports {
     const value = report === undefined ? null : Buffer.from(report);
     let expected = this.versions.get(id) ?? null;
     for (;;) {
-      const result = await this.store.write(REPORT_PREFIX + id, value, expected, false, REPORT_LIFETIME_MS);
+      const result = await this.writeValue(REPORT_PREFIX + id, value, expected);
       if (result.ok) {
         if (value === null) this.versions.delete(id);
         else this.versions.set(id, result.version);
@@ -44,7 +52,7 @@ export class CasReports {
     const stored: (VersionedValue & { readonly key: string })[] = [];
     // Read sequentially, so that lock requests do not have to wait for a connection.
     for await (const key of this.store.list?.(REPORT_PREFIX) ?? []) {
-      const current = await this.store.read(key);
+      const current = await this.scheduler.read(key, 'normal');
       if (current !== null) stored.push({ key, ...current });
     }
     const versionedKeys = stored.map(({ key, version }) => `${key} ${version}`);
@@ -53,8 +61,12 @@ export class CasReports {
     for (const [index, { key, value, version, ageMs: storeAgeMs = 0 }] of stored.entries()) {
       const ageMs = Math.max(storeAgeMs, seenForMs[index]!);
       if (ageMs < REPORT_LIFETIME_MS) reports.push({ report: Buffer.from(value).toString(), ageMs });
-      else await this.store.write(key, null, version, false);
+      else await this.writeValue(key, null, version);
     }
     return reports;
+  }
+
+  private writeValue(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
+    return this.scheduler.write({ key, next, expected, notify: false, claimLifetimeMs: REPORT_LIFETIME_MS }, 'normal');
   }
 }

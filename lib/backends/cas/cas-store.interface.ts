@@ -7,11 +7,22 @@
  * - Every call settles in bounded time. A LockError is permanent and is not retried. A NotSentError means that the call
  *   had no effect. After any other error the outcome is unknown: the write may have taken effect, or may still do so
  *   within 250 ms.
+ * - A request that has timed out must not keep using a connection or a thread of the server. Cancel it there.
  * - The store accepts any key of 1 to 1024 bytes of well-formed UTF-8, and never treats two different keys as equal.
  */
 export interface CasStore {
   /** The name of the backend in messages, events and metrics, such as `'postgres'`. */
   readonly name: string;
+
+  /**
+   * How many calls of `read`, `write` and `writeBatch` may be in flight at the same time, usually the number of
+   * connections that the store may use. Further calls wait in the process, where renewals and releases go before
+   * attempts. Default: 16.
+   */
+  readonly maxConcurrentRequests?: number;
+
+  /** The maximum number of writes in one call of `writeBatch`. Default: 64. */
+  readonly maxBatchSize?: number;
 
   /** Returns the value of a key, or null if the key has no value. */
   read(key: string): Promise<VersionedValue | null>;
@@ -34,6 +45,19 @@ export interface CasStore {
     notify?: boolean,
     claimLifetimeMs?: number,
   ): Promise<WriteResult>;
+
+  /**
+   * Performs two or more writes in few round trips, and returns their results in the same order. The writes have
+   * different keys, and are either all insertions (`expected` is null), all deletions (`next` is null) or all updates.
+   * Each write succeeds or fails by itself, as with `write`.
+   *
+   * The result `undefined` means that the write had no effect, and that the backend should repeat it with `write`.
+   * Return it for a write that would delay or fail the rest of the batch, for example because another transaction has
+   * locked its row. A rejection applies to all writes of the batch.
+   *
+   * Without this method, each renewal needs its own request, which limits the number of locks that a process can hold.
+   */
+  writeBatch?(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]>;
 
   /**
    * Calls `onChange` when the value of the key may have changed, until the returned function is called. Notifications
@@ -65,6 +89,15 @@ export const REPORT_PREFIX = '\0report:';
  * 2^53. Fencing tokens are derived from it.
  */
 export type Version = bigint;
+
+/** One write in a call of `CasStore.writeBatch`. The fields are the parameters of `CasStore.write`. */
+export interface CasWrite {
+  readonly key: string;
+  readonly next: Uint8Array | null;
+  readonly expected: Version | null;
+  readonly notify: boolean;
+  readonly claimLifetimeMs: number | undefined;
+}
 
 /** The value of a key in a `CasStore`, with its version. */
 export interface VersionedValue {

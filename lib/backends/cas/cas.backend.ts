@@ -7,6 +7,7 @@ import { type CasStore, REPORT_PREFIX } from './cas-store.interface.js';
 import { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
 import { QueueWriter } from './queue-writer.js';
+import { RequestScheduler } from './request-scheduler.js';
 import { CasReports } from './cas-reports.js';
 
 /**
@@ -39,7 +40,8 @@ export interface CasBackendOptions extends ClockDriftOptions {
  * A claim stays alive by writing heartbeats. If another process sees the same heartbeat for longer than `leaseMs`, that
  * process may remove the claim. By then the claim's own process considers the lock lost, unless a clock drifts by more
  * than `driftRatio`. A claim may also be removed if the store reports that its heartbeat is twice as old as `leaseMs`.
- * So the lock of a crashed process is free after twice `leaseMs` at most.
+ * So the lock of a crashed process is free after twice `leaseMs` at most. If the wall clock of that process was ahead,
+ * this time counts from the first attempt of another process.
  *
  * Limitations: if the store loses confirmed writes, two processes may hold the same lock, and fencing tokens may
  * decrease. If the store's clock is set forward by more than `leaseMs`, two processes may also hold the same lock until
@@ -50,6 +52,7 @@ export class CasBackend implements LockBackend {
   readonly writeReport?: NonNullable<LockBackend['writeReport']>;
   readonly readReports?: NonNullable<LockBackend['readReports']>;
   private readonly context: CasContext;
+  private readonly scheduler: RequestScheduler;
   private isClosed = false;
 
   /**
@@ -62,12 +65,13 @@ export class CasBackend implements LockBackend {
     if (!(driftRatio >= 0 && driftRatio <= 0.5)) throw new LockConfigError('driftRatio must be a number from 0 to 0.5');
     const { clock = systemClock, random = systemRandom } = dependencies;
     const leaseExpiry = new LeaseExpiry(clock, driftRatio);
-    const writer = new QueueWriter(store, leaseExpiry, clock);
+    this.scheduler = new RequestScheduler(store, clock);
+    const writer = new QueueWriter(this.scheduler, leaseExpiry, clock);
     this.name = store.name;
     this.context = { store, writer, leaseExpiry, clock, random };
     // Reports need `store.list`. Without that method, no process could find the reports or delete outdated ones.
     if (store.list === undefined) return;
-    const reports = new CasReports(store, clock);
+    const reports = new CasReports(store, this.scheduler, clock);
     let nextSweepAt = clock.now() + FIRST_SWEEP_DELAY_MS;
     this.writeReport = (id, report) => {
       if (report !== undefined && clock.now() >= nextSweepAt) {
@@ -117,7 +121,11 @@ export class CasBackend implements LockBackend {
 
   async close(): Promise<void> {
     this.isClosed = true;
-    await this.context.store.close?.();
+    const { store } = this.context;
+    // A store without `close` has no connections, so it stays usable.
+    if (store.close === undefined) return;
+    this.scheduler.close();
+    await store.close();
   }
 
   /**

@@ -40,6 +40,9 @@ export const leaseRule = {
   ): number => receivedAt + leaseMs * (1 + driftRatio) - heartbeatAgeMs,
 };
 
+/** How far a claim's join time may be in the future before it counts as wrong, in milliseconds. */
+const CLOCK_SKEW_TOLERANCE_MS = 1_000;
+
 /** Applies `leaseRule` to cached queues, with the clock and the drift ratio of this process. */
 export class LeaseExpiry {
   constructor(
@@ -60,6 +63,16 @@ export class LeaseExpiry {
     if (heartbeat === PENDING_VERSION) return 0;
     const { roundTrip, heartbeatAgeMs } = observations.get(id)!;
     return Math.max(0, heartbeatAgeMs + this.clock.now() - roundTrip.receivedAt);
+  }
+
+  /**
+   * Returns the entry with the current time as its join time if that time is in the future, and otherwise the entry
+   * itself. The join time limits the age of a heartbeat (see `QueueCache.set`). So the claim of a crashed process whose
+   * clock was ahead would look new to every process that sees it for the first time, until its join time has passed.
+   */
+  correctJoinTime(entry: ClaimEntry): ClaimEntry {
+    const now = this.clock.wall();
+    return entry.since > now + CLOCK_SKEW_TOLERANCE_MS && !entry.hasExactLease ? { ...entry, since: now } : entry;
   }
 
   /** Returns the milliseconds after which all these claims have expired if the queue is not written again. */

@@ -15,6 +15,7 @@ export class QueueDraft {
   /** Whether the draft must be written. Setting it for an unchanged queue forces a new version. */
   needsWrite = false;
   private affectsOtherClaims = false;
+  private hasCorrectedJoinTime = false;
   /** The stored version on which the draft is based, or null if the store has no value for the key. */
   readonly version: Version | null;
   private readonly inQueue = new Map<string, ClaimEntry>();
@@ -31,7 +32,9 @@ export class QueueDraft {
     private readonly leaseExpiry: LeaseExpiry,
   ) {
     this.version = queue.version;
-    for (const entry of queue.entries) {
+    for (const storedEntry of queue.entries) {
+      const entry = leaseExpiry.correctJoinTime(storedEntry);
+      this.hasCorrectedJoinTime ||= entry !== storedEntry;
       if (leaseExpiry.getRemainingMs(queue, entry) <= 0) this.expiredIds.add(entry.id);
       else (entry.evicted ? this.evicted : this.inQueue).set(entry.id, entry);
     }
@@ -145,6 +148,11 @@ export class QueueDraft {
   forceWriteIfAnyExpired(): void {
     this.needsWrite ||= this.expiredIds.size > 0;
     this.affectsOtherClaims ||= this.expiredIds.size > 0;
+  }
+
+  /** Forces a write if the draft has corrected the join time of a claim. See `LeaseExpiry.correctJoinTime`. */
+  forceWriteIfAnyCorrected(): void {
+    this.needsWrite ||= this.hasCorrectedJoinTime;
   }
 
   private getHolders(): SharingSet<ClaimEntry> {

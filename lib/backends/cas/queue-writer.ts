@@ -3,10 +3,11 @@ import { isLockError } from '../../errors/lock.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import type { ClaimRequest } from '../../core/lock-backend.interface.js';
 import { resolvePendingVersions, encodeQueue, PENDING_VERSION } from './queue-codec.js';
-import type { CasStore, Version } from './cas-store.interface.js';
+import type { Version } from './cas-store.interface.js';
 import { type RoundTrip, type CachedQueue, QueueCache } from './queue-cache.js';
 import type { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
+import type { RequestPriority, RequestScheduler } from './request-scheduler.js';
 
 /** How long an operation waits at most for the request in flight on its key, as a fraction of the claim's `leaseMs`. */
 const MAX_BATCH_WAIT_FRACTION = 1 / 20;
@@ -109,16 +110,16 @@ export class QueueWriter {
   private readonly cache: QueueCache;
 
   constructor(
-    private readonly store: CasStore,
+    private readonly scheduler: RequestScheduler,
     private readonly leaseExpiry: LeaseExpiry,
     private readonly clock: Clock,
   ) {
     this.cache = new QueueCache(clock, (key) => this.listeners.has(key));
   }
 
-  async read(key: string): Promise<CachedQueue> {
+  async read(key: string, priority: RequestPriority = 'normal'): Promise<CachedQueue> {
     const sentAt = this.clock.now();
-    const current = await this.store.read(key);
+    const current = await this.scheduler.read(key, priority);
     return this.cache.setFromStore(key, current, { sentAt, receivedAt: this.clock.now() });
   }
 
@@ -192,7 +193,7 @@ export class QueueWriter {
     for (const [pending, createResult] of resultFactories)
       if (pending.hasFreshQueue) pending.settle(() => createResult(0n));
     if (batch.every(({ isSettled }) => isSettled)) return queue;
-    const current = await this.read(key);
+    const current = await this.read(key, getPriority(batch));
     for (const pending of batch) pending.hasFreshQueue = true;
     return current;
   }
@@ -208,18 +209,14 @@ export class QueueWriter {
     queue: CachedQueue,
     draft: QueueDraft,
   ): Promise<CachedQueue> {
-    const { leaseExpiry, cache, store } = this;
+    const { leaseExpiry, cache, scheduler } = this;
     const claims = [...resultFactories.keys()].flatMap(({ operation }) => operation.claim ?? []);
     const value = encodeQueue(draft.entries, (entry) => leaseExpiry.getHeartbeatAgeMs(queue, entry));
     const sentAt = this.clock.now();
     for (const claim of claims) claim.onWriteSent();
-    const request = store.write(
-      key,
-      value,
-      queue.version,
-      draft.shouldNotify,
-      leaseExpiry.getMaxLifetimeMs(draft.entries),
-    );
+    const claimLifetimeMs = leaseExpiry.getMaxLifetimeMs(draft.entries);
+    const write = { key, next: value, expected: queue.version, notify: draft.shouldNotify, claimLifetimeMs };
+    const request = scheduler.write(write, getPriority(batch));
     const writeResult = await request.catch((error: unknown) => {
       for (const claim of claims) {
         if (error instanceof NotSentError) claim.onWriteSettled();
@@ -250,6 +247,12 @@ export class QueueWriter {
     this.listeners.get(key)?.forEach((listener) => listener(draft));
     return current;
   }
+}
+
+/** Returns the priority of the most urgent operation in a batch. */
+function getPriority(batch: readonly PendingOperation[]): RequestPriority {
+  if (batch.some(({ operation }) => operation.kind === 'renew')) return 'renewal';
+  return batch.some(({ operation }) => operation.kind === 'remove') ? 'release' : 'normal';
 }
 
 /** Applies the operations to the draft in order, and rejects those that throw. */

@@ -5,6 +5,8 @@ export interface SqlBackendOptions<Pool> extends ClockDriftOptions {
   /**
    * The URL of the database, such as `postgres://user:password@host:5432/database` or `mysql://…`. The backend creates
    * a connection pool from it, and ends that pool when the backend is closed. Set either `url` or `pool`.
+   *
+   * A URL that demands TLS in a notation that the client does not know causes a LockConfigError.
    */
   readonly url?: string | undefined;
   /**
@@ -27,7 +29,8 @@ export interface SqlBackendOptions<Pool> extends ClockDriftOptions {
   readonly createTable?: boolean | undefined;
   /**
    * How long the backend waits for a connection, and then for the response to a statement, in milliseconds. A statement
-   * that times out is retried. Default: 3000.
+   * that times out is canceled on the server, and retried. Time in which the event loop is blocked does not count.
+   * Default: 3000.
    */
   readonly commandTimeoutMs?: number | undefined;
 }

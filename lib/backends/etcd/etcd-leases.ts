@@ -5,6 +5,14 @@ import type { EtcdGateway } from './etcd-gateway.js';
 
 /** An etcd lease is only reused while its remaining time exceeds the lifetime of the claims by this factor. */
 const MIN_LIFETIME_FACTOR = 1.25;
+/** The fraction of its duration after which an etcd lease is replaced in the background. */
+const REFRESH_AGE_FRACTION = 0.1;
+
+interface EtcdLease {
+  readonly id: Promise<string>;
+  readonly requestedAt: Instant;
+  isRefreshing: boolean;
+}
 
 /**
  * Provides the etcd leases that remove the queues of crashed processes. etcd does not report when a key was written,
@@ -17,7 +25,7 @@ const MIN_LIFETIME_FACTOR = 1.25;
  */
 export class EtcdLeases {
   /** The most recent etcd lease for each duration in seconds. */
-  private readonly leases = new Map<number, { readonly id: Promise<string>; readonly requestedAt: Instant }>();
+  private readonly leases = new Map<number, EtcdLease>();
 
   constructor(
     private readonly gateway: EtcdGateway,
@@ -26,27 +34,53 @@ export class EtcdLeases {
 
   /** Returns the id of an etcd lease that lasts longer than `claimLifetimeMs`. Requests a new one if necessary. */
   getLeaseId(claimLifetimeMs: number): Promise<string> {
-    const ttlSeconds = Math.max(1, Math.round((2 * claimLifetimeMs) / 1_000));
+    const ttlSeconds = getTtlSeconds(claimLifetimeMs);
     const cached = this.leases.get(ttlSeconds);
     // An etcd lease is not reused if this machine may have been suspended, because the lease kept running on the
     // server.
     const remainingMs = cached && getRemainingLeaseMs(this.clock, cached.requestedAt, 1_000 * ttlSeconds);
     if (cached !== undefined && remainingMs !== undefined && remainingMs > claimLifetimeMs * MIN_LIFETIME_FACTOR)
       return cached.id;
-    const requestedAt = readClocks(this.clock);
-    const id = this.gateway.call<{ readonly ID: string }>('/v3/lease/grant', { TTL: ttlSeconds }).then(
-      ({ ID }) => ID,
-      (error: Error) => {
-        this.clear();
-        throw toNotSentError(error);
-      },
+    const lease = this.grant(ttlSeconds);
+    this.leases.set(ttlSeconds, lease);
+    lease.id.catch(() => this.clear());
+    return lease.id;
+  }
+
+  /**
+   * Starts to replace the etcd lease for `claimLifetimeMs` if it is old. The next renewal then does not have to wait
+   * for an etcd lease, which would take a second round trip.
+   */
+  refreshIfOld(claimLifetimeMs: number): void {
+    const ttlSeconds = getTtlSeconds(claimLifetimeMs);
+    const cached = this.leases.get(ttlSeconds);
+    if (cached === undefined || cached.isRefreshing) return;
+    if (this.clock.now() - cached.requestedAt.monotonic < 1_000 * ttlSeconds * REFRESH_AGE_FRACTION) return;
+    cached.isRefreshing = true;
+    const lease = this.grant(ttlSeconds);
+    lease.id.then(
+      () => this.leases.set(ttlSeconds, lease),
+      () => (cached.isRefreshing = false),
     );
-    this.leases.set(ttlSeconds, { requestedAt, id });
-    return id;
   }
 
   /** Clears the cached etcd leases after an error, because etcd may have lost them. */
   clear(): void {
     this.leases.clear();
   }
+
+  private grant(ttlSeconds: number): EtcdLease {
+    const requestedAt = readClocks(this.clock);
+    const id = this.gateway.call<{ readonly ID: string }>('/v3/lease/grant', { TTL: ttlSeconds }).then(
+      ({ ID }) => ID,
+      (error: Error) => {
+        throw toNotSentError(error);
+      },
+    );
+    return { id, requestedAt, isRefreshing: false };
+  }
+}
+
+function getTtlSeconds(claimLifetimeMs: number): number {
+  return Math.max(1, Math.round((2 * claimLifetimeMs) / 1_000));
 }

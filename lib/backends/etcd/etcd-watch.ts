@@ -1,4 +1,5 @@
-import type { EtcdGateway } from './etcd-gateway.js';
+import { ResponseTimeouts } from '../../core/response-timeouts.js';
+import { type EtcdGateway, EtcdTimeoutError } from './etcd-gateway.js';
 import type { ChangeReceiver } from '../cas/utils/watchers.js';
 
 interface WatchMessage {
@@ -12,6 +13,7 @@ interface WatchMessage {
 
 /** Watches a range of keys on one connection, until that connection is lost. */
 export class EtcdWatch {
+  private readonly timeouts = new ResponseTimeouts();
   private connection: AbortController | undefined;
   /** The last revision that was received on the current connection. */
   private lastRevision = 0n;
@@ -46,9 +48,9 @@ export class EtcdWatch {
    */
   expectRevision(revision: bigint): void {
     const { connection } = this;
-    if (connection === undefined || this.lastRevision >= revision) return;
-    setTimeout(() => {
-      if (this.lastRevision < revision) connection.abort();
-    }, this.timeoutMs).unref();
+    if (connection === undefined || connection.signal.aborted || this.lastRevision >= revision) return;
+    this.timeouts.start(this.timeoutMs, false, () => {
+      if (this.lastRevision < revision) connection.abort(new EtcdTimeoutError(this.timeoutMs));
+    });
   }
 }

@@ -26,7 +26,7 @@ export interface EtcdBackendOptions extends ClockDriftOptions {
   readonly username?: string | undefined;
   /** The password of the etcd user. */
   readonly password?: string | undefined;
-  /** The TLS options for `https://` URLs. By default, the backend trusts Node's certificate authorities. */
+  /** The TLS options. They require `https://` URLs. By default, the backend trusts Node's certificate authorities. */
   readonly tls?: EtcdTls | undefined;
   /** How long the backend waits for a response, in milliseconds. A request that times out is retried. Default: 3000. */
   readonly commandTimeoutMs?: number | undefined;

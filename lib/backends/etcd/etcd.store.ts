@@ -1,5 +1,7 @@
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
-import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import { LockBackendError } from '../../errors/lock-backend.error.js';
+import { LockConfigError } from '../../errors/lock-config.error.js';
+import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import type { EtcdBackendOptions } from './etcd.options.js';
 import { EtcdGateway } from './etcd-gateway.js';
 import { PREFIX_END, listInPages } from '../cas/utils/paginate.js';
@@ -18,15 +20,34 @@ interface RangeResponse {
   readonly kvs?: readonly KeyValue[];
 }
 
-interface TxnResponse {
-  readonly header: { readonly revision: string };
-  readonly succeeded?: boolean;
-  readonly responses?: readonly { readonly response_range?: RangeResponse }[];
+interface TxnRequest {
+  readonly compare?: readonly object[];
+  readonly success: readonly object[];
+  readonly failure: readonly object[];
 }
+
+/** The result of a transaction, which may be nested in another one. */
+interface TxnResult {
+  readonly succeeded?: boolean;
+  readonly responses?: readonly { readonly response_range?: RangeResponse; readonly response_txn?: TxnResult }[];
+}
+
+interface TxnResponse extends TxnResult {
+  readonly header: { readonly revision: string };
+}
+
+/**
+ * The number of writes in a batch, unless etcd refuses that many. `--max-txn-ops`, 128 by default, limits the number of
+ * nested transactions plus the two operations that one of them has at most.
+ */
+const MAX_BATCH_SIZE = 100;
 
 /** The compare-and-swap store of `EtcdBackend`. */
 export class EtcdStore implements CasStore {
   readonly name = 'etcd';
+  /** etcd commits one request after the other, so more of them would only wait on the server, ahead of renewals. */
+  readonly maxConcurrentRequests = 8;
+  private batchSizeLimit = MAX_BATCH_SIZE;
   private readonly prefix: Buffer;
   private readonly gateway: EtcdGateway;
   private readonly leases: EtcdLeases;
@@ -55,6 +76,13 @@ export class EtcdStore implements CasStore {
     const endpoints = [first, ...others].map(
       (endpoint) => new URL(validateUrl('EtcdBackend', endpoint, ['http:', 'https:'])),
     );
+    const isTlsRequested = tls !== undefined || endpoints.some(({ protocol }) => protocol === 'https:');
+    if (isTlsRequested && endpoints.some(({ protocol }) => protocol === 'http:')) {
+      throw new LockConfigError(
+        'EtcdBackend: a url begins with http://, although tls is set or another url begins with https://. Use ' +
+          'https:// in every url, or connect without TLS by using only http:// and removing tls',
+      );
+    }
     const user = name === undefined ? undefined : { name, password };
     const timeoutMs = resolveTimeoutMs('EtcdBackend', commandTimeoutMs);
     this.prefix = Buffer.from(prefix);
@@ -64,6 +92,10 @@ export class EtcdStore implements CasStore {
     const range = { key: toBase64(this.markerPrefix), range_end: toBase64(this.markerPrefix, PREFIX_END) };
     this.markerWatch = new EtcdWatch(this.gateway, range, timeoutMs);
     this.watchers = new Watchers(this.markerWatch.receive);
+  }
+
+  get maxBatchSize(): number {
+    return this.batchSizeLimit;
   }
 
   async read(key: string): Promise<VersionedValue | null> {
@@ -79,30 +111,34 @@ export class EtcdStore implements CasStore {
     notify = true,
     claimLifetimeMs?: number,
   ): Promise<WriteResult> {
-    const queueKey = toBase64(this.prefix, key);
-    const markerKey = toBase64(this.markerPrefix, key);
-    const createPuts = async (value: Uint8Array): Promise<object[]> => {
-      const lease = claimLifetimeMs === undefined ? undefined : await this.leases.getLeaseId(claimLifetimeMs);
-      const puts = [{ request_put: { key: queueKey, value: toBase64(value), lease } }];
-      return notify ? [...puts, { request_put: { key: markerKey, lease } }] : puts;
+    const write = { key, next, expected, notify, claimLifetimeMs };
+    const response = await this.commit(await this.createTransaction(write), [write]);
+    return this.handleResult(write, response, BigInt(response.header.revision));
+  }
+
+  /** Sends the writes as nested transactions, each with its own condition. They all get the same revision. */
+  async writeBatch(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]> {
+    const transactions = await Promise.all(writes.map((write) => this.createTransaction(write)));
+    const batch = {
+      success: transactions.map((transaction) => ({ request_txn: transaction })),
+      // This branch never runs, because the batch has no condition. etcd ignores nested transactions when it checks
+      // permissions and its space quota, so the branch repeats one write to make those checks apply.
+      failure: transactions[0]?.success ?? [],
     };
-    const deletions = [{ request_delete_range: { key: queueKey } }, { request_delete_range: { key: markerKey } }];
-    const transaction = {
-      // A key that does not exist has the revision 0.
-      compare: [{ key: queueKey, target: 'MOD', result: 'EQUAL', mod_revision: String(expected ?? 0n) }],
-      success: next === null ? deletions : await createPuts(next),
-      failure: [{ request_range: { key: queueKey } }],
-    };
-    const { header, succeeded, responses } = await this.gateway
-      .call<TxnResponse>('/v3/kv/txn', transaction)
-      .catch((error: unknown) => {
-        this.leases.clear();
-        throw error;
+    try {
+      const { header, responses } = await this.commit(batch, writes);
+      return writes.map((write, index) => {
+        const result = responses?.[index]?.response_txn;
+        if (result === undefined) throw new Error('etcd returned no result for a write of a batch');
+        return this.handleResult(write, result, BigInt(header.revision));
       });
-    if (!succeeded) return { ok: false, current: toVersionedValue(responses?.[0]?.response_range ?? {}) };
-    const version = BigInt(header.revision);
-    if (notify && next !== null) this.markerWatch.expectRevision(version);
-    return { ok: true, version };
+    } catch (error) {
+      if (!(error instanceof LockBackendError)) throw error;
+      // etcd has refused the batch, perhaps for its size or because of one value. Single writes may still succeed.
+      if (error.message.includes('too many operations'))
+        this.batchSizeLimit = Math.min(this.batchSizeLimit, Math.ceil(writes.length / 2));
+      return writes.map(() => undefined);
+    }
   }
 
   watch(key: string, onChange: () => void): () => void {
@@ -120,8 +156,51 @@ export class EtcdStore implements CasStore {
   }
 
   async close(): Promise<void> {
-    await this.watchers.close();
+    const closing = this.watchers.close();
+    // Close the gateway without waiting for the watch, which may itself be waiting for a login.
     this.gateway.close();
+    await closing;
+  }
+
+  private async createTransaction({ key, next, expected, notify, claimLifetimeMs }: CasWrite): Promise<TxnRequest> {
+    const queueKey = toBase64(this.prefix, key);
+    const markerKey = toBase64(this.markerPrefix, key);
+    const createPuts = async (value: Uint8Array): Promise<object[]> => {
+      const lease = claimLifetimeMs === undefined ? undefined : await this.leases.getLeaseId(claimLifetimeMs);
+      const puts = [{ request_put: { key: queueKey, value: toBase64(value), lease } }];
+      return notify ? [...puts, { request_put: { key: markerKey, lease } }] : puts;
+    };
+    const deletions = [{ request_delete_range: { key: queueKey } }, { request_delete_range: { key: markerKey } }];
+    return {
+      // A key that does not exist has the revision 0.
+      compare: [{ key: queueKey, target: 'MOD', result: 'EQUAL', mod_revision: String(expected ?? 0n) }],
+      success: next === null ? deletions : await createPuts(next),
+      failure: [{ request_range: { key: queueKey } }],
+    };
+  }
+
+  /** Sends the transaction for `writes`, and prepares the connection and the etcd leases for their next renewals. */
+  private async commit(transaction: TxnRequest, writes: readonly CasWrite[]): Promise<TxnResponse> {
+    // The transaction starts first, so that it gets the open connection.
+    const response = this.gateway.call<TxnResponse>('/v3/kv/txn', transaction);
+    for (const { next, claimLifetimeMs } of writes) {
+      if (next === null || claimLifetimeMs === undefined) continue;
+      this.gateway.keepConnectionsOpenFor(claimLifetimeMs);
+      this.leases.refreshIfOld(claimLifetimeMs);
+    }
+    try {
+      return await response;
+    } catch (error) {
+      if (!(error instanceof LockBackendError)) this.leases.clear();
+      throw error;
+    }
+  }
+
+  /** Converts the result of a write. If the write notifies watchers, this process must receive the event too. */
+  private handleResult({ next, notify }: CasWrite, { succeeded, responses }: TxnResult, version: Version): WriteResult {
+    if (!succeeded) return { ok: false, current: toVersionedValue(responses?.[0]?.response_range ?? {}) };
+    if (notify && next !== null) this.markerWatch.expectRevision(version);
+    return { ok: true, version };
   }
 }
 

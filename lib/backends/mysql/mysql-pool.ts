@@ -1,9 +1,10 @@
-import type { Socket } from 'node:net';
 import mysql, { type Pool, type PoolConnection, type QueryOptions, type ResultSetHeader } from 'mysql2';
+import { ResponseTimeouts } from '../../core/response-timeouts.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
-import { Batcher } from '../cas/utils/batcher.js';
 import { getErrorDetails, type NonRetryableErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
+import { requestsTls } from '../cas/utils/requests-tls.js';
+import { parseWithClient } from '../cas/utils/resolve-options.js';
 import {
   type Callback,
   markConnectionAlive,
@@ -11,6 +12,7 @@ import {
   SqlPool,
   type Statement,
 } from '../cas/utils/sql-pool.js';
+import { getConnectionConfig, getSocket, killStatements, tagStatement } from './kill-statements.js';
 
 /**
  * Configures the connections of the backend's own pool. Each statement is a separate transaction that reads committed
@@ -30,10 +32,7 @@ const SHORTEN_TIMEOUTS_SQL =
   'SET @nestjs_locked_saved_row_timeout = @@innodb_lock_wait_timeout, ' +
   '@nestjs_locked_saved_table_timeout = @@lock_wait_timeout, ' +
   'innodb_lock_wait_timeout = 1, lock_wait_timeout = 1';
-/**
- * Restores the saved timeouts. The variables are NULL if `SHORTEN_TIMEOUTS_SQL` never ran, which happens when the pool
- * provides the connection only after `commandTimeoutMs` has elapsed.
- */
+/** Restores the saved timeouts. The variables are NULL if the pool resets each connection that is released. */
 const RESTORE_TIMEOUTS_SQL =
   'SET innodb_lock_wait_timeout = ' +
   'CAST(IFNULL(@nestjs_locked_saved_row_timeout, @@innodb_lock_wait_timeout) AS UNSIGNED), ' +
@@ -53,9 +52,6 @@ const RESULT_OPTIONS: Partial<QueryOptions> = {
   nestTables: false,
 };
 
-/** The maximum number of writes in one request. The server commits them sequentially, all within one timeout. */
-const MAX_BATCH_SIZE = 4;
-
 const PERMANENT_ERRORS: NonRetryableErrors = {
   config: [
     [/^ER_(ACCESS_DENIED|NOT_SUPPORTED_AUTH|HOST_NOT)/, 'login refused. Check user name and password'],
@@ -70,6 +66,7 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
     ],
     [/^ER_NO_SUCH_TABLE/, 'the table does not exist. Set createTable: true, or run mysqlTableSql() in a migration'],
     [/^ER_BINLOG_STMT_MODE/, 'the server rejects writes to the lock table. Set its binlog_format to ROW or MIXED'],
+    [/^ER_PARSE_ERROR/, 'the server is too old. Use MySQL 8 or MariaDB 10.6, or a newer version'],
     [/^ER_BAD_FIELD/, 'the table was not made for locks. Set another name with the option table'],
     [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and the ssl setting in the URL or the pool'],
     [/^Pool is closed/, 'the pool was ended. End it after the application has closed its locks'],
@@ -77,39 +74,52 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
   refused: [[/^ER_(DISK|RECORD_FILE)_FULL/, 'the disk is full. The server accepts no new claims until space is freed']],
 };
 
+/**
+ * The connections of applications' pools that `prepareConnection` has accepted, and that only stores have used since.
+ * They stay prepared until the application takes them, so that a renewal needs one round trip. A busy event loop delays
+ * each round trip.
+ */
+const preparedConnections = new WeakSet<PoolConnection>();
+/** Whether a store is calling `getConnection`. The pool emits `acquire` for a free connection during that call. */
+let isStoreAcquiring = false;
+/** How many `release` events the pools have emitted. */
+let releaseCount = 0;
+
 /** Runs statements on MySQL or MariaDB. */
 export class MysqlPool extends SqlPool<Pool, PoolConnection> {
   protected readonly name = 'mysql';
   protected readonly permanentErrors = PERMANENT_ERRORS;
   protected readonly missingTableCode = 'ER_NO_SUCH_TABLE';
-  private readonly batcher = new Batcher<Statement, ResultSetHeader>(
-    (statements) => this.sendBatch(statements),
-    MAX_BATCH_SIZE,
-  );
 
   constructor(settings: PoolSettings<Pool>) {
-    super(settings, createPool, { connection: markConnectionAlive, release: markConnectionAlive });
+    super(settings, createPool, { connection: markConnectionAlive, release: onRelease, acquire: onAcquire });
   }
 
-  /**
-   * Runs a write statement.
-   *
-   * @param canBatch Whether the write may share a request with other writes from this turn of the event loop. Only the
-   * backend's own pool allows several statements in a request.
-   */
-  write(statement: Statement, canBatch: boolean): Promise<ResultSetHeader> {
-    return canBatch && this.ownsPool ? this.batcher.add(statement) : this.run(statement);
+  override async close(): Promise<void> {
+    await super.close();
+    const connections = getAllConnections(this.pool);
+    for (let index = 0; index < connections.length; index += 1) restoreConnection(connections.get(index));
   }
 
   protected query(connection: PoolConnection, { name, text, values }: Statement, callback: Callback<unknown>): void {
-    const options = { sql: text, values, ...RESULT_OPTIONS };
+    const options = { sql: tagStatement(connection, text), values, ...RESULT_OPTIONS };
     // Do not prepare statements on the application's pool, because the server keeps them until the connection closes.
     if (this.ownsPool && name !== undefined) connection.execute(options, callback);
     else connection.query(options, callback);
   }
 
+  protected getSharedConnectionCount(): number {
+    // A limit of 0 means that the pool is unlimited.
+    return this.pool.config.connectionLimit || Infinity;
+  }
+
   protected connect(callback: Callback<PoolConnection>): void {
-    this.pool.getConnection(callback);
+    isStoreAcquiring = true;
+    try {
+      this.pool.getConnection(callback);
+    } finally {
+      isStoreAcquiring = false;
+    }
   }
 
   /**
@@ -117,12 +127,16 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
    * that the connection has an open transaction. The backend's own pool needs no preparation.
    */
   protected async prepareConnection(connection: PoolConnection): Promise<boolean> {
-    if (this.ownsPool) return true;
+    if (this.ownsPool || preparedConnections.has(connection)) return true;
     const response = this.runOnConnection<ResultSetHeader>(connection, { text: SHORTEN_TIMEOUTS_SQL, values: [] });
     const { serverStatus } = await response.catch((error: Error) => {
       throw toNotSentError(error);
     });
-    if ((serverStatus & AUTOCOMMIT) !== 0) return (serverStatus & IN_TRANSACTION) === 0;
+    if ((serverStatus & AUTOCOMMIT) !== 0) {
+      if ((serverStatus & IN_TRANSACTION) !== 0) return false;
+      preparedConnections.add(connection);
+      return true;
+    }
     this.releaseConnection(connection, false);
     throw new LockConfigError('mysql: the connections of the pool have autocommit = 0. Set url in place of pool');
   }
@@ -137,10 +151,10 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
 
   protected releaseConnection(connection: PoolConnection, isUsable: boolean): void {
     if (isUsable) {
-      // There is no need to wait for the response, because the connection runs `RESTORE_TIMEOUTS_SQL` before any later
-      // statement.
-      if (!this.ownsPool) connection.query(RESTORE_TIMEOUTS_SQL, (error) => error && connection.destroy());
+      const lastRelease = releaseCount;
       connection.release();
+      // The pool emits neither `release` nor `acquire` if it passes the connection on to a waiting caller.
+      if (releaseCount === lastRelease) restoreConnection(connection);
       return;
     }
     // Also destroy the socket. `mysql2` waits for the server to close it, and the server may be dead.
@@ -148,46 +162,84 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
     getSocket(connection).destroy();
   }
 
-  /** Ends the pool and ignores any error. `end` reports an error if a connection attempt in progress fails. */
-  protected endPool(): Promise<void> {
-    return new Promise((resolve) => this.pool.end(() => resolve()));
+  protected cancelStatements(connections: readonly PoolConnection[]): Promise<readonly PoolConnection[]> {
+    return killStatements(this.pool, connections, this.settings.timeoutMs);
   }
 
-  /**
-   * Sends several statements in one request. Each statement is a separate transaction. After an error, the server skips
-   * the remaining statements.
-   */
-  private async sendBatch(statements: readonly Statement[]): Promise<readonly ResultSetHeader[]> {
-    if (statements.length === 1) return [await this.run<ResultSetHeader>(statements[0]!)];
-    const text = statements.map((statement) => statement.text).join(';');
-    const values = statements.flatMap((statement) => statement.values);
-    try {
-      return await this.run<ResultSetHeader[]>({ text, values });
-    } catch (error) {
-      // Do not let the caller treat the deadlock as a conflict, because earlier statements of the batch may have taken
-      // effect.
-      if (isDeadlock(error)) throw new Error(`one of ${statements.length} writes failed`, { cause: error });
-      throw error;
-    }
+  protected unrefConnection(connection: PoolConnection): void {
+    getSocket(connection).unref();
+  }
+
+  protected endPool(callback: Callback<void>): void {
+    this.pool.end(callback);
   }
 }
 
-/** Creates the backend's own pool. */
-function createPool(uri: string, connectTimeout: number): Pool {
+function onAcquire(connection: PoolConnection): void {
+  if (!isStoreAcquiring) restoreConnection(connection);
+}
+
+function onRelease(connection: PoolConnection): void {
+  releaseCount += 1;
+  markConnectionAlive(connection);
+}
+
+/** Undoes `prepareConnection`. There is no need to wait, because a connection runs its statements in order. */
+function restoreConnection(connection: PoolConnection): void {
+  if (!preparedConnections.delete(connection)) return;
+  connection.query(RESTORE_TIMEOUTS_SQL, (error) => error && connection.destroy());
+}
+
+/** Returns the pool's queue of all its connections, which is missing from the types of mysql2. */
+function getAllConnections(pool: Pool): { readonly length: number; get(index: number): PoolConnection } {
+  return (pool as Pool & { readonly _allConnections: ReturnType<typeof getAllConnections> })['_allConnections'];
+}
+
+/**
+ * Creates the backend's own pool.
+ *
+ * @throws LockConfigError if `mysql2` rejects the URL, or would ignore its demand for TLS.
+ */
+function createPool(uri: string, timeoutMs: number): Pool {
   // The pool never closes idle connections. TCP keep-alive prevents a firewall from dropping them.
-  const pool = mysql.createPool({ uri, connectTimeout, keepAliveInitialDelay: 10_000, multipleStatements: true });
+  const options = { uri, connectTimeout: 0, keepAliveInitialDelay: 10_000 };
+  const pool = parseWithClient('MysqlBackend', () => mysql.createPool(options));
+  if (requestsTls(uri) && !getConnectionConfig(pool).ssl) {
+    pool.end();
+    throw new LockConfigError(
+      'MysqlBackend: url demands TLS with a setting that mysql2 ignores. Replace it with ' +
+        'ssl={"verifyIdentity":true}, or pass your own pool with the option ssl',
+    );
+  }
+  limitConnectTime(pool, timeoutMs);
   pool.on('connection', (connection) => {
+    // The timeout of each statement keeps the process alive, so a connection never has to.
+    getSocket(connection).unref();
     for (const sql of SESSION_SETUP_SQL) connection.query(sql, (error) => error && connection.destroy());
   });
-  // Idle connections must not keep the process alive.
-  pool.on('acquire', (connection) => getSocket(connection).ref());
-  pool.on('release', (connection) => getSocket(connection).unref());
   return pool;
 }
 
-/** Returns the socket of a connection. The `stream` property is missing from the types of mysql2. */
-function getSocket(connection: PoolConnection): Socket {
-  return (connection as unknown as { stream: Socket }).stream;
+/**
+ * Aborts each connection attempt of the pool that takes longer than the timeout. The option `connectTimeout` would also
+ * count the time in which the event loop is blocked.
+ */
+function limitConnectTime(pool: Pool, timeoutMs: number): void {
+  const timeouts = new ResponseTimeouts();
+  // The pool has no event for the start of an attempt, but it adds the connection to this queue synchronously.
+  const connections = getAllConnections(pool);
+  const getConnection = pool.getConnection.bind(pool);
+  pool.getConnection = (callback) => {
+    const index = connections.length;
+    const timeout = timeouts.start(timeoutMs, false, () => {
+      if (opened !== undefined) getSocket(opened).destroy(new Error('connect ETIMEDOUT'));
+    });
+    getConnection((error, connection) => {
+      timeouts.cancel(timeout);
+      callback(error, connection);
+    });
+    const opened = connections.length > index ? connections.get(index) : undefined;
+  };
 }
 
 /** Returns whether a statement was rolled back because of a deadlock with a concurrent statement. */

@@ -4,7 +4,7 @@ import { MysqlStore } from './mysql.store.js';
 
 /**
  * Stores locks in a table of MySQL 8 or MariaDB 10.6 and later: `new MysqlBackend({ url })`. The backend connects on
- * first use. Each write is a separate transaction.
+ * first use. It never writes in a transaction of the application.
  *
  * These servers cannot notify their clients. A waiter sees a release in its own process immediately, but has to poll
  * for releases in other processes. On average, a waiter in another process notices a release late, by a quarter of the

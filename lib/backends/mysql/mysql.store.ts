@@ -1,29 +1,60 @@
-import type { Pool } from 'mysql2';
+import type { Pool, ResultSetHeader } from 'mysql2';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
-import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
+import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { resolvePoolSettings, SQL_OPTION_NAMES } from '../cas/utils/resolve-options.js';
+import type { Statement } from '../cas/utils/sql-pool.js';
+import { MysqlCleanup } from './mysql-cleanup.js';
 import { isDeadlock, MysqlPool } from './mysql-pool.js';
 import type { MysqlBackendOptions } from './mysql.options.js';
 import { mysqlTableSql, quoteTableName } from './mysql.schema.js';
+import { verifyTable } from './verify-table.js';
 
-/** The maximum number of rows that one cleanup statement removes. */
-const CLEANUP_BATCH_SIZE = 1_000;
-/** How often the rows of deleted keys are removed, in milliseconds. */
-const CLEANUP_INTERVAL_MS = 5_000;
 /** An SQL expression for the microseconds since 1970, independent of the connection's time zone. */
 const NOW_MICROS_SQL = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`;
+/** Larger values are written by themselves, so that a batch never exceeds the server's `max_allowed_packet`. */
+const MAX_BATCHED_VALUE_BYTES = 32_768;
+/** The `insertId` of an insertion that found no version floor, and so had no effect. */
+const NO_FLOOR = 0;
+/** The `insertId` of a single insertion whose key already has a value. */
+const KEY_EXISTS = 1;
+/** The errors after which the server has undone a batch, because one of its rows has a value or is locked. */
+const BATCH_CONFLICT_PATTERN = /^ER_(DATA_OUT_OF_RANGE|LOCK_NOWAIT|LOCK_WAIT_TIMEOUT|LOCK_DEADLOCK)$/;
 
 /** The result of any query in this file. Each query returns only some of these columns. */
 type Rows = readonly { lock_key: Buffer; value: Buffer; version: string; age: string }[];
+type Write = Pick<CasWrite, 'key' | 'next' | 'expected'>;
+/** The results of writes by their keys. A write without a result had no effect. */
+type Results = Map<string, WriteResult>;
 
-/** The compare-and-swap store of `MysqlBackend`. */
+/**
+ * The compare-and-swap store of `MysqlBackend`. Each write and each batch is one statement that commits by itself.
+ * MySQL cannot return rows from a write, so a statement passes one number back through `LAST_INSERT_ID`.
+ *
+ * **The versions of a key increase in the order of its writes, even across a deletion**, because of these rules:
+ *
+ * 1. An update adds one to the version. A deletion is an update that keeps the row and sets its value to NULL. An
+ *    insertion that reuses such a row gives it a higher version.
+ * 2. The row with the empty key stores a version floor. Before `MysqlCleanup` removes the rows of deleted keys, it
+ *    raises the floor to their highest version.
+ * 3. An insertion uses a version above the floor, and locks the floor until it commits. So the floor cannot be raised
+ *    in the meantime, and every row that is removed before the commit has a lower version.
+ * 4. That version is also above the server's time in microseconds, which grows faster than a key can be written. So
+ *    versions even increase after someone else has removed rows or the whole table, unless the clock was also set back.
+ */
 export class MysqlStore implements CasStore {
   readonly name = 'mysql';
+  /** `updateBatch` reports one bit for each write, from bit 1 upwards, and a number in JavaScript has 53 bits. */
+  readonly maxBatchSize = 52;
   private readonly table: string;
   private readonly pool: MysqlPool;
-  /** The timer that calls `removeDeleted`. It starts when this process first deletes a key. */
-  private cleanupTimer: NodeJS.Timeout | undefined;
+  private readonly cleanup: MysqlCleanup;
+  /** The check of the table's definition, if it is in progress or has succeeded. */
+  private verification: Promise<void> | undefined;
+  /** The number of updates in flight that wait if their row is locked. */
+  private waitingUpdates = 0;
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MysqlBackendOptions) {
@@ -38,19 +69,37 @@ export class MysqlStore implements CasStore {
     );
     this.table = quoteTableName(table);
     this.pool = new MysqlPool(settings);
+    this.cleanup = new MysqlCleanup(this.pool, this.table);
+  }
+
+  get maxConcurrentRequests(): number {
+    return this.pool.maxConcurrentStatements;
   }
 
   async read(key: string): Promise<VersionedValue | null> {
-    const text = `SELECT value, CAST(version AS CHAR) AS version,
-      ${NOW_MICROS_SQL} / 1000 - UNIX_TIMESTAMP(written_at) * 1000 AS age
-      FROM ${this.table} WHERE lock_key = ? AND value IS NOT NULL`;
-    const [row] = await this.pool.run<Rows>({ name: 'read', text, values: [Buffer.from(key)] });
-    return row === undefined ? null : { version: BigInt(row.version), value: row.value, ageMs: Number(row.age) };
+    await this.verify();
+    return (await this.readAll([key])).get(key) ?? null;
   }
 
   async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
-    const version = await this.compareAndSwap(key, next, expected);
-    return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
+    await this.verify();
+    try {
+      if (expected !== null) return await this.update(key, next, expected);
+      if (next !== null) return await this.insert(key, next);
+    } catch (error) {
+      if (!isDeadlock(error)) throw error;
+      return this.readConflict(key);
+    }
+    const current = await this.read(key);
+    return current === null ? { ok: true, version: 0n } : { ok: false, current };
+  }
+
+  async writeBatch(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]> {
+    await this.verify();
+    const batch = writes.filter(({ next }) => (next?.length ?? 0) <= MAX_BATCHED_VALUE_BYTES);
+    if (batch.length === 0) return writes.map(() => undefined);
+    const results = await (batch[0]?.expected === null ? this.insertBatch(batch) : this.updateBatch(batch));
+    return writes.map(({ key }) => results.get(key));
   }
 
   list(prefix: string): AsyncIterable<string> {
@@ -63,86 +112,178 @@ export class MysqlStore implements CasStore {
   }
 
   async close(): Promise<void> {
-    clearInterval(this.cleanupTimer);
-    if (this.cleanupTimer !== undefined) await this.removeDeleted();
+    await this.cleanup.close();
     await this.pool.close();
   }
 
-  /**
-   * Returns the version of the write, or undefined if the key does not have the expected version or the write ran into
-   * a deadlock.
-   */
-  private async compareAndSwap(
-    key: string,
-    next: Uint8Array | null,
-    expected: Version | null,
-  ): Promise<Version | undefined> {
-    if (expected === null && next === null) return (await this.read(key)) === null ? 0n : undefined;
-    try {
-      return await (expected === null ? this.insert(key, next!) : this.update(key, next, expected));
-    } catch (error) {
-      if (isDeadlock(error)) return undefined;
-      throw error;
+  /** Checks the definition of the table once. A failed check is repeated by the next call. */
+  private verify(): Promise<void> {
+    return (this.verification ??= verifyTable(this.pool, this.table).catch((error: Error) => {
+      this.verification = undefined;
+      throw toNotSentError(error);
+    }));
+  }
+
+  /** Returns the values of those keys that have one. */
+  private async readAll(keys: readonly string[]): Promise<ReadonlyMap<string, VersionedValue>> {
+    const text = `SELECT lock_key, value, CAST(version AS CHAR) AS version,
+      ${NOW_MICROS_SQL} / 1000 - UNIX_TIMESTAMP(written_at) * 1000 AS age
+      FROM ${this.table} WHERE lock_key IN (${keys.map(() => '?').join()}) AND value IS NOT NULL`;
+    const values = keys.map((key) => Buffer.from(key));
+    const rows = await this.pool.run<Rows>({ ...(keys.length === 1 && { name: 'read' }), text, values });
+    return new Map(
+      rows.map(({ lock_key: key, value, version, age }) => [
+        key.toString(),
+        { version: BigInt(version), value, ageMs: Number(age) },
+      ]),
+    );
+  }
+
+  private async readConflict(key: string): Promise<WriteResult> {
+    return { ok: false, current: await this.read(key) };
+  }
+
+  /** Reads the keys of writes that had no effect, and returns the results of those that expected another version. */
+  private async findConflicts(writes: readonly Write[]): Promise<Results> {
+    const results: Results = new Map();
+    if (writes.length === 0) return results;
+    const values = await this.readAll(writes.map(({ key }) => key));
+    for (const { key, expected } of writes) {
+      const current = values.get(key) ?? null;
+      if ((current?.version ?? null) !== expected) results.set(key, { ok: false, current });
     }
+    return results;
+  }
+
+  /** Inserts a row, or reuses the row of a deleted key. */
+  private async insert(key: string, value: Uint8Array): Promise<WriteResult> {
+    const { table } = this;
+    const text = `INSERT INTO ${table} (lock_key, value, version)
+      SELECT ?, ?, LAST_INSERT_ID(GREATEST(floor_row.version, ${NOW_MICROS_SQL}) + 1)
+      FROM ${table} AS floor_row WHERE floor_row.lock_key = '' LOCK IN SHARE MODE
+      ON DUPLICATE KEY UPDATE
+        version = IF(${table}.value IS NULL, LAST_INSERT_ID(GREATEST(${table}.version + 1, VALUES(version))),
+          ${table}.version + 0 * LAST_INSERT_ID(${KEY_EXISTS})),
+        value = IFNULL(${table}.value, VALUES(value))`;
+    const version = await this.runInsertion({ name: 'insert', text, values: [Buffer.from(key), value] });
+    return version > KEY_EXISTS ? { ok: true, version: BigInt(version) } : this.readConflict(key);
+  }
+
+  /** Inserts all keys with one statement. If that fails, tries once more without the keys that have a value. */
+  private async insertBatch(writes: readonly Write[]): Promise<Results> {
+    const inserted = await this.insertAllOrNone(writes);
+    if (inserted.size > 0) return inserted;
+    const conflicts = await this.findConflicts(writes);
+    const others = writes.filter(({ key }) => !conflicts.has(key));
+    return others.length === 0 ? conflicts : new Map([...conflicts, ...(await this.insertAllOrNone(others))]);
   }
 
   /**
-   * Inserts a row, or reuses the row of a deleted key. Returns the new version, or undefined if the key already has a
-   * value. The statement passes the version back through LAST_INSERT_ID, or passes 0 after a conflict. See
-   * `removeDeleted` for how the version is chosen.
+   * Inserts all keys with the same version, which is the one number that the statement can return. If a key has a value
+   * or a higher version, the statement causes an overflow, which makes the server undo it in every `sql_mode`.
    */
-  private async insert(key: string, value: Uint8Array): Promise<Version | undefined> {
+  private async insertAllOrNone(writes: readonly Write[]): Promise<Results> {
     const { table } = this;
-    const text =
-      `INSERT INTO ${table} (lock_key, value, version) ` +
-      `SELECT ?, ?, LAST_INSERT_ID(IFNULL(MAX(last.version), ${NOW_MICROS_SQL}) + 1) ` +
-      `FROM ${table} AS last WHERE last.lock_key = '' LOCK IN SHARE MODE ON DUPLICATE KEY UPDATE ` +
-      `version = ${table}.version + LAST_INSERT_ID(IF(${table}.value IS NULL, ${table}.version + 1, 0)) * 0 ` +
-      `+ IF(${table}.value IS NULL, 1, 0), value = IFNULL(${table}.value, VALUES(value))`;
-    const { insertId } = await this.pool.write({ name: 'insert', text, values: [Buffer.from(key), value] }, true);
-    return insertId > 0 ? BigInt(insertId) : undefined;
+    // All batches lock their rows in the same order, which avoids deadlocks.
+    const sorted = writes.toSorted((a, b) => (a.key < b.key ? -1 : 1));
+    const keys = sorted.map(({ key }) => Buffer.from(key));
+    // On MariaDB, NOWAIT applies to the whole statement. MySQL needs a subquery that locks the rows first. That
+    // subquery is only used on the backend's own pool: under REPEATABLE READ, it would also lock the gaps into which
+    // other batches insert.
+    const rowLocks = this.pool.ownsPool
+      ? `CROSS JOIN (SELECT COUNT(*) AS count
+          FROM (${keys.map(() => 'SELECT ? AS new_key').join(' UNION ALL ')}) AS new_keys
+          STRAIGHT_JOIN ${table} AS existing FORCE INDEX (PRIMARY) ON existing.lock_key = new_keys.new_key
+          FOR UPDATE NOWAIT) AS row_locks`
+      : '';
+    const text = `INSERT INTO ${table} (lock_key, value, version)
+      SELECT batch.new_key, batch.new_value, LAST_INSERT_ID(GREATEST(floor_row.version, ${NOW_MICROS_SQL}) + 1)
+      FROM (${sorted.map(() => 'SELECT ? AS new_key, ? AS new_value').join(' UNION ALL ')}) AS batch ${rowLocks}
+      CROSS JOIN ${table} AS floor_row WHERE floor_row.lock_key = '' LOCK IN SHARE MODE /*M! NOWAIT */
+      ON DUPLICATE KEY UPDATE
+        version = IF(${table}.value IS NULL AND ${table}.version < VALUES(version), VALUES(version),
+          ${table}.version + 1 + ~0),
+        value = VALUES(value)`;
+    const values = [...sorted.flatMap(({ next }, index) => [keys[index], next]), ...(rowLocks === '' ? [] : keys)];
+    const version = await this.runInsertion({ text, values }).catch(ignoreBatchConflict);
+    if (version === undefined || version === NO_FLOOR) return new Map();
+    return new Map(writes.map(({ key }) => [key, { ok: true, version: BigInt(version) }]));
   }
 
-  /** Updates the row if it has the expected version. If `next` is null, the row is marked as deleted. */
-  private async update(key: string, next: Uint8Array | null, expected: Version): Promise<Version | undefined> {
+  /**
+   * Runs an insertion, and returns its `insertId`. If the version floor is missing, the table is new or was emptied. It
+   * is then verified again, because it may have been created again with another definition.
+   */
+  private async runInsertion(statement: Statement): Promise<number> {
+    const { pool } = this;
+    const { insertId } = await pool.run<ResultSetHeader>(statement);
+    if (insertId !== NO_FLOOR) return insertId;
+    this.verification = undefined;
+    await this.verify();
+    await pool.run({
+      text: `INSERT INTO ${this.table} (lock_key, version) VALUES ('', ${NOW_MICROS_SQL})
+        ON DUPLICATE KEY UPDATE version = version`,
+      values: [],
+    });
+    return (await pool.run<ResultSetHeader>(statement)).insertId;
+  }
+
+  /**
+   * Updates or deletes a key. The statement waits up to a second if the row is locked. At most half of the connections
+   * may wait in this way, so that locked rows cannot delay the renewals of other keys.
+   */
+  private async update(key: string, next: Uint8Array | null, expected: Version): Promise<WriteResult> {
+    if (this.waitingUpdates >= Math.max(1, Math.floor(this.maxConcurrentRequests / 2))) {
+      const result = (await this.updateBatch([{ key, next, expected }])).get(key);
+      if (result === undefined) throw new NotSentError(new Error('another transaction has locked the row of the key'));
+      return result;
+    }
     const text = `UPDATE ${this.table} SET value = ?, version = version + 1
       WHERE lock_key = ? AND version = ? AND value IS NOT NULL`;
-    const values = [next, Buffer.from(key), `${expected}`];
-    const { affectedRows } = await this.pool.write({ name: 'update', text, values }, next === null);
-    if (next === null) this.cleanupTimer ??= setInterval(() => void this.removeDeleted(), CLEANUP_INTERVAL_MS).unref();
-    return affectedRows > 0 ? expected + 1n : undefined;
+    this.waitingUpdates += 1;
+    const { affectedRows } = await this.pool
+      .run<ResultSetHeader>({ name: 'update', text, values: [next, Buffer.from(key), `${expected}`] })
+      .finally(() => (this.waitingUpdates -= 1));
+    if (affectedRows === 0) return this.readConflict(key);
+    if (next === null) this.cleanup.addDeletions(1);
+    return { ok: true, version: expected + 1n };
   }
 
   /**
-   * Removes the rows of deleted keys, including those that a crashed process left behind.
-   *
-   * **The versions of a key must increase in the order of its writes, even across a deletion.** So a deletion keeps the
-   * row and sets its value to NULL, and the next insertion continues from the version of that row. Two rules make it
-   * safe to remove such rows later:
-   *
-   * 1. The row with the empty key stores a version floor. Before rows are removed, the floor is raised to at least
-   *    their highest version.
-   * 2. An insertion that finds no row for its key uses the floor plus one. The insertion locks the floor row until the
-   *    commit, so no other row can be removed in the meantime. If there is no floor row yet, the current time is used
-   *    instead. So versions also increase after the table is emptied, or dropped and created again.
+   * Updates or deletes those keys that have the expected version and whose rows are not locked. The subquery locks
+   * these rows, and adds up one bit for the position of each, so that the `insertId` tells which writes took effect.
    */
-  private async removeDeleted(): Promise<void> {
-    const { pool, table } = this;
-    const findSql = `SELECT lock_key, CAST(version AS CHAR) AS version FROM ${table}
-      WHERE value IS NULL AND lock_key <> '' LIMIT ?`;
-    const raiseFloorSql = `INSERT INTO ${table} (lock_key, version) VALUES ('', ?)
-      ON DUPLICATE KEY UPDATE version = GREATEST(version, VALUES(version))`;
-    const deleteSql = `DELETE FROM ${table} WHERE lock_key IN (?) AND value IS NULL AND version <= ?`;
-    try {
-      for (;;) {
-        const rows = await pool.run<Rows>({ text: findSql, values: [CLEANUP_BATCH_SIZE] });
-        if (rows.length === 0) return;
-        const maxVersion = rows.map(({ version }) => BigInt(version)).reduce((a, b) => (a > b ? a : b));
-        await pool.run({ text: raiseFloorSql, values: [`${maxVersion}`] });
-        await pool.run({ text: deleteSql, values: [rows.map((row) => row.lock_key), `${maxVersion}`] });
-      }
-    } catch {
-      // Ignore the error. The next cleanup of any process removes the remaining rows.
+  private async updateBatch(writes: readonly Write[]): Promise<Results> {
+    const { table } = this;
+    const keys = writes.map(({ key }) => Buffer.from(key));
+    const isDeletion = writes.every(({ next }) => next === null);
+    const text = `UPDATE (
+        SELECT lock_key, version, FIELD(lock_key, ?) AS ordinal, SUM(1 << FIELD(lock_key, ?)) OVER () AS bits
+        FROM ${table} AS candidate FORCE INDEX (PRIMARY)
+        WHERE lock_key IN (?) AND version = ELT(FIELD(lock_key, ?), ?) AND value IS NOT NULL FOR UPDATE SKIP LOCKED
+      ) AS matched STRAIGHT_JOIN ${table} AS target FORCE INDEX (PRIMARY)
+        ON target.lock_key = matched.lock_key AND target.version = matched.version
+      SET target.version = matched.version + 1 + 0 * LAST_INSERT_ID(matched.bits),
+        target.value = ${isDeletion ? 'NULL' : 'ELT(matched.ordinal, ?)'}`;
+    const versions = writes.map(({ expected }) => Number(expected));
+    const values = [keys, keys, keys, keys, versions, ...(isDeletion ? [] : [writes.map(({ next }) => next)])];
+    const response = await this.pool.run<ResultSetHeader>({ text, values }).catch(ignoreBatchConflict);
+    const { insertId = 0, affectedRows = 0 } = response ?? {};
+    const results: Results = new Map();
+    for (const [index, { key, expected }] of writes.entries()) {
+      const isWritten = ((BigInt(insertId) >> BigInt(index + 1)) & 1n) === 1n;
+      if (isWritten && expected !== null) results.set(key, { ok: true, version: expected + 1n });
     }
+    // A proxy that does not pass the `insertId` on must not make a write look like a conflict.
+    if (results.size !== affectedRows) throw new Error('the server did not report which writes took effect');
+    if (isDeletion) this.cleanup.addDeletions(results.size);
+    // Ignore an error of the read, because it would also be reported for the writes that took effect.
+    const conflicts = await this.findConflicts(writes.filter(({ key }) => !results.has(key))).catch(() => []);
+    return new Map([...results, ...conflicts]);
   }
+}
+
+function ignoreBatchConflict(error: unknown): undefined {
+  if (!BATCH_CONFLICT_PATTERN.test(getErrorDetails(error).code)) throw error;
+  return undefined;
 }

@@ -1,8 +1,11 @@
 import type { EventEmitter } from 'node:events';
 import pg, { type ClientBase, type Pool, type PoolClient, type QueryConfig } from 'pg';
+import { ResponseTimeouts } from '../../core/response-timeouts.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
 import { type NonRetryableErrors, TLS_ERROR_PATTERN } from '../cas/utils/classify-error.js';
+import { requestsTls } from '../cas/utils/requests-tls.js';
+import { parseWithClient } from '../cas/utils/resolve-options.js';
 import {
   type Callback,
   markConnectionAlive,
@@ -10,6 +13,13 @@ import {
   SqlPool,
   type Statement,
 } from '../cas/utils/sql-pool.js';
+import { cancelStatements, unrefConnection } from './cancel-statements.js';
+
+/**
+ * How long the backend's own pool keeps an idle connection, in milliseconds. The connection must stay open between two
+ * renewals, because opening one takes several turns of the event loop, which a busy process may not have.
+ */
+const IDLE_TIMEOUT_MS = 300_000;
 
 /** Type parsers that return every column as text. The pool's own parsers might lose the precision of bigints. */
 const TEXT_TYPE_PARSERS = { getTypeParser: () => String };
@@ -32,7 +42,8 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
   config: [
     [/^28|SASL|password must be/, 'login refused. Check user name, password and pg_hba.conf'],
     [/^3D000/, 'the database does not exist'],
-    [/^(42P01|3F000)/, 'the table does not exist. Set createTable: true, or run postgresTableSql() in a migration'],
+    [/^3F000/, 'the schema does not exist. Create it in a migration, or name another one in the option table'],
+    [/^42P01/, 'the table does not exist. Set createTable: true, or run postgresTableSql() in a migration'],
     [
       /^42501/,
       'permission denied. Create the table in a migration, and grant the privileges listed in docs/backends/postgres.md',
@@ -77,8 +88,12 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
   releaseConnection(client: PoolClient, isUsable: boolean): void {
     // A dead server never confirms that the connection is closed, so the socket must not keep the process alive.
     if (!isUsable) unrefConnection(client);
-    client.release(!isUsable);
     client.off('error', ignoreError);
+    client.release(!isUsable);
+  }
+
+  protected getSharedConnectionCount(): number {
+    return this.pool.options.max - 1;
   }
 
   protected connect(callback: Callback<PoolClient>): void {
@@ -138,35 +153,63 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
     );
   }
 
-  protected endPool(): Promise<void> {
-    return this.pool.end();
+  protected cancelStatements(clients: readonly PoolClient[]): Promise<readonly PoolClient[]> {
+    return cancelStatements(this.pool, clients, this.settings.timeoutMs);
+  }
+
+  protected unrefConnection(client: PoolClient): void {
+    unrefConnection(client);
+  }
+
+  protected endPool(callback: Callback<void>): void {
+    this.pool.end(callback);
   }
 }
 
 /**
- * Creates the backend's own pool. The pool needs a connection timeout. Otherwise connection attempts to an unresponsive
- * server could occupy all ten slots of the pool forever.
+ * Creates the backend's own pool.
+ *
+ * @throws LockConfigError if `pg` rejects the URL, or would ignore its demand for TLS.
  */
-function createPool(connectionString: string, connectionTimeoutMillis: number): Pool {
+function createPool(connectionString: string, timeoutMs: number): Pool {
+  const ssl: unknown = parseWithClient('PostgresBackend', () => new pg.Client({ connectionString }).ssl);
+  // `pg` keeps an unknown value of the parameter `ssl` as a string, and then throws in an event listener.
+  if (ssl ? typeof ssl === 'string' : requestsTls(connectionString)) {
+    throw new LockConfigError(
+      'PostgresBackend: url has a TLS setting that pg does not understand. Replace it with sslmode=verify-full or ' +
+        'another sslmode, or pass your own pool with the option ssl',
+    );
+  }
+  const timeouts = new ResponseTimeouts();
+  /**
+   * A client that gives up if it is not ready within the timeout. Otherwise connection attempts to an unresponsive
+   * server could occupy the pool forever. The option `connectionTimeoutMillis` would also count a blocked event loop.
+   */
+  class TimedClient extends pg.Client {
+    readonly connectTimeout = timeouts.start(timeoutMs, false, () => this.connection.stream.destroy());
+  }
   const onConnect = async (client: ClientBase): Promise<void> => {
     const { processID } = client as ClientBase & { readonly processID: number };
     const { rowCount } = await client.query(SESSION_SETUP_SQL, [processID]);
     if (rowCount === 1) directConnections.add(client);
   };
-  // With `allowExitOnIdle`, the pool calls `unref` on its clients. That method does not exist before pg 8.7.
-  const allowExitOnIdle = 'unref' in pg.Client.prototype;
-  return new pg.Pool({ connectionString, connectionTimeoutMillis, allowExitOnIdle, onConnect });
+  const pool = new pg.Pool({
+    connectionString,
+    Client: TimedClient,
+    onConnect,
+    idleTimeoutMillis: IDLE_TIMEOUT_MS,
+    // TCP keep-alive prevents a firewall from dropping idle connections.
+    keepAlive: true,
+    keepAliveInitialDelayMillis: 10_000,
+    // With `allowExitOnIdle`, the pool calls `unref` on its clients. That method does not exist before pg 8.7.
+    allowExitOnIdle: 'unref' in pg.Client.prototype,
+  });
+  return pool.on('connect', (client) => client instanceof TimedClient && timeouts.cancel(client.connectTimeout));
 }
 
 /** Returns whether a transaction status means neither an open transaction (T) nor a failed one (E). */
 function isIdle(status: unknown): boolean {
   return status !== 'T' && status !== 'E';
-}
-
-/** Lets the process exit while the connection is open. The timer of a waiting caller still keeps the process alive. */
-function unrefConnection(client: PoolClient): void {
-  // `unref` is missing from the types of pg, and does not exist before pg 8.7.
-  (client as PoolClient & { unref?(): void }).unref?.();
 }
 
 /** Marks a connection as alive when the store or the application releases it without an error. */

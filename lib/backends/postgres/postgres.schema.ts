@@ -1,30 +1,77 @@
+import { buildRevokeAnonymousAccessSql } from '../../core/utils/revoke-anonymous-access.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 
 /**
+ * Every version is greater than this number, which is a time in the year 2001 in microseconds. A sequence that returns
+ * a smaller number is new or was restarted, and must be initialized before it is used.
+ *
+ * @internal
+ */
+export const VERSION_FLOOR = 10 ** 15;
+
+/**
+ * The quoted names of the table and its sequence, and the name of its notification channel.
+ *
+ * @internal
+ */
+export type ObjectNames = Readonly<Record<'name' | 'sequence' | 'channel', string>>;
+
+/**
  * Returns the SQL that creates the table of a `PostgresBackend`, for use in a migration. The SQL is idempotent.
  *
- * The SQL also creates the sequence that provides the versions. The table does not own that sequence, so fencing tokens
- * keep increasing even if the table is dropped and created again.
+ * The SQL also creates the sequence that provides the versions, and sets a new sequence to the server's time. So
+ * fencing tokens keep increasing even if the table or the sequence is dropped and created again. Finally, it revokes
+ * the privileges of PUBLIC and of the roles `anon`, `anonymous`, `authenticated` and `web_anon` on both.
  *
  * @param table The same value as the backend's `table` option. Default: `'nestjs_locks'`.
  * @throws LockConfigError if the table name is invalid.
  */
 export function postgresTableSql(table?: string): string {
-  const { name, sequence } = resolveObjectNames(table);
+  const names = resolveObjectNames(table);
+  const { name, sequence } = names;
   return [
     `CREATE SEQUENCE IF NOT EXISTS ${sequence} AS bigint MAXVALUE ${Number.MAX_SAFE_INTEGER} CACHE 1;`,
     `CREATE TABLE IF NOT EXISTS ${name} (key bytea PRIMARY KEY, value bytea NOT NULL, version bigint NOT NULL,`,
     '  written_at timestamptz NOT NULL DEFAULT clock_timestamp());',
+    buildInitializeSequenceSql(names),
+    buildRevokeAnonymousAccessSql(name, sequence),
   ].join('\n');
 }
 
 /**
- * Returns the quoted names of the table and its sequence, and the name of its notification channel.
+ * Returns a statement that sets a new or restarted sequence to the server's time in microseconds. That time is greater
+ * than all earlier versions, because the earlier sequence also started at a time, and a table gets far fewer than a
+ * million writes per second. The clock matters only at this moment, and never while the sequence is in use.
+ *
+ * The advisory lock lets only the first of several concurrent statements set the sequence. A delayed second one would
+ * set it back.
  *
  * @internal
  */
-export function resolveObjectNames(table = 'nestjs_locks'): Readonly<Record<'name' | 'sequence' | 'channel', string>> {
+export function buildInitializeSequenceSql({ name, sequence }: ObjectNames): string {
+  return [
+    `SELECT setval('${sequence}', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)`,
+    `  FROM ${buildSchemaLockSql(name)}`,
+    `  WHERE nextval('${sequence}') <= ${VERSION_FLOOR};`,
+  ].join('\n');
+}
+
+/**
+ * Returns an SQL expression that takes the advisory lock for creating or initializing a table and its sequence.
+ *
+ * @internal
+ */
+export function buildSchemaLockSql(table: string): string {
+  return `pg_advisory_xact_lock(hashtextextended('nestjs-locked ${table}', 0))`;
+}
+
+/**
+ * Returns the names of the database objects for the option `table`.
+ *
+ * @internal
+ */
+export function resolveObjectNames(table = 'nestjs_locks'): ObjectNames {
   // The table name is limited to 51 characters, because the longer names of the sequence and the channel must fit into
   // 63 bytes. The names of the table and the sequence always include the schema, because connections with different
   // search paths would otherwise use different tables.

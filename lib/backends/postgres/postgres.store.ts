@@ -1,78 +1,101 @@
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
-import { Batcher } from '../cas/utils/batcher.js';
-import type { Statement } from '../cas/utils/sql-pool.js';
-import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
+import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { resolvePoolSettings, SQL_OPTION_NAMES } from '../cas/utils/resolve-options.js';
+import type { Statement } from '../cas/utils/sql-pool.js';
 import { Watchers } from '../cas/utils/watchers.js';
-import { PostgresPool } from './postgres-pool.js';
 import { receiveNotifications } from './postgres-listener.js';
+import { PostgresPool } from './postgres-pool.js';
 import type { PostgresBackendOptions } from './postgres.options.js';
-import { resolveObjectNames, postgresTableSql } from './postgres.schema.js';
+import { buildSchemaLockSql, type ObjectNames, postgresTableSql, resolveObjectNames } from './postgres.schema.js';
+import { verifySchema } from './verify-schema.js';
+import { buildWriteStatements, type WriteStatements } from './write-statements.js';
 
-/**
- * The maximum number of keys that one statement writes. A larger batch would only delay the first keys in the batch.
- */
-const MAX_BATCH_SIZE = 32;
-/**
- * The columns that a batched write returns for each row: the 1-based index of the row's key in $1, and the row's
- * version.
- */
-const RETURNED_COLUMNS = 'array_position($1::bytea[], key)::text AS key_index, version::text AS version';
+/** How long a write first waits for a locked key, in milliseconds. Another write usually commits in this time. */
+const SHORT_LOCK_TIMEOUT_MS = 25;
+/** PostgreSQL's shortest lock timeout. The value 0 would disable the timeout. */
+const MIN_LOCK_TIMEOUT_MS = 1;
+
+const LOCK_NOT_AVAILABLE = '55P03';
+const NOT_NULL_VIOLATION = '23502';
+/** Concurrent writes fail with these errors if the isolation level of the database is higher than READ COMMITTED. */
+const CONCURRENCY_FAILURES = ['40001', '40P01'];
 
 /** The result of any statement in this file. Each statement returns only some of these columns. */
 type Rows = { readonly rows: readonly Readonly<Record<'key_index' | 'version' | 'value' | 'age', string>>[] };
-/** A key and one argument: the value to insert, or the expected version of the row to delete. */
-type BatchedWrite = readonly [key: Buffer, argument: Uint8Array | string];
+/** An insertion, an update or a deletion. */
+type Write = Omit<CasWrite, 'claimLifetimeMs'>;
+/** The new versions of the keys that a statement has written, by the index of the write. */
+type WrittenVersions = ReadonlyMap<number, Version>;
 
 /** The compare-and-swap store of `PostgresBackend`. */
 export class PostgresStore implements CasStore {
   readonly name = 'postgres';
   readonly watch?: (key: string, onChange: () => void) => () => void;
-  private readonly table: ReturnType<typeof resolveObjectNames>;
+  private readonly table: ObjectNames;
   private readonly pool: PostgresPool;
   private readonly watchers: Watchers | undefined;
-  private readonly insertions: Batcher<BatchedWrite, Version | undefined>;
-  private readonly deletions: Batcher<BatchedWrite, Version | undefined>;
+  private readonly statements: Readonly<Record<'single' | 'batch', WriteStatements>>;
+  /** Half of `commandTimeoutMs`, so that a waiting write does not take effect after its caller has given up. */
+  private readonly longLockTimeoutMs: number;
+  /** How many writes are waiting for a locked key with the long timeout. */
+  private blockedWrites = 0;
+  /** The result of `verifySchema`, or undefined if the next insertion or update must verify the schema first. */
+  private schemaFingerprint: string | undefined;
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: PostgresBackendOptions) {
     assertKnownOptions(options, { ...SQL_OPTION_NAMES, listen: true });
     const { table, listen = true } = options;
     this.table = resolveObjectNames(table);
-    const { name, sequence, channel } = this.table;
+    const { name, channel } = this.table;
     // Take an advisory lock first, because concurrent CREATE … IF NOT EXISTS statements can fail.
-    const tableLockIdSql = buildAdvisoryLockIdSql(name, `''`);
-    const createTableSql = `SELECT pg_advisory_xact_lock(${tableLockIdSql});\n${postgresTableSql(table)}`;
+    const createTableSql = `SELECT ${buildSchemaLockSql(name)};\n${postgresTableSql(table)}`;
     const settings = resolvePoolSettings('PostgresBackend', options, ['postgres:', 'postgresql:'], createTableSql);
     this.pool = new PostgresPool(settings);
-    const advisoryLocksSql = buildAdvisoryLocksSql(name, settings.timeoutMs);
-    const insertSql = `INSERT INTO ${name} (key, value, version) SELECT key, value, nextval('${sequence}')
-      FROM unnest($1::bytea[], $2::bytea[]) AS given (key, value) WHERE ${advisoryLocksSql}
-      ON CONFLICT (key) DO NOTHING RETURNING ${RETURNED_COLUMNS}`;
-    const deleteSql = `DELETE FROM ${name} WHERE key = ANY ($1::bytea[])
-      AND version = ($2::bigint[])[array_position($1::bytea[], key)] AND ${advisoryLocksSql}
-      RETURNING ${RETURNED_COLUMNS}`;
-    this.insertions = this.createBatcher('insert', insertSql);
-    this.deletions = this.createBatcher('delete', deleteSql);
+    this.longLockTimeoutMs = Math.ceil(settings.timeoutMs / 2);
+    this.statements = {
+      single: buildWriteStatements(this.table, 'wait', this.longLockTimeoutMs),
+      batch: buildWriteStatements(this.table, 'skip', this.longLockTimeoutMs),
+    };
     if (!listen) return;
     const watchers = new Watchers((...connection) => receiveNotifications(this.pool, channel, ...connection));
     this.watchers = watchers;
     this.watch = (key, onChange) => watchers.add(Buffer.from(key).toString('hex'), onChange);
   }
 
+  get maxConcurrentRequests(): number {
+    return this.pool.maxConcurrentStatements;
+  }
+
   async read(key: string): Promise<VersionedValue | null> {
-    const text = `SELECT version::text AS version, encode(value, 'base64') AS value,
-      (extract(epoch FROM clock_timestamp() - written_at) * 1000)::text AS age FROM ${this.table.name} WHERE key = $1`;
-    const [row] = (await this.pool.run<Rows>({ name: 'read', text, values: [Buffer.from(key)] })).rows;
-    if (row === undefined) return null;
-    return { version: BigInt(row.version), value: Buffer.from(row.value, 'base64'), ageMs: Number(row.age) };
+    return (await this.readAll([key])).get(key) ?? null;
   }
 
   async write(key: string, next: Uint8Array | null, expected: Version | null, notify = true): Promise<WriteResult> {
-    const version = await this.compareAndSwap(key, next, expected, notify && this.watchers !== undefined);
+    if (next === null && expected === null) {
+      const current = await this.read(key);
+      return current === null ? { ok: true, version: 0n } : { ok: false, current };
+    }
+    const version = await this.writeSingle({ key, next, expected, notify });
     return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
+  }
+
+  async writeBatch(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]> {
+    const versions = await this.runWrites(writes, SHORT_LOCK_TIMEOUT_MS);
+    if (versions === 'locked') return writes.map(() => undefined);
+    const unwrittenKeys = writes.filter((_, index) => !versions.has(index)).map(({ key }) => key);
+    // A failed read must not reject the batch, because the other writes have taken effect.
+    const values = unwrittenKeys.length === 0 ? undefined : await this.readAll(unwrittenKeys).catch(() => undefined);
+    return writes.map(({ key, expected }, index): WriteResult | undefined => {
+      const version = versions.get(index);
+      if (version !== undefined) return { ok: true, version };
+      const current = values?.get(key) ?? null;
+      // A key that still has the expected version was skipped, because another transaction has locked it.
+      return values === undefined || (current?.version ?? null) === expected ? undefined : { ok: false, current };
+    });
   }
 
   list(prefix: string): AsyncIterable<string> {
@@ -89,78 +112,80 @@ export class PostgresStore implements CasStore {
     await this.pool.close();
   }
 
-  /**
-   * Returns the version of the write, or undefined if the key does not have the expected version or the write
-   * conflicted with a concurrent one.
-   */
-  private async compareAndSwap(
-    key: string,
-    next: Uint8Array | null,
-    expected: Version | null,
-    shouldNotify: boolean,
-  ): Promise<Version | undefined> {
-    if (next === null && expected === null) return (await this.read(key)) === null ? 0n : undefined;
-    if (expected === null) return this.insertions.add([Buffer.from(key), next!]);
-    if (next === null) return this.deletions.add([Buffer.from(key), String(expected)]);
-    // Updates are not batched, so that a row that another transaction has locked cannot block the renewals of other
-    // locks.
-    const { name: table, sequence, channel } = this.table;
-    const notification = shouldNotify ? `, pg_notify('${channel}', encode($1, 'hex'))` : '';
-    const text = `UPDATE ${table} SET value = $2, version = nextval('${sequence}'), written_at = clock_timestamp()
-      WHERE key = $1 AND version = $3 RETURNING '1' AS key_index, version::text AS version${notification}`;
-    const name = shouldNotify ? 'update and notify' : 'update';
-    return (await this.runWrite({ name, text, values: [Buffer.from(key), next, String(expected)] })).get('1');
+  /** Returns the values of those keys that exist. */
+  private async readAll(keys: readonly string[]): Promise<ReadonlyMap<string | undefined, VersionedValue>> {
+    const text = `SELECT array_position($1::bytea[], key)::text AS key_index, version::text AS version,
+      encode(value, 'base64') AS value, (extract(epoch FROM clock_timestamp() - written_at) * 1000)::text AS age
+      FROM ${this.table.name} WHERE key = ANY ($1::bytea[])`;
+    const { rows } = await this.pool.run<Rows>({ name: 'read', text, values: [keys.map((key) => Buffer.from(key))] });
+    return new Map(
+      rows.map((row) => [
+        keys[Number(row.key_index) - 1],
+        { version: BigInt(row.version), value: Buffer.from(row.value, 'base64'), ageMs: Number(row.age) },
+      ]),
+    );
   }
 
   /**
-   * Creates a batcher for insertions or deletions, which acquire and release uncontended locks. These writes send no
-   * notifications, because no other process is waiting.
+   * Writes one key, and returns its new version, or undefined after a conflict. If the key stays locked, only a third
+   * of the connections may keep waiting for such keys, so that the others remain free for other locks. While that many
+   * are waiting, any further write to a locked key fails at once.
    */
-  private createBatcher(name: string, text: string): Batcher<BatchedWrite, Version | undefined> {
-    const sendBatch = async (writes: readonly BatchedWrite[]): Promise<(Version | undefined)[]> => {
-      const values = [writes.map(([key]) => key), writes.map(([, argument]) => argument)];
-      const versions = await this.runWrite({ name, text, values });
-      return writes.map((_, index) => versions.get(String(index + 1)));
-    };
-    // After a lock timeout (55P03), the server has rolled back the whole statement, so each write can be retried.
-    return new Batcher(sendBatch, MAX_BATCH_SIZE, (error) => getErrorDetails(error).code === '55P03');
+  private async writeSingle(write: Write): Promise<Version | undefined> {
+    const maxBlockedWrites = Math.round(this.maxConcurrentRequests / 3);
+    const isCongested = this.blockedWrites >= Math.max(1, maxBlockedWrites);
+    let versions = await this.runWrites([write], isCongested ? MIN_LOCK_TIMEOUT_MS : SHORT_LOCK_TIMEOUT_MS);
+    if (versions === 'locked' && this.blockedWrites < maxBlockedWrites) {
+      this.blockedWrites += 1;
+      versions = await this.runWrites([write], this.longLockTimeoutMs).finally(() => (this.blockedWrites -= 1));
+    }
+    if (versions !== 'locked') return versions.get(0);
+    throw new NotSentError(
+      new Error(
+        `lock timeout: another transaction has locked the key's row in ${this.table.name}. Look for it in pg_locks`,
+      ),
+    );
   }
 
-  /** Runs a write, and returns the versions by the 1-based index of their keys. Keys with a conflict are left out. */
-  private async runWrite(statement: Statement): Promise<ReadonlyMap<string, Version>> {
-    const { rows } = await this.pool.run<Rows>(statement).catch((error: unknown): Rows => {
-      // Treat a serialization failure or a deadlock as a conflict. Concurrent writes fail in this way if the isolation
-      // level of the database is higher than READ COMMITTED.
-      if (['40001', '40P01'].includes(getErrorDetails(error).code)) return { rows: [] };
-      throw error;
+  /**
+   * Runs writes of the same kind in one statement. Returns `'locked'` if the server has rolled back the statement after
+   * waiting for `lockTimeoutMs`. If the schema has changed, it is verified again, and the statement is repeated once.
+   */
+  private async runWrites(
+    writes: readonly Write[],
+    lockTimeoutMs: number,
+    isRepetition = false,
+  ): Promise<WrittenVersions | 'locked'> {
+    const statement = await this.createStatement(writes, Math.min(lockTimeoutMs, this.longLockTimeoutMs));
+    try {
+      const { rows } = await this.pool.run<Rows>(statement);
+      return new Map(rows.map((row) => [Number(row.key_index) - 1, BigInt(row.version)]));
+    } catch (error) {
+      const { code } = getErrorDetails(error);
+      if (code === LOCK_NOT_AVAILABLE) return 'locked';
+      if (CONCURRENCY_FAILURES.includes(code)) return new Map();
+      if (code !== NOT_NULL_VIOLATION || isRepetition) throw error;
+      this.schemaFingerprint = undefined;
+      return this.runWrites(writes, lockTimeoutMs, true);
+    }
+  }
+
+  /** Returns the statement for writes of the same kind. Verifies the schema first if the writes depend on it. */
+  private async createStatement(writes: readonly Write[], lockTimeoutMs: number): Promise<Statement> {
+    const size = writes.length === 1 ? 'single' : 'batch';
+    const create = (kind: keyof WriteStatements, ...values: unknown[]): Statement => ({
+      name: `${size} ${kind}`,
+      text: this.statements[size][kind],
+      values: [writes.map(({ key }) => Buffer.from(key)), String(lockTimeoutMs), ...values],
     });
-    return new Map(rows.map((row) => [row.key_index, BigInt(row.version)]));
+    const expectedVersions = writes.map(({ expected }) => String(expected));
+    if (writes.every(({ next }) => next === null)) return create('delete', expectedVersions);
+    const fingerprint = (this.schemaFingerprint ??= await verifySchema(this.pool, this.table).catch((error: Error) => {
+      throw toNotSentError(error);
+    }));
+    const nextValues = writes.map(({ next }) => next);
+    if (writes.every(({ expected }) => expected === null)) return create('insert', nextValues, fingerprint);
+    const notifyFlags = writes.map(({ notify }) => notify && this.watchers !== undefined);
+    return create('update', nextValues, fingerprint, expectedVersions, notifyFlags);
   }
-}
-
-/**
- * Returns an SQL condition that takes an advisory lock for each key in $1 before the first row is written. All
- * statements take the locks in the same order, which prevents deadlocks. The statement fails after waiting half of
- * `commandTimeoutMs` for a database lock, so that the write does not take effect after its caller has given up.
- *
- * **The versions of a key must increase in the order of its writes.** An insertion takes its version from the sequence
- * before it writes the row. If another insertion and a deletion happened in between, the delayed row would have a lower
- * version than the deleted one. The advisory lock prevents this by serializing the insertions and deletions of a key.
- * An update needs no advisory lock, because it takes its version after finding the row with the expected version.
- */
-function buildAdvisoryLocksSql(table: string, commandTimeoutMs: number): string {
-  return `(SELECT count(pg_advisory_xact_lock(lock_id)::text)
-    FROM (SELECT ${buildAdvisoryLockIdSql(table, 'key')} AS lock_id,
-      set_config('lock_timeout', '${Math.ceil(commandTimeoutMs / 2)}', true)
-      FROM unnest($1::bytea[]) AS key ORDER BY lock_id) AS ordered) > 0`;
-}
-
-/**
- * Returns an SQL expression for the id of a key's advisory lock. The hash includes the table name, because other tables
- * and programs may use advisory locks in the same database.
- *
- * @param keySql An SQL expression that evaluates to the key.
- */
-function buildAdvisoryLockIdSql(table: string, keySql: string): string {
-  return `hashtextextended('nestjs-locked ${table} ' || encode(${keySql}, 'hex'), 0)`;
 }

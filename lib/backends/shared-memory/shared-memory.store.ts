@@ -1,3 +1,4 @@
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
@@ -17,6 +18,8 @@ export interface SharedMemoryBackendOptions extends ClockDriftOptions {
  * watch has stopped.
  */
 const MAX_WAIT_MS = 1_000;
+/** How long consecutive writes may add claims before the store yields to the event loop. */
+const YIELD_INTERVAL_MS = 20;
 
 /**
  * The compare-and-swap store of `SharedMemoryBackend`.
@@ -26,6 +29,7 @@ const MAX_WAIT_MS = 1_000;
 export class SharedMemoryStore implements CasStore {
   readonly name = 'shared-memory';
   private readonly buckets: Buckets;
+  private nextYieldAt = 0;
 
   /** @throws LockConfigError if the buffer was not created by `SharedMemoryBackend.allocate`. */
   constructor(options: SharedMemoryBackendOptions) {
@@ -45,6 +49,14 @@ export class SharedMemoryStore implements CasStore {
       const snapshot = this.buckets.read(index);
       const current = findEntry(snapshot, keyBytes);
       if ((current?.version ?? null) !== expected) return { ok: false, current: toVersionedValue(current) };
+      // Yield regularly, or a loop of lock operations would keep the timers of renewals from firing. Renewals and
+      // releases never yield, because the next turn of the event loop may be seconds away.
+      const addsClaim = next !== null && next.length > (current?.value.length ?? 0);
+      if (addsClaim && performance.now() >= this.nextYieldAt) {
+        await yieldToEventLoop();
+        this.nextYieldAt = performance.now() + YIELD_INTERVAL_MS;
+        continue;
+      }
       const version = this.buckets.getNextVersion(snapshot.head);
       const others = snapshot.entries.filter((entry) => entry !== current);
       const writtenAt = process.hrtime.bigint();

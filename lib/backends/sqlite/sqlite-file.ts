@@ -1,7 +1,7 @@
 import { statfsSync, statSync } from 'node:fs';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
-import type { Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import type { CasWrite, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import type { OpenSqlite, SqliteDatabase, SqliteStatement } from './sqlite.driver.js';
 
 /** Identifies a database file that this backend has created: "nlck" in ASCII. */
@@ -29,12 +29,17 @@ const RESERVED_BYTES = 5 * 2 ** 20;
  */
 const MIN_FREE_BYTES = 2 ** 24;
 
+/** The largest value of `PRAGMA user_version`. */
+const MAX_USER_VERSION = 2 ** 31 - 1;
+
 /** Creates the tables. `written_at` is a result of `getUptimeMs`, and the table `latest` holds the version counter. */
 const SCHEMA_SQL = `
   CREATE TABLE IF NOT EXISTS locks (key BLOB PRIMARY KEY, value BLOB NOT NULL, version INTEGER NOT NULL,
     written_at REAL NOT NULL) WITHOUT ROWID;
   CREATE TABLE IF NOT EXISTS latest (id INTEGER PRIMARY KEY CHECK (id = 1), version INTEGER NOT NULL);
   PRAGMA application_id = ${APPLICATION_ID};`;
+
+type Write = Pick<CasWrite, 'key' | 'next' | 'expected'>;
 
 /**
  * One connection to the SQLite file that stores the locks. All calls are synchronous, and take about 0.1 ms. If another
@@ -48,6 +53,10 @@ const SCHEMA_SQL = `
  * increments of the counter. That is safe, because a power failure also ends all processes that held those locks, and
  * opening the file skips more versions than the failure can have undone. In a new file, the counter starts at the
  * current time, so that versions also keep increasing if the file is deleted.
+ *
+ * The skipped versions can put the counter ahead of the clock. The file's `user_version` records that lead in
+ * milliseconds. If the table of the counter is emptied or dropped, the counter restarts at the current time plus
+ * the lead.
  */
 export class SqliteFile {
   private readonly database: SqliteDatabase;
@@ -97,21 +106,19 @@ export class SqliteFile {
     return { version: BigInt(row.version), value: Buffer.from(row.value), ageMs: getAgeMs(row.writtenAt) };
   }
 
-  write(key: string, next: Uint8Array | null, expected: Version | null): WriteResult {
-    const { nextVersion, put, remove } = this.statements;
-    const keyBytes = Buffer.from(key);
+  /** Performs a write in a transaction of its own. */
+  write(write: Write): WriteResult {
     return this.runInTransaction(() => {
-      const current = this.read(key);
-      if ((current?.version ?? null) !== expected) return { ok: false, current };
-      // The stored value of a queue grows only when a claim is added.
-      const addsClaim = next !== null && next.length > (current?.value.length ?? 0);
-      if (addsClaim && getFreeBytes(this.path) < this.minFreeBytes) throw new Error('the disk is full');
-      const { version } = nextVersion.get()!;
-      if (next === null) remove.run(keyBytes);
-      else put.run(keyBytes, next, version, getUptimeMs());
-      this.localWriteCount += 1;
-      return { ok: true, version: BigInt(version) };
+      const result = this.compareAndSwap(write, this.hasFreeSpace());
+      if (result === undefined) throw new Error('the disk is full');
+      return result;
     });
+  }
+
+  /** Performs writes in one transaction. The result is undefined for a write that is refused for lack of space. */
+  writeBatch(writes: readonly Write[]): readonly (WriteResult | undefined)[] {
+    const hasFreeSpace = this.hasFreeSpace();
+    return this.runInTransaction(() => writes.map((write) => this.compareAndSwap(write, hasFreeSpace)));
   }
 
   /** Returns up to `limit` keys in byte order, from `from` (inclusive) to `end` (exclusive). */
@@ -123,20 +130,56 @@ export class SqliteFile {
     this.database.close();
   }
 
+  private hasFreeSpace(): boolean {
+    return getFreeBytes(this.path) >= this.minFreeBytes;
+  }
+
+  /** Performs a write within a transaction. Returns undefined if the write needs free space, and there is none. */
+  private compareAndSwap({ key, next, expected }: Write, hasFreeSpace: boolean): WriteResult | undefined {
+    const { nextVersion, put, remove } = this.statements;
+    const current = this.read(key);
+    if ((current?.version ?? null) !== expected) return { ok: false, current };
+    // The stored value of a queue grows only when a claim is added.
+    const addsClaim = next !== null && next.length > (current?.value.length ?? 0);
+    if (addsClaim && !hasFreeSpace) return undefined;
+    const version = nextVersion.get()?.version ?? this.skipVersions();
+    if (next === null) remove.run(Buffer.from(key));
+    else put.run(Buffer.from(key), next, version, getUptimeMs());
+    this.localWriteCount += 1;
+    return { ok: true, version: BigInt(version) };
+  }
+
+  /** Advances the counter by `SKIPPED_VERSIONS` within a transaction, and returns it. Creates it if it is missing. */
+  private skipVersions(): number {
+    const { database } = this;
+    const nowMs = Date.now();
+    const leadMs = Number(this.queryValue('PRAGMA user_version'));
+    database.prepare('INSERT OR IGNORE INTO latest (id, version) VALUES (1, ?)').run((nowMs + leadMs) * 1_000);
+    const version = Number(
+      this.queryValue(`UPDATE latest SET version = version + ${SKIPPED_VERSIONS} RETURNING version`),
+    );
+    const newLeadMs = Math.max(0, Math.ceil(version / 1_000) - nowMs);
+    database.exec(`PRAGMA user_version = ${Math.min(newLeadMs, MAX_USER_VERSION)}`);
+    return version;
+  }
+
+  private queryValue(sql: string): unknown {
+    return Object.values(this.database.prepare(sql).get() as object)[0];
+  }
+
   private initialize(): void {
     const { database } = this;
     // Do not let SQLite wait for other writers, which would block the event loop. `SqliteStore` retries instead.
     database.exec('PRAGMA busy_timeout = 0');
-    const queryValue = (sql: string): unknown => Object.values(database.prepare(sql).get() as object)[0];
     // Check for tables before reading the application id. Another process may be creating the tables right now, and
     // that process sets the id in the same transaction.
-    const isNew = queryValue('SELECT count(*) FROM sqlite_schema') === 0;
-    if (!isNew && queryValue('PRAGMA application_id') !== APPLICATION_ID) {
+    const isNew = this.queryValue('SELECT count(*) FROM sqlite_schema') === 0;
+    if (!isNew && this.queryValue('PRAGMA application_id') !== APPLICATION_ID) {
       throw new LockConfigError(
         `SqliteBackend: the file ${quote(this.path)} is the database of another application, whose transactions would block the locks. Set another file, which need not exist`,
       );
     }
-    if (isOnNetworkFileSystem(this.path) || queryValue('PRAGMA journal_mode = WAL') !== 'wal') {
+    if (isOnNetworkFileSystem(this.path) || this.queryValue('PRAGMA journal_mode = WAL') !== 'wal') {
       throw new LockConfigError(
         `SqliteBackend: the file ${quote(this.path)} is on a network file system, where two machines could hold the same lock. Set a file on a local disk, or use another store`,
       );
@@ -146,8 +189,7 @@ export class SqliteFile {
     database.exec('PRAGMA synchronous = FULL');
     this.runInTransaction(() => {
       database.exec(SCHEMA_SQL);
-      database.prepare('INSERT OR IGNORE INTO latest (id, version) VALUES (1, ?)').run(Date.now() * 1_000);
-      database.prepare('UPDATE latest SET version = version + ?').run(SKIPPED_VERSIONS);
+      this.skipVersions();
     });
     database.exec('PRAGMA synchronous = NORMAL');
     if (statSync(`${this.path}-wal`).size < RESERVED_BYTES) {
@@ -192,7 +234,10 @@ function prepareStatements(database: SqliteDatabase) {
       `SELECT key FROM locks WHERE key >= ifnull(?, x'') AND key < ? ORDER BY key LIMIT ?`,
     ),
     nextVersion: prepare<{ version: number }>('UPDATE latest SET version = version + 1 RETURNING version'),
-    put: prepare(`REPLACE INTO locks VALUES (?, ifnull(?, x''), ?, ?)`),
+    // SQLite rejects this statement if `key` is not unique, even if the table is created again while the file is open.
+    put: prepare(`INSERT INTO locks (key, value, version, written_at) VALUES (?, ifnull(?, x''), ?, ?)
+      ON CONFLICT (key) DO UPDATE SET value = excluded.value, version = excluded.version,
+      written_at = excluded.written_at`),
     remove: prepare('DELETE FROM locks WHERE key = ?'),
   };
 }

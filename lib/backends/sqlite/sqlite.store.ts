@@ -4,10 +4,12 @@ import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
+import { ResponseTimeouts } from '../../core/response-timeouts.js';
+import type { Timer } from '../../core/utils/timer-heap.js';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
-import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
-import { classifyError, type NonRetryableErrors } from '../cas/utils/classify-error.js';
+import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import { classifyError, getErrorDetails, type NonRetryableErrors } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { loadSqlite } from './sqlite.driver.js';
 import { SqliteFile } from './sqlite-file.js';
@@ -47,6 +49,10 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
     ],
     [/readonly|permission denied/, 'cannot be written. Allow this user to write to it, and to its -wal and -shm files'],
     [/not a database/, 'is not a database of SQLite. Set another file, which need not exist'],
+    [
+      /ON CONFLICT clause does not match|no such column|has no column/,
+      'has tables that another program has changed. Drop the tables locks and latest, which are then created again',
+    ],
   ],
   refused: [
     [/disk is full/, 'the disk is full. New locks are refused until space is freed'],
@@ -61,7 +67,10 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
  */
 export class SqliteStore implements CasStore {
   readonly name = 'sqlite';
+  /** A batch of this size blocks the event loop for a few milliseconds. */
+  readonly maxBatchSize = 200;
   private readonly path: string;
+  private readonly timeouts = new ResponseTimeouts();
   private file: SqliteFile | undefined;
   private isClosed = false;
   private nextYieldAt = 0;
@@ -91,7 +100,13 @@ export class SqliteStore implements CasStore {
   }
 
   write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
-    return this.runWithRetry((file) => file.write(key, next, expected));
+    return this.runWithRetry((file) => file.write({ key, next, expected }));
+  }
+
+  writeBatch(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]> {
+    // A batch of renewals or releases does not yield, because the next turn of the event loop may be seconds away.
+    const mayYield = writes.some(({ expected }) => expected === null);
+    return this.runWithRetry((file) => file.writeBatch(writes), mayYield);
   }
 
   /**
@@ -154,41 +169,51 @@ export class SqliteStore implements CasStore {
    * Runs the callback with the open file, and retries with backoff while another process holds the write lock. The
    * store waits asynchronously, because SQLite's own busy timeout would block the event loop.
    *
-   * @throws NotSentError if the file is still locked after `BUSY_TIMEOUT_MS`.
+   * @throws NotSentError if the file is still locked after `BUSY_TIMEOUT_MS`, not counting the time in which this
+   * process did not run.
    */
-  private async runWithRetry<T>(callback: (file: SqliteFile) => T): Promise<T> {
-    const deadline = performance.now() + BUSY_TIMEOUT_MS;
-    if (performance.now() >= this.nextYieldAt) {
+  private async runWithRetry<T>(callback: (file: SqliteFile) => T, mayYield = true): Promise<T> {
+    if (mayYield && performance.now() >= this.nextYieldAt) {
       // Yield regularly, because SQLite calls are synchronous. Otherwise a loop of lock operations would keep timers
       // from firing, and delay the renewals of other locks.
       await yieldToEventLoop();
       this.nextYieldAt = performance.now() + YIELD_INTERVAL_MS;
     }
-    for (let maxDelayMs = 1; ; maxDelayMs = Math.min(2 * maxDelayMs, MAX_RETRY_DELAY_MS)) {
-      try {
-        return callback(await this.open());
-      } catch (error) {
-        if (!isBusyError(error)) throw classifyError(`sqlite ${quote(this.path)}`, PERMANENT_ERRORS, error);
+    const busy: { timeout?: Timer; hasTimedOut: boolean } = { hasTimedOut: false };
+    try {
+      for (let maxDelayMs = 1; ; maxDelayMs = Math.min(2 * maxDelayMs, MAX_RETRY_DELAY_MS)) {
+        try {
+          return await this.runOnFile(callback);
+        } catch (error) {
+          if (!isBusyError(error)) throw classifyError(`sqlite ${quote(this.path)}`, PERMANENT_ERRORS, error);
+        }
+        if (busy.hasTimedOut) {
+          throw new NotSentError(new Error(`sqlite: other processes have locked the file for ${BUSY_TIMEOUT_MS} ms`));
+        }
+        busy.timeout ??= this.timeouts.start(BUSY_TIMEOUT_MS, false, () => (busy.hasTimedOut = true));
+        await sleep(maxDelayMs * Math.random());
       }
-      if (performance.now() >= deadline) {
-        throw new NotSentError(new Error(`sqlite: other processes have locked the file for ${BUSY_TIMEOUT_MS} ms`));
-      }
-      await sleep(maxDelayMs * Math.random());
+    } finally {
+      this.timeouts.cancel(busy.timeout);
     }
   }
 
   /**
-   * Returns the open file. If the file was deleted or replaced, opens the path again, because other processes use the
-   * new file.
+   * Runs the callback with the open file. Opens the path again if the file was deleted or replaced, because other
+   * processes use the new file, and if a table was dropped, because opening the file creates the tables.
    */
-  private async open(): Promise<SqliteFile> {
+  private async runOnFile<T>(callback: (file: SqliteFile) => T): Promise<T> {
     const open = await loadSqlite();
     if (this.isClosed) throw new LockBackendError(undefined, 'sqlite: the backend is closed');
-    if (this.file?.isReplaced) {
-      this.file.close();
-      this.file = undefined;
+    try {
+      if (this.file?.isReplaced === false) return callback(this.file);
+    } catch (error) {
+      if (!/no such table/.test(getErrorDetails(error).message)) throw error;
     }
-    return (this.file ??= new SqliteFile(open, this.path));
+    this.file?.close();
+    this.file = undefined;
+    this.file = new SqliteFile(open, this.path);
+    return callback(this.file);
   }
 }
 

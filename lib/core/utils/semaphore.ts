@@ -13,6 +13,17 @@ export class Semaphore {
     this.dispatch();
   }
 
+  /** Takes a permit and returns true if one is free and nobody waits for it. After that, call `release` exactly once. */
+  tryAcquire(): boolean {
+    if (this.permitsInUse >= this.permits || this.waiters.size > 0) return false;
+    this.permitsInUse += 1;
+    return true;
+  }
+
+  isWaiting(waiter: object): boolean {
+    return this.waiters.size > 0 && this.waiters.has(waiter);
+  }
+
   /** Removes a waiter. Returns false if it was not waiting, for example because it already has its permit. */
   cancel(waiter: object): boolean {
     return this.waiters.delete(waiter);
@@ -28,7 +39,7 @@ export class Semaphore {
    * would cause one level of recursion for each waiter.
    */
   private dispatch(): void {
-    if (this.isDispatching) return;
+    if (this.isDispatching || this.waiters.size === 0) return;
     this.isDispatching = true;
     try {
       for (const [waiter, onAcquired] of this.waiters) {

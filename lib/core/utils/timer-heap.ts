@@ -1,5 +1,8 @@
 import type { Clock, TimerHandle } from '../clock.js';
 
+/** The part of a clock that a TimerHeap uses. */
+export type TimerClock = Pick<Clock, 'now' | 'setTimeout'>;
+
 /** A timer in a TimerHeap. */
 export interface Timer {
   /** The monotonic time at which the timer fires, in milliseconds. */
@@ -34,7 +37,7 @@ export class TimerHeap {
 
   /** @param runDetached Runs the callbacks of the timers. See `Runtime.runDetached`. */
   constructor(
-    private readonly clock: Clock,
+    private readonly clock: TimerClock,
     private readonly runDetached: (callback: () => void) => void = (callback) => callback(),
   ) {}
 

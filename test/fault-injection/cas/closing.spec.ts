@@ -52,6 +52,8 @@ describe.each([
   it('a manager closes without an error while its first request still connects, and no server listens', async () => {
     const locks = new LockManager({ backend: await openBackend(addressOf(await findFreePort())) });
     const asked = expect(locks.inspect('a')).rejects.toBeInstanceOf(LockBackendError);
+    // A request that the backend has not passed to its store yet would fail because the backend is closed.
+    await new Promise(setImmediate);
     await locks.close();
     await asked;
   });

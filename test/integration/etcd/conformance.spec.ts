@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { EtcdBackend } from '../../../lib/backends/etcd/index.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { getConformanceProcessArgs } from '../../support/conformance-process-args.js';
 import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
 
@@ -14,7 +15,8 @@ describe('etcd', () => {
   describeBackendConformance(
     {
       name: 'compare-and-swap on etcd',
-      connect: () => new EtcdBackend({ url: server.url }),
+      connect: ({ commandTimeoutMs }) => new EtcdBackend({ url: server.url, commandTimeoutMs }),
+      getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'etcd', ports: [server.port] }),
       countLeftovers: async () => {
         const everything = { key: 'AA==', range_end: 'AA==', count_only: true };
         const { count = 0 } = await server.request<{ count?: string }>('/v3/kv/range', everything);

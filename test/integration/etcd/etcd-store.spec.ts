@@ -1,13 +1,15 @@
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { type AddressInfo } from 'node:net';
+import { type AddressInfo, createServer as createTcpServer, type Server } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { EtcdBackendOptions } from '../../../lib/backends/etcd/index.js';
 import { EtcdStore } from '../../../lib/backends/etcd/etcd.store.js';
-import { type BackendClaim, CasBackend } from '../../../lib/backends/index.js';
-import { isLockError, LockConfigError } from '../../../lib/core/index.js';
-import { EtcdGateway } from '../../../lib/backends/etcd/etcd-gateway.js';
+import { type BackendClaim, CasBackend, type CasWrite } from '../../../lib/backends/index.js';
+import { type Clock, systemClock } from '../../../lib/core/clock.js';
+import { isLockError, LockConfigError, LockManager } from '../../../lib/core/index.js';
+import { EtcdGateway, type EtcdSettings } from '../../../lib/backends/etcd/etcd-gateway.js';
 import { EtcdLeases } from '../../../lib/backends/etcd/etcd-leases.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 import { createCertificates } from '../../support/certificates.js';
@@ -38,6 +40,43 @@ afterAll(() => server.stop());
 
 function open(options: Partial<EtcdBackendOptions> = {}): EtcdStore {
   return closeAfterTest(new EtcdStore({ url: server.url, commandTimeoutMs: 30_000, ...options }));
+}
+
+function openGateway(url: string, settings: Partial<EtcdSettings> = {}, clock?: Clock): EtcdGateway {
+  const defaults = { endpoints: [new URL(url)], user: undefined, tls: undefined, timeoutMs: 30_000 };
+  return closeAfterTest(new EtcdGateway({ ...defaults, ...settings }, clock));
+}
+
+/** Lets a server listen until the end of the test, and returns its URL. */
+async function listen(other: Server): Promise<string> {
+  await once(other.listen(0, '127.0.0.1'), 'listening');
+  afterTest(() => other.close());
+  return `http://127.0.0.1:${(other.address() as AddressInfo).port}`;
+}
+
+function startHttpServer(status: number, body: string): Promise<string> {
+  return listen(createServer((_, response) => response.writeHead(status).end(body)));
+}
+
+/** Returns a list to which the path of each request through the proxy is added. */
+function recordPaths(proxy: TcpProxy): string[] {
+  const paths: string[] = [];
+  proxy.toServer.drop((message) => {
+    paths.push(...(message.toString().match(/(?<=^POST )\S+/) ?? []));
+    return false;
+  });
+  return paths;
+}
+
+async function enableAuthentication(gateway: EtcdGateway): Promise<void> {
+  await gateway.call('/v3/auth/user/add', { name: 'root', password: 'swordfish' });
+  await gateway.call('/v3/auth/role/add', { name: 'root' });
+  await gateway.call('/v3/auth/user/grant', { user: 'root', role: 'root' });
+  await gateway.call('/v3/auth/enable', {});
+}
+
+function createInsertion(key: string, next: Uint8Array = A): CasWrite {
+  return { key, next, expected: null, notify: true, claimLifetimeMs: 600_000 };
 }
 
 function newPrefix(): string {
@@ -86,13 +125,7 @@ describe('a value in etcd', () => {
   });
 
   it('is written with another lease when the present one would end too soon, also after the machine slept', async () => {
-    const gateway = new EtcdGateway({
-      endpoints: [new URL(server.url)],
-      user: undefined,
-      tls: undefined,
-      timeoutMs: 30_000,
-    });
-    closeAfterTest(gateway);
+    const gateway = openGateway(server.url);
     const clock = new VirtualClock();
     const leases = new EtcdLeases(gateway, clock);
     const ids = [await leases.getLeaseId(10_000), await leases.getLeaseId(10_000)];
@@ -115,12 +148,90 @@ describe('a value in etcd', () => {
   });
 });
 
+describe('an old etcd lease', () => {
+  it('is replaced in the background, so that no write waits for the next one', async () => {
+    const [proxy, clock] = [await startProxy(server.port), new VirtualClock()];
+    const paths = recordPaths(proxy);
+    const leases = new EtcdLeases(openGateway(`http://127.0.0.1:${proxy.port}`), clock);
+    const first = await leases.getLeaseId(600_000);
+    leases.refreshIfOld(600_000);
+    await clock.advance(200_000);
+    proxy.toClient.delay(Infinity);
+    leases.refreshIfOld(600_000);
+    leases.refreshIfOld(600_000);
+    expect(await leases.getLeaseId(600_000)).toBe(first);
+    proxy.toClient.forward();
+    await until('the lease is replaced', async () => (await leases.getLeaseId(600_000)) !== first);
+    // The first lease would now end too soon.
+    await clock.advance(400_000);
+    await leases.getLeaseId(600_000);
+    expect(paths).toEqual(['/v3/lease/grant', '/v3/lease/grant']);
+  });
+});
+
+describe('a batch of writes to etcd', () => {
+  async function start(flags?: Record<string, string>): Promise<EtcdServer> {
+    const started = await startEtcd(undefined, flags);
+    afterTest(() => started.stop());
+    return started;
+  }
+
+  it('acquires and releases many locks with few requests and connections', async () => {
+    const proxy = await startProxy(server.port);
+    const paths = recordPaths(proxy);
+    const store = open({ url: `http://127.0.0.1:${proxy.port}`, prefix: newPrefix() });
+    const locks = new LockManager({ backend: new CasBackend({ store }), leaseMs: 600_000 });
+    await Promise.all(Array.from({ length: 500 }, (_, index) => locks.acquire(`key ${index}`, { waitMs: 60_000 })));
+    await locks.close();
+    expect(paths.length).toBeLessThan(100);
+    expect(proxy.accepted).toBeLessThanOrEqual(store.maxConcurrentRequests);
+  });
+
+  it('gets smaller until it fits into --max-txn-ops', async () => {
+    const store = open({ url: (await start({ 'max-txn-ops': '20' })).url });
+    const outcomes = [];
+    for (let round = 0; round < 4; round += 1) {
+      const writes = Array.from({ length: store.maxBatchSize }, (_, index) => createInsertion(`key ${index}`));
+      const results = await store.writeBatch(writes);
+      outcomes.push([results.length, ...new Set(results.map((result) => result?.ok))]);
+    }
+    expect(outcomes).toEqual([
+      [100, undefined],
+      [50, undefined],
+      [25, undefined],
+      [13, true],
+    ]);
+  });
+
+  it.each([1_600_000, 3_000_000])('is left to single writes if one value has %i bytes', async (size) => {
+    const store = open({ prefix: newPrefix() });
+    const large = Buffer.alloc(size);
+    const results = await store.writeBatch([createInsertion('small'), createInsertion('large', large)]);
+    expect([...results, store.maxBatchSize]).toEqual([undefined, undefined, 100]);
+    expect(await store.write('small', A, null)).toMatchObject({ ok: true });
+    await expect(store.write('large', large, null)).rejects.toThrow('--max-request-bytes');
+  });
+
+  it('writes nothing to a database that is full', async () => {
+    const full = await start();
+    const store = open({ url: full.url });
+    await store.writeBatch([createInsertion('a'), createInsertion('b')]);
+    const { header } = await full.request<{ header: { member_id: string } }>('/v3/maintenance/status', {});
+    await full.request('/v3/maintenance/alarm', { action: 'ACTIVATE', alarm: 'NOSPACE', memberID: header.member_id });
+    expect(await store.writeBatch([createInsertion('c'), createInsertion('d')])).toEqual([undefined, undefined]);
+    expect(await listKeys(store, '')).toEqual(['a', 'b']);
+  });
+});
+
 describe('invalid options of EtcdStore', () => {
   it.each([
     ['no url', {}],
     ['an empty list of urls', { url: [] }],
     ['a url without http', { url: 'localhost:2379' }],
     ['a url with a password and without http', { url: 'root:swordfish@localhost:2379' }],
+    ['tls with an http url', { url: 'http://localhost', tls: {} }],
+    ['an https url after an http url', { url: ['http://one', 'https://two'] }],
+    ['an http url after an https url', { url: ['https://one', 'http://two'] }],
     ['a timeout of 0', { url: 'http://localhost', commandTimeoutMs: 0 }],
   ])('cause a LockConfigError: %s', (_name, options) => {
     const made = (): unknown => new EtcdStore(options as unknown as EtcdBackendOptions);
@@ -176,11 +287,54 @@ describe('a connection to etcd', () => {
     expect(error.message).toContain('ECONNREFUSED');
   });
 
-  it('fails with LockConfigError if the server is not etcd', async () => {
-    const other = createServer((_, response) => response.writeHead(404).end('404 page not found')).listen(0);
-    afterTest(() => other.close());
-    const { port } = other.address() as AddressInfo;
-    await expectAdvice(open({ url: `http://127.0.0.1:${port}` }).read('key'), 'no JSON gateway at this URL');
+  it.each([
+    [404, '404 page not found'],
+    [404, '{"message":"Cannot POST /v3/kv/range","statusCode":404}'],
+    [200, '<html></html>'],
+    [200, '{}'],
+    [301, ''],
+    [405, 'Method Not Allowed'],
+  ])('fails with LockConfigError if the server is not etcd, and responds with %i %s', async (status, body) => {
+    await expectAdvice(open({ url: await startHttpServer(status, body) }).read('key'), 'no JSON gateway at this URL');
+  });
+
+  it('fails with LockConfigError if the server does not speak HTTP', async () => {
+    const other = createTcpServer((socket) => socket.resume().end('-ERR unknown command\r\n'));
+    await expectAdvice(open({ url: await listen(other) }).read('key'), 'no JSON gateway at this URL');
+  });
+
+  it('fails with an error that is worth a retry if a proxy cannot reach etcd', async () => {
+    const error = await captureError(open({ url: await startHttpServer(502, 'Bad Gateway') }).read('key'));
+    expect([isLockError(error), error.message]).toEqual([false, 'HTTP status 502: Bad Gateway']);
+  });
+
+  it('does not time out while the event loop is blocked', async () => {
+    const reading = open({ commandTimeoutMs: 2_000 }).read('never written');
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_100);
+    expect(await reading).toBeNull();
+  });
+
+  it('is not taken away by a watch', async () => {
+    const proxy = await startProxy(server.port);
+    const store = open({ url: `http://127.0.0.1:${proxy.port}` });
+    await store.read('key');
+    await waitForStableCallCount(watchKey(store, 'key'));
+    await until('the watch has its own connection', () => proxy.accepted === 2);
+    await store.read('key');
+    expect(proxy.accepted).toBe(2);
+  });
+
+  it('stays open until the next renewal of a long lease, and is closed when it is no longer needed', async () => {
+    const [proxy, clock] = [await startProxy(server.port), new VirtualClock()];
+    const gateway = openGateway(`http://127.0.0.1:${proxy.port}`, {}, clock);
+    gateway.keepConnectionsOpenFor(600_000);
+    for (let renewals = 0; renewals < 4; renewals += 1) {
+      await gateway.call('/v3/maintenance/status', {});
+      await clock.advance(200_000);
+    }
+    expect(proxy.accepted).toBe(1);
+    await clock.advance(400_000);
+    await until('the connection is closed', () => proxy.connections === 0);
   });
 
   it('is not used after the store is closed', async () => {
@@ -189,7 +343,8 @@ describe('a connection to etcd', () => {
     store.watch('key', () => undefined);
     await store.close();
     await reading;
-    expect((await captureError(store.read('key'))).message).toBe('the backend is closed');
+    await expectAdvice(store.read('key'), 'Create a new backend');
+    await expectAdvice(listKeys(store, ''), 'Create a new backend');
   });
 });
 
@@ -246,6 +401,50 @@ describe('etcd behind TLS', () => {
   ])('causes a LockConfigError: %s', async (_name, tls) => {
     await expectAdvice(open({ url: secured.url, tls: tls as EtcdBackendOptions['tls'] & object }).read('key'), 'TLS');
   });
+
+  it('says which options to check if it does not trust the client certificate', async () => {
+    const foreign = createCertificates();
+    afterTest(() => foreign.remove());
+    const tls = { ca, cert: readFileSync(foreign.cert), key: readFileSync(foreign.key) };
+    await expectAdvice(open({ url: secured.url, tls }).read('key'), 'Set tls.cert and tls.key');
+  });
+
+  it('causes a LockConfigError for an http url', async () => {
+    await expectAdvice(open({ url: secured.url.replace('https', 'http') }).read('key'), 'https://');
+  });
+
+  it('causes a LockConfigError for a client certificate with a common name once authentication is enabled', async () => {
+    const guarded = await startEtcd(files);
+    afterTest(() => guarded.stop());
+    const tls = { ca, cert, key };
+    await enableAuthentication(openGateway(guarded.url, { tls }));
+    for (const user of [{}, { username: 'root', password: 'swordfish' }])
+      await expectAdvice(open({ url: guarded.url, tls, ...user }).read('key'), 'Use a certificate without one');
+  });
+});
+
+describe('an auth token of etcd', () => {
+  it('is kept after an error, and is replaced in the background before it expires', async () => {
+    const files = createCertificates();
+    afterTest(() => files.remove());
+    const guarded = await startEtcd(undefined, { 'auth-token': `jwt,priv-key=${files.key},sign-method=HS256,ttl=1h` });
+    afterTest(() => guarded.stop());
+    await enableAuthentication(openGateway(guarded.url));
+    const proxy = await startProxy(guarded.port);
+    const paths = recordPaths(proxy);
+    let skippedMs = 0;
+    const clock = { ...systemClock, now: () => systemClock.now() + skippedMs };
+    const user = { name: 'root', password: 'swordfish' };
+    const gateway = openGateway(`http://127.0.0.1:${proxy.port}`, { user }, clock);
+    await expect(gateway.call('/v3/kv/range', {})).rejects.toThrow('key is not provided');
+    await gateway.call('/v3/kv/range', { key: 'AA==' });
+    expect([proxy.accepted, ...paths.splice(0)]).toEqual([1, '/v3/auth/authenticate', '/v3/kv/range', '/v3/kv/range']);
+
+    skippedMs = 31 * 60_000;
+    proxy.toServer.drop((message) => message.includes('/v3/auth/authenticate'));
+    for (let round = 0; round < 2; round += 1) await gateway.call('/v3/kv/range', { key: 'AA==' });
+    await until('one login was sent, for which no request has waited', () => proxy.toServer.droppedCount === 1);
+  });
 });
 
 describe('etcd with users', () => {
@@ -293,5 +492,7 @@ describe('etcd with users', () => {
     ],
   ])('causes a LockConfigError with advice and without secrets: %s', async (_name, options, advice) => {
     await expectAdvice(open({ url: guarded.url, ...options }).write('key', Buffer.from('swordfish'), null), advice);
+    const writes = ['a', 'b'].map((key) => ({ ...createInsertion(key), claimLifetimeMs: undefined }));
+    await expectAdvice(open({ url: guarded.url, ...options }).writeBatch(writes), advice);
   });
 });

@@ -1,14 +1,18 @@
+import { randomUUID } from 'node:crypto';
 import { Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import mysql from 'mysql2';
 import { type Connection, createConnection, createPool, type PoolOptions, type RowDataPacket } from 'mysql2/promise';
 import { CasBackend } from '../../../lib/backends/index.js';
 import { type MysqlBackendOptions, mysqlTableSql } from '../../../lib/backends/mysql/index.js';
+import type { MysqlCleanup } from '../../../lib/backends/mysql/mysql-cleanup.js';
+import { MysqlPool } from '../../../lib/backends/mysql/mysql-pool.js';
 import { MysqlStore } from '../../../lib/backends/mysql/mysql.store.js';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
-import { testValues } from '../../support/suites/store-contract.js';
+import { createWrite, getVersion, testValues, writeAll } from '../../support/suites/store-contract.js';
 import {
   A,
   afterTest,
@@ -53,46 +57,148 @@ async function rowsIn(table: string): Promise<number> {
   return Number(rows[0]!['count']);
 }
 
+/** Removes the rows of deleted keys at once, and not after some seconds. */
+function cleanUp(store: MysqlStore): Promise<void> {
+  return (store as unknown as { cleanup: MysqlCleanup }).cleanup.run();
+}
+
+/** Records the statements of all stores until the end of the test. */
+function spyOnStatements(): jest.SpiedFunction<MysqlPool['run']> {
+  const run = jest.spyOn(MysqlPool.prototype, 'run');
+  afterTest(() => run.mockRestore());
+  return run;
+}
+
+/** Locks the rows of these keys in a transaction that lasts until the end of the test. */
+async function lockRows(table: string, keys: readonly string[]): Promise<void> {
+  const other = await createConnection(server.url);
+  afterTest(() => other.end());
+  await other.query('START TRANSACTION');
+  for (const key of keys) await other.query(`SELECT * FROM ${table} WHERE lock_key = ? FOR UPDATE`, [key]);
+}
+
+async function countLockWaits(): Promise<unknown> {
+  const [rows] = await admin.query<RowDataPacket[]>("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_waits'");
+  return rows[0]!['Value'];
+}
+
+const createKeys = (length: number): string[] => Array.from({ length }, (_, index) => `key ${index}`);
+
+async function insertAll(store: MysqlStore, keys: readonly string[]): Promise<bigint[]> {
+  const results = await writeAll(
+    store,
+    keys.map((key) => createWrite(key, A, null)),
+  );
+  return results.map(getVersion);
+}
+
+describe.each([
+  ['of the store', () => ({})],
+  ['of the application', () => ({ pool: newPool() })],
+])('a batch on a pool %s', (_whose, on) => {
+  it('takes one statement to insert, to update and to delete its keys', async () => {
+    const store = open({ table: createTableName(), ...on() });
+    await store.write('first', A, null);
+    const keys = createKeys(store.maxBatchSize);
+    const statements = spyOnStatements();
+    let versions: (bigint | null)[] = keys.map(() => null);
+    for (const next of [A, B, null]) {
+      const results = await store.writeBatch(keys.map((key, index) => createWrite(key, next, versions[index]!)));
+      versions = results.map(getVersion);
+    }
+    expect(statements).toHaveBeenCalledTimes(3);
+  });
+
+  it('does not wait for a row that another transaction has locked, and writes the other keys', async () => {
+    const table = createTableName();
+    const store = open({ table, ...on() });
+    const keys = ['a', 'locked', 'z'];
+    let versions = await insertAll(store, keys);
+    await lockRows(table, ['locked']);
+    const waits = await countLockWaits();
+    for (const next of [B, null]) {
+      const results = await store.writeBatch(keys.map((key, index) => createWrite(key, next, versions[index]!)));
+      expect(results.map((result) => result?.ok)).toEqual([true, undefined, true]);
+      versions = versions.map((version, index) => (results[index] ? getVersion(results[index]) : version));
+    }
+    expect(await countLockWaits()).toBe(waits);
+    const results = await store.writeBatch(keys.map((key) => createWrite(key, A, null)));
+    expect(results.map((result) => result?.ok)).toEqual([true, false, true]);
+  });
+
+  it('leaves a large value to a write of its own', async () => {
+    const store = open({ table: createTableName(), ...on() });
+    const results = await store.writeBatch([createWrite('a', Buffer.alloc(100_000), null), createWrite('b', A, null)]);
+    expect(results.map((result) => result?.ok)).toEqual([undefined, true]);
+  });
+});
+
+describe('rows that another transaction has locked', () => {
+  it('keep at most half of the connections waiting', async () => {
+    const table = createTableName();
+    const store = open({ table });
+    const keys = createKeys(store.maxConcurrentRequests);
+    const versions = await insertAll(store, keys);
+    await lockRows(table, keys);
+    const errors = await Promise.all(keys.map((key, index) => captureError(store.write(key, B, versions[index]!))));
+    expect(errors.filter(({ message }) => /lock wait timeout/i.test(message))).toHaveLength(keys.length / 2);
+    expect(errors.filter((error) => error instanceof NotSentError)).toHaveLength(keys.length / 2);
+  });
+
+  it('do not keep the cleanup from removing other rows', async () => {
+    const table = createTableName();
+    const store = open({ table });
+    const keys = createKeys(3);
+    const versions = await insertAll(store, keys);
+    await store.writeBatch(keys.map((key, index) => createWrite(key, null, versions[index]!)));
+    await lockRows(table, ['key 1']);
+    await store.close();
+    expect(await rowsIn(table)).toBe(1);
+  });
+});
+
 describe('a value in MariaDB', () => {
   testValues(() => {
     const table = createTableName();
     return [open({ table }), open({ table })];
   });
 
-  it('is written in one request with the others of the same time, and has its own result', async () => {
+  it.each([
+    ['emptied', 'TRUNCATE locks_table'],
+    ['dropped', 'DROP TABLE locks_table'],
+    ['emptied except for the version floor', "DELETE FROM locks_table WHERE lock_key <> ''"],
+  ])('has versions that rise after the table was %s', async (_how, sql) => {
     const table = createTableName();
     const store = open({ table });
-    const taken = await store.write('taken', A, null);
-    const keys = Array.from({ length: 3 }, (_, index) => `key ${index}`);
-    const write = (key: string) => store.write(key, A, null);
-    const [conflict, ...inserted] = await Promise.all(['taken', ...keys].map(write));
-    expect(conflict).toEqual({ ok: false, current: { version: taken.ok && taken.version, value: A, ageMs } });
-    const versions = inserted.map((written) => (written.ok ? written.version : 0n));
-    for (const [index, key] of keys.entries()) expect((await store.read(key))!.version).toBe(versions[index]);
-    // The first one expects another version.
-    const deleted = await Promise.all(
-      keys.map((key, index) => store.write(key, null, versions[index]! - (index ? 0n : 1n))),
-    );
-    expect(deleted.map(({ ok }) => ok)).toEqual(keys.map((_, index) => index > 0));
-    // The server may still list the connections that earlier tests have closed.
-    await until('the store has one connection', async () => {
-      const [connections] = await admin.query<RowDataPacket[]>(
-        'SELECT id FROM information_schema.processlist WHERE host LIKE ? AND id <> CONNECTION_ID()',
-        ['127.0.0.1:%'],
-      );
-      return connections.length === 1;
-    });
+    await store.write('other', null, await getWrittenVersion(store.write('other', A, null)));
+    await cleanUp(store);
+    let highest = 0n;
+    for (const keys of [['key'], ['key', 'other'], ['key']]) {
+      const [version] = await insertAll(store, keys);
+      expect(version).toBeGreaterThan(highest);
+      highest = await getWrittenVersion(store.write('key', B, version!));
+      await admin.query(sql.replace('locks_table', table));
+    }
   });
 
-  it('is written in time with the others of its turn, although the server takes 150 ms for each', async () => {
+  it('has versions that rise after the clock of the server was set back', async () => {
     const table = createTableName();
-    // The default timeout is shorter than the time that the server takes for all writes.
-    const store = open({ table, commandTimeoutMs: undefined });
-    await until('the table is created', () => store.read('a'));
-    // Stands for a disk that is slow to confirm a transaction.
-    await admin.query(`CREATE TRIGGER slow BEFORE INSERT ON ${table} FOR EACH ROW SET @slept = SLEEP(0.15)`);
-    await Promise.all(Array.from({ length: 32 }, (_, index) => store.write(`key ${index}`, A, null)));
-    expect(await rowsIn(table)).toBe(32);
+    const store = open({ table });
+    const keys = createKeys(2);
+    let [highest] = await insertAll(store, keys);
+    // The rows look as if they were written an hour from now.
+    await admin.query(`UPDATE ${table} SET version = version + 3600000000 WHERE lock_key <> ''`);
+    highest! += 3_600_000_000n;
+    for (const removesRows of [false, true]) {
+      await writeAll(
+        store,
+        keys.map((key) => createWrite(key, null, highest!)),
+      );
+      if (removesRows) await cleanUp(store);
+      const [version] = await insertAll(store, keys);
+      expect(version).toBeGreaterThan(highest!);
+      highest = version;
+    }
   });
 
   it('has versions that rise in the order of the writes, while rows of deleted keys are removed', async () => {
@@ -100,16 +206,20 @@ describe('a value in MariaDB', () => {
     const stores = Array.from({ length: 4 }, () => open({ table }));
     let highest = 0n;
     const turns = stores.flatMap((store) =>
-      Array.from({ length: 4 }, async () => {
+      Array.from({ length: 4 }, async (_, caller) => {
         for (let turn = 0; turn < 60; turn += 1) {
-          const written = await store.write('key', A, null);
-          if (!written.ok) continue;
+          // Half of the callers insert the key in a batch.
+          const keys = caller % 2 === 0 ? ['key'] : ['key', randomUUID()];
+          const [written] = await writeAll(
+            store,
+            keys.map((key) => createWrite(key, A, null)),
+          );
+          if (!written?.ok) continue;
           // Nobody else can write now.
           expect(written.version).toBeGreaterThan(highest);
           highest = written.version;
           await store.write('key', null, written.version);
-          // Removes the row at once, and not after some seconds.
-          if (turn % 3 === 0) await (store as unknown as { removeDeleted(): Promise<void> }).removeDeleted();
+          if (turn % 3 === 0) await cleanUp(store);
         }
       }),
     );
@@ -132,6 +242,53 @@ describe('the table in MariaDB', () => {
     // On a busy machine, the store takes longer than the lock manager waits for it.
     await store.close();
     expect(await rowsIn(table)).toBe(0);
+  });
+
+  it('is cleaned up with three statements on close, however many keys other processes have deleted', async () => {
+    const table = createTableName();
+    const store = open({ table });
+    await store.write('key', null, await getWrittenVersion(store.write('key', A, null)));
+    await admin.query(`INSERT INTO ${table} (lock_key, version) VALUES ?`, [createKeys(3_000).map((key) => [key, 5])]);
+    const statements = spyOnStatements();
+    await store.close();
+    expect(statements.mock.calls.length).toBeLessThanOrEqual(3);
+  });
+
+  it('is cleaned up once after a deletion, and then gets no more statements', async () => {
+    const table = createTableName();
+    const store = open({ table });
+    await store.write('key', null, await getWrittenVersion(store.write('key', A, null)));
+    await until('the row is removed', async () => (await rowsIn(table)) === 0);
+    await cleanUp(store);
+    const statements = spyOnStatements();
+    // A cleanup that repeats itself would run again after five seconds.
+    await sleep(5_500);
+    await store.close();
+    expect(statements).not.toHaveBeenCalled();
+  });
+
+  it.each([
+    ['ENGINE=InnoDB', 'ENGINE=MyISAM', 'its engine is not InnoDB'],
+    [' PRIMARY KEY', '', 'lock_key is not its primary key'],
+    [/ PRIMARY KEY/, ', PRIMARY KEY (lock_key(100))', 'lock_key is not its primary key'],
+    ['unsigned NOT NULL', 'unsigned NOT NULL UNIQUE', 'its only unique key'],
+    ['varbinary(1024)', 'varchar(700)', 'lock_key is not a varbinary(1024)'],
+    ['varbinary(1024)', 'binary(255)', 'lock_key is not a varbinary(1024)'],
+    ['varbinary(1024)', 'varbinary(255)', 'lock_key is not a varbinary(1024)'],
+    ['mediumblob', 'blob', 'value is not a nullable mediumblob'],
+    ['mediumblob', 'mediumblob NOT NULL', 'value is not a nullable mediumblob'],
+    ['bigint', 'int', 'version is not a bigint'],
+    [' ON UPDATE CURRENT_TIMESTAMP(6)', '', 'written_at is not a timestamp(6)'],
+    [/\(6\)/g, '', 'written_at is not a timestamp(6)'],
+  ])('is refused if %s is replaced with "%s", even while the store is in use', async (right, wrong, problem) => {
+    const table = createTableName();
+    const store = open({ table });
+    await store.write('key', A, null);
+    // MyISAM allows keys of up to 1,000 bytes.
+    const sql = mysqlTableSql(table).replace(right, wrong);
+    await admin.query(`DROP TABLE ${table}; ${wrong.includes('MyISAM') ? sql.replace('1024', '1000') : sql}`);
+    await expectAdvice(open({ table }).read('key'), problem);
+    await expectAdvice(store.write('key', A, null), 'create it with the SQL of mysqlTableSql()');
   });
 
   it('can be created by a migration, and then needs only the rights to read and write', async () => {

@@ -76,7 +76,7 @@ describe('a pool of PostgreSQL', () => {
     const reading = captureError(store.read('key'));
     await store.close();
     const closedAt = performance.now();
-    expect((await reading).message).toContain('the backend is closed');
+    expect((await reading).message).toContain('the backend was closed');
     expect(performance.now() - closedAt).toBeLessThan(20_000);
   });
 
@@ -189,7 +189,7 @@ describe('a pool of PostgreSQL', () => {
     proxy.target = (silent.address() as AddressInfo).port;
     await timeOut(store.read('never written'));
     const reads = Promise.all([1, 2, 3].map(() => captureError(store.read('never written'))));
-    await until('each call tries to open a connection', () => sockets.size === 3);
+    await until('each call and the cancel request try to open a connection', () => sockets.size === 4);
     // Each call waits for its new connection first, and then for a response on an old one.
     await expireTimeouts();
     await timeOut(reads);
@@ -243,8 +243,8 @@ describe('a pool of PostgreSQL', () => {
     const url = `postgres://postgres@127.0.0.1:${proxy.port}/postgres`;
     const store = openStore({ url });
     // More calls than the pool has connections.
-    for (const connections of [10, 20]) {
-      const reads = Promise.all(Array.from({ length: 10 }, () => captureError(store.read('never written'))));
+    for (const connections of [9, 18]) {
+      const reads = Promise.all(Array.from({ length: 9 }, () => captureError(store.read('never written'))));
       await until('each call has started a connection', () => proxy.accepted === connections);
       await timeOut(reads);
     }
@@ -270,6 +270,10 @@ describe('a pool of PostgreSQL', () => {
     ['a server without TLS', { ssl: true, password: secret }, 'Check the certificates, and the ssl option of the pool'],
   ])('causes a LockConfigError with advice and without secrets: %s', async (_name, config: pg.PoolConfig, advice) => {
     await expectAdvice(openStore({ pool: createPool(config) }).write('key', Buffer.from(secret), null), advice);
+  });
+
+  it('causes a LockConfigError that names the schema if the table cannot be created without it', async () => {
+    await expectAdvice(openStore({ table: 'nowhere.locks' }).read('key'), 'the schema does not exist');
   });
 
   it('causes a LockConfigError if it was ended', async () => {

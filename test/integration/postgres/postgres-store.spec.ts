@@ -3,12 +3,13 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
 import type pg from 'pg';
-import { CasBackend } from '../../../lib/backends/index.js';
+import { CasBackend, type WriteResult } from '../../../lib/backends/index.js';
 import { postgresTableSql } from '../../../lib/backends/postgres/index.js';
 import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
+import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { until } from '../../support/until.js';
-import { testValues } from '../../support/suites/store-contract.js';
+import { createWrite, getVersion, testValues, writeAll } from '../../support/suites/store-contract.js';
 import {
   countBlocked,
   inOpenTransaction,
@@ -29,6 +30,18 @@ import {
   getWrittenVersion,
 } from '../../support/store-setup.js';
 
+/** Returns how many statements have been waiting for a lock of the server for longer than the store's short timeout. */
+async function countLongWaits(): Promise<number> {
+  const sql = `SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query_start < now() - interval '100 ms'`;
+  return (await server.admin.query(sql)).rowCount!;
+}
+
+/** Treats a write that has found its key locked like one with a conflict, because both had no effect. */
+function ignoreLockedKey(error: unknown): { readonly ok: false } {
+  if (error instanceof NotSentError) return { ok: false };
+  throw error;
+}
+
 describe('a value in PostgreSQL', () => {
   testValues(() => {
     const table = createTableName();
@@ -37,12 +50,12 @@ describe('a value in PostgreSQL', () => {
 
   it('is returned in its latest version if the write had to wait for another transaction', async () => {
     const table = createTableName();
-    const store = openStore({ table });
+    const store = openStore({ table, url: server.url });
     const first = await getWrittenVersion(store.write('there', A, null));
     const other = await inOpenTransaction(`UPDATE ${table} SET value = 'b', version = 100`);
     await other.query(`INSERT INTO ${table} VALUES ('new', 'b', 200)`);
     const writes = [store.write('there', A, first), store.write('there', null, first), store.write('new', A, null)];
-    await waitForBlocked(3);
+    await until('all writes wait with the long timeout', async () => (await countLongWaits()) === 3);
     await other.query('COMMIT');
     const current = (version: bigint) => ({ ok: false, current: { version, value: B, ageMs } });
     expect(await Promise.all(writes)).toEqual([current(100n), current(100n), current(200n)]);
@@ -54,9 +67,8 @@ describe('a value in PostgreSQL', () => {
     try {
       for (const config of [{ types }, { binary: true }] as pg.PoolConfig[]) {
         const store = openStore({ pool: createPool(config), table: createTableName() });
-        const written = await store.write('key', Buffer.from([0, 255, 92]), null);
-        expect(written).toEqual({ ok: true, version: 1n });
-        expect(await store.read('key')).toEqual({ version: 1n, value: Buffer.from([0, 255, 92]), ageMs });
+        const version = await getWrittenVersion(store.write('key', Buffer.from([0, 255, 92]), null));
+        expect(await store.read('key')).toEqual({ version, value: Buffer.from([0, 255, 92]), ageMs });
       }
     } finally {
       await server.admin.query('ALTER DATABASE postgres RESET bytea_output');
@@ -75,7 +87,8 @@ describe('a value in PostgreSQL', () => {
           for (let conflicts = 0; conflicts < 1_000; conflicts += 1) {
             const now = await store.read(key);
             const next = Buffer.from(String(Number(now?.value.toString() ?? 0) + 1));
-            if ((await store.write(key, next, now?.version ?? null)).ok) return void (added += 1);
+            if ((await store.write(key, next, now?.version ?? null).catch(ignoreLockedKey)).ok)
+              return void (added += 1);
           }
         };
         await Promise.all(stores.flatMap((store) => Array.from({ length: 10 }, () => add(store))));
@@ -88,60 +101,119 @@ describe('a value in PostgreSQL', () => {
   );
 });
 
-describe('writes that PostgreSQL gets at the same time', () => {
-  it('are one transaction, in which each has its own result', async () => {
+describe('a batch of writes', () => {
+  const keys = Array.from({ length: 10 }, (_, index) => `key ${index}`);
+
+  it('is one round trip, and one more for all its conflicts', async () => {
+    const pool = createPool();
+    const store = openStore({ pool, table: createTableName() });
+    await store.write('other', A, null);
+    let roundTrips = 0;
+    pool.on('acquire', () => (roundTrips += 1));
+    const inserted = await store.writeBatch(keys.map((key) => createWrite(key, A, null)));
+    const updated = await store.writeBatch(
+      keys.map((key, index) => createWrite(key, B, getVersion(inserted[index]), true)),
+    );
+    expect(roundTrips).toBe(2);
+    const conflicts = await store.writeBatch(keys.map((key) => createWrite(key, A, null)));
+    expect(conflicts).toMatchObject(keys.map(() => ({ ok: false, current: { value: B } })));
+    expect(roundTrips).toBe(4);
+    await store.writeBatch(keys.map((key, index) => createWrite(key, null, getVersion(updated[index]))));
+    expect(roundTrips).toBe(5);
+    expect(await listKeys(store, 'key')).toEqual([]);
+  });
+
+  it('skips a row that someone has locked or changed by hand', async () => {
     const table = createTableName();
     const store = openStore({ table });
-    const taken = await store.write('taken', A, null);
-    const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
-    const write = (key: string) => store.write(key, A, null, false);
-    const [conflict, again, ...inserted] = await Promise.all(['taken', 'key 0', ...keys].map(write));
-    expect(conflict).toEqual({ ok: false, current: { version: taken.ok && taken.version, value: A, ageMs } });
-    expect(again).toMatchObject({ ok: true });
-    expect(inserted[0]).toMatchObject({ ok: false });
-    const rows = `SELECT count(*)::int AS rows, count(DISTINCT xmin::text)::int AS transactions FROM ${table}`;
-    expect((await server.admin.query(rows)).rows).toEqual([{ rows: 21, transactions: 2 }]);
-
-    const versions = await Promise.all(keys.map(async (key) => (await store.read(key))!.version));
-    expect(inserted.slice(1).map((written) => written.ok && written.version)).toEqual(versions.slice(1));
-    // The first two expect the version of the other one.
-    const expected = [versions[1]!, versions[0]!, ...versions.slice(2)];
-    const deleted = await Promise.all(keys.map((key, index) => store.write(key, null, expected[index]!, false)));
-    expect(deleted.map(({ ok }) => ok)).toEqual(keys.map((_, index) => index > 1));
-    expect((await server.admin.query(rows)).rows).toEqual([{ rows: 3, transactions: 2 }]);
+    const inserted = await writeAll(
+      store,
+      ['locked', 'changed', 'free'].map((key) => createWrite(key, A, null)),
+    );
+    const [locked, changed, free] = inserted.map(getVersion) as [bigint, bigint, bigint];
+    await inOpenTransaction(
+      `SELECT FROM ${table} WHERE key = 'locked' FOR UPDATE; DELETE FROM ${table} WHERE key = 'changed'`,
+    );
+    const writeThree = (next: Buffer | null, version: bigint) =>
+      store.writeBatch([
+        createWrite('locked', next, locked),
+        createWrite('changed', next, changed),
+        createWrite('free', next, version),
+      ]);
+    const updated = await writeThree(B, free);
+    expect(updated).toMatchObject([undefined, undefined, { ok: true }]);
+    expect(await writeThree(null, getVersion(updated[2]))).toMatchObject([undefined, undefined, { ok: true }]);
+    const again = await store.writeBatch(['locked', 'changed', 'free'].map((key) => createWrite(key, A, null)));
+    expect(again).toMatchObject([{ ok: false }, { ok: false }, { ok: true }]);
   });
 
-  it('wait for a row that someone has locked by hand only for commandTimeoutMs', async () => {
-    // Only the server ends the wait, after half of commandTimeoutMs.
-    stopTimers();
+  it('skips a key whose advisory lock is taken', async () => {
     const table = createTableName();
-    const store = openStore({ table, commandTimeoutMs: 1_000 });
-    const keys = ['by hand', 'b', 'c'];
-    const versions = await Promise.all(keys.map((key) => getWrittenVersion(store.write(key, A, null))));
-    await inOpenTransaction(`SELECT FROM ${table} WHERE key = 'by hand' FOR UPDATE`);
-    const deleted = await Promise.allSettled(keys.map((key, index) => store.write(key, null, versions[index]!)));
-    expect(deleted.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled']);
-    expect(await listKeys(store, '')).toEqual(['by hand']);
+    const store = openStore({ table });
+    const there = await getWrittenVersion(store.write('there', A, null));
+    await inOpenTransaction(`SELECT pg_advisory_xact_lock(
+      hashtextextended('nestjs-locked "public"."${table}" ' || encode(key, 'hex'), 0))
+      FROM unnest('{new,there}'::bytea[]) AS key`);
+    const inserted = await store.writeBatch([createWrite('new', A, null), createWrite('free', A, null)]);
+    expect(inserted).toMatchObject([undefined, { ok: true }]);
+    const deletions = [createWrite('there', null, there), createWrite('free', null, getVersion(inserted[1]))];
+    expect(await store.writeBatch(deletions)).toMatchObject([undefined, { ok: true }]);
   });
 
-  it('never wait for each other in a circle', async () => {
+  it('is left to single writes if someone is inserting one of its keys by hand', async () => {
     const table = createTableName();
-    const stores = Array.from({ length: 4 }, () => openStore({ table, pool: createPool({ max: 3 }) }));
-    const keys = Array.from({ length: 10 }, (_, index) => `key ${index}`);
-    const use = async (store: PostgresStore, key: string): Promise<void> => {
-      const written = await store.write(key, A, null, false);
-      if (written.ok) expect(await store.write(key, null, written.version, false)).toMatchObject({ ok: true });
+    const store = openStore({ table });
+    await store.read('key');
+    await inOpenTransaction(`INSERT INTO ${table} VALUES ('by hand', 'b', 1)`);
+    const results = await store.writeBatch([createWrite('free', A, null), createWrite('by hand', A, null)]);
+    expect(results).toEqual([undefined, undefined]);
+    expect(await store.write('free', A, null)).toMatchObject({ ok: true });
+  });
+
+  it('never waits for another one in a circle', async () => {
+    const table = createTableName();
+    const stores = Array.from({ length: 4 }, () => openStore({ table }));
+    const use = async (store: PostgresStore, ordered: readonly string[]): Promise<void> => {
+      let writes = ordered.map((key) => createWrite(key, A, null));
+      for (const next of [B, null, null]) {
+        const results = await writeAll(store, writes);
+        writes = writes.flatMap((write, index) =>
+          write.next !== null && results[index]?.ok ? createWrite(write.key, next, getVersion(results[index])) : [],
+        );
+      }
     };
-    for (let round = 0; round < 50; round += 1) {
-      await Promise.all(
-        stores.map((store, index) => {
-          const ordered = index % 2 === 0 ? keys : keys.toReversed();
-          return Promise.all(ordered.map((key) => use(store, key)));
-        }),
-      );
+    for (let round = 0; round < 20; round += 1) {
+      await Promise.all(stores.map((store, index) => use(store, index % 2 === 0 ? keys : keys.toReversed())));
     }
+    expect(await listKeys(stores[0]!, '')).toEqual([]);
     // The server logs a deadlock before it responds, whereas its statistics lag.
     expect(readFileSync(join(server.folder, 'server.log'), 'utf8')).not.toContain('deadlock detected');
+  });
+});
+
+describe('rows that someone has locked by hand', () => {
+  it('occupy at most a third of the connections, so that other locks are still renewed', async () => {
+    const table = createTableName();
+    const store = openStore({ table, url: server.url, commandTimeoutMs: 600_000 });
+    const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
+    const versions = (
+      await writeAll(
+        store,
+        keys.map((key) => createWrite(key, A, null)),
+      )
+    ).map(getVersion);
+    const free = await getWrittenVersion(store.write('free', A, null));
+    const other = await inOpenTransaction(`SELECT FROM ${table} WHERE key <> 'free' FOR UPDATE`);
+    let refused = 0;
+    const writes = keys.map(async (key, index) => {
+      const { ok } = await store.write(key, B, versions[index]!).catch(ignoreLockedKey);
+      if (!ok) refused += 1;
+    });
+    await until('all but three writes are refused', () => refused === 17);
+    expect(await store.write('free', B, free)).toMatchObject({ ok: true });
+    await other.query('ROLLBACK');
+    await Promise.all(writes);
+    expect(refused).toBe(17);
   });
 });
 
@@ -154,12 +226,25 @@ describe('a connection of PostgreSQL that belongs to the store', () => {
     const use = async (): Promise<void> => {
       const written = await store.write('key', A, null, false);
       if (written.ok) await store.write('key', null, written.version, false);
+      const keys = ['a', 'b'];
+      const inserted = await writeAll(
+        store,
+        keys.map((key) => createWrite(key, A, null)),
+      );
+      const updated = await writeAll(
+        store,
+        keys.map((key, index) => createWrite(key, B, getVersion(inserted[index]))),
+      );
+      await writeAll(
+        store,
+        keys.map((key, index) => createWrite(key, null, getVersion(updated[index]))),
+      );
     };
-    for (let round = 0; round < 100; round += 1) await use();
+    for (let round = 0; round < 20; round += 1) await use();
     // A connection reports its statistics when it ends, at the latest.
     await store.close();
     const { rows } = await until('the server has counted them', async () => {
-      const counts = `SELECT seq_scan::int AS scans FROM pg_stat_user_tables WHERE relname = $1 AND n_tup_del >= 100`;
+      const counts = `SELECT seq_scan::int AS scans FROM pg_stat_user_tables WHERE relname = $1 AND n_tup_del >= 60`;
       const found = await server.admin.query(counts, [table]);
       return found.rowCount === 1 && found;
     });
@@ -189,9 +274,10 @@ describe('a lock whose release has resolved', () => {
 
 describe('the versions of a key', () => {
   it.each([
-    ['does not exist', false],
-    ['exists, and is deleted meanwhile', true],
-  ])('rise in the order of the writes if an insertion is delayed and its key %s', async (_name, there) => {
+    ['does not exist', false, false],
+    ['exists, and is deleted meanwhile', true, false],
+    ['is first tried in batches', false, true],
+  ])('rise in the order of the writes if an insertion is delayed and its key %s', async (_name, there, isBatched) => {
     const table = createTableName();
     const store = openStore({ table });
     await store.read('key');
@@ -199,11 +285,13 @@ describe('the versions of a key', () => {
     await server.admin.query(`
       CREATE TABLE ${table}_landed (number bigserial, version bigint);
       CREATE FUNCTION ${table}_land() RETURNS trigger LANGUAGE plpgsql AS $$
-        BEGIN INSERT INTO ${table}_landed (version) VALUES (NEW.version); RETURN NULL; END $$;
+        BEGIN INSERT INTO ${table}_landed (version) SELECT NEW.version WHERE NEW.key = 'key'; RETURN NULL; END $$;
       CREATE TRIGGER land AFTER INSERT OR UPDATE ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_land();
       -- Delays an insertion that has drawn its version, but is not written yet.
       CREATE FUNCTION ${table}_wait() RETURNS trigger LANGUAGE plpgsql AS $$
-        BEGIN IF NEW.value = 'late' THEN PERFORM pg_advisory_xact_lock(1); END IF; RETURN NEW; END $$;
+        BEGIN IF NEW.value = 'late' THEN
+          PERFORM set_config('lock_timeout', '0', true); PERFORM pg_advisory_xact_lock(1);
+        END IF; RETURN NEW; END $$;
       CREATE TRIGGER wait BEFORE INSERT ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_wait();`);
 
     const barrier = await inOpenTransaction('SELECT pg_advisory_xact_lock(1)');
@@ -225,15 +313,20 @@ describe('the versions of a key', () => {
     async function overtake(): Promise<void> {
       if (current?.ok) await remove(current.version);
       for (let round = 0; round < 3; round += 1) {
-        const written = await store.write('key', A, null);
+        const written = await write(A, null);
         const version = written.ok ? written.version : written.current?.version;
         if (version !== undefined) await remove(version);
       }
     }
 
     async function remove(version: bigint): Promise<void> {
-      const updated = await store.write('key', B, version);
-      if (updated.ok) await store.write('key', null, updated.version);
+      const updated = await write(B, version);
+      if (updated.ok) await write(null, updated.version);
+    }
+
+    async function write(next: Buffer | null, expected: bigint | null): Promise<WriteResult> {
+      const others = isBatched ? [createWrite('other', next, expected === null ? null : 1n)] : [];
+      return (await writeAll(store, [createWrite('key', next, expected), ...others]))[0]!;
     }
   });
 
@@ -249,25 +342,6 @@ describe('the versions of a key', () => {
     await server.restart();
     await write();
     expect(versions).toEqual([...new Set(versions)].toSorted((a, b) => (a < b ? -1 : 1)));
-  });
-});
-
-describe('a sequence that starts again at 1, as on a logical replica,', () => {
-  it('goes on behind all tokens when it is set as the page says, however often', async () => {
-    const page = readFileSync(join(import.meta.dirname, '../../../docs/backends/postgres.md'), 'utf8');
-    const [setOn] = /SELECT setval.*;/.exec(page)!;
-    const store = openStore();
-    const version = (): Promise<bigint> => getWrittenVersion(store.write(`version ${(keys += 1)}`, A, null));
-    let keys = 0;
-    for (let last = await version(), round = 0; round < 2; round += 1) {
-      await server.admin.query('ALTER SEQUENCE nestjs_locks_version RESTART');
-      expect(await version()).toBe(1n);
-      await server.admin.query(setOn);
-      const next = await version();
-      expect(next).toBeGreaterThan(last);
-      expect(next).toBeLessThan(BigInt(Number.MAX_SAFE_INTEGER) / 2n);
-      last = next;
-    }
   });
 });
 

@@ -10,6 +10,21 @@ import { type ContentionPlan, runContention, type ContentionResult } from './thr
 
 const THREADS = 8;
 
+describe('a series of lock operations', () => {
+  it('lets timers run, so that other locks are renewed', async () => {
+    const locks = new LockManager({ backend: new SharedMemoryBackend({ buffer: SharedMemoryBackend.allocate() }) });
+    let ticks = 0;
+    const ticking = setInterval(() => (ticks += 1), 1);
+    for (const end = performance.now() + 20_000; performance.now() < end;) {
+      await locks.run('key', () => undefined);
+      if (ticks > 3) break;
+    }
+    clearInterval(ticking);
+    expect(ticks).toBeGreaterThan(3);
+    await locks.close();
+  });
+});
+
 describe('worker threads', () => {
   let compiled: CompiledSources;
   beforeAll(

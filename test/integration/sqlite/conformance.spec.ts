@@ -5,6 +5,7 @@ import { afterAll, it } from '@jest/globals';
 import { SqliteBackend } from '../../../lib/backends/sqlite/index.js';
 import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { getConformanceProcessArgs } from '../../support/conformance-process-args.js';
 import { countKeys } from '../../support/memory.fixture.js';
 import { describeWithSqlite } from '../../support/sqlite-node.js';
 import { ONE_MODE } from '../../support/suites/one-mode.js';
@@ -22,6 +23,7 @@ describeWithSqlite(import.meta.filename, 'SQLite', () => {
     {
       name: 'compare-and-swap on SQLite',
       connect: () => new SqliteBackend({ file }),
+      getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'sqlite', file }),
       countLeftovers: () => countKeys({ list: () => observer.list('') }),
       leaseMs: 800,
     },

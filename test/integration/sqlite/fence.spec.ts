@@ -10,6 +10,7 @@ import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { describeWithSqlite } from '../../support/sqlite-node.js';
 
+const TABLE = 'nestjs_locked_fences';
 const inTransaction: RunOptions = { transaction: true };
 const shared: RunOptions = { ...inTransaction, mode: 'shared' };
 const outside = AsyncLocalStorage.snapshot();
@@ -73,6 +74,33 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
       locks.run(['a', 'b'], { ...shared, reentrant: 'wait' }, notes);
     expect(await read(replica(() => read(replica())))).toEqual([]);
     await expect(read(replica(() => write(replica(), 'later', ['b'])))).rejects.toMatchObject({ reason: 'fenced' });
+  });
+
+  it('is refused if the connection ignores CHECK constraints', async () => {
+    database.exec('PRAGMA ignore_check_constraints = ON');
+    await write(replica(), 'first');
+    const late = replica(() => write(replica(), 'later'));
+    await expect(write(late, 'late')).rejects.toMatchObject({ reason: 'fenced' });
+    expect(notes()).toEqual([{ text: 'first' }, { text: 'later' }]);
+  });
+
+  it('is refused by a table that an ORM has created', async () => {
+    database.exec(`CREATE TABLE ${TABLE} (lock_key text, mode text, token text, writer text, UNIQUE (lock_key, mode))`);
+    const late = replica(() => write(replica(), 'later'));
+    await expect(write(late, 'late')).rejects.toMatchObject({ reason: 'fenced' });
+    expect(notes()).toEqual([{ text: 'later' }]);
+  });
+
+  it.each([
+    ['has no primary key', 'lock_key text, mode text, token bigint, writer text'],
+    ['lacks a column', 'lock_key text, mode text, token bigint, PRIMARY KEY (lock_key, mode)'],
+    ['rounds tokens', 'lock_key text, mode text, token real, writer text, PRIMARY KEY (lock_key, mode)'],
+  ])('does not run if the table %s', async (_problem, columns) => {
+    database.exec(`CREATE TABLE ${TABLE} (${columns})`);
+    const unsafe = { name: 'LockConfigError', message: expect.stringContaining('cannot protect lock') };
+    await expect(write(replica(), 'exclusive')).rejects.toMatchObject(unsafe);
+    await expect(replica().run('a', shared, notes)).rejects.toMatchObject(unsafe);
+    expect(notes()).toEqual([]);
   });
 
   it('may call fence itself', async () => {

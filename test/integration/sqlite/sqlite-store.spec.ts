@@ -21,7 +21,7 @@ import { isOnNetworkFileSystem, SqliteFile } from '../../../lib/backends/sqlite/
 import { describeWithSqlite } from '../../support/sqlite-node.js';
 import { until } from '../../support/until.js';
 import type { CounterOptions } from './sqlite-counter.process.js';
-import { testValues } from '../../support/suites/store-contract.js';
+import { createWrite, testValues } from '../../support/suites/store-contract.js';
 import { A, ageMs, B, closeAfterTest, captureError, getWrittenVersion } from '../../support/store-setup.js';
 
 describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
@@ -64,6 +64,22 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
       await sleep(300);
       rmSync(file);
       versions.push(await write(open(file)));
+      rises(versions);
+    });
+
+    it.each([
+      'DELETE FROM locks; DELETE FROM latest',
+      'DROP TABLE locks',
+      'DROP TABLE latest',
+      'DROP TABLE locks; DROP TABLE latest',
+    ])('rise over %s, even if the counter is ahead of the clock', async (sql) => {
+      const file = newFile();
+      // Each opening puts the counter 0.13 s further ahead.
+      const stores = Array.from({ length: 20 }, () => open(file));
+      const versions = [];
+      for (const store of stores) versions.push(await write(store));
+      (await openDatabase(file)).exec(sql);
+      for (const store of stores.slice(0, 2)) versions.push(await write(store));
       rises(versions);
     });
 
@@ -157,6 +173,23 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
     });
   });
 
+  describe('a blocked event loop', () => {
+    it('does not count towards the time for which a write waits for other processes', async () => {
+      const file = newFile();
+      const store = open(file);
+      await store.read('key');
+      const database = await openDatabase(file);
+      database.exec('BEGIN IMMEDIATE');
+      const written = store.write('key', A, null);
+      await sleep(1);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_100);
+      // The write finds the file locked once more.
+      await sleep(30);
+      database.exec('COMMIT');
+      expect(await written).toMatchObject({ ok: true });
+    });
+  });
+
   describe('a series of calls', () => {
     it('lets timers run', async () => {
       const store = open();
@@ -206,6 +239,15 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
       const before = readFileSync(file);
       await fails(file, 'LOCK_CONFIG', /the database of another application.*Set another file/);
       expect(readFileSync(file)).toEqual(before);
+    });
+
+    it('whose table was created again without its primary key is a LockConfigError', async () => {
+      const file = newFile();
+      const store = open(file);
+      await store.read('key');
+      (await openDatabase(file)).exec('DROP TABLE locks; CREATE TABLE locks (key, value, version, written_at)');
+      await expect(store.write('key', A, null)).rejects.toMatchObject({ code: 'LOCK_CONFIG' });
+      await fails(file, 'LOCK_CONFIG', /another program has changed\. Drop the tables/);
     });
 
     it('is refused on a network file system, which Linux tells by its number', () => {
@@ -264,7 +306,9 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
         message: expect.stringContaining('the disk is full. New locks are refused until space is freed'),
       });
       const second = await getWrittenVersion(store.write('key', B, first));
-      await getWrittenVersion(store.write('key', null, second));
+      const batch = await store.writeBatch([createWrite('key', A, second), createWrite('other', A, null)]);
+      expect(batch).toEqual([{ ok: true, version: second + 1n }, undefined]);
+      await getWrittenVersion(store.write('key', null, second + 1n));
     });
 
     it('is not used after the store was closed', async () => {

@@ -7,7 +7,7 @@ import { type BackendClaim, type LockBackend } from '../../../lib/core/lock-back
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
 import { collectCases } from '../../support/suites/collect-cases.js';
-import { ONE_MODE } from '../../support/suites/one-mode.js';
+import { ONE_MODE_WITHOUT_LOAD } from '../../support/suites/one-mode.js';
 import { createBrokenFixture } from './broken-backend.js';
 
 /** The duration of each pause, which is three times the lease of the fixtures. */
@@ -59,7 +59,7 @@ describe('the conformance suite in a process that pauses for longer than a lease
       const plan = () => (chance() < 0.5 ? { delayMs: 1 } : { replyDelayMs: 1 });
       const fixture: BackendFixture = { name, clock, connect: () => new FaultyBackend(connect(), { plan, clock }) };
       const failures: string[] = [];
-      for (const { name: title, run } of collectCases(fixture, { only: ONE_MODE })) {
+      for (const { name: title, run } of collectCases(fixture, { only: ONE_MODE_WITHOUT_LOAD })) {
         await run().catch((error: unknown) => failures.push(`${title}: ${String(error)}`));
       }
       expect(failures).toEqual([]);

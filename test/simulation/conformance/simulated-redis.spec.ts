@@ -4,6 +4,7 @@ import { describeBackendConformance } from '../../../lib/testing/conformance/ind
 import { RedisConnections } from '../redis/redis-connections.js';
 import { RedisServer } from '../redis/redis-server.js';
 import { IdleClock } from '../../support/idle-clock.js';
+import { WITHOUT_LOAD } from '../../support/suites/one-mode.js';
 
 // Runs the suite that real Redis passes, so that the simulated server is known to behave like it.
 const clock = new IdleClock();
@@ -14,13 +15,17 @@ const nearBy = {
   deliver: (listener: () => void): void => queueMicrotask(listener),
 };
 
-describeBackendConformance({
-  name: 'redis, simulated, in virtual time',
-  connect: () =>
-    new RedisBackend(
-      { url: 'redis://simulated' },
-      { clock, createTransport: (listeners) => new RedisConnections(server, clock, nearBy, listeners) },
-    ),
-  countLeftovers: () => server.keys().filter((key) => !key.endsWith('}:last')).length,
-  clock,
-});
+// The cases of load need the real server, and run in integration/load.
+describeBackendConformance(
+  {
+    name: 'redis, simulated, in virtual time',
+    connect: () =>
+      new RedisBackend(
+        { url: 'redis://simulated' },
+        { clock, createTransport: (listeners) => new RedisConnections(server, clock, nearBy, listeners) },
+      ),
+    countLeftovers: () => server.keys().filter((key) => !key.endsWith('}:last')).length,
+    clock,
+  },
+  { only: WITHOUT_LOAD },
+);

@@ -48,8 +48,11 @@ export function createCasFamily(settings: Partial<CasSettings> = {}): Family {
       const store = Object.assign(new MemoryStore(clock), { lastVersion: 0n });
       const server = withExpiringKey(store, context, drift);
       return {
-        connect: ({ machine: clock, network, random }) =>
-          new CasBackend({ store: through(createRemoteStore(server, network)), driftRatio }, { clock, random }),
+        connect({ machine: clock, network, random }) {
+          const remoteStore = through(createRemoteStore(server, network));
+          const processStore = context.rng.chance(0.5) ? withBatches(remoteStore, context) : remoteStore;
+          return new CasBackend({ store: processStore, driftRatio }, { clock, random });
+        },
         injectFault() {
           setBackMs += SET_BACK_MS;
           history.record('fault', { fault: 'server clock set' });
@@ -76,6 +79,18 @@ function withExpiringKey(store: CasStore, { simulation }: SimulationContext, dri
     return written;
   };
   return special;
+}
+
+/** Returns the store with batches and with few connections, as on an SQL server. It leaves some writes out of a batch. */
+function withBatches(store: CasStore, { rng }: SimulationContext): CasStore {
+  const writeBatch: CasStore['writeBatch'] = async (writes) => {
+    const results = writes.map(async ({ key, next, expected, notify, claimLifetimeMs }) =>
+      rng.chance(0.1) ? undefined : store.write(key, next, expected, notify, claimLifetimeMs),
+    );
+    await Promise.allSettled(results);
+    return Promise.all(results);
+  };
+  return Object.assign(Object.create(store) as CasStore, { writeBatch, maxConcurrentRequests: rng.oneOf(4, 10) });
 }
 
 function createRemoteStore(store: CasStore, network: Network): CasStore {

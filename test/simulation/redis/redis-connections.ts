@@ -142,6 +142,8 @@ export class RedisConnections implements RedisTransport {
     this.messages.fail(this.messages.order, new Error('connection replaced'));
   }
 
+  async verifyPermissions(): Promise<void> {}
+
   async info(): Promise<string> {
     return '';
   }

@@ -13,6 +13,7 @@ import { type Machine } from '../kernel/machine.js';
 /** Stands between the core and a backend, and records each call and its answer. It changes neither. */
 export class RecordingBackend implements LockBackend {
   readonly name: string;
+  readonly maxConcurrentAttempts?: number;
 
   constructor(
     private readonly delegate: LockBackend,
@@ -21,6 +22,7 @@ export class RecordingBackend implements LockBackend {
     private readonly history: History,
   ) {
     this.name = delegate.name;
+    if (delegate.maxConcurrentAttempts !== undefined) this.maxConcurrentAttempts = delegate.maxConcurrentAttempts;
   }
 
   claim(request: ClaimRequest): BackendClaim {

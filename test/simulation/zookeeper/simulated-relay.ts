@@ -15,6 +15,8 @@ export class SimulatedRelay implements Relay {
   /** When the driver connected. Infinity while it has no connection. */
   private since = Infinity;
   private closed = false;
+  /** Has an entry for each request in flight: the callback of a heartbeat, or undefined. Undefined until connected. */
+  private inFlight: ((() => void) | undefined)[] | undefined;
 
   constructor(
     private readonly ensemble: Ensemble,
@@ -51,6 +53,7 @@ export class SimulatedRelay implements Relay {
     const until = clock.now() + this.readTimeoutMs;
     const lost = (): void => {
       this.since = Infinity;
+      this.inFlight = undefined;
       driver.onLost();
     };
     const attempt = (): void => {
@@ -64,9 +67,15 @@ export class SimulatedRelay implements Relay {
         ...driver,
         onConnected: (session, timeoutMs) => {
           welcome = true;
+          this.inFlight = [];
           late.cancel();
           this.listen(wire);
           driver.onConnected(session, timeoutMs);
+        },
+        onResponse: (response, zxid) => {
+          const onHeartbeat = this.inFlight?.shift();
+          if (onHeartbeat === undefined) driver.onResponse(response, zxid);
+          else if (response.code === 0) onHeartbeat();
         },
         onLost: () => {
           late.cancel();
@@ -83,7 +92,14 @@ export class SimulatedRelay implements Relay {
 
   /** Sends a request of the driver. */
   send(request: Request): void {
+    this.inFlight?.push(undefined);
     this.current?.send(request);
+  }
+
+  sendHeartbeat(onResponse: () => void): void {
+    if (this.inFlight === undefined) return;
+    this.inFlight.push(onResponse);
+    this.current?.send({ kind: 'sync' });
   }
 
   private get readTimeoutMs(): number {

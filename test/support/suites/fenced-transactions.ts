@@ -41,7 +41,7 @@ export function testFencedTransactions(start: StartServer): void {
   /** Returns a manager whose locks work. */
   const working = (): LockManager => new LockManager({ backend: new MemoryBackend(), transactions: transactions() });
 
-  it('costs two statements, and another one for the first caller of a shared claim', async () => {
+  it('costs two statements (three on MySQL), and two more for the first caller of a shared claim', async () => {
     // A caller joins a shared claim only for a short time. On a busy machine, that could be over.
     const clock = { ...systemClock, now: () => 0, wall: () => 0 };
     const locks = new LockManager({ backend: new MemoryBackend(), transactions: transactions() }, { clock });
@@ -52,8 +52,8 @@ export function testFencedTransactions(start: StartServer): void {
     };
     // The first call creates the table.
     await cost('exclusive');
-    expect(await cost('exclusive')).toBe(2);
-    expect(await cost('shared')).toBe(3);
+    expect(await cost('exclusive')).toBe(database.dialect === 'mysql' ? 3 : 2);
+    expect(await cost('shared')).toBe(4);
     let ofNext: number | undefined;
     await cost('shared', async () => (ofNext = await outside(() => cost('shared'))));
     expect(ofNext).toBe(2);
@@ -118,6 +118,22 @@ export function testFencedTransactions(start: StartServer): void {
         });
         await Promise.all(readers);
       }
+    }
+  });
+
+  it('waits for no transaction of another key', async () => {
+    for (const [index, level] of database.isolationLevels.entries()) {
+      const run: FencedTransactionsOptions['run'] = (body) => database.transaction(level, body);
+      // With so few rows, a database prefers to scan the whole table.
+      const options = { run, table: `few_fences_${index}` };
+      const locks = new LockManager({ backend: broken, transactions: transactions(options) });
+      const runNested = ([keys, ...others]: string[][]): Promise<unknown> =>
+        keys === undefined
+          ? Promise.resolve('done')
+          : locks.run(keys, inTransaction, () => outside(() => runNested(others)));
+      // MySQL 5.7 also locks the gap before a row, so a new key may have to wait.
+      await runNested([['a', 'b', 'c', 'd', 'e']]);
+      expect(await runNested([['b'], ['c', 'e'], ['a'], ['d']])).toBe('done');
     }
   });
 

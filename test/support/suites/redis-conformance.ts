@@ -4,13 +4,23 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { RedisBackend, type RedisConnection } from '../../../lib/backends/redis/index.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { getConformanceProcessArgs } from '../conformance-process-args.js';
 import { limitConcurrency } from '../limit-concurrency.js';
+import { startRedisServer } from '../redis-server.js';
 
 /** The servers of one topology, and how a client connects to them. */
 export interface RedisTopology {
   readonly connection: () => RedisConnection;
   readonly primaries: () => readonly Redis[];
   readonly stop: () => Promise<unknown>;
+}
+
+/** Starts one server, to which the clients connect with the least permissions that the documentation allows. */
+export async function startRestrictedRedis(): Promise<RedisTopology> {
+  const server = await startRedisServer();
+  await server.admin.call('ACL', ...readMinimalPermissions());
+  const url = `redis://locks:password@127.0.0.1:${server.port}`;
+  return { connection: () => ({ url }), primaries: () => [server.admin], stop: () => server.stop() };
 }
 
 /**
@@ -33,9 +43,11 @@ export function describeRedisConformance(
     describeBackendConformance(
       {
         name: `redis, ${name}`,
-        connect: () =>
-          // No case wants a command to time out, and a busy machine can need more than the default.
-          new RedisBackend({ ...started.connection(), commandTimeoutMs: 30_000, onWarning: () => undefined }),
+        // Only the cases of load want a command to time out, and a busy machine can need more than the default.
+        connect: ({ commandTimeoutMs = 30_000 }) =>
+          new RedisBackend({ ...started.connection(), commandTimeoutMs, onWarning: () => undefined }),
+        getChildProcessArgs: () =>
+          getConformanceProcessArgs({ kind: 'redis', port: started.primaries()[0]!.options.port! }),
         countLeftovers: async () => {
           const keys = await Promise.all(started.primaries().map((primary) => primary.keys('*')));
           return keys.flat().filter((key) => !key.endsWith('}:last')).length;

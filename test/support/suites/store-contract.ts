@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
-import type { CasStore } from '../../../lib/backends/index.js';
+import type { CasStore, CasWrite, Version, WriteResult } from '../../../lib/backends/index.js';
 import { edgeCaseKeys } from '../../../lib/testing/conformance/edge-case-keys.js';
 import { until } from '../until.js';
 import { A, B, listKeys, getWrittenVersion, watchKey } from '../store-setup.js';
@@ -43,6 +43,129 @@ export function testValues(open: () => readonly [CasStore, CasStore]): void {
     while (all.length > 0) await Promise.all(all.splice(0, 20).map((key) => store.write(key, A, null, false)));
     expect(await listKeys(store, 'k')).toEqual(keys.toSorted());
   });
+
+  it('is inserted, updated and deleted in a batch, in which each write has its own result', async () => {
+    const [store, other] = open();
+    const keys = ['d', 'taken', 'a', 'c', 'b'];
+    const taken = await getWrittenVersion(other.write('taken', B, null));
+    const inserted = await writeAll(
+      store,
+      keys.map((key) => createWrite(key, Buffer.from(key), null)),
+    );
+    expect(inserted.map(({ ok }) => ok)).toEqual([true, false, true, true, true]);
+    expect(inserted[1]).toMatchObject({ current: { version: taken, value: B } });
+    const [d, a, c, b] = [0, 2, 3, 4].map((index) => getVersion(inserted[index])) as [
+      Version,
+      Version,
+      Version,
+      Version,
+    ];
+    expect(await other.read('d')).toMatchObject({ version: d, value: Buffer.from('d') });
+    expect(await other.read('b')).toMatchObject({ version: b, value: Buffer.from('b') });
+
+    const updated = await writeAll(store, [
+      createWrite('d', A, d),
+      createWrite('missing', A, a),
+      createWrite('c', A, c + 1n),
+      createWrite('a', B, a),
+    ]);
+    expect(updated).toMatchObject([
+      { ok: true },
+      { ok: false, current: null },
+      { ok: false, current: { version: c, value: Buffer.from('c') } },
+      { ok: true },
+    ]);
+    const [newD, newA] = [getVersion(updated[0]), getVersion(updated[3])];
+    expect([newD > d, newA > a]).toEqual([true, true]);
+    expect(await other.read('d')).toMatchObject({ version: newD, value: A });
+    expect(await other.read('a')).toMatchObject({ version: newA, value: B });
+
+    const deleted = await writeAll(store, [
+      createWrite('d', null, newD),
+      createWrite('a', null, a),
+      createWrite('missing', null, b),
+      createWrite('b', null, b),
+    ]);
+    expect(deleted).toMatchObject([
+      { ok: true },
+      { ok: false, current: { version: newA, value: B } },
+      { ok: false, current: null },
+      { ok: true },
+    ]);
+    expect(await listKeys(other, '')).toEqual(['a', 'c', 'taken']);
+
+    const [againD, againB] = (await writeAll(other, [createWrite('d', A, null), createWrite('b', A, null)])).map(
+      getVersion,
+    );
+    expect([againD! > newD, againB! > b]).toEqual([true, true]);
+  });
+
+  it('is written in a batch under any key, and in a batch of the maximum size', async () => {
+    const [store, other] = open();
+    const size = store.maxBatchSize ?? 64;
+    const allKeys = [...edgeCaseKeys, ...Array.from({ length: size }, (_, index) => `batch ${index}`)];
+    for (let start = 0; start < allKeys.length; start += size) {
+      const keys = allKeys.slice(start, start + size);
+      const inserted = await writeAll(
+        store,
+        keys.map((key) => createWrite(key, Buffer.alloc(0), null)),
+      );
+      const updated = await writeAll(
+        store,
+        keys.map((key, index) => createWrite(key, Buffer.from(key), getVersion(inserted[index]))),
+      );
+      for (const [index, key] of keys.entries()) {
+        expect(await other.read(key)).toMatchObject({ version: getVersion(updated[index]), value: Buffer.from(key) });
+      }
+      await writeAll(
+        store,
+        keys.map((key, index) => createWrite(key, null, getVersion(updated[index]))),
+      );
+    }
+    expect(await listKeys(other, '')).toEqual([]);
+  });
+
+  it('is written by exactly one of two batches that race in opposite orders, and its version rises', async () => {
+    const [store, other] = open();
+    const keys = Array.from({ length: 8 }, (_, index) => `key ${index}`);
+    const race = async (writes: readonly CasWrite[]): Promise<WriteResult[]> => {
+      const [own, reversed] = await Promise.all([writeAll(store, writes), writeAll(other, writes.toReversed())]);
+      const winners = own.map((result, index) => [result, reversed.at(-1 - index)!].filter(({ ok }) => ok));
+      expect(winners.map(({ length }) => length)).toEqual(keys.map(() => 1));
+      return winners.flat();
+    };
+    let last = keys.map(() => 0n);
+    for (let round = 0; round < 10; round += 1) {
+      const inserted = (await race(keys.map((key) => createWrite(key, A, null)))).map(getVersion);
+      const updated = (await race(keys.map((key, index) => createWrite(key, B, inserted[index]!)))).map(getVersion);
+      await race(keys.map((key, index) => createWrite(key, null, updated[index]!)));
+      expect(keys.filter((_, index) => last[index]! < inserted[index]! && inserted[index]! < updated[index]!)).toEqual(
+        keys,
+      );
+      last = updated;
+    }
+  });
+}
+
+export function createWrite(key: string, next: Uint8Array | null, expected: Version | null, notify = false): CasWrite {
+  return { key, next, expected, notify, claimLifetimeMs: undefined };
+}
+
+/** Returns the version of a write that must have succeeded. */
+export function getVersion(result: WriteResult | undefined): Version {
+  if (result?.ok !== true) throw new Error('the write has not succeeded');
+  return result.version;
+}
+
+/** Sends the writes as a backend does: with `writeBatch` if the store has it, and the remaining ones with `write`. */
+export async function writeAll(store: CasStore, writes: readonly CasWrite[]): Promise<WriteResult[]> {
+  const batched = writes.length > 1 ? await store.writeBatch?.(writes) : undefined;
+  if (batched !== undefined) expect(batched).toHaveLength(writes.length);
+  const results = [];
+  for (const [index, { key, next, expected, notify }] of writes.entries()) {
+    results.push(batched?.[index] ?? (await store.write(key, next, expected, notify)));
+  }
+  return results;
 }
 
 /** Waits until the store receives changes, and so no longer calls the watcher without one. Returns the calls so far. */
@@ -82,5 +205,27 @@ export function testChanges(open: () => Promise<WatchFixture>): void {
       // All watchers are called, because changes may have been missed meanwhile.
       await until('the other watcher is called', () => other.calls > before);
     }
+  });
+
+  it('are reported once for each successful update of a batch', async () => {
+    const { store, writer } = await open();
+    const keys = ['first', 'conflict', 'second', 'after the batch'];
+    const versions = (
+      await writeAll(
+        writer,
+        keys.map((key) => createWrite(key, A, null)),
+      )
+    ).map(getVersion);
+    const seen = keys.map((key) => watchKey(store, key));
+    await waitForStableCallCount(seen[0]!);
+    const before = seen.map(({ calls }) => calls);
+    const updates = keys.map((key, index) =>
+      createWrite(key, B, versions[index]! - (key === 'conflict' ? 1n : 0n), true),
+    );
+    await writeAll(writer, updates.slice(0, 3));
+    // Changes arrive in order, so no other one follows this one.
+    await writeAll(writer, updates.slice(3));
+    await until('the last change is reported', () => seen[3]!.calls > before[3]!);
+    expect(seen.map(({ calls }, index) => calls - before[index]!)).toEqual([1, 0, 1, 1]);
   });
 }

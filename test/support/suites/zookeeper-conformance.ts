@@ -2,10 +2,10 @@ import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
+import { getConformanceProcessArgs } from '../conformance-process-args.js';
 import { until } from '../until.js';
 import { ZooKeeperProxies } from '../zookeeper-proxies.js';
-import { type ZooKeeperServer, type ZooKeeperServerOptions } from '../zookeeper-server.js';
-import { ONE_MODE } from './one-mode.js';
+import { startZooKeeperServer, type ZooKeeperServer, type ZooKeeperServerOptions } from '../zookeeper-server.js';
 
 /** The session timeout of a client is the lease that its case needs, within these limits. */
 const SESSION_MS = { shortest: 1_600, longest: 20_000 };
@@ -22,13 +22,22 @@ export const CONFORMANCE_SERVER = {
   },
 } satisfies ZooKeeperServerOptions;
 
-interface ZooKeeperTopology {
+export interface ZooKeeperTopology {
   readonly servers: readonly ZooKeeperServer[];
   readonly stop: () => Promise<unknown>;
 }
 
-/** Runs the conformance suite on the servers that `start` starts. */
-export function describeZooKeeperConformance(name: string, start: () => Promise<ZooKeeperTopology>): void {
+export async function startSingleServer(): Promise<ZooKeeperTopology> {
+  const server = await startZooKeeperServer(CONFORMANCE_SERVER);
+  return { servers: [server], stop: () => server.stop() };
+}
+
+/** Runs the cases of the conformance suite that `only` selects on the servers that `start` starts. */
+export function describeZooKeeperConformance(
+  name: string,
+  start: () => Promise<ZooKeeperTopology>,
+  only: RegExp,
+): void {
   describe(`zookeeper, ${name}`, () => {
     const ports = new Map<LockBackend, readonly number[]>();
     let proxies: ZooKeeperProxies;
@@ -63,6 +72,13 @@ export function describeZooKeeperConformance(name: string, start: () => Promise<
           ports.set(backend, own);
           return backend;
         },
+        getChildProcessArgs: () =>
+          getConformanceProcessArgs({
+            kind: 'zookeeper',
+            ports: started.servers.map(({ port }) => port),
+            sessionTimeoutMs: SESSION_MS.longest,
+          }),
+        maxSliceMs: 250,
         partition: async (backend) => {
           const own = ports.get(backend)!;
           await Promise.all(own.map((port) => proxies.setMode(port, 'blackHole')));
@@ -71,7 +87,7 @@ export function describeZooKeeperConformance(name: string, start: () => Promise<
         // The root node is created once and stays.
         countLeftovers: async () => Math.max(0, (await countNodes()) - empty - 1),
       },
-      { it: it.concurrent, only: ONE_MODE },
+      { it: it.concurrent, only },
     );
   });
 }

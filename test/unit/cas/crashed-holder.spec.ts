@@ -38,6 +38,18 @@ describe('the lock of a process that crashed', () => {
     expect(await world.try()).toBe(true);
   });
 
+  it('is free two leases after the first try if the clock of its process was a minute ahead', async () => {
+    const world = new World();
+    world.clock.suspend(60_000);
+    await world.claim().attempt({ enqueue: true });
+    world.clock.suspend(-60_000);
+    expect(await world.try()).toBe(false);
+    await world.clock.advance(1.9 * LEASE);
+    expect(await world.try()).toBe(false);
+    await world.clock.advance(0.15 * LEASE);
+    expect(await world.try()).toBe(true);
+  });
+
   it('is free after two leases, although processes that wait briefly write the queue again and again', async () => {
     const world = new World();
     await world.claim().attempt({ enqueue: true });
@@ -89,6 +101,20 @@ describe('the lock of a process that crashed', () => {
 });
 
 describe('a lock that is held', () => {
+  it('outlasts a jump of the clock of the store, even if the clock of its process is ahead', async () => {
+    const world = new World();
+    world.clock.suspend(60_000);
+    const holder = world.claim();
+    await holder.attempt({ enqueue: true });
+    world.clock.suspend(-60_000);
+    for (const aheadMs of [1_000 * LEASE, 2_000 * LEASE]) {
+      world.aheadMs = aheadMs;
+      await world.clock.advance(LEASE / 4);
+      expect(await world.try()).toBe(false);
+    }
+    expect(await holder.renew(LEASE)).toBe('renewed');
+  });
+
   it('outlasts a clock of the store that is set, by up to a lease, or by any time if the claim is young', async () => {
     for (const { heldFor, setBy } of [
       { heldFor: 10, setBy: 0.9 },

@@ -57,6 +57,9 @@ it('reports that the backend was not asked if a caller got no turn within waitMs
   for (const { error } of callers) expect(error).toBeInstanceOf(LockBackendError);
   expect(network.count('attempt')).toBe(2);
   network.fault = () => 'none';
+  await world.clock.advance(30_000);
+  // The two attempts have timed out, but still count, because the backend has not ended them.
+  expect(network.count('attempt')).toBe(2);
   await world.clock.advance(5_000);
   expect(patient.value?.held).toBe(true);
   expect(await world.queueLength('c')).toBe(0);
@@ -73,6 +76,27 @@ it('reports contention if a caller that was refused before gets no turn for its 
   for (const { error } of callers) expect(error).toBeInstanceOf(LockNotAcquiredError);
   expect(underWay.most).toBe(2);
   for (const key of KEYS) expect(await world.queueLength(key)).toBe(1);
+});
+
+it('sends the next attempt as soon as the backend has ended an attempt that timed out', async () => {
+  const { world, network, locks } = managerOfTwo();
+  const underWay = delayAttempts(world, network, 8_000);
+  for (const key of KEYS) trackPromise(locks.acquire(key));
+  await world.clock.advance(7_999);
+  expect(network.count('attempt')).toBe(2);
+  await world.clock.advance(1);
+  expect([network.count('attempt'), underWay.most]).toEqual([4, 2]);
+});
+
+it('limits the attempts of a backend that states no limit to 1,000, and names the overload', async () => {
+  const world = new TestCluster();
+  const { locks, network } = world.process();
+  network.fault = () => 'hangs';
+  const callers = Array.from({ length: 1_001 }, (_, index) => trackPromise(locks.acquire(`${index}`, { waitMs: 0 })));
+  await world.clock.advance(1_100);
+  expect(network.count('attempt')).toBe(1_000);
+  expect(callers.at(-1)?.error).toBeInstanceOf(LockBackendError);
+  expect(String(callers.at(-1)?.error)).toContain('overloaded');
 });
 
 it('needs no turn for a claim that no caller needs', async () => {

@@ -124,7 +124,9 @@ describe('a process that was blocked', () => {
     const call = trackPromise(locks.run('k', { waitMs: 60_000 }, () => 'ran'));
     await flushPromises();
     world.clock.stall(20_000);
-    await world.clock.advance(900);
+    await world.clock.advance(4_000);
+    expect(network.count('attempt')).toBe(1);
+    await world.clock.advance(1_900);
     expect([call.value, call.error]).toEqual(['ran', undefined]);
   });
 

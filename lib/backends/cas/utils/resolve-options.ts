@@ -1,5 +1,6 @@
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import type { SqlBackendOptions } from '../sql-backend.options.js';
+import { getErrorDetails } from './classify-error.js';
 import type { PoolSettings } from './sql-pool.js';
 
 /** The names of all `SqlBackendOptions`, for `assertKnownOptions`. */
@@ -12,10 +13,13 @@ export const SQL_OPTION_NAMES = {
   driftRatio: true,
 } as const;
 
+/** Matches a URL with any protocol, or the path of a socket. The SQL clients ignore the protocol. */
+const CONNECTION_STRING_PATTERN = /^\s*([a-z][\w+.-]*:\/\/|socket:|\/)/i;
+
 /**
  * Validates the options of an SQL backend, and applies the defaults.
  *
- * @param protocols The URL protocols that the backend accepts, such as `'mysql:'`.
+ * @param protocols The usual URL protocols of the backend, such as `'mysql:'`, for the error message.
  * @throws LockConfigError if an option is invalid.
  */
 export function resolvePoolSettings<Pool>(
@@ -29,9 +33,9 @@ export function resolvePoolSettings<Pool>(
       `${backendName}: set exactly one of url and pool. Is a setting missing, such as DATABASE_URL?`,
     );
   }
-  const source = pool ?? validateUrl(backendName, url!, protocols);
+  if (url !== undefined && !CONNECTION_STRING_PATTERN.test(url)) throw createProtocolError(backendName, protocols);
   return {
-    source,
+    source: pool ?? url!,
     timeoutMs: resolveTimeoutMs(backendName, commandTimeoutMs),
     createTableSql: createTable ? createTableSql : undefined,
   };
@@ -44,7 +48,29 @@ export function resolvePoolSettings<Pool>(
  */
 export function validateUrl(backendName: string, url: string, protocols: readonly string[]): string {
   if (URL.canParse(url) && protocols.includes(new URL(url).protocol)) return url;
-  throw new LockConfigError(`${backendName}: url must begin with ${protocols.join('// or ')}//. Is a setting missing?`);
+  throw createProtocolError(backendName, protocols);
+}
+
+/**
+ * Calls `parse`, in which a client reads a URL, and returns its result.
+ *
+ * @throws LockConfigError if the client rejects the URL. The client's error is not attached, because it has the URL.
+ */
+export function parseWithClient<T>(backendName: string, parse: () => T): T {
+  try {
+    return parse();
+  } catch (error) {
+    const { message } = getErrorDetails(error);
+    throw new LockConfigError(
+      `${backendName}: url is invalid (${message}). Check its parameters, and percent-encode special characters`,
+    );
+  }
+}
+
+function createProtocolError(backendName: string, protocols: readonly string[]): LockConfigError {
+  return new LockConfigError(
+    `${backendName}: url must begin with ${protocols.join('// or ')}//. Is a setting missing?`,
+  );
 }
 
 /**

@@ -1,6 +1,10 @@
 import type { EventEmitter } from 'node:events';
-import { toNotSentError, NotSentError } from '../../../errors/not-sent.error.js';
+import { ResponseTimeouts } from '../../../core/response-timeouts.js';
+import { Semaphore } from '../../../core/utils/semaphore.js';
 import { WaitGroup } from '../../../core/utils/wait-group.js';
+import { createBackendClosedError } from '../../../errors/lock-config.error.js';
+import { toNotSentError, NotSentError } from '../../../errors/not-sent.error.js';
+import { AbandonedConnections } from './abandoned-connections.js';
 import { classifyError, getErrorDetails, type NonRetryableErrors } from './classify-error.js';
 
 /** An SQL statement. Each statement runs as a separate transaction. */
@@ -26,16 +30,32 @@ export interface PoolSettings<Pool> {
 /** A Node-style callback, as `pg` and `mysql2` use it. */
 export type Callback<T> = (error?: unknown, result?: T) => void;
 
+/** Starts an operation that reports its outcome to a callback. */
+type Starter<T> = (callback: Callback<T>) => void;
+
+/** The most connections that a store uses for statements, and the default size of the pools of both clients. */
+const MAX_CONNECTIONS = 10;
+
+const NO_CONNECTION_MESSAGE = 'the pool provided no free or new connection';
+const NO_RESPONSE_MESSAGE = 'the server did not answer';
+/** The message with which `pg` gives up on a statement, without canceling it, if the pool has a `query_timeout`. */
+const CLIENT_TIMEOUT_MESSAGE = 'Query read timeout';
+
+/** A counter that orders the sending of statements and the responses of connections. */
+let logicalTime = 0;
 /** When each connection was opened or last responded. The map is global, because several stores may share a pool. */
 const lastAliveAt = new WeakMap<object, number>();
 
 /** Records that a connection works, because it was just opened or has just responded. */
 export function markConnectionAlive(connection: object): void {
-  lastAliveAt.set(connection, performance.now());
+  lastAliveAt.set(connection, (logicalTime += 1));
 }
 
 /**
  * Runs statements on a connection pool, which may be shared with the application.
+ *
+ * At most `maxConcurrentStatements` statements use a connection at a time. A statement that has timed out counts until
+ * the server has ended it (see `AbandonedConnections`), and its late result is ignored.
  *
  * A firewall or a restarted host may drop all open connections without informing the client. Each of those connections
  * would make a statement wait for the full timeout, and locks would be lost in the meantime. So after a statement gets
@@ -50,8 +70,16 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   protected abstract readonly missingTableCode: string;
   protected readonly pool: Pool;
   /** Whether this class created the pool from a URL. Otherwise the pool belongs to the application. */
-  protected readonly ownsPool: boolean;
+  readonly ownsPool: boolean;
   private readonly inFlight = new WaitGroup();
+  private readonly timeouts = new ResponseTimeouts();
+  private readonly permits: Semaphore;
+  private readonly abandoned = new AbandonedConnections<Connection>(
+    (connections) => this.cancelStatements(connections),
+    (connection) => this.releaseConnection(connection, false),
+  );
+  /** How many requests for a connection have timed out, and are still waiting in the client's pool. */
+  private overdueRequests = 0;
   /**
    * The send time of the latest statement that left its connection unusable. A connection is suspect if its
    * `lastAliveAt` is earlier than this time.
@@ -68,9 +96,19 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
     const { source, timeoutMs } = settings;
     this.ownsPool = typeof source === 'string';
     this.pool = typeof source === 'string' ? createPool(source, timeoutMs) : source;
+    this.permits = new Semaphore(this.maxConcurrentStatements);
     // Raise the limit to avoid Node's warning about too many listeners when many stores share the pool.
     this.pool.setMaxListeners(this.pool.getMaxListeners() + 1);
     for (const [event, listener] of Object.entries(listeners)) this.pool.on(event, listener);
+  }
+
+  /**
+   * How many connections the store's statements may use at the same time. This is the size of the pool without the
+   * dedicated connections. Of the application's pool, the store uses at most half, rounded up.
+   */
+  get maxConcurrentStatements(): number {
+    const size = this.getSharedConnectionCount();
+    return Math.max(1, Math.min(MAX_CONNECTIONS, this.ownsPool ? size : Math.ceil(size / 2)));
   }
 
   /**
@@ -89,7 +127,12 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   /** Waits for the statements in flight, and removes the listeners. Also ends the pool if this class created it. */
   close(): Promise<void> {
     return (this.closing ??= this.inFlight.wait().then(async () => {
-      if (this.ownsPool) await this.endPool();
+      this.abandoned.closeAll();
+      if (this.ownsPool) {
+        // The timeout keeps the process alive, which the sockets of the pool do not.
+        const end = (callback: Callback<void>): void => this.endPool(callback);
+        await this.awaitResponse(end, NO_RESPONSE_MESSAGE).catch(() => undefined);
+      }
       for (const [event, listener] of Object.entries(this.listeners)) this.pool.off(event, listener);
       this.pool.setMaxListeners(this.pool.getMaxListeners() - 1);
     }));
@@ -97,28 +140,55 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
 
   private async send<T>(statement: Statement): Promise<T> {
     // Fail immediately, because a pool that is ending may never provide a connection.
-    if (this.closing !== undefined && this.ownsPool) throw new NotSentError(new Error('the backend is closed'));
+    if (this.closing !== undefined) throw createBackendClosedError(this.name);
     this.inFlight.add();
     try {
-      const connection = await this.acquireConnection();
-      const result = await this.runOnConnection<T>(connection, statement);
-      this.releaseConnection(connection, true);
-      return result;
+      if (!this.permits.tryAcquire()) await this.waitForPermit();
+      return await this.sendWithPermit<T>(statement);
     } finally {
       this.inFlight.done();
     }
   }
 
-  /** Runs a statement on the given connection. If the statement fails, the connection is released. */
-  protected async runOnConnection<T>(connection: Connection, statement: Statement): Promise<T> {
-    const sentAt = performance.now();
+  private async waitForPermit(): Promise<void> {
+    const waiter = {};
+    const acquire = (callback: Callback<void>): void => this.permits.acquire(waiter, callback);
+    await this.awaitResponse(acquire, NO_CONNECTION_MESSAGE).catch((error: Error) => {
+      if (!this.permits.cancel(waiter)) this.permits.release();
+      throw new NotSentError(error);
+    });
+  }
+
+  /** Sends a statement, and releases the permit when the statement no longer occupies a connection. */
+  private async sendWithPermit<T>(statement: Statement): Promise<T> {
+    let lastUsed: Connection | undefined;
     try {
-      const start = (callback: Callback<unknown>): void => this.query(connection, statement, callback);
-      return (await awaitCallback(start, this.settings.timeoutMs, 'the server did not answer')) as T;
+      const connection = await this.acquireConnection((candidate) => (lastUsed = candidate));
+      const result = await this.runOnConnection<T>(connection, statement);
+      this.releaseConnection(connection, true);
+      return result;
+    } finally {
+      if (lastUsed === undefined) this.permits.release();
+      else this.abandoned.afterClose(lastUsed, () => this.permits.release());
+    }
+  }
+
+  /** Runs a statement on the given connection. If the statement fails, the connection is released or abandoned. */
+  protected async runOnConnection<T>(connection: Connection, statement: Statement): Promise<T> {
+    const sentAt = (logicalTime += 1);
+    const start = (callback: Callback<unknown>): void => this.query(connection, statement, callback);
+    try {
+      return (await this.awaitResponse(start, NO_RESPONSE_MESSAGE, () => this.abandoned.close(connection))) as T;
     } catch (error) {
-      const isUsable = this.isConnectionUsableAfter(getErrorDetails(error).code);
+      const { code, message } = getErrorDetails(error);
+      const isUsable = this.isConnectionUsableAfter(code);
       if (!isUsable) this.lastFailureSentAt = Math.max(this.lastFailureSentAt, sentAt);
-      this.releaseConnection(connection, isUsable);
+      if (message.startsWith(NO_RESPONSE_MESSAGE) || message === CLIENT_TIMEOUT_MESSAGE) {
+        this.unrefConnection(connection);
+        this.abandoned.add(connection);
+      } else {
+        this.releaseConnection(connection, isUsable);
+      }
       throw classifyError(this.name, this.permanentErrors, error);
     }
   }
@@ -126,8 +196,10 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   /**
    * Gets a connection that is not in a transaction, and closes suspect connections. The caller must release the
    * returned connection.
+   *
+   * @param onPrepare Receives each connection before it is prepared, because the preparation may time out too.
    */
-  protected async acquireConnection(): Promise<Connection> {
+  protected async acquireConnection(onPrepare?: (connection: Connection) => void): Promise<Connection> {
     let suspect: Connection | undefined;
     for (;;) {
       const connection = await this.connectWithTimeout().catch((error: Error) => {
@@ -140,6 +212,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
       const isSuspect = suspect !== connection && (lastAliveAt.get(connection) ?? -Infinity) < this.lastFailureSentAt;
       suspect = isSuspect ? connection : undefined;
       if (isSuspect) continue;
+      onPrepare?.(connection);
       if (await this.prepareConnection(connection)) return connection;
       // The application released this connection during a transaction. Close the connection, because a rollback of that
       // transaction would also undo the lock writes.
@@ -147,6 +220,8 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
     }
   }
 
+  /** Returns the size of the client's pool, without the connections that stores may keep as dedicated connections. */
+  protected abstract getSharedConnectionCount(): number;
   /** Requests a connection from the client's pool. */
   protected abstract connect(callback: Callback<Connection>): void;
   /**
@@ -159,47 +234,70 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   /** Returns a connection to the pool. An unusable connection is closed instead, because it may be dead or busy. */
   protected abstract releaseConnection(connection: Connection, isUsable: boolean): void;
   protected abstract query(connection: Connection, statement: Statement, callback: Callback<unknown>): void;
-  protected abstract endPool(): Promise<void>;
+  /** See the constructor of `AbandonedConnections`. Must not keep the process alive, or use a connection of the pool. */
+  protected abstract cancelStatements(connections: readonly Connection[]): Promise<readonly Connection[]>;
+  /** Lets the process exit while the connection is open. */
+  protected abstract unrefConnection(connection: Connection): void;
+  protected abstract endPool(callback: Callback<void>): void;
 
   private async connectWithTimeout(): Promise<Connection> {
+    // A request cannot be removed from the queue of the client's pool, so stop adding to a queue that does not move.
+    if (this.overdueRequests > Math.max(MAX_CONNECTIONS, this.getSharedConnectionCount())) {
+      throw new NotSentError(new Error(`${NO_CONNECTION_MESSAGE} to earlier requests`));
+    }
+    const onLateResponse: Callback<Connection> = (_error, connection) => {
+      this.overdueRequests -= 1;
+      if (connection !== undefined) this.releaseConnection(connection, true);
+    };
     try {
-      const timeoutMessage = 'the pool provided no free or new connection';
-      // Release a connection that the pool provides after the timeout.
-      const onLateResult = (connection: Connection): void => this.releaseConnection(connection, true);
-      return await awaitCallback(
-        (callback) => this.connect(callback),
-        this.settings.timeoutMs,
-        timeoutMessage,
-        onLateResult,
-      );
+      const start = (callback: Callback<Connection>): void => this.connect(callback);
+      return await this.awaitResponse(start, NO_CONNECTION_MESSAGE, onLateResponse);
     } catch (error) {
+      if (getErrorDetails(error).message.startsWith(NO_CONNECTION_MESSAGE)) this.overdueRequests += 1;
       throw toNotSentError(classifyError(this.name, this.permanentErrors, error));
     }
+  }
+
+  private awaitResponse<T>(start: Starter<T>, timeoutMessage: string, onLateResponse?: Callback<T>): Promise<T> {
+    return awaitWithTimeout(start, this.timeouts, this.settings.timeoutMs, timeoutMessage, onLateResponse);
   }
 }
 
 /**
- * Calls a function that takes a Node-style callback, and returns its result as a promise.
+ * Calls a function that takes a Node-style callback, and returns its result as a promise. The process stays alive in
+ * the meantime.
  *
  * @param timeoutMessage The start of the error message for a timeout. `awaitCallback` appends `within <timeoutMs> ms`.
- * @param onLateResult Receives a result that arrives after the timeout.
  */
-export function awaitCallback<T>(
-  start: (callback: Callback<T>) => void,
+export function awaitCallback<T>(start: Starter<T>, timeoutMs: number, timeoutMessage: string): Promise<T> {
+  return awaitWithTimeout(start, new ResponseTimeouts(), timeoutMs, timeoutMessage);
+}
+
+/** Like `awaitCallback`, but for a request that no caller awaits. The timeout does not keep the process alive. */
+export function awaitBackgroundCallback<T>(start: Starter<T>, timeoutMs: number): Promise<T> {
+  const timeouts = new ResponseTimeouts();
+  timeouts.unref();
+  return awaitWithTimeout(start, timeouts, timeoutMs, NO_RESPONSE_MESSAGE);
+}
+
+/** @param onLateResponse Receives an error or a result that arrives after the timeout. */
+function awaitWithTimeout<T>(
+  start: Starter<T>,
+  timeouts: ResponseTimeouts,
   timeoutMs: number,
   timeoutMessage: string,
-  onLateResult: (result: T) => void = () => undefined,
+  onLateResponse?: Callback<T>,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     let hasTimedOut = false;
-    const timer = setTimeout(() => {
+    const timeout = timeouts.start(timeoutMs, true, () => {
       hasTimedOut = true;
       reject(new Error(`${timeoutMessage} within ${timeoutMs} ms`));
-    }, timeoutMs);
+    });
     start((error, result) => {
-      clearTimeout(timer);
-      if (error) reject(error);
-      else if (hasTimedOut) onLateResult(result!);
+      timeouts.cancel(timeout);
+      if (hasTimedOut) onLateResponse?.(error, result);
+      else if (error) reject(error);
       else resolve(result!);
     });
   });

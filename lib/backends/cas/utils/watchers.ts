@@ -4,6 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 /** How often all watchers are called while there is no connection for notifications. */
 const POLL_INTERVAL_MS = 100;
 const MAX_RECONNECT_DELAY_MS = 30_000;
+/** How long the connection stays open after the last watcher was removed, so that the next one can reuse it. */
+const IDLE_TIMEOUT_MS = 4_000;
 
 /**
  * Returns the event name for a topic, which is the string that identifies a key in a notification. The prefix is needed
@@ -25,48 +27,81 @@ export type ChangeReceiver = (
  * Receives the changes of a store on a single connection, and passes each change to the watchers of its topic.
  * Reconnects when the connection is lost. While there is no connection, all watchers are called every 100 ms, so that
  * their claims poll the store.
+ *
+ * Without watchers, the connection is closed after a few seconds, and a lost one is not replaced. An idle process
+ * therefore sends nothing, and a serverless database can sleep.
  */
 export class Watchers {
   private readonly emitter = new EventEmitter().setMaxListeners(0);
+  private watcherCount = 0;
   private receiveLoop: Promise<void> | undefined;
   private connection = new AbortController();
+  private idleTimer: NodeJS.Timeout | undefined;
+  /** How many connections have ended or failed since the last one was established. */
+  private failures = 0;
+  /** The monotonic time before which no connection is opened. It also applies to the connection for a new watcher. */
+  private reconnectAt = -Infinity;
   private isClosed = false;
 
   constructor(private readonly receive: ChangeReceiver) {}
 
   /** Calls `onChange` after each change of the topic, until the returned function is called. */
   add(topic: string, onChange: () => void): () => void {
+    let isRemoved = false;
     this.emitter.on(toEventName(topic), onChange);
+    this.watcherCount += 1;
+    clearTimeout(this.idleTimer);
     this.receiveLoop ??= this.runReceiveLoop();
-    return () => void this.emitter.off(toEventName(topic), onChange);
+    return () => {
+      if (isRemoved) return;
+      isRemoved = true;
+      this.emitter.off(toEventName(topic), onChange);
+      this.watcherCount -= 1;
+      if (this.watcherCount === 0) this.idleTimer = setTimeout(() => this.connection.abort(), IDLE_TIMEOUT_MS).unref();
+    };
   }
 
   async close(): Promise<void> {
     this.isClosed = true;
+    clearTimeout(this.idleTimer);
     this.connection.abort();
     await this.receiveLoop;
   }
 
+  private get needsConnection(): boolean {
+    return this.watcherCount > 0 && !this.isClosed;
+  }
+
   private async runReceiveLoop(): Promise<void> {
     const notifyAll = (): void => this.emitter.eventNames().forEach((event) => this.emitter.emit(event));
-    for (let failures = 0; !this.isClosed; failures += 1) {
+    while (this.needsConnection) {
       // These timers need not keep the process alive, because the timer of a waiting caller does that.
       const polling = setInterval(notifyAll, POLL_INTERVAL_MS).unref();
       const onConnected = (): void => {
-        failures = 0;
+        this.failures = 0;
         clearInterval(polling);
         // Wake all watchers, because changes may have been missed while there was no connection.
         notifyAll();
       };
-      this.connection = new AbortController();
-      try {
-        if (failures > 0)
-          await sleep(getReconnectDelayMs(failures), undefined, { signal: this.connection.signal, ref: false });
-        await this.receive(this.connection, onConnected, (topic) => this.emitter.emit(toEventName(topic)));
-      } catch {
+      await this.connectAndReceive(onConnected).catch(() => {
         // Ignore the error and reconnect. If the store is down, the requests of the claims report the outage.
-      }
+      });
       clearInterval(polling);
+    }
+    this.receiveLoop = undefined;
+  }
+
+  /** Waits for the end of the backoff, and receives changes on a new connection if one is still needed then. */
+  private async connectAndReceive(onConnected: () => void): Promise<void> {
+    this.connection = new AbortController();
+    const delayMs = this.reconnectAt - performance.now();
+    if (delayMs > 0) await sleep(delayMs, undefined, { signal: this.connection.signal, ref: false });
+    if (!this.needsConnection) return;
+    try {
+      await this.receive(this.connection, onConnected, (topic) => this.emitter.emit(toEventName(topic)));
+    } finally {
+      this.failures += 1;
+      this.reconnectAt = performance.now() + getReconnectDelayMs(this.failures);
     }
   }
 }

@@ -1,0 +1,85 @@
+import { type ObjectNames, VERSION_FLOOR } from './postgres.schema.js';
+import { buildFingerprintSql } from './verify-schema.js';
+
+/** The 1-based index of a row's key in the parameter $1. */
+const KEY_INDEX = 'array_position($1::bytea[], key)';
+const RETURNING = `RETURNING ${KEY_INDEX}::text AS key_index, version::text AS version`;
+/** A condition that is true, and sets the lock timeout before the statement looks at its first row. */
+const SET_LOCK_TIMEOUT = `(SELECT set_config('lock_timeout', $2, true)) IS NOT NULL`;
+
+/**
+ * The statements that write any number of keys, and return the index and the version of each key that they wrote.
+ * In each statement, $1 is the array of keys, and $2 is how many milliseconds it may wait for a database lock.
+ */
+export interface WriteStatements {
+  /** $3 is the array of values, and $4 the fingerprint of the verified schema. */
+  readonly insert: string;
+  /** $3 is the array of values, $4 the fingerprint, $5 the array of expected versions, and $6 that of notify flags. */
+  readonly update: string;
+  /** $3 is the array of expected versions. */
+  readonly delete: string;
+}
+
+/**
+ * Builds the statements for writes.
+ *
+ * **The versions of a key must increase in the order of its writes.** An insertion takes its version from the sequence
+ * before it writes the row. If another insertion and a deletion happened in between, the delayed row would have a lower
+ * version than the deleted one. An advisory lock for each key prevents this by serializing the insertions and deletions
+ * of that key. The lock is taken in the WHERE clause, and so before the version. An update needs no advisory lock,
+ * because it takes its version after finding the row with the expected version.
+ *
+ * **The statements cannot deadlock.** Only a statement for a single key waits, and it takes the advisory lock before
+ * the row lock. A statement for several keys skips the keys that are locked.
+ *
+ * Insertions and deletions send no notifications, because no other process is waiting for their keys.
+ *
+ * @param onLockedKey What a statement does if another transaction has the advisory lock or the row lock of a key.
+ * An insertion cannot see the uncommitted insertion of another program, so it waits for that in any case.
+ * @param commitLockTimeoutMs The lock timeout for the commit of an update. Commits with notifications wait for each
+ * other, which must not count as a locked row.
+ */
+export function buildWriteStatements(
+  names: ObjectNames,
+  onLockedKey: 'wait' | 'skip',
+  commitLockTimeoutMs: number,
+): WriteStatements {
+  const { name: table, channel } = names;
+  const shouldSkip = onLockedKey === 'skip';
+  // The hash includes the table name, because other tables and programs may use advisory locks in the same database.
+  const lockId = `hashtextextended('nestjs-locked ${table} ' || encode(key, 'hex'), 0)`;
+  const lockKey = shouldSkip ? `pg_try_advisory_xact_lock(${lockId})` : `pg_advisory_xact_lock(${lockId}) IS NOT NULL`;
+  const matchRows = (keys: string, versions: string): string => {
+    const condition = `key = ANY (${keys}) AND version = (${versions}::bigint[])[${KEY_INDEX}]`;
+    return shouldSkip
+      ? `key = ANY (ARRAY(SELECT key FROM ${table} WHERE ${condition} FOR UPDATE SKIP LOCKED))`
+      : condition;
+  };
+  // ON CONFLICT would wait for a transaction that has changed an existing row. A scalar subquery always looks up the
+  // key in the index, whereas NOT EXISTS may become a join that reads the whole table.
+  const skipExisting = shouldSkip ? `AND (SELECT true FROM ${table} WHERE key = given.key) IS NULL` : '';
+  const lockedKeys = `ARRAY(SELECT key FROM unnest($1::bytea[]) AS key WHERE ${SET_LOCK_TIMEOUT} AND ${lockKey})`;
+  const nextVersion = buildNextVersionSql(names);
+  return {
+    insert: `INSERT INTO ${table} (key, value, version, written_at) SELECT key, value, ${nextVersion}, clock_timestamp()
+      FROM unnest($1::bytea[], $3::bytea[]) AS given (key, value)
+      WHERE ${SET_LOCK_TIMEOUT} AND ${lockKey} ${skipExisting}
+      ON CONFLICT (key) DO NOTHING ${RETURNING}`,
+    update: `UPDATE ${table} SET value = ($3::bytea[])[${KEY_INDEX}], version = ${nextVersion},
+      written_at = clock_timestamp() WHERE ${SET_LOCK_TIMEOUT} AND ${matchRows('$1::bytea[]', '$5')} ${RETURNING},
+      CASE WHEN ($6::boolean[])[${KEY_INDEX}] THEN pg_notify('${channel}', encode(key, 'hex'))::text END,
+      set_config('lock_timeout', '${commitLockTimeoutMs}', true)`,
+    delete: `DELETE FROM ${table} WHERE ${matchRows(lockedKeys, '$3')} ${RETURNING}`,
+  };
+}
+
+/**
+ * Returns an SQL expression for the next version. It is NULL if the schema is no longer the one with the fingerprint
+ * in $4, or if the number from the sequence is not a valid version. The whole statement then fails, because the column
+ * is NOT NULL.
+ */
+function buildNextVersionSql(names: ObjectNames): string {
+  const [min, max] = [VERSION_FLOOR, Number.MAX_SAFE_INTEGER];
+  return `CASE WHEN ${buildFingerprintSql(names)} = $4
+    THEN nullif(nullif(least(greatest(nextval('${names.sequence}'), ${min}), ${max}), ${min}), ${max}) END`;
+}

@@ -1,0 +1,113 @@
+import { expect, it } from '@jest/globals';
+import { RequestScheduler, type RequestPriority } from '../../../lib/backends/cas/request-scheduler.js';
+import { CasBackend, type CasStore, MemoryStore, NotSentError } from '../../../lib/backends/index.js';
+import { LockBackendError, LockConfigError, LockManager } from '../../../lib/core/index.js';
+import { createRepeatableRandom } from '../../support/repeatable-random.js';
+import { trackPromise } from '../../support/test-cluster.js';
+import { VirtualClock } from '../../support/virtual-clock.js';
+
+const VALUE = Buffer.from('value');
+
+/** Creates a store that takes `latencyMs` for each request, and records the keys of each request. */
+function createSlowStore(clock: VirtualClock, latencyMs: number, settings: Partial<CasStore> & { batches?: true }) {
+  const memory = new MemoryStore(() => clock.now());
+  const requests: string[] = [];
+  const inFlight = { now: 0, most: 0 };
+  const delay = async <T>(keys: string, respond: () => Promise<T>): Promise<T> => {
+    requests.push(keys);
+    inFlight.most = Math.max(inFlight.most, (inFlight.now += 1));
+    await new Promise<void>((resolve) => void clock.setTimeout(resolve, latencyMs));
+    inFlight.now -= 1;
+    return respond();
+  };
+  const writeBatch: CasStore['writeBatch'] = (writes) =>
+    delay(writes.map(({ key }) => key).join(' '), () =>
+      Promise.all(
+        writes.map(async ({ key, next, expected }) =>
+          key === 'locked' ? undefined : memory.write(key, next, expected),
+        ),
+      ),
+    );
+  const store: CasStore = {
+    name: 'slow',
+    read: (key) => delay(key, () => memory.read(key)),
+    write: (key, next, expected) => delay(key, () => memory.write(key, next, expected)),
+    ...(settings.batches && { writeBatch }),
+    ...settings,
+  };
+  return { store, requests, inFlight };
+}
+
+function setUp(latencyMs: number, settings: Parameters<typeof createSlowStore>[2]) {
+  const clock = new VirtualClock();
+  const { store, ...observations } = createSlowStore(clock, latencyMs, settings);
+  const scheduler = new RequestScheduler(store, clock);
+  const write = (key: string, priority: RequestPriority = 'normal', expected: bigint | null = null) =>
+    trackPromise(scheduler.write({ key, next: VALUE, expected, notify: false, claimLifetimeMs: undefined }, priority));
+  return { clock, store, scheduler, write, ...observations };
+}
+
+it('keeps capacity free for releases and renewals, and sends them before waiting attempts', async () => {
+  const { clock, write, requests, inFlight } = setUp(100, { maxConcurrentRequests: 3 });
+  for (const key of ['attempt1', 'attempt2']) write(key);
+  for (const key of ['release1', 'release2']) write(key, 'release');
+  for (const key of ['renewal1', 'renewal2']) write(key, 'renewal');
+  await clock.advance(99);
+  expect(requests).toEqual(['attempt1', 'release1', 'renewal1']);
+  await clock.advance(500);
+  expect(requests.slice(3)).toEqual(['renewal2', 'release2', 'attempt2']);
+  expect(inFlight.most).toBe(3);
+});
+
+it('batches writes of one kind with different keys, up to the size that the store allows', async () => {
+  const { clock, write, requests } = setUp(10, { batches: true, maxBatchSize: 3 });
+  const results = [write('a'), write('a'), write('x', 'normal', 1n), write('b'), write('c'), write('d')];
+  await clock.advance(10);
+  expect(requests).toEqual(['a b c', 'a d', 'x']);
+  expect(results.map(({ value }) => value?.ok)).toEqual([true, false, false, true, true, true]);
+});
+
+it('repeats a write by itself if the store has left it out of its batch', async () => {
+  const { clock, write, requests } = setUp(10, { batches: true });
+  const [locked, other] = [write('locked'), write('other')];
+  await clock.advance(10);
+  expect([locked.state, other.value?.ok]).toEqual(['pending', true]);
+  await clock.advance(10);
+  expect([requests, locked.value?.ok]).toEqual([['locked other', 'locked'], true]);
+});
+
+it('rejects a request that has waited for two seconds, and never sends it', async () => {
+  const { clock, write, requests } = setUp(5_000, { maxConcurrentRequests: 1 });
+  const [, waiting] = [write('first'), write('waiting')];
+  await clock.advance(2_000);
+  expect(waiting.error).toBeInstanceOf(NotSentError);
+  await clock.advance(10_000);
+  expect(requests).toEqual(['first']);
+});
+
+it('refuses new callers of an overloaded store, and keeps the lock that was held before', async () => {
+  const { clock, store, inFlight } = setUp(200, { maxConcurrentRequests: 10 });
+  const dependencies = { clock, random: createRepeatableRandom() };
+  const locks = new LockManager({ backend: new CasBackend({ store }, dependencies), waitMs: 2_000 }, dependencies);
+  const leader = trackPromise(locks.acquire('leader'));
+  await clock.advance(200);
+  const calls = [];
+  for (let index = 0; index < 2_000; index += 1) {
+    calls.push(trackPromise(locks.run(`${index}`, () => 'ran')));
+    await clock.advance(10);
+  }
+  expect([leader.value?.held, inFlight.most <= 10]).toEqual([true, true]);
+  const errors = calls.filter(({ state }) => state === 'rejected').map(({ error }) => error);
+  expect(errors.length).toBeGreaterThan(0);
+  expect(errors.filter((error) => !(error instanceof LockBackendError))).toEqual([]);
+  expect(calls.slice(1_000).some(({ value }) => value === 'ran')).toBe(true);
+});
+
+it('fails at once with the remedy after the backend has closed its store', async () => {
+  const { store } = setUp(10, { close: async () => undefined });
+  const backend = new CasBackend({ store });
+  await new LockManager({ backend }).close();
+  const error = await new LockManager({ backend }).run('k', () => 'ran').catch((each: unknown) => each);
+  expect(error).toBeInstanceOf(LockConfigError);
+  expect(String(error)).toContain('Create a new backend');
+});
