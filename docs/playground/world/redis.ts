@@ -87,6 +87,7 @@ export class Redis {
       runScript: async (keys, args) => server.run(keys, args),
       subscribe: async () => undefined,
       reconnectSubscriber: () => undefined,
+      verifyPermissions: async () => undefined,
       info: async () => '',
       async *scan() {},
       close: () => undefined,

@@ -64,12 +64,14 @@ export class RedisBucket {
   private serverTimeMicros = 0;
   /** The local monotonic time at which the request for `serverTimeMicros` was sent, in milliseconds. */
   private serverTimeRequestedAt = 0;
+  /** How long the latest command took by the clock, in milliseconds. */
+  private lastRoundTripMs = 0;
 
   /**
    * @param keyPrefix `<prefix>:{<index>}:`. The hash tag puts all keys and channels of the bucket into one hash slot.
    */
   constructor(
-    private readonly keyPrefix: string,
+    readonly keyPrefix: string,
     readonly channel: RedisChannel,
     private readonly transport: RedisTransport,
     private readonly clock: Clock,
@@ -144,9 +146,13 @@ export class RedisBucket {
     // `notAfter` is the server time after which the script rejects the attempts of this batch, because the command has
     // timed out in this process. The value is an upper bound: the server read its clock after `serverTimeRequestedAt`,
     // so the server's clock has advanced since then by no more than the local clock.
-    const offsetMicros = (sentAt - this.serverTimeRequestedAt + this.commandTimeoutMs) * 1_000;
+    // The timeout stops while the event loop is blocked, and while earlier replies arrive over a slow link. The latest
+    // round trip shows how long that takes at present. Without it, every attempt of a busy process could be late.
+    const allowedMs = this.commandTimeoutMs + this.lastRoundTripMs;
+    const offsetMicros = (sentAt - this.serverTimeRequestedAt + allowedMs) * 1_000;
     const notAfter = this.serverTimeMicros === 0 ? 0 : Math.ceil(this.serverTimeMicros + offsetMicros);
     const replies = await this.transport.runScript(keys, [notAfter, batch.verbs, ...batch.payloads]);
+    this.lastRoundTripMs = this.clock.now() - sentAt;
     const [serverTimeMicros] = replies as [number];
     if (serverTimeMicros > 0) {
       this.serverTimeMicros = serverTimeMicros;

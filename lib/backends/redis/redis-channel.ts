@@ -44,12 +44,12 @@ export class RedisChannel {
 
   /**
    * Subscribes again after the subscription was lost. Then makes all claims query the server, because they may have
-   * missed notifications in between.
+   * missed notifications in between. Without claims, the next attempt subscribes, so that an idle process stays quiet.
    */
   async resubscribe(): Promise<void> {
-    if (this.subscription === undefined && this.listeners.size === 0) return;
     this.subscription = undefined;
     this.isSubscribed = false;
+    if (this.listeners.size === 0) return;
     await this.subscribe().then(
       () => [...this.listeners.values()].forEach((listener) => listener.onNotification()),
       // After a failure, the transport calls `onUnsubscribed` again when it is time to retry.

@@ -150,8 +150,8 @@ export class RedisClaim implements BackendClaim {
     // Do not resend if a later attempt has superseded this one, or if the claim has been withdrawn since.
     if (attemptNumber !== this.lastRequestNumber) return false;
     if (outcome === 'outdated') this.lastWaitingReply = { sequence: this.lastWaitingReply.sequence, epoch: '' };
-    // A `late` reply can be a false alarm, caused by the server's clock being set forward. The reply has updated the
-    // bucket's estimate of that clock, so a second attempt can succeed.
+    // A `late` reply can be a false alarm, caused by the server's clock being set forward or by a blocked event loop.
+    // The reply has updated the bucket's estimates of both, so a second attempt can succeed.
     return outcome === 'outdated' || outcome === 'late';
   }
 

@@ -1,12 +1,21 @@
+import type { ResponseTimeouts } from '../../core/response-timeouts.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { waitBeforeSending, RedisConnectionPool } from './redis-connection-pool.js';
-import { classifyError } from './redis.errors.js';
+import { NotSentError } from '../../errors/not-sent.error.js';
+import { RedisConnectionPool } from './redis-connection-pool.js';
+import { RedisConnector } from './redis-connector.js';
+import { classifyError, createNoPubSubError, findPermissionError, isUnsupportedCommand } from './redis.errors.js';
 import type { CommandArguments, RedisDriver } from './drivers/redis-driver.interface.js';
 import type { RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
 import { loadScript, type Script } from './scripts/calls.lua.js';
+import { PERMISSIONS_LUA } from './scripts/permissions.lua.js';
 
 /** The delay before a failed subscription is retried. */
 const RESUBSCRIBE_DELAY_MS = 500;
+/**
+ * How often in a row a server may close the connection in response to SUBSCRIBE before the backend concludes that the
+ * server is a proxy without Pub/Sub.
+ */
+const MAX_DROPPED_SUBSCRIPTIONS = 3;
 
 /**
  * Routes each command to the server that stores its key, and follows Cluster redirects. Keeps two connections to each
@@ -18,6 +27,10 @@ export class RedisRouter implements RedisTransport {
   private readonly script: Script;
   private readonly commandPool: RedisConnectionPool;
   private readonly subscriberPool: RedisConnectionPool;
+  /** Opens the connections that find the primaries of a Cluster. */
+  private readonly discoveryConnector: RedisConnector;
+  private hasSubscribed = false;
+  private droppedSubscriptions = 0;
   private readonly subscribedChannels = new Set<string>();
   /** The channels whose subscription has failed, and for which a retry is scheduled. */
   private readonly channelsToResubscribe = new Set<string>();
@@ -28,12 +41,14 @@ export class RedisRouter implements RedisTransport {
 
   constructor(
     private readonly driver: RedisDriver,
-    private readonly commandTimeoutMs: number,
+    timeouts: ResponseTimeouts,
+    commandTimeoutMs: number,
     private readonly listeners: RedisTransportListeners,
   ) {
     this.isCluster = driver.isCluster;
     this.script = loadScript({ cluster: driver.isCluster });
-    this.commandPool = new RedisConnectionPool(driver, commandTimeoutMs, {
+    this.discoveryConnector = new RedisConnector(timeouts, commandTimeoutMs, driver.connectTimeoutMs);
+    this.commandPool = new RedisConnectionPool(driver, timeouts, commandTimeoutMs, {
       onMessage: () => undefined,
       onReady: () => {
         this.writesSynchronously = driver.writesSynchronously;
@@ -41,7 +56,7 @@ export class RedisRouter implements RedisTransport {
       },
       onClosed: () => (this.writesSynchronously = false),
     });
-    this.subscriberPool = new RedisConnectionPool(driver, commandTimeoutMs, {
+    this.subscriberPool = new RedisConnectionPool(driver, timeouts, commandTimeoutMs, {
       onMessage: listeners.onMessage,
       onReady: () => undefined,
       onClosed: () => {
@@ -60,14 +75,23 @@ export class RedisRouter implements RedisTransport {
     });
   }
 
+  async verifyPermissions(keyPrefix: string): Promise<void> {
+    const key = `${keyPrefix}check`;
+    const args = [PERMISSIONS_LUA, 1, key, `${keyPrefix}notify:check`, this.isCluster ? 'cluster' : 'standalone'];
+    const error = findPermissionError((await this.sendRouted(key, 'eval', args)) as [string, string][]);
+    if (error !== undefined) throw error;
+  }
+
   async subscribe(channel: string): Promise<void> {
     try {
       // Send an ordinary command first, to learn which node owns the channel. With ioredis 5, SSUBSCRIBE on the wrong
       // node never settles.
       if (this.isCluster) await this.sendRouted(channel, 'pttl', [channel]);
       await this.sendRouted(channel, this.isCluster ? 'ssubscribe' : 'subscribe', [channel], this.subscriberPool);
+      this.hasSubscribed = true;
       this.subscribedChannels.add(channel);
-    } catch (error) {
+    } catch (cause) {
+      const error = await this.explainFailedSubscription(channel, cause as Error);
       if (!this.subscriberPool.isClosed && !(error instanceof LockConfigError)) this.scheduleResubscribe(channel);
       throw error;
     }
@@ -96,6 +120,26 @@ export class RedisRouter implements RedisTransport {
   close(): void {
     this.commandPool.close();
     this.subscriberPool.close();
+    this.discoveryConnector.close();
+  }
+
+  /**
+   * Returns a LockConfigError if the server has no Pub/Sub, and otherwise the error itself. Some proxies do not reply to
+   * SUBSCRIBE, but close the connection. That differs from an outage in that no subscription has ever succeeded, and
+   * that the server responds to other commands.
+   */
+  private async explainFailedSubscription(channel: string, error: Error): Promise<Error> {
+    if (isUnsupportedCommand(error)) return createNoPubSubError(error.cause);
+    if (this.hasSubscribed || this.isCluster || error instanceof LockConfigError) return error;
+    const wasDropped = !(error instanceof NotSentError) && /closed|ECONNRESET|EPIPE/.test(error.message);
+    const isServerUp =
+      wasDropped &&
+      (await this.sendRouted(channel, 'pttl', [channel]).then(
+        () => true,
+        () => false,
+      ));
+    this.droppedSubscriptions = isServerUp ? this.droppedSubscriptions + 1 : 0;
+    return this.droppedSubscriptions >= MAX_DROPPED_SUBSCRIPTIONS ? createNoPubSubError(error) : error;
   }
 
   /**
@@ -147,10 +191,12 @@ export class RedisRouter implements RedisTransport {
   }
 
   private findPrimaries(): Promise<readonly string[]> {
-    this.primaries ??= this.driver.findPrimaries().catch((error: unknown) => {
-      this.primaries = undefined;
-      throw classifyError(error, this.isCluster);
-    });
-    return waitBeforeSending(this.primaries, this.commandTimeoutMs);
+    this.primaries ??= this.discoveryConnector
+      .connect((attempt) => this.driver.findPrimaries(attempt))
+      .catch((error: unknown) => {
+        this.primaries = undefined;
+        throw classifyError(error, this.isCluster);
+      });
+    return this.discoveryConnector.waitBeforeSending(this.primaries);
   }
 }

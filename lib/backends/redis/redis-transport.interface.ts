@@ -18,6 +18,8 @@ export interface RedisTransport {
   subscribe(channel: string): Promise<void>;
   /** Replaces the subscriber connections. Used when such a connection still leads to a former primary. */
   reconnectSubscriber(): void;
+  /** Rejects with a LockConfigError if the server of a bucket forbids a command that the script needs. */
+  verifyPermissions(keyPrefix: string): Promise<void>;
   /** Returns the reply of the server to `INFO`. */
   info(): Promise<string>;
   /** Yields the keys that match the glob pattern. A key may be yielded more than once. */

@@ -6,6 +6,7 @@ import {
   type StoredReport,
 } from '../../core/lock-backend.interface.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../../core/clock.js';
+import { ResponseTimeouts } from '../../core/response-timeouts.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { RedisBucket } from './redis-bucket.js';
 import { CLUSTER_BUCKET_COUNT, getClusterBucketIndex } from './cluster-buckets.js';
@@ -21,6 +22,10 @@ import { RedisRouter } from './redis-router.js';
 
 /** The length of the random process id. 12 characters contain 72 random bits. */
 const PROCESS_ID_LENGTH = 12;
+
+const NO_INFO_CONSEQUENCE =
+  'locks work without INFO, but the server settings are not checked, and a caller that waits during a failover may ' +
+  'get a fencing token that is too small. Allow it with +info';
 
 /**
  * Stores locks on Redis or Valkey: a standalone server, a primary managed by Sentinel, or a Cluster. When a lock is
@@ -41,6 +46,7 @@ export class RedisBackend implements LockBackend {
   private readonly processId: string;
   private readonly onWarning: (warning: string) => void;
   private readonly reportedWarnings = new Set<string>();
+  private isClosed = false;
 
   /**
    * Creates the backend. It connects when it is first used.
@@ -57,6 +63,7 @@ export class RedisBackend implements LockBackend {
     } = {},
   ) {
     const { connection, prefix, commandTimeoutMs, onWarning } = resolveOptions(options);
+    const { clock = systemClock } = dependencies;
     this.onWarning = onWarning;
     this.processId = (dependencies.random ?? systemRandom).id().slice(0, PROCESS_ID_LENGTH);
     const listeners: RedisTransportListeners = {
@@ -66,12 +73,12 @@ export class RedisBackend implements LockBackend {
     };
     this.transport =
       dependencies.createTransport?.(listeners) ??
-      new RedisRouter(createDriver(connection, commandTimeoutMs), commandTimeoutMs, listeners);
+      new RedisRouter(createDriver(connection), new ResponseTimeouts(clock), commandTimeoutMs, listeners);
     this.prefix = prefix;
     this.buckets = Array.from({ length: this.transport.isCluster ? CLUSTER_BUCKET_COUNT : 1 }, (_, index) => {
       const keyPrefix = `${this.prefix}:{${index}}:`;
       const channel = new RedisChannel(`${keyPrefix}notify:${this.processId}`, this.transport);
-      return new RedisBucket(keyPrefix, channel, this.transport, dependencies.clock ?? systemClock, commandTimeoutMs);
+      return new RedisBucket(keyPrefix, channel, this.transport, clock, commandTimeoutMs);
     });
   }
 
@@ -139,6 +146,7 @@ export class RedisBackend implements LockBackend {
   }
 
   async close(): Promise<void> {
+    this.isClosed = true;
     this.transport.close();
   }
 
@@ -151,17 +159,20 @@ export class RedisBackend implements LockBackend {
     return this.buckets.find(({ channel }) => channel.name === name)?.channel;
   }
 
-  /** Checks the server settings and the permission to subscribe, and reports each new warning to `onWarning`. */
+  /** Checks the server settings and the permissions, and reports each new warning to `onWarning`. */
   private async checkServer(): Promise<void> {
-    // Try to subscribe, because in Redis 7 a new ACL user has no access to channels by default. Without a warning about
-    // that missing permission, the application would start normally and fail at its first lock.
-    const subscriptionWarnings = this.buckets[0]!.channel.subscribe().then(
-      () => [],
-      (error: unknown) =>
-        error instanceof LockConfigError ? [`every lock that may wait fails. ${error.message}`] : [],
-    );
-    const info = await this.transport.info().catch(() => '');
-    for (const warning of [...getServerWarnings(info, this.transport.isCluster), ...(await subscriptionWarnings)]) {
+    const { channel, keyPrefix } = this.buckets[0]!;
+    // Without a warning about a missing permission, the application would start normally and fail at its first lock. In
+    // Redis 7, for example, a new ACL user has no access to channels.
+    const { transport } = this;
+    const warnings = await Promise.all([
+      transport.info().then((info) => getServerWarnings(info, transport.isCluster), explainAs(NO_INFO_CONSEQUENCE)),
+      transport.verifyPermissions(keyPrefix).then(() => [], explainAs('locks fail, some only when processes compete')),
+      channel.subscribe().then(() => [], explainAs('every lock that may wait fails')),
+    ]);
+    // Closing the backend fails the checks, which says nothing about the server.
+    if (this.isClosed) return;
+    for (const warning of warnings.flat()) {
       if (this.reportedWarnings.has(warning)) continue;
       this.reportedWarnings.add(warning);
       try {
@@ -173,10 +184,15 @@ export class RedisBackend implements LockBackend {
   }
 }
 
-function createDriver(connection: RedisConnection, timeoutMs: number): RedisDriver {
-  if (!('client' in connection)) return createIoredisDriver(connection, timeoutMs);
+/** Returns a function that converts the error of a check into a warning, if the configuration has caused the error. */
+function explainAs(consequence: string): (error: unknown) => string[] {
+  return (error) => (error instanceof LockConfigError ? [`${consequence}. ${error.message}`] : []);
+}
+
+function createDriver(connection: RedisConnection): RedisDriver {
+  if (!('client' in connection)) return createIoredisDriver(connection);
   const { client } = connection;
-  return isIoredis(client) ? createIoredisDriver({ client }, timeoutMs) : createNodeRedisDriver(client, timeoutMs);
+  return isIoredis(client) ? createIoredisDriver({ client }) : createNodeRedisDriver(client);
 }
 
 function escapeGlob(text: string): string {

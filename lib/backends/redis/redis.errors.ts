@@ -2,16 +2,19 @@ import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 
+/** Matches the replies of servers and proxies that do not have a command. */
+const UNSUPPORTED_COMMAND =
+  /(unknown|unsupported|disabled) (redis )?(sub)?command|command.* (not (supported|allowed|available)|is disabled)/i;
+const PERMISSION_DENIED = /NOPERM|The user executing the script|ACL failure in script/i;
+const PERMISSIONS_LINK = 'See "ACL permissions" in docs/backends/redis.md';
+
 /**
  * Patterns of configuration errors, which a retry cannot fix, each with advice for the user. The patterns match
  * anywhere in the message, because servers word the errors differently and wrap errors that occur inside a script.
  */
 const CONFIG_ERRORS = [
   [/NOAUTH|WRONGPASS|invalid password|invalid username-password/i, 'login refused. Check user name and password'],
-  [
-    /NOPERM|The user executing the script|ACL failure in script/i,
-    'permission denied. See "ACL permissions" in docs/backends/redis.md',
-  ],
+  [PERMISSION_DENIED, `permission denied. ${PERMISSIONS_LINK}`],
   [
     /DENIED .*protected mode/s,
     'the server is in protected mode and accepts only local clients. Set a password, or turn protected mode off',
@@ -19,7 +22,12 @@ const CONFIG_ERRORS = [
   [/certificate|altnames|wrong version number|SSL routines/i, 'no TLS connection. Check the certificates and the port'],
   [/WRONGTYPE/, 'a key of the locks is used for something else. Set another prefix'],
   [/CROSSSLOT/, 'keys of one lock are in several hash slots: the prefix must not contain braces'],
-  [/unknown command|Unknown subcommand/i, 'the server is too old, or forbids a command that is needed'],
+  [
+    UNSUPPORTED_COMMAND,
+    'the server is too old, or forbids a command that is needed. Use Redis 6.2 or Valkey with Lua scripts and Pub/Sub, ' +
+      'and connect to it without a proxy that lacks them',
+  ],
+  [/as reply type byte|Unknown RESP type/, 'the server is not Redis. Check the host and the port'],
 ] as const;
 
 /**
@@ -64,4 +72,46 @@ export function classifyError(error: unknown, isCluster: boolean): Error {
     : CONFIG_ERRORS.find(([pattern]) => pattern.test(message))?.[1];
   if (advice !== undefined) return new LockConfigError(`redis: ${advice} (${detail})`, undefined, { cause });
   return detail === message ? cause : new Error(detail, { cause });
+}
+
+/**
+ * Returns the error for the commands that the server forbids, or undefined if it forbids none. Other failures, such as
+ * those of a server that is out of memory, are ignored, because the server checks permissions first.
+ *
+ * @param failures The reply of `permissions.lua.ts`.
+ */
+export function findPermissionError(
+  failures: readonly (readonly [command: string, error: string])[],
+): Error | undefined {
+  const denied = failures.filter(([, error]) => PERMISSION_DENIED.test(error));
+  if (denied.length > 0) {
+    const rules = denied.map(([command]) => `+${command}`).join(' ');
+    return new LockConfigError(
+      `redis: permission denied. The user needs ${rules} for the keys and channels of the prefix. ${PERMISSIONS_LINK} ` +
+        `(${denied[0]?.[1]})`,
+    );
+  }
+  const missing = failures.filter(([, error]) => !/\bOOM\b/.test(error) && UNSUPPORTED_COMMAND.test(error));
+  if (missing.length === 0) return undefined;
+  const commands = missing.map(([command]) => command.toUpperCase()).join(', ');
+  return new LockConfigError(
+    `redis: scripts cannot call ${commands} on this server. Remove rename-command for them, or use Redis 6.2 ` +
+      `(7.0 in a Cluster) or Valkey (${missing[0]?.[1]})`,
+  );
+}
+
+/** Returns whether a classified error says that the server or a proxy does not have the command. */
+export function isUnsupportedCommand(error: Error): error is Error & { readonly cause: Error } {
+  return (
+    error instanceof LockConfigError && error.cause instanceof Error && UNSUPPORTED_COMMAND.test(error.cause.message)
+  );
+}
+
+export function createNoPubSubError(cause: Error): LockConfigError {
+  return new LockConfigError(
+    'redis: the server does not accept SUBSCRIBE, which waiting for a lock needs. Connect to Redis directly, or ' +
+      `through a proxy that supports Pub/Sub (${cause.message})`,
+    undefined,
+    { cause },
+  );
 }

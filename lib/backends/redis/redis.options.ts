@@ -1,6 +1,7 @@
 import type { Cluster, Redis, RedisOptions } from 'ioredis';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import { normalizeRedisUrl } from './redis-url.js';
 
 /**
  * How to connect to the server. If you pass a client, the backend opens its own connections with the same settings. The
@@ -28,7 +29,7 @@ export interface NodeRedisClient {
 
 /** The ways to connect with `ioredis`. */
 export type IoredisConnection =
-  /** A URL such as `redis://user:password@host:6379/0`. Use `rediss://` for TLS. */
+  /** A URL such as `redis://user:password@host:6379/0`. Use `rediss://` for TLS, or the path of a Unix socket. */
   | { readonly url: string }
   /** The options for `new Redis(options)` of ioredis, which may include Sentinel options. */
   | { readonly options: RedisOptions }
@@ -41,7 +42,8 @@ export type RedisBackendOptions = RedisConnection & {
   readonly prefix?: string | undefined;
   /**
    * How long the backend waits for a response, in milliseconds. If a connection has requests in flight and receives no
-   * response for this long, the backend replaces the connection. Must be between 10 and 60,000. Default: 1000.
+   * response for this long, the backend replaces the connection. Time in which the event loop is blocked does not
+   * count, and opening a connection may take 10 seconds longer. Must be between 10 and 60,000. Default: 1000.
    */
   readonly commandTimeoutMs?: number | undefined;
   /**
@@ -86,12 +88,7 @@ function resolveConnection(options: Partial<Record<'url' | 'options' | 'client',
   if (optionName === undefined || otherNames.length > 0)
     throw new LockConfigError('RedisBackend needs exactly one of url, options and client');
   const value = options[optionName];
-  if (optionName === 'url' && !isRedisUrl(value)) {
-    throw new LockConfigError(
-      'RedisBackend: url must look like redis://user:password@host:6379/0, or rediss://, ' +
-        'with special characters encoded (# is %23)',
-    );
-  }
+  if (optionName === 'url') return { url: normalizeRedisUrl(value) };
   if (optionName === 'options' && (typeof value !== 'object' || value === null)) {
     throw new LockConfigError('RedisBackend: options must be an object, as for new Redis(options)');
   }
@@ -104,7 +101,7 @@ function resolveConnection(options: Partial<Record<'url' | 'options' | 'client',
   if (optionName === 'client' && !isIoredis(value ?? {}) && !isNodeRedis(value ?? {})) {
     throw new LockConfigError(
       'RedisBackend: client must be a Redis or a Cluster of ioredis, or a client of redis 5 or later. ' +
-        'Client pools are not supported',
+        'Client pools and mocks are not supported. In tests, use TestingBackend or MemoryBackend',
     );
   }
   return { [optionName]: value } as unknown as RedisConnection;
@@ -112,9 +109,10 @@ function resolveConnection(options: Partial<Record<'url' | 'options' | 'client',
 
 function getKeyPrefix(connection: RedisConnection): string {
   // ioredis also reads options from the query string of a URL.
-  if ('url' in connection) return new URL(connection.url).searchParams.get('keyPrefix') ?? '';
+  if ('url' in connection) return new URL(connection.url, 'redis://localhost').searchParams.get('keyPrefix') ?? '';
   if ('options' in connection) return connection.options.keyPrefix ?? '';
-  return isIoredis(connection.client) ? (connection.client.options.keyPrefix ?? '') : '';
+  // A mock of ioredis may have no options. The driver refuses it at the first request.
+  return isIoredis(connection.client) ? (connection.client.options?.keyPrefix ?? '') : '';
 }
 
 /**
@@ -141,19 +139,4 @@ function isNodeRedis(value: object): value is NodeRedisClient {
 function isNodeRedis4(value: object): boolean {
   const { duplicate, sendCommand, destroy } = value as Partial<Record<string, unknown>>;
   return typeof duplicate === 'function' && typeof sendCommand === 'function' && !destroy && !isIoredis(value);
-}
-
-/**
- * Returns whether the value is a well-formed Redis URL. The check is strict because ioredis would parse part of a
- * password with an unencoded `/` as the host name, and host names appear in error messages.
- */
-function isRedisUrl(url: unknown): boolean {
-  if (typeof url !== 'string') return false;
-  try {
-    const { protocol, username, password, hostname, pathname, hash } = new URL(url);
-    decodeURIComponent(username + password);
-    return ['redis:', 'rediss:'].includes(protocol) && hostname !== '' && /^(\/\d*)?$/.test(pathname) && hash === '';
-  } catch {
-    return false;
-  }
 }

@@ -1,6 +1,4 @@
-import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
@@ -262,17 +260,6 @@ describe('the Redis backend, after a permanent error', () => {
     const { error } = await failure(managerOf(redis, { url: `rediss://127.0.0.1:${redis.server.port}` }), 2_000);
     expect(error.name).toMatch(/LockConfigError|LockBackendError/);
   });
-
-  it('rejects with LockBackendError if the server is not Redis', async (redis) => {
-    const webServer = createServer((socket) =>
-      socket.on('error', () => undefined).end('HTTP/1.1 400 Bad Request\r\n\r\n'),
-    );
-    await once(webServer.listen(0, '127.0.0.1'), 'listening');
-    const { port } = webServer.address() as AddressInfo;
-    redis.cleanups.push(() => webServer.close());
-    const { error } = await failure(managerOf(redis, { url: `redis://:${PASSWORD}@127.0.0.1:${port}` }), 2_000);
-    expect(error).toBeInstanceOf(LockBackendError);
-  });
 });
 
 describe('invalid options of the Redis backend', () => {
@@ -282,7 +269,9 @@ describe('invalid options of the Redis backend', () => {
     ['no connection', {}],
     ['two connections', { url: 'redis://a', options: {} }],
     ['an undefined url', { url: undefined }],
-    ['no scheme', { url: `locks:${PASSWORD}@host:6379` }],
+    ['an empty url', { url: '' }],
+    ['TLS for a Unix socket', { url: '/run/redis.sock?tls=true' }],
+    ['a question mark in a password', { url: `redis://locks:12?${PASSWORD}@host:6379` }],
     ['another scheme', { url: `http://:${PASSWORD}@host` }],
     ['a slash in a password', { url: `redis://locks:${PASSWORD}/x@host:6379` }],
     ['a slash in a password that begins like a port', { url: `redis://locks:12/${PASSWORD}@host:6379` }],

@@ -8,22 +8,16 @@ import {
   readClusterPermissions,
   describeRedisConformance,
   readMinimalPermissions,
+  startRestrictedRedis,
 } from '../../support/suites/redis-conformance.js';
 
 /** The cases that concern connections and messages. The others send the same commands on each kind of connection. */
 const only = /^(?!.*\[limit).*(notified|reply|fails|killed|is granted at once)/;
 
 // Together with redis/conformance.spec.ts, this runs the scripts of all modes in the Lua of Redis itself.
-describeRedisConformance(
-  'one server, in the modes with a limit and with the least permissions',
-  async () => {
-    const server = await startRedisServer();
-    await server.admin.call('ACL', ...readMinimalPermissions());
-    const url = `redis://locks:password@127.0.0.1:${server.port}`;
-    return { connection: () => ({ url }), primaries: () => [server.admin], stop: () => server.stop() };
-  },
-  { only: /\[limit/ },
-);
+describeRedisConformance('one server, in the modes with a limit and with the least permissions', startRestrictedRedis, {
+  only: /\[limit/,
+});
 
 describeRedisConformance(
   'one server, with a given client of ioredis 5',

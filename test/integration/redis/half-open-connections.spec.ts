@@ -1,13 +1,15 @@
-import { describe, expect, jest } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
-import { itWithFakeTimeouts as it } from '../../support/test-redis.js';
+import { it } from '../../support/test-redis.js';
 import { until } from '../../support/until.js';
+import { VirtualClock } from '../../support/virtual-clock.js';
 
 // The tests in which a holder loses its connection are in test/fault-injection/redis.
 describe('a half-open connection to Redis, which loses messages without an error', () => {
   it('for notifications alone: the client replaces it when it learns of a grant without a notification', async (redis) => {
     const proxy = await redis.proxy();
-    const far = redis.manager({ via: proxy, owner: false, virtual: true });
+    const backendClock = new VirtualClock();
+    const far = redis.manager({ via: proxy, backendClock, owner: false, virtual: true });
     const first = await redis.manager().acquire('a');
     // After this, the client has ended all requests that it sends when it connects.
     await (await far.acquire('warm')).release();
@@ -18,9 +20,11 @@ describe('a half-open connection to Redis, which loses messages without an error
     await first.release();
     await until('the notification is lost', () => proxy.toClient.droppedCount > 0);
     proxy.toClient.forward();
-    await (await redis.time.advanceUntil(waiting)).release();
-    jest.advanceTimersByTime(COMMAND_TIMEOUT_MS);
+    // The client keeps the lock, because a client without claims does not connect again.
+    const lock = await redis.time.advanceUntil(waiting);
+    await backendClock.advance(COMMAND_TIMEOUT_MS);
     await until('the client has a new connection', () => proxy.accepted > accepted);
     expect(proxy.accepted).toBe(accepted + 1);
+    await lock.release();
   });
 });

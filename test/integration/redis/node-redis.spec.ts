@@ -1,10 +1,11 @@
-import { describe, expect, jest } from '@jest/globals';
+import { describe, expect } from '@jest/globals';
 import { createClient, createSentinel } from 'redis';
 import { LockBackendError } from '../../../lib/core/index.js';
 import { COMMAND_TIMEOUT_MS } from '../../support/fake-timeouts.js';
 import { killSubscribers } from '../../support/command-recorder.js';
 import { until } from '../../support/until.js';
-import { itWithFakeTimeouts as it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { VirtualClock } from '../../support/virtual-clock.js';
+import { it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
 
 describe('a lock manager with a client of node-redis', () => {
   it('connects again, and is notified again, after its connections were cut', async (redis) => {
@@ -37,13 +38,13 @@ describe('a lock manager with a client of node-redis', () => {
   });
 
   it('holds the lock once if its request reaches the server only after it has asked again', async (redis) => {
-    const { proxy, far, near } = await connect(redis);
+    const { proxy, far, near, backendClock } = await connect(redis);
     await (await far.acquire('warm')).release();
     const { accepted } = proxy;
     proxy.toServer.delay(Infinity);
     const acquiring = far.acquire('a');
     await until('the request is on its way', () => proxy.toServer.isDelaying);
-    jest.advanceTimersByTime(COMMAND_TIMEOUT_MS);
+    await backendClock.advance(COMMAND_TIMEOUT_MS);
     await until('the client has a new connection', () => proxy.accepted > accepted);
     const other = await near.acquire('a');
     proxy.toServer.forward();
@@ -69,6 +70,7 @@ describe('a lock manager with a client of node-redis', () => {
 async function connect(redis: TestRedis, { virtual = false } = {}) {
   const proxy = await redis.proxy();
   const client = createClient({ url: `redis://127.0.0.1:${proxy.port}` });
-  const far = redis.manager({ via: { client }, owner: false, virtual });
-  return { proxy, far, near: redis.manager() };
+  const backendClock = new VirtualClock();
+  const far = redis.manager({ via: { client }, owner: false, virtual, backendClock });
+  return { proxy, far, backendClock, near: redis.manager() };
 }

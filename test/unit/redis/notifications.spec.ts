@@ -28,6 +28,7 @@ describe('a claim on Redis', () => {
       },
       subscribe: async () => undefined,
       reconnectSubscriber: () => undefined,
+      verifyPermissions: async () => undefined,
       info: async () => '',
       async *scan() {},
       close: () => undefined,

@@ -1,8 +1,11 @@
+import { setMaxListeners } from 'node:events';
 import type { Cluster, Redis, RedisOptions } from 'ioredis';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import type { IoredisConnection } from '../redis.options.js';
 import {
   formatAddress,
+  onAbort,
+  type ConnectAttempt,
   type DriverClient,
   type ClientListeners,
   type RedisDriver,
@@ -16,22 +19,63 @@ import {
  */
 let ioredisImport: Promise<typeof Redis> | undefined;
 
+/** Limits how long a closed connection keeps the process alive, in milliseconds. */
+const DISCONNECT_TIMEOUT_MS = 10;
+/** The longest delay of a timer, in milliseconds. It stands for "never" where ioredis needs a timeout. */
+const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+
+/** The client options that this backend needs. They override the application's options. */
+const OPTION_OVERRIDES: object = {
+  lazyConnect: true,
+  // Turn off automatic reconnects. `RedisConnectionPool` replaces a failed connection.
+  retryStrategy: () => null,
+  sentinelRetryStrategy: () => null,
+  reconnectOnError: null,
+  // Turn off all timeouts. `RedisConnector` and `ServerConnection` have their own.
+  connectTimeout: 0,
+  sentinelCommandTimeout: undefined,
+  commandTimeout: undefined,
+  socketTimeout: undefined,
+  // Send TCP keep-alive probes, because a firewall may drop a connection that is idle for some minutes. By default,
+  // the kernel would notice the dropped connection only after two hours.
+  keepAlive: 10_000,
+  disconnectTimeout: DISCONNECT_TIMEOUT_MS,
+  // Limits the delay between ready checks while the server loads its data, in milliseconds. By default, ioredis waits
+  // as long as the server estimates, and keeps the process alive during that time.
+  maxLoadingRetryTime: 250,
+  // Locks need the primary, even if the application's Sentinel client reads from a replica.
+  role: 'master',
+  failoverDetector: true,
+  keyPrefix: '',
+  enableAutoPipelining: false,
+  enableOfflineQueue: true,
+  stringNumbers: false,
+  // Makes ioredis 6 return replies in the format of ioredis 5.
+  replyMapping: 'legacy',
+};
+
+/** The private member of a client with which ioredis opens its connections to sentinels. */
+interface ClientInternals {
+  readonly connector?: { connectToSentinel?: (address: unknown, options?: object) => Redis };
+}
+
 /**
  * Creates the driver for ioredis. The package is imported only when a backend needs it, because applications that use
  * another client do not install ioredis.
  */
-export function createIoredisDriver(connection: IoredisConnection, timeoutMs: number): RedisDriver {
+export function createIoredisDriver(connection: IoredisConnection): RedisDriver {
   if ('client' in connection && connection.client.isCluster) {
-    return createClusterDriver(connection.client as Cluster, timeoutMs);
+    return createClusterDriver(connection.client as Cluster);
   }
   ioredisImport ??= importIoredis();
   ioredisImport.catch(() => undefined);
   return {
     isCluster: false,
     writesSynchronously: true,
+    connectTimeoutMs: getConnectTimeoutMs(connection),
     findPrimaries: async () => ['the primary'],
-    connect: async (_address, listeners) =>
-      connect(await createClient(connection, getOptionOverrides(timeoutMs)), listeners),
+    connect: async (_address, listeners, attempt) =>
+      connect(await createClient(connection, attempt), listeners, attempt.signal),
   };
 }
 
@@ -49,44 +93,81 @@ async function importIoredis(): Promise<typeof Redis> {
   }
 }
 
-async function createClient(connection: IoredisConnection, overrides: object): Promise<Redis> {
-  if ('client' in connection) return (connection.client as Redis).duplicate(overrides);
+function getConnectTimeoutMs(connection: IoredisConnection): number | undefined {
+  if ('options' in connection) return connection.options.connectTimeout;
+  if ('client' in connection) return (connection.client as Redis).options?.connectTimeout;
+  return Number(new URL(connection.url, 'redis://localhost').searchParams.get('connectTimeout')) || undefined;
+}
+
+async function createClient(connection: IoredisConnection, { index }: ConnectAttempt): Promise<Redis> {
+  if ('client' in connection) {
+    const client = connection.client as Redis;
+    return assertNotMock(client.duplicate({ ...OPTION_OVERRIDES, ...rotateSentinels(client.options, index) }));
+  }
   const Redis = await ioredisImport!;
+  if (typeof Redis !== 'function') throw createMockError();
   // Parse the URL into options first, because ioredis would give the query parameters of the URL precedence over
-  // `overrides`.
+  // `OPTION_OVERRIDES`.
   const options = 'url' in connection ? parseUrl(Redis, connection.url) : connection.options;
-  return new Redis({ ...options, ...overrides } as RedisOptions & { replyMapping: 'legacy' });
+  const allOptions = { ...options, ...OPTION_OVERRIDES, ...rotateSentinels(options, index) };
+  return assertNotMock(new Redis(allOptions as RedisOptions & { replyMapping: 'legacy' }));
+}
+
+/** Lets each attempt begin with another sentinel, because ioredis does not get past a sentinel that hangs. */
+function rotateSentinels({ sentinels }: RedisOptions = {}, attemptIndex: number): object {
+  if (!sentinels?.length) return {};
+  const start = attemptIndex % sentinels.length;
+  return { sentinels: [...sentinels.slice(start), ...sentinels.slice(0, start)] };
+}
+
+/** Returns a client that was just created with `lazyConnect`. Only a real client then has the status `wait`. */
+function assertNotMock<T extends Redis | Cluster>(client: T | undefined): T {
+  if (client?.status !== 'wait' || typeof client.call !== 'function') throw createMockError();
+  return client;
+}
+
+function createMockError(): LockConfigError {
+  return new LockConfigError(
+    'redis: ioredis is replaced by a mock, but RedisBackend needs a real server. In tests, use TestingBackend from ' +
+      'nestjs-locked/testing, or MemoryBackend',
+  );
 }
 
 function parseUrl(Client: typeof Redis, url: string): RedisOptions {
   // Pass the user name as an option too, because ioredis 4 ignores the user name in a URL.
-  const username = decodeURIComponent(new URL(url).username);
+  const username = decodeURIComponent(new URL(url, 'redis://localhost').username);
   return new Client(url, { lazyConnect: true, ...(username !== '' && { username }) }).options;
 }
 
-function createClusterDriver(client: Cluster, timeoutMs: number): RedisDriver {
-  const overrides = getOptionOverrides(timeoutMs);
+function createClusterDriver(client: Cluster): RedisDriver {
   /** The client of an arbitrary node. This client is duplicated to connect to other nodes. Set by `findPrimaries`. */
   let templateClient: Redis | undefined;
   return {
     isCluster: true,
     writesSynchronously: true,
-    findPrimaries: async () => {
+    connectTimeoutMs: client.options?.redisOptions?.connectTimeout,
+    findPrimaries: async ({ signal }) => {
       const options = {
         lazyConnect: true,
         enableReadyCheck: false,
         shardedSubscribers: false,
-        slotsRefreshTimeout: timeoutMs,
+        slotsRefreshTimeout: MAX_TIMEOUT_MS,
         clusterRetryStrategy: () => null,
-        redisOptions: overrides,
+        redisOptions: OPTION_OVERRIDES,
       };
-      const cluster = client.duplicate([], options) as Cluster;
+      const cluster = assertNotMock(client.duplicate([], options) as Cluster);
+      setMaxListeners(0, signal);
+      onAbort(signal, () => cluster.disconnect());
+      // ioredis queries the slots through a duplicate of a node's client, which `disconnect` does not close.
+      cluster.on('+node', (node: Redis) => {
+        node.duplicate = closeResultsOnAbort(node.duplicate.bind(node), signal) as Redis['duplicate'];
+      });
       let lastError: Error | undefined;
       cluster.on('error', (error) => (lastError = error));
       try {
         await cluster.connect();
         const nodes = cluster.nodes('master');
-        [templateClient] = nodes;
+        templateClient = nodes[0]?.duplicate();
         return nodes.map(({ options }) => formatAddress(options as ServerAddress));
       } catch (error) {
         throw lastError ?? error;
@@ -94,66 +175,51 @@ function createClusterDriver(client: Cluster, timeoutMs: number): RedisDriver {
         cluster.disconnect();
       }
     },
-    connect: async (address, listeners) => {
+    connect: async (address, listeners, { signal }) => {
       const { natMap, redisOptions } = client.options;
       const mappedAddress = typeof natMap === 'function' ? natMap(address) : natMap?.[address];
       return connect(
-        templateClient!.duplicate({ ...redisOptions, ...overrides, ...(mappedAddress ?? parseAddress(address)) }),
+        templateClient!.duplicate({
+          ...redisOptions,
+          ...OPTION_OVERRIDES,
+          ...(mappedAddress ?? parseAddress(address)),
+        }),
         listeners,
+        signal,
       );
     },
   };
 }
 
-async function connect(redis: Redis, { onConnected, onError, onMessage }: ClientListeners): Promise<void> {
-  const client: DriverClient = {
-    // `call` accepts the arguments as one array, which is much faster than spreading 400 arguments.
-    send: redis.call.bind(redis) as DriverClient['send'],
-    disconnect: () => redis.disconnect(),
+/** Wraps a function with which ioredis creates clients for its own use, so that they end with the attempt. */
+function closeResultsOnAbort<A extends unknown[]>(create: (...args: A) => Redis, signal: AbortSignal) {
+  return (...args: A): Redis => {
+    const client = create(...args);
+    client.on('connect', () => client.stream.unref());
+    onAbort(signal, () => client.disconnect());
+    return client;
   };
-  redis.on('connect', () => {
-    // An idle connection must not keep the process alive. While a request is in flight, the response timer keeps the
-    // process alive.
-    redis.stream.unref();
-    onConnected(client);
-  });
+}
+
+async function connect(redis: Redis, listeners: ClientListeners, signal: AbortSignal): Promise<DriverClient> {
+  const { onError, onMessage } = listeners;
+  signal.throwIfAborted();
+  setMaxListeners(0, signal);
+  onAbort(signal, () => redis.disconnect());
+  const { connector } = redis as unknown as ClientInternals;
+  if (connector?.connectToSentinel !== undefined) {
+    const connectToSentinel = closeResultsOnAbort(connector.connectToSentinel.bind(connector), signal);
+    connector.connectToSentinel = (address, options) =>
+      connectToSentinel(address, { ...options, disconnectTimeout: DISCONNECT_TIMEOUT_MS });
+  }
+  // An idle connection must not keep the process alive. While a request is in flight, its timeout does.
+  redis.on('connect', () => redis.stream.unref());
   redis.on('error', onError);
   redis.on('end', () => onError(new Error('the connection was closed')));
   redis.on('message', onMessage);
   redis.on('smessage', onMessage);
   redis.on('moved', () => onError(new Error('another server has the hash slot now')));
   await redis.connect();
-}
-
-/** Returns the client options that this backend needs. They override the application's options. */
-function getOptionOverrides(timeoutMs: number): object {
-  return {
-    lazyConnect: true,
-    // Turn off automatic reconnects. `RedisConnectionPool` replaces a failed connection.
-    retryStrategy: () => null,
-    sentinelRetryStrategy: () => null,
-    reconnectOnError: null,
-    connectTimeout: timeoutMs,
-    sentinelCommandTimeout: timeoutMs,
-    // `ServerConnection` has its own response timeout.
-    commandTimeout: undefined,
-    socketTimeout: undefined,
-    // Send TCP keep-alive probes, because a firewall may drop a connection that is idle for some minutes. By default,
-    // the kernel would notice the dropped connection only after two hours.
-    keepAlive: 10_000,
-    // Limits how long a closed connection keeps the process alive, in milliseconds.
-    disconnectTimeout: 10,
-    // Limits the delay between ready checks while the server loads its data, in milliseconds. By default, ioredis waits
-    // as long as the server estimates, and keeps the process alive during that time.
-    maxLoadingRetryTime: 250,
-    // Locks need the primary, even if the application's Sentinel client reads from a replica.
-    role: 'master',
-    failoverDetector: true,
-    keyPrefix: '',
-    enableAutoPipelining: false,
-    enableOfflineQueue: true,
-    stringNumbers: false,
-    // Makes ioredis 6 return replies in the format of ioredis 5.
-    replyMapping: 'legacy',
-  };
+  // `call` accepts the arguments as one array, which is much faster than spreading 400 arguments.
+  return { send: redis.call.bind(redis) as DriverClient['send'] };
 }

@@ -1,12 +1,14 @@
-import type { EventEmitter } from 'node:events';
+import { type EventEmitter, setMaxListeners } from 'node:events';
 import type { RedisClientType, RedisClusterType, RedisSentinelType } from 'redis';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import type { NodeRedisClient } from '../redis.options.js';
 import {
   formatAddress,
+  onAbort,
   type DriverClient,
   type ClientListeners,
   type RedisDriver,
+  type ServerAddress,
   parseAddress,
 } from './redis-driver.interface.js';
 
@@ -25,26 +27,26 @@ type ClusterClient = Pick<RedisClusterType, '_options' | 'masters'> &
 type Options = Partial<ServerClient['options']>;
 type CredentialsProvider = Options['credentialsProvider'];
 /** The part of the driver that differs between a standalone server, Sentinel and a Cluster. */
-type Connector = Pick<RedisDriver, 'findPrimaries' | 'connect'>;
+type Connector = Pick<RedisDriver, 'connectTimeoutMs' | 'findPrimaries' | 'connect'>;
 
 /** Creates the driver for the `redis` package (node-redis). */
-export function createNodeRedisDriver(client: NodeRedisClient, timeoutMs: number): RedisDriver {
+export function createNodeRedisDriver(client: NodeRedisClient): RedisDriver {
   const isCluster = 'nodeClient' in client;
   let connector: Connector;
-  if (isCluster) connector = createClusterConnector(client as unknown as ClusterClient, timeoutMs);
-  else if ('getMasterNode' in client)
-    connector = createSentinelConnector(client as unknown as RedisSentinelType, timeoutMs);
-  else connector = createStandaloneConnector(client as unknown as ServerClient, timeoutMs);
+  if (isCluster) connector = createClusterConnector(client as unknown as ClusterClient);
+  else if ('getMasterNode' in client) connector = createSentinelConnector(client as unknown as RedisSentinelType);
+  else connector = createStandaloneConnector(client as unknown as ServerClient);
   // node-redis buffers commands, and writes them in a later turn of the event loop.
   return { isCluster, writesSynchronously: false, ...connector };
 }
 
-function createStandaloneConnector(client: ServerClient, timeoutMs: number): Connector {
+function createStandaloneConnector(client: ServerClient): Connector {
   return {
+    connectTimeoutMs: client.options?.socket?.connectTimeout,
     findPrimaries: async () => ['the server'],
-    connect: async (_address, listeners) => {
-      const copy = client.duplicate(getOptionOverrides(client.options, timeoutMs));
-      return attachListeners(copy, copy.connect(), listeners);
+    connect: async (_address, listeners, { signal }) => {
+      const copy = client.duplicate(getOptionOverrides(client.options, signal));
+      return attachListeners(copy, copy.connect(), listeners, signal);
     },
   };
 }
@@ -53,22 +55,22 @@ function createStandaloneConnector(client: ServerClient, timeoutMs: number): Con
  * A Sentinel client cannot be duplicated. So this connector reads the address of the primary from the application's
  * client, which must be connected.
  */
-function createSentinelConnector(sentinel: RedisSentinelType, timeoutMs: number): Connector {
+function createSentinelConnector(sentinel: RedisSentinelType): Connector {
   /** The Sentinel client's internal client for a primary. The internal client is duplicated to reuse its options. */
   let templateClient: ServerClient | undefined;
   return {
+    // A Sentinel client does not expose its options.
+    connectTimeoutMs: undefined,
     findPrimaries: async () => {
       const primary = sentinel.getMasterNode();
       if (primary !== undefined) return [formatAddress(primary)];
       throw new Error('the client of Sentinel has no connection to a primary. Call its connect() first');
     },
-    connect: async (address, listeners) => {
+    connect: async (address, listeners, { signal }) => {
       // oxlint-disable-next-line no-underscore-dangle -- node-redis defines this name
       templateClient ??= (await sentinel._execute(false, async (client) => client)) as unknown as ServerClient;
-      const copy = templateClient.duplicate(
-        getOptionOverrides(templateClient.options, timeoutMs, parseAddress(address)),
-      );
-      return attachListeners(copy, copy.connect(), listeners, () => {
+      const copy = templateClient.duplicate(getOptionOverrides(templateClient.options, signal, parseAddress(address)));
+      return attachListeners(copy, copy.connect(), listeners, signal, () => {
         const primary = sentinel.getMasterNode();
         return primary === undefined || formatAddress(primary) === address;
       });
@@ -76,28 +78,28 @@ function createSentinelConnector(sentinel: RedisSentinelType, timeoutMs: number)
   };
 }
 
-function createClusterConnector(cluster: ClusterClient, timeoutMs: number): Connector {
+function createClusterConnector(cluster: ClusterClient): Connector {
   if (!('_options' in (cluster as object))) {
     throw new LockConfigError(
       'RedisBackend: a Cluster client of redis before 5.1.1 does not expose its credentials. Update redis to 5.1.1 or later',
     );
   }
-  const duplicate = (socket?: object): ClusterClient => {
+  const duplicate = (signal: AbortSignal): ClusterClient => {
     // oxlint-disable-next-line no-underscore-dangle -- node-redis defines this name
     const { defaults = {} } = cluster._options;
     const options = {
       minimizeConnections: true,
       RESP: 2,
       clientSideCache: undefined,
-      defaults: { ...defaults, ...getOptionOverrides(defaults as Options, timeoutMs, socket) },
+      defaults: { ...defaults, ...getOptionOverrides(defaults as Options, signal) },
     };
     return cluster.duplicate(options);
   };
   return {
-    findPrimaries: async () => {
-      // A socket timeout is safe here: these connections only fetch the topology, so they are idle only if a server
-      // hangs.
-      const copy = duplicate({ socketTimeout: timeoutMs });
+    // oxlint-disable-next-line no-underscore-dangle -- node-redis defines this name
+    connectTimeoutMs: cluster._options.defaults?.socket?.connectTimeout,
+    findPrimaries: async ({ signal }) => {
+      const copy = duplicate(signal);
       let lastError: Error | undefined;
       copy.on('error', (error: Error) => (lastError = error));
       await copy.connect().catch((error: Error) => {
@@ -105,10 +107,10 @@ function createClusterConnector(cluster: ClusterClient, timeoutMs: number): Conn
       });
       return copy.masters.map(({ address }) => address);
     },
-    connect: async (address, listeners) => {
+    connect: async (address, listeners, { signal }) => {
       const node = { ...parseAddress(address), address, id: address, readonly: false };
-      const connecting = duplicate().nodeClient(node);
-      return attachListeners((node as { client?: ServerClient }).client!, connecting, listeners);
+      const connecting = duplicate(signal).nodeClient(node);
+      return attachListeners((node as { client?: ServerClient }).client!, connecting, listeners, signal);
     },
   };
 }
@@ -122,8 +124,9 @@ async function attachListeners(
   client: ServerClient,
   connecting: Promise<unknown>,
   listeners: ClientListeners,
+  signal: AbortSignal,
   isPrimary = () => true,
-): Promise<void> {
+): Promise<DriverClient> {
   const { onError, onMessage } = listeners;
   const messageListener = (text: string, channel: string): void => onMessage(channel, text);
   const send: DriverClient['send'] = (command, args) => {
@@ -138,22 +141,21 @@ async function attachListeners(
     // user might lack the permission for PING, but an error reply also completes the round trip.
     return Promise.all([subscribing, client.sendCommand(['PING']).catch(() => undefined)]);
   };
-  client.on('connect', () => {
-    // An idle connection must not keep the process alive. While a request is in flight, the response timer keeps the
-    // process alive.
-    client.unref();
-    listeners.onConnected({ send, disconnect: () => client.isOpen && client.destroy() });
-  });
+  onAbort(signal, () => client.isOpen && client.destroy());
+  // An idle connection must not keep the process alive. While a request is in flight, its timeout does.
+  client.on('connect', () => client.unref());
   client.on('error', onError);
   client.on('sharded-channel-moved', () => onError(new Error('another server has the hash slot now')));
   await connecting;
+  return { send };
 }
 
 /**
  * Returns the client options that this backend needs, with the application's current credentials. The returned options
  * override those of the application.
  */
-function getOptionOverrides(options: Options, timeoutMs: number, socketOverrides?: object): object {
+function getOptionOverrides(options: Options, signal: AbortSignal, address?: ServerAddress): object {
+  setMaxListeners(0, signal);
   const { url, password = '', socket, credentialsProvider } = options;
   // node-redis creates a credentials provider from the URL. That provider is stale if the password was changed later.
   const hasPasswordChanged = url !== undefined && decodeURIComponent(new URL(url).password) !== password;
@@ -161,13 +163,15 @@ function getOptionOverrides(options: Options, timeoutMs: number, socketOverrides
     // Drop the URL. Its parts are already in the other options, and its credentials may be stale.
     url: undefined,
     credentialsProvider: hasPasswordChanged ? undefined : toOneShotProvider(credentialsProvider),
-    // Turn off reconnects and the socket timeout. `RedisConnectionPool` replaces a connection that fails or times out.
+    // Turn off reconnects and timeouts. `RedisConnectionPool` replaces a connection that fails or times out.
     socket: {
       ...socket,
-      connectTimeout: timeoutMs,
+      connectTimeout: 0,
       socketTimeout: undefined,
       reconnectStrategy: false,
-      ...socketOverrides,
+      // A client cannot close a socket that is still connecting, but the signal of the socket can.
+      signal,
+      ...address,
     },
     RESP: 2,
     commandsQueueMaxLength: undefined,

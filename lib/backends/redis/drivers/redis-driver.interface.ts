@@ -11,13 +11,37 @@ export interface RedisDriver {
   readonly isCluster: boolean;
   /** Whether `DriverClient.send` writes to the socket before it returns. */
   readonly writesSynchronously: boolean;
+  /** The connect timeout that the application has set for its client, in milliseconds. */
+  readonly connectTimeoutMs: number | undefined;
   /**
    * Returns the addresses of all primaries. If there is only one primary and the client library finds it by itself,
    * returns a placeholder instead of an address.
    */
-  findPrimaries(): Promise<readonly string[]>;
+  findPrimaries(attempt: ConnectAttempt): Promise<readonly string[]>;
   /** Connects a new client with the application's current credentials. Resolves when the client is authenticated. */
-  connect(address: string, listeners: ClientListeners): Promise<unknown>;
+  connect(address: string, listeners: ClientListeners, attempt: ConnectAttempt): Promise<DriverClient>;
+}
+
+/**
+ * One attempt to connect. It has no timeout of its own, because `RedisConnector` limits the time.
+ *
+ * @internal
+ */
+export interface ConnectAttempt {
+  /** Closes all sockets that the attempt has opened, at any stage, and rejects the requests in flight. */
+  readonly signal: AbortSignal;
+  /** Counts the attempts, so that each can begin with another sentinel. */
+  readonly index: number;
+}
+
+/**
+ * Calls `callback` when the signal is aborted, or at once if it already is.
+ *
+ * @internal
+ */
+export function onAbort(signal: AbortSignal, callback: () => void): void {
+  if (signal.aborted) callback();
+  else signal.addEventListener('abort', callback, { once: true });
 }
 
 /**
@@ -31,8 +55,6 @@ export interface DriverClient {
    * already subscribed.
    */
   send(command: string, args: CommandArguments): Promise<unknown>;
-  /** Closes the connection, and rejects all requests in flight. */
-  disconnect(): void;
 }
 
 /**
@@ -41,8 +63,6 @@ export interface DriverClient {
  * @internal
  */
 export interface ClientListeners {
-  /** Called when the socket is connected, before authentication. The client cannot be disconnected any earlier. */
-  readonly onConnected: (client: DriverClient) => void;
   /** Called when the connection has failed, or leads to the wrong server. */
   readonly onError: (reason: Error) => void;
   readonly onMessage: (channel: string, message: string) => void;

@@ -1,0 +1,103 @@
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { describe, expect, jest } from '@jest/globals';
+import { type Redis } from 'ioredis';
+import { createClient } from 'redis';
+import { LockConfigError } from '../../../lib/index.js';
+import { type RedisConnection } from '../../../lib/backends/redis/index.js';
+import { it, type TestRedis, untilWaiting } from '../../support/test-redis.js';
+import { until } from '../../support/until.js';
+
+const CLIENTS: Record<string, (url: string) => RedisConnection> = {
+  ioredis: (url) => ({ url }),
+  'node-redis': (url) => ({ client: createClient({ url }) }),
+};
+
+describe.each(Object.entries(CLIENTS))('the Redis backend with %s', (_name, connectTo) => {
+  it('names each missing permission in a warning when it connects', async (redis) => {
+    for (const [rule, missing] of [
+      ['-@dangerous', '+info'],
+      ['-@sortedset', '+zadd +zcard +zrange +zrank +zscore +zrem'],
+      ...['time', 'publish', 'pubsub', 'rename', 'mget', 'pexpire', 'del'].map((name) => [`-${name}`, `+${name}`]),
+    ]) {
+      await redis.admin.call('ACL', 'SETUSER', 'app', 'reset', 'on', '>secret', '~*', '&*', '+@all', rule!);
+      const locks = redis.manager({ via: connectTo(`redis://app:secret@127.0.0.1:${redis.server.port}`) });
+      await Promise.allSettled([locks.inspect('a')]);
+      await until('the backend warns', () => locks.backend.warnings?.some((text) => text.includes(missing!)));
+      await locks.close();
+    }
+  });
+
+  it('passes a lock on to a waiting process without the permission for INFO', async (redis) => {
+    await redis.admin.call('ACL', 'SETUSER', 'app', 'on', '>secret', '~*', '&*', '+@all', '-@dangerous');
+    const url = `redis://app:secret@127.0.0.1:${redis.server.port}`;
+    const [first, second] = [redis.manager({ via: connectTo(url) }), redis.manager({ via: connectTo(url) })];
+    const lock = await first.acquire('a');
+    const waiting = second.run('a', ({ fencingToken }) => fencingToken);
+    await Promise.race([waiting, untilWaiting(first)]);
+    expect(await lock.release()).toBe(true);
+    expect(await waiting).toBeGreaterThan(lock.fencingToken);
+  });
+
+  it('names a renamed command that only a waiting claim needs, when it connects', async (redis) => {
+    const { url } = await redis.startOtherServer({ 'rename-command': 'PUBSUB ""' });
+    const locks = redis.manager({ via: connectTo(url) });
+    await locks.inspect('a');
+    await until('the backend warns', () => locks.backend.warnings?.some((text) => text.includes('cannot call PUBSUB')));
+  });
+
+  for (const [behavior, refuse] of Object.entries<(client: Socket) => void>({
+    'replies with an error': (client) => client.write('-ERR unsupported command\r\n'.repeat(2)),
+    'closes the connection': (client) => client.end(),
+  })) {
+    it(`reports a proxy that ${behavior} when it receives SUBSCRIBE`, async (redis) => {
+      const url = await listen(redis, (client) => {
+        const server = connect(redis.server.port, '127.0.0.1').on('error', () => undefined);
+        server.pipe(client);
+        client.on('data', (data) => (/\nsubscribe\r/i.test(String(data)) ? refuse(client) : server.write(data)));
+        client.on('close', () => server.destroy());
+      });
+      await expectConfigError(redis.manager({ via: connectTo(url) }).acquire('a'), 'proxy that supports Pub/Sub');
+    });
+  }
+
+  it('reports a server that is not Redis', async (redis) => {
+    const url = await listen(redis, (client) => client.once('data', () => client.end('HTTP/1.1 400 Bad\r\n\r\n')));
+    await expectConfigError(redis.manager({ via: connectTo(url) }).acquire('a'), 'the server is not Redis');
+  });
+
+  it('reports that it was closed', async (redis) => {
+    const locks = redis.manager({ via: connectTo(redis.server.url) });
+    await locks.backend.close?.();
+    await expectConfigError(locks.acquire('a'), 'Create a new backend for each application');
+  });
+});
+
+describe('the Redis backend with a mock of ioredis', () => {
+  const createStub = (): object => ({
+    options: {},
+    defineCommand: jest.fn(),
+    connect: jest.fn(),
+    duplicate: createStub,
+  });
+  const automock = { defineCommand: jest.fn(), duplicate: jest.fn() };
+  for (const [name, mock] of Object.entries({ 'an in-memory client': createStub(), 'an automock': automock })) {
+    it(`points to the backends for tests: ${name}`, async (redis) => {
+      const locks = redis.manager({ via: { client: mock as Redis } });
+      await expectConfigError(locks.acquire('a'), 'use TestingBackend');
+    });
+  }
+});
+
+async function expectConfigError(acquiring: Promise<unknown>, text: string): Promise<void> {
+  await expect(acquiring).rejects.toThrow(text);
+  await expect(acquiring).rejects.toBeInstanceOf(LockConfigError);
+}
+
+/** Starts a TCP server, and returns its URL. */
+async function listen(redis: TestRedis, onConnection: (client: Socket) => void): Promise<string> {
+  const server = createServer((client) => onConnection(client.on('error', () => undefined)));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  redis.cleanups.push(() => server.close());
+  return `redis://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
