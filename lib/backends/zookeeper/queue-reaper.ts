@@ -1,11 +1,11 @@
-import type { TimerHandle, Clock } from '../../core/clock.js';
+import type { TimerHandle } from '../../core/clock.js';
 import { splitIntoBatches } from './zookeeper-client.js';
 import type { SessionPool } from './session-pool.js';
-import { waitWithTimeout } from './session-dependencies.js';
+import { type SessionDependencies, waitWithTimeout } from './session-dependencies.js';
 
 const SWEEP_INTERVAL_MS = 5_000;
-/** The number of deletions that are sent together. It is small, because lock requests have to wait behind them. */
-const QUEUES_PER_PIPELINE = 50;
+/** The number of deletions that are started together. It is small, because attempts have to wait behind them. */
+const QUEUES_PER_BATCH = 50;
 const CLOSE_TIMEOUT_MS = 1_000;
 
 /**
@@ -28,7 +28,7 @@ export class QueueReaper {
 
   constructor(
     private readonly sessions: SessionPool,
-    private readonly clock: Clock,
+    private readonly dependencies: Pick<SessionDependencies, 'clock' | 'timeouts'>,
   ) {}
 
   /** Returns whether this process has used the queue in the last few seconds. If so, the queue probably exists. */
@@ -43,17 +43,23 @@ export class QueueReaper {
     this.timer ??= this.scheduleSweep();
   }
 
-  /**
-   * Deletes all recorded queues that are empty. Gives up after one second, or immediately if there is no connection.
-   */
-  async close(): Promise<void> {
+  /** Deletes all recorded queues that are empty. Gives up if there is no connection, or if a request fails. */
+  async flush(): Promise<void> {
+    const paths = [...this.olderPaths, ...this.recentPaths];
+    this.olderPaths.clear();
+    this.recentPaths.clear();
     this.timer?.cancel();
-    const deletion = this.deleteIfEmpty([...this.olderPaths, ...this.recentPaths]);
-    await waitWithTimeout(this.clock, CLOSE_TIMEOUT_MS, deletion).catch(() => undefined);
+    this.timer = undefined;
+    await this.deleteIfEmpty(paths).catch(() => undefined);
+  }
+
+  /** Like `flush`, but gives up after one second. */
+  async close(): Promise<void> {
+    await waitWithTimeout(this.dependencies.timeouts, CLOSE_TIMEOUT_MS, this.flush()).catch(() => undefined);
   }
 
   private scheduleSweep(): TimerHandle {
-    const timer = this.clock.setTimeout(() => {
+    const timer = this.dependencies.clock.setTimeout(() => {
       const unusedPaths = [...this.olderPaths];
       this.olderPaths = this.recentPaths;
       this.recentPaths = new Set();
@@ -65,10 +71,10 @@ export class QueueReaper {
   }
 
   private async deleteIfEmpty(paths: readonly string[]): Promise<void> {
-    for (const batch of splitIntoBatches(paths, QUEUES_PER_PIPELINE)) {
+    for (const batch of splitIntoBatches(paths, QUEUES_PER_BATCH)) {
       const session = this.sessions.connectedSession;
       if (session === undefined) return;
-      await session.request((client) => Promise.all(batch.map((path) => client.delete(path))));
+      await Promise.all(batch.map((path) => session.request((client) => client.delete(path))));
     }
   }
 }

@@ -1,13 +1,16 @@
 import { uptime } from 'node:os';
 import { type Clock, systemClock } from '../../core/clock.js';
+import type { ResponseTimeouts } from '../../core/response-timeouts.js';
+import type { Timer } from '../../core/utils/timer-heap.js';
 import type { DriverHandleFactory } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
 
 /** The clock, the driver and the network access of a session. Tests and the simulation replace them. */
 export interface SessionDependencies {
   readonly clock: SessionClock;
+  readonly timeouts: ResponseTimeouts;
   readonly createDriverHandle: DriverHandleFactory;
-  readonly createRelay: (settings: ZooKeeperSettings, clock: SessionClock) => Relay;
+  readonly createRelay: (settings: ZooKeeperSettings, clock: SessionClock, timeouts: ResponseTimeouts) => Relay;
   /** Runs the callback after the current call stack has returned, like `setImmediate`. */
   readonly defer: (callback: () => void) => void;
 }
@@ -35,6 +38,12 @@ export interface Relay {
   readonly lastReceivedAt: number;
   /** Starts listening, and resolves to the `host:port` address that the driver must connect to. */
   open(): Promise<string>;
+  /**
+   * Sends a `sync` request to the connected server, if there is one, and calls `onResponse` if the request succeeds.
+   * The response bypasses the driver, so it neither waits for the responses that the driver has not read yet, nor
+   * delays them.
+   */
+  sendHeartbeat(onResponse: () => void): void;
   /**
    * Ends the session if a server is reachable, and closes the driver's connection. Resolves when the connection is
    * closed.
@@ -69,28 +78,26 @@ export const systemDependencies: Pick<SessionDependencies, 'clock' | 'defer'> = 
 };
 
 /**
- * Waits for a promise, but no longer than `timeoutMs`. A rejection after the timeout is ignored.
+ * Waits for a promise, but no longer than `timeoutMs` (see ResponseTimeouts). The wait keeps the process alive. A
+ * rejection after the timeout is ignored.
  *
  * @param message The beginning of the timeout error's message, which says what did not happen.
  * @throws Error if the promise does not settle in time.
  * @internal
  */
 export async function waitWithTimeout<T>(
-  clock: Clock,
+  timeouts: ResponseTimeouts,
   timeoutMs: number,
   promise: Promise<T>,
   message = 'no response',
 ): Promise<T> {
-  let cancel = (): void => undefined;
+  let timer: Timer | undefined;
   const timeout = new Promise<never>((_, reject) => {
-    ({ cancel } = clock.setTimeout(
-      () => reject(new Error(`${message} within ${Math.round(timeoutMs)} ms`)),
-      timeoutMs,
-    ));
+    timer = timeouts.start(timeoutMs, true, () => reject(new Error(`${message} within ${Math.round(timeoutMs)} ms`)));
   });
   try {
     return await Promise.race([promise, timeout]);
   } finally {
-    cancel();
+    timeouts.cancel(timer);
   }
 }

@@ -1,3 +1,6 @@
+import type { TimerHandle } from '../../core/clock.js';
+import { REPORT_LIFETIME_MS } from '../../core/lock-backend.interface.js';
+import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
 import type { SessionDependencies } from './session-dependencies.js';
 import { ZooKeeperSession } from './zookeeper-session.js';
@@ -13,16 +16,31 @@ import { ZooKeeperSession } from './zookeeper-session.js';
  */
 const MAX_BYTES_PER_SESSION = 500_000;
 
-/** The sessions of one backend. A further session is opened only when the others reach `MAX_BYTES_PER_SESSION`. */
+/** How long the sessions stay open after their last use, in milliseconds. */
+const IDLE_TIMEOUT_MS = 5_000;
+
+/**
+ * The sessions of one backend. A further session is opened only when the others reach `MAX_BYTES_PER_SESSION`.
+ *
+ * Sessions that are not used for `IDLE_TIMEOUT_MS` are ended, because an open session sends heartbeats, and its driver
+ * keeps the process alive.
+ */
 export class SessionPool {
   private readonly sessions = new Set<ZooKeeperSession>();
   private pendingOpen: Promise<void> | undefined;
   /** The error with which `reserve` rejects after the backend is closed. Undefined until then. */
   closeReason: Error | undefined;
+  /** The monotonic time at which a session was last reserved, or a node was last freed. */
+  private lastUsedAt = -Infinity;
+  /** The monotonic times at which the stored process reports expire, by ID. */
+  private readonly reportExpiries = new Map<string, number>();
+  private idleTimer: TimerHandle | undefined;
 
+  /** @param cleanUp Sends the last requests before idle sessions are ended. It must not reject. */
   constructor(
     private readonly settings: ZooKeeperSettings,
     private readonly dependencies: SessionDependencies,
+    private readonly cleanUp: () => Promise<void>,
   ) {}
 
   /** A session that is currently connected, or undefined if there is none. */
@@ -43,6 +61,7 @@ export class SessionPool {
       for (const session of this.sessions) {
         if (!session.checkAlive() || (bytes > 0 && session.usedBytes + bytes > MAX_BYTES_PER_SESSION)) continue;
         session.nodeBytes += bytes;
+        this.recordUse();
         return session;
       }
       this.pendingOpen ??= this.openSession().finally(() => (this.pendingOpen = undefined));
@@ -53,6 +72,7 @@ export class SessionPool {
   /** Frees the capacity that was reserved for a node, and ends the session if it is no longer needed. */
   free(session: ZooKeeperSession, bytes: number): void {
     session.nodeBytes -= bytes;
+    this.recordUse();
     // A session without nodes is ended. The exception is the first session, which stays open for the next lock unless
     // unused watches take up at least half of its capacity. A watch cannot be removed, so only ending the session frees
     // that capacity.
@@ -62,10 +82,50 @@ export class SessionPool {
       session.end(new Error('the ZooKeeper session was no longer needed'));
   }
 
+  /** Records that a process report is stored or deleted. A report is an ephemeral node, so it needs an open session. */
+  recordReport(id: string, isStored: boolean): void {
+    if (isStored) this.reportExpiries.set(id, this.dependencies.clock.now() + REPORT_LIFETIME_MS);
+    else this.reportExpiries.delete(id);
+  }
+
   async close(): Promise<void> {
-    const reason = (this.closeReason = new Error('the ZooKeeper backend is closed'));
+    const reason = (this.closeReason = createBackendClosedError('zookeeper'));
+    this.idleTimer?.cancel();
     await this.pendingOpen?.catch(() => undefined);
     await Promise.all([...this.sessions].map((session) => session.close(reason)));
+  }
+
+  private get isIdle(): boolean {
+    const now = this.dependencies.clock.now();
+    return (
+      now >= this.lastUsedAt + IDLE_TIMEOUT_MS &&
+      [...this.reportExpiries.values()].every((expiresAt) => expiresAt <= now) &&
+      [...this.sessions].every((session) => session.isIdle)
+    );
+  }
+
+  private recordUse(): void {
+    this.lastUsedAt = this.dependencies.clock.now();
+    if (this.idleTimer === undefined) this.scheduleIdleCheck();
+  }
+
+  private scheduleIdleCheck(): void {
+    if (this.closeReason !== undefined) return;
+    const { clock } = this.dependencies;
+    const remainingMs = this.lastUsedAt + IDLE_TIMEOUT_MS - clock.now();
+    this.idleTimer = clock.setTimeout(() => void this.endIfIdle(), remainingMs > 0 ? remainingMs : IDLE_TIMEOUT_MS);
+    this.idleTimer.unref();
+  }
+
+  private async endIfIdle(): Promise<void> {
+    if (this.isIdle) await this.cleanUp();
+    // Check again, because a call may have arrived during the cleanup.
+    if (!this.isIdle && this.sessions.size > 0) return this.scheduleIdleCheck();
+    this.idleTimer = undefined;
+    // Close the driver first. Otherwise it would see a lost connection, which it cannot handle while a child process has
+    // inherited its socket.
+    const reason = new Error('the ZooKeeper session was no longer needed');
+    for (const session of this.sessions) session.end(reason, { immediately: true });
   }
 
   private async openSession(): Promise<void> {

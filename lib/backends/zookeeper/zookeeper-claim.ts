@@ -36,6 +36,8 @@ export class ZooKeeperClaim implements BackendClaim {
   private isEvicted = false;
   /** Resolves when the most recent call of `attempt`, `renew` or `withdraw` has finished. */
   private lastCall: Promise<unknown> = Promise.resolve();
+  /** The most recent call, if it is a renewal that has not started yet. */
+  private queuedRenewal: { readonly leaseMs: number; readonly result: Promise<RenewResult> } | undefined;
 
   constructor(
     private readonly request: ClaimRequest,
@@ -70,8 +72,11 @@ export class ZooKeeperClaim implements BackendClaim {
     });
   }
 
+  /** Calls that wait for an earlier call share one renewal. Otherwise each slow renewal would delay all later ones. */
   renew(leaseMs: number): Promise<RenewResult> {
-    return this.runSerially(async () => {
+    if (this.queuedRenewal?.leaseMs === leaseMs) return this.queuedRenewal.result;
+    const result: Promise<RenewResult> = this.runSerially(async () => {
+      if (this.queuedRenewal?.result === result) this.queuedRenewal = undefined;
       const node = this.getLiveNode();
       if (this.isEvicted) return 'evicted';
       if (node?.path === undefined) return 'lost';
@@ -79,15 +84,19 @@ export class ZooKeeperClaim implements BackendClaim {
       // If `leaseMs` differs from `this.request.leaseMs`, the claim should expire after `leaseMs`. A node lives as long
       // as its session, so a timer has to withdraw the claim instead.
       if (leaseMs !== this.request.leaseMs) session.retainFor(leaseMs, this.withdrawInBackground);
-      await session.confirm();
       // The first renewal sets a watch on the claim's node. The holder is then notified of an eviction immediately, and
       // later renewals need not read the node. The watch is not set at the grant, because that would cost too much for
-      // locks that are held only briefly.
+      // locks that are held only briefly. It is sent before the confirmation, so that both take one round trip.
+      if (session.isConnected) void this.watchNode(node, path);
+      await session.confirm();
       const exists =
-        this.watchNode(node, path) ?? session.request(async (client) => (await client.read(path)) !== undefined);
+        this.watchNode(node, path) ??
+        session.request(async (client) => (await client.read(path)) !== undefined, 'renewal');
       this.isEvicted = !(await session.withRequestTimeout(exists));
       return this.isEvicted ? 'evicted' : 'renewed';
     });
+    this.queuedRenewal = { leaseMs, result };
+    return result;
   }
 
   withdraw(): Promise<boolean> {
@@ -118,6 +127,7 @@ export class ZooKeeperClaim implements BackendClaim {
 
   /** Runs a call after all earlier calls of this claim have finished. */
   private runSerially<T>(call: () => Promise<T>): Promise<T> {
+    this.queuedRenewal = undefined;
     const result = this.lastCall.then(call);
     this.lastCall = result.catch(() => undefined);
     return result;

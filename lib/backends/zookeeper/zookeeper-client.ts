@@ -1,6 +1,7 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import type { DriverCallback, DriverHandle, Stat } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
+import type { RequestWindow } from './request-window.js';
 import type { SessionDependencies } from './session-dependencies.js';
 
 // The result codes of the driver. Codes of `FIRST_SERVER_CODE` and below are responses from the server.
@@ -22,6 +23,9 @@ const CONTAINER = 4;
 /** An ACL that grants all permissions to the authenticated user, and none to anyone else. */
 const CREATOR_ALL_ACL = [{ perms: 31, scheme: 'auth', auth: '' }];
 
+/** The metadata and the data of a node. */
+export type NodeContent = Stat & { readonly data: string };
+
 /** Receives the connection events and the watch events of a `ZooKeeperClient`. */
 export interface ClientListeners {
   onConnected(): void;
@@ -32,7 +36,7 @@ export interface ClientListeners {
   onNodeDeleted(path: string): void;
 }
 
-/** Splits a list into batches for pipelining. A limited size bounds how long other requests wait behind a batch. */
+/** Splits a list into batches of requests. A limited size bounds how long attempts wait behind a batch. */
 export function* splitIntoBatches<T>(items: readonly T[], size: number): Iterable<readonly T[]> {
   for (let start = 0; start < items.length; start += size) yield items.slice(start, start + size);
 }
@@ -65,16 +69,20 @@ export class ZooKeeperClient {
   private deferredCallbacks: (() => void)[] = [];
   /** The error that was first passed to `rejectAll`. Once it is set, every request rejects with it. */
   private failure: Error | undefined;
+  /** The monotonic time of the driver's last callback, or of the oldest request in flight if that is later. */
+  private lastProgressAt = 0;
 
   /**
    * Starts connecting to the relay.
    *
    * @param handle A driver handle that has not been initialized yet.
+   * @param window Counts the requests of this client.
    */
   constructor(
     private readonly handle: DriverHandle,
-    private readonly dependencies: Pick<SessionDependencies, 'defer'>,
+    private readonly dependencies: Pick<SessionDependencies, 'clock' | 'defer'>,
     private readonly settings: ZooKeeperSettings,
+    private readonly window: RequestWindow,
     relayAddress: string,
     listeners: ClientListeners,
   ) {
@@ -104,10 +112,15 @@ export class ZooKeeperClient {
     return this.handle.timeout;
   }
 
+  /** How long the driver has been silent although requests are in flight, in milliseconds. */
+  get silentMs(): number {
+    return this.pendingRejects.size === 0 ? 0 : this.dependencies.clock.now() - this.lastProgressAt;
+  }
+
   // The next methods are reads. A server handles reads without the ZooKeeper leader, so the data may be out of date.
 
   /** Returns the metadata and the data of a node, or undefined if it does not exist or this client may not read it. */
-  async read(path: string): Promise<(Stat & { readonly data: string }) | undefined> {
+  async read(path: string): Promise<NodeContent | undefined> {
     type Values = [Stat | null, Buffer | null];
     const [, stat, data] = await this.send<Values>([NO_NODE, NO_AUTH], (done) => this.handle.a_get(path, false, done));
     return stat === null ? undefined : { ...stat, data: data?.toString() ?? '' };
@@ -208,8 +221,9 @@ export class ZooKeeperClient {
     expectedCodes: readonly number[],
     call: (done: DriverCallback<Values>) => number,
   ): Promise<[code: number, ...Values]> {
-    return new Promise((resolve, reject) => {
-      if (this.failure !== undefined) return reject(this.failure);
+    if (this.failure !== undefined) return Promise.reject(this.failure);
+    const response = new Promise<[code: number, ...Values]>((resolve, reject) => {
+      if (this.pendingRejects.size === 0) this.lastProgressAt = this.dependencies.clock.now();
       this.pendingRejects.add(reject);
       const sendCode = call((code, text, ...values) =>
         this.deferCallback(() => {
@@ -221,9 +235,15 @@ export class ZooKeeperClient {
       // If the driver does not accept the request, it never calls the callback.
       if (sendCode !== OK && this.pendingRejects.delete(reject)) reject(this.createError(sendCode, 'not sent'));
     });
+    this.window.recordRequest();
+    response.then(this.onRequestSettled, this.onRequestSettled);
+    return response;
   }
 
+  private readonly onRequestSettled = (): void => this.window.recordResponse();
+
   private deferCallback(callback: () => void): void {
+    this.lastProgressAt = this.dependencies.clock.now();
     this.deferredCallbacks.push(callback);
     if (this.deferredCallbacks.length > 1) return;
     this.dependencies.defer(() => {

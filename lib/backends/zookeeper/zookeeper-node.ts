@@ -95,7 +95,7 @@ export class ZooKeeperNode {
     if (path === undefined) return false;
     this.createdName = undefined;
     this.isExistenceUnknown = true;
-    const wasDeleted = await this.session.request((client) => client.delete(path));
+    const wasDeleted = await this.session.request((client) => client.delete(path), 'withdrawal');
     this.isExistenceUnknown = false;
     return wasDeleted;
   }

@@ -1,18 +1,36 @@
 import { randomInt } from 'node:crypto';
+import type { LookupAddress } from 'node:dns';
 import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ResponseTimeouts } from '../../core/response-timeouts.js';
+import type { Timer } from '../../core/utils/timer-heap.js';
+import { MessageReader } from './message-reader.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
 import { MAX_IDLE_RATIO, type Relay, type SessionClock, waitWithTimeout } from './session-dependencies.js';
 
-/** The fraction of the session timeout for which the relay waits for a server to connect or to send data. */
-const SERVER_TIMEOUT_RATIO = 1 / 3;
+/** The fraction of the session timeout for which the relay tries to connect to a server. */
+const CONNECT_TIMEOUT_RATIO = 1 / 3;
+/** The fraction of the session timeout for which a connected server may be silent after a request. */
+const RESPONSE_TIMEOUT_RATIO = 1 / 4;
+/** After this fraction of the session timeout without data, the driver receives the next heartbeat response as a ping. */
+const PING_RATIO = 1 / 32;
 const MAX_SERVER_TIMEOUT_MS = 5_000;
 const CLOSE_TIMEOUT_MS = 1_500;
 const RETRY_DELAY_MS = 50;
 /** The request that ends a session: its length (8), an arbitrary request id, and the opcode -11, in 4 bytes each. */
 const CLOSE_SESSION_REQUEST = Buffer.from('000000087ffffffefffffff5', 'hex');
+/**
+ * A heartbeat: its length (13), the request id -16, which the driver never uses, the opcode of `sync` (9), and the path
+ * "/" after its length.
+ */
+const HEARTBEAT_REQUEST = Buffer.from('0000000dfffffff000000009000000012f', 'hex');
+/** The positions of the request id in a request or response, and of the result code in a response. */
+const REQUEST_ID_OFFSET = 4;
+const RESULT_CODE_OFFSET = 16;
+const HEARTBEAT_ID = HEARTBEAT_REQUEST.readInt32BE(REQUEST_ID_OFFSET);
+const PING_ID = -2;
 
 /**
  * A TCP proxy between the driver and one of the ZooKeeper servers. The driver connects to this relay on the loopback
@@ -24,7 +42,8 @@ const CLOSE_SESSION_REQUEST = Buffer.from('000000087ffffffefffffff5', 'hex');
  * descriptor, and then that socket receives no data or the process crashes.
  *
  * The relay therefore accepts every connection, and closes it gracefully before any of these cases can occur. For each
- * connection, the relay resolves the host names again and chooses a server.
+ * connection, the relay resolves the host names again and chooses a server. It forwards only complete messages,
+ * so that it can insert requests of its own: the heartbeats, and the request that ends the session.
  */
 export class ZooKeeperRelay implements Relay {
   timeoutMs: number;
@@ -41,8 +60,12 @@ export class ZooKeeperRelay implements Relay {
    * server has responded.
    */
   private handshakeChunks: Buffer[] | undefined;
-  /** The first bytes of a request that the driver has not finished sending. */
-  private partialRequest = Buffer.alloc(0);
+  /** The callbacks of the heartbeats that are in flight on the current connection, oldest first. */
+  private heartbeatCallbacks: (() => void)[] = [];
+  /** Closes the connection to the server, unless the server sends data first. */
+  private responseTimeout: Timer | undefined;
+  /** The name lookups that were too slow for their connection attempt, by host. The next attempt uses their result. */
+  private readonly slowLookups = new Map<string, Promise<LookupAddress[]>>();
   /** Selects the next server to try. It starts at a random value, so that clients are spread over the servers. */
   private serverCursor = randomInt(1_000_000);
   private isClosed = false;
@@ -50,6 +73,7 @@ export class ZooKeeperRelay implements Relay {
   constructor(
     private readonly settings: ZooKeeperSettings,
     private readonly clock: SessionClock,
+    private readonly timeouts: ResponseTimeouts,
   ) {
     this.timeoutMs = settings.sessionTimeoutMs;
     this.handshakeSentAt = clock.uptime();
@@ -60,6 +84,12 @@ export class ZooKeeperRelay implements Relay {
     this.listener.unref();
     const { port } = this.listener.address() as AddressInfo;
     return `127.0.0.1:${port}`;
+  }
+
+  sendHeartbeat(onResponse: () => void): void {
+    if (this.handshakeChunks !== undefined || this.serverSocket?.writable !== true) return;
+    this.heartbeatCallbacks.push(onResponse);
+    this.sendToServer(HEARTBEAT_REQUEST);
   }
 
   /**
@@ -73,19 +103,16 @@ export class ZooKeeperRelay implements Relay {
     const closeEvents = [driverSocket, serverSocket].map(
       (socket) => socket && !socket.destroyed && once(socket, 'close'),
     );
-    // Do not send `CLOSE_SESSION_REQUEST` in the middle of another request, because the server would read the bytes as
-    // part of that request.
-    if (serverSocket?.writable === true && this.partialRequest.length === 0) serverSocket.write(CLOSE_SESSION_REQUEST);
+    if (serverSocket?.writable === true) serverSocket.write(CLOSE_SESSION_REQUEST);
     if (immediately) driverSocket?.destroy();
     else driverSocket?.end();
-    await waitWithTimeout(this.clock, CLOSE_TIMEOUT_MS, Promise.allSettled(closeEvents)).catch(() => undefined);
+    await waitWithTimeout(this.timeouts, CLOSE_TIMEOUT_MS, Promise.allSettled(closeEvents)).catch(() => undefined);
     driverSocket?.destroy();
     serverSocket?.destroy();
   }
 
-  /** How long the relay tries to connect to a server, and how long it waits for data from a connected server. */
-  private get serverTimeoutMs(): number {
-    return Math.min(MAX_SERVER_TIMEOUT_MS, this.timeoutMs * SERVER_TIMEOUT_RATIO);
+  private get connectTimeoutMs(): number {
+    return Math.min(MAX_SERVER_TIMEOUT_MS, this.timeoutMs * CONNECT_TIMEOUT_RATIO);
   }
 
   /**
@@ -97,30 +124,65 @@ export class ZooKeeperRelay implements Relay {
     this.serverSocket?.destroy();
     this.driverSocket = driver;
     this.handshakeChunks = [];
-    this.partialRequest = Buffer.alloc(0);
+    this.heartbeatCallbacks = [];
+    this.cancelResponseTimeout();
     this.lastReceivedAt = this.clock.now();
     driver.on('error', () => undefined);
-    driver.on('data', (bytes: Buffer) => this.forwardToServer(bytes));
+    const requests = new MessageReader();
+    driver.on('data', (bytes: Buffer) => {
+      const messages = requests.read(bytes);
+      if (messages.length > 0) this.sendToServer(Buffer.concat(messages));
+    });
     driver.on('end', () => driver.end());
     driver.on('close', () => {
       if (this.driverSocket !== driver) return;
       this.lastReceivedAt = Infinity;
       this.serverSocket?.destroy();
     });
-    const isConnected = await waitWithTimeout(this.clock, this.serverTimeoutMs, this.connectToAnyServer(driver)).catch(
-      () => false,
-    );
+    const connecting = this.connectToAnyServer(driver);
+    const isConnected = await waitWithTimeout(this.timeouts, this.connectTimeoutMs, connecting).catch(() => false);
     // Closing the connection makes the driver reconnect.
     if (!isConnected) driver.end();
   }
 
-  private forwardToServer(bytes: Buffer): void {
-    this.handshakeChunks?.push(bytes);
-    this.serverSocket?.write(bytes);
-    // Track where the last complete request ends. Each request has a 4-byte length prefix.
-    let rest = Buffer.concat([this.partialRequest, bytes]);
-    while (rest.length >= 4 && rest.length >= 4 + rest.readUInt32BE()) rest = rest.subarray(4 + rest.readUInt32BE());
-    this.partialRequest = rest;
+  /** Sends complete requests. If a connected server then stays silent, closes its connection, and the driver reconnects. */
+  private sendToServer(requests: Buffer): void {
+    const { handshakeChunks, serverSocket } = this;
+    serverSocket?.write(requests);
+    if (handshakeChunks !== undefined) {
+      handshakeChunks.push(requests);
+      return;
+    }
+    const timeoutMs = Math.min(MAX_SERVER_TIMEOUT_MS, this.timeoutMs * RESPONSE_TIMEOUT_RATIO);
+    this.responseTimeout ??= this.timeouts.start(timeoutMs, false, () => serverSocket?.destroy());
+  }
+
+  private cancelResponseTimeout(): void {
+    this.timeouts.cancel(this.responseTimeout);
+    this.responseTimeout = undefined;
+  }
+
+  /** Handles the responses to heartbeats, and forwards all other messages of the server to the driver. */
+  private handleMessages(driver: Socket, messages: readonly Buffer[]): void {
+    const now = this.clock.now();
+    const idleMs = now - this.lastReceivedAt;
+    const forwarded: Buffer[] = [];
+    for (const message of messages) {
+      if (message.length < RESULT_CODE_OFFSET + 4 || message.readInt32BE(REQUEST_ID_OFFSET) !== HEARTBEAT_ID) {
+        forwarded.push(message);
+        continue;
+      }
+      const onResponse = this.heartbeatCallbacks.shift();
+      if (message.readInt32BE(RESULT_CODE_OFFSET) === 0) onResponse?.();
+      // The driver must not consider its connection idle (see `MAX_IDLE_RATIO`). It accepts a ping response at any time.
+      if (forwarded.length === 0 && idleMs >= this.timeoutMs * PING_RATIO) {
+        message.writeInt32BE(PING_ID, REQUEST_ID_OFFSET);
+        forwarded.push(message);
+      }
+    }
+    if (forwarded.length === 0) return;
+    if (idleMs < this.timeoutMs * MAX_IDLE_RATIO) this.lastReceivedAt = now;
+    if (driver.writable) driver.write(Buffer.concat(forwarded));
   }
 
   /**
@@ -129,15 +191,15 @@ export class ZooKeeperRelay implements Relay {
    * timeout. Returns false if the driver has disconnected or the relay was closed.
    */
   private async connectToAnyServer(driver: Socket): Promise<boolean> {
-    const { clock, serverTimeoutMs } = this;
+    const { connectTimeoutMs, timeouts } = this;
     const { servers } = this.settings;
     const isDriverWaiting = (): boolean => driver.writable && !this.isClosed;
     while (isDriverWaiting()) {
       const { host, port } = servers[this.serverCursor % servers.length]!;
       const round = Math.floor(this.serverCursor / servers.length);
       this.serverCursor += 1;
-      const perServerMs = serverTimeoutMs / servers.length;
-      const addresses = await waitWithTimeout(clock, perServerMs, lookup(host, { all: true })).catch(() => []);
+      const perServerMs = connectTimeoutMs / servers.length;
+      const addresses = await this.resolveHost(host, perServerMs);
       // A host name may resolve to several servers. Each round through the host names tries the next address.
       const address = addresses[round % addresses.length]?.address;
       if (address !== undefined) {
@@ -145,13 +207,25 @@ export class ZooKeeperRelay implements Relay {
         // This listener is never removed, because an `error` event without a listener would crash the process.
         server.on('error', () => undefined);
         const connecting = once(server, 'connect');
-        const isConnected = await waitWithTimeout(clock, perServerMs / addresses.length, connecting).catch(() => false);
+        const isConnected = await waitWithTimeout(timeouts, perServerMs / addresses.length, connecting).catch(
+          () => false,
+        );
         if (isConnected && isDriverWaiting() && (await this.performHandshake(driver, server))) return true;
         server.destroy();
       }
       await sleep(RETRY_DELAY_MS, undefined, { ref: false });
     }
     return false;
+  }
+
+  /** Returns the addresses of a host, or none if the lookup fails or takes longer than `timeoutMs`. */
+  private resolveHost(host: string, timeoutMs: number): Promise<LookupAddress[]> {
+    const addresses = this.slowLookups.get(host) ?? lookup(host, { all: true }).catch(() => []);
+    this.slowLookups.delete(host);
+    return waitWithTimeout(this.timeouts, timeoutMs, addresses).catch(() => {
+      this.slowLookups.set(host, addresses);
+      return [];
+    });
   }
 
   /**
@@ -164,13 +238,15 @@ export class ZooKeeperRelay implements Relay {
     this.handshakeSentAt = clock.uptime();
     for (const bytes of this.handshakeChunks ?? []) server.write(bytes);
     return new Promise((resolve) => {
+      const responses = new MessageReader();
+      let hasResponded = false;
       server.on('data', (bytes: Buffer) => {
-        if (clock.now() - this.lastReceivedAt < this.timeoutMs * MAX_IDLE_RATIO) this.lastReceivedAt = clock.now();
-        if (driver.writable) driver.write(bytes);
-      });
-      server.once('data', () => {
+        this.cancelResponseTimeout();
+        const messages = responses.read(bytes);
+        this.handleMessages(driver, messages);
+        if (hasResponded || messages.length === 0) return;
+        hasResponded = true;
         this.handshakeChunks = undefined;
-        this.startIdleTimer(server);
         // Close the driver's connection gracefully, because a reset could trigger the driver bug that the class comment
         // describes.
         server.on('close', () => driver.end());
@@ -178,16 +254,5 @@ export class ZooKeeperRelay implements Relay {
       });
       server.on('close', () => resolve(false));
     });
-  }
-
-  /** Closes the connection to a server that sends nothing for `serverTimeoutMs`, which makes the driver reconnect. */
-  private startIdleTimer(server: Socket): void {
-    const isIdle = (): boolean => this.clock.now() - this.lastReceivedAt >= this.serverTimeoutMs;
-    const timer = setInterval(() => {
-      // Check again after pending I/O, because data may have arrived while the event loop was blocked.
-      if (isIdle()) setImmediate(() => void (isIdle() && server.destroy()));
-    }, this.serverTimeoutMs / 4);
-    timer.unref();
-    server.on('close', () => clearInterval(timer));
   }
 }

@@ -1,10 +1,15 @@
 import type { TimerHandle } from '../../core/clock.js';
+import { type RequestPriority, RequestWindow } from './request-window.js';
 import { ZooKeeperClient } from './zookeeper-client.js';
 import type { DriverHandle } from './zookeeper.driver.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
 import { MAX_IDLE_RATIO, type Relay, type SessionDependencies, waitWithTimeout } from './session-dependencies.js';
 import { HEARTBEATS_PER_TIMEOUT, SessionLease } from './session-lease.js';
 import { SessionWatches } from './session-watches.js';
+
+/** The fraction of the session timeout for which a renewal may have to wait behind other requests. */
+const WINDOW_PERIOD_RATIO = 1 / 16;
+const NO_CONNECTION = 'no connection to ZooKeeper';
 
 /**
  * One ZooKeeper session. When the session ends, the nodes of its claims are deleted. No other session takes the nodes
@@ -18,11 +23,11 @@ import { SessionWatches } from './session-watches.js';
  * | ended        | the session expires, is closed, or is no longer needed     | are rejected          |
  *
  * The driver keeps the session alive, but does not report whether its pings succeed, and reports an expired session
- * only after it has reconnected. This class therefore sends its own heartbeats, and ends the session if no heartbeat
- * gets a response for a whole session timeout.
+ * only after it has reconnected. This class therefore sends its own heartbeats through the relay, and ends the session
+ * if the heartbeats or the driver's requests get no response for a whole session timeout.
  */
 export class ZooKeeperSession {
-  /** Callbacks that are run once, with the next heartbeat that is sent. Failed withdrawals are retried this way. */
+  /** Callbacks that are run once, with the next heartbeat or connection. Failed withdrawals are retried this way. */
   readonly pendingRetries = new Set<() => void>();
   /** The total length of the paths of the session's nodes, in bytes. `SessionPool` maintains this value. */
   nodeBytes = 0;
@@ -31,6 +36,7 @@ export class ZooKeeperSession {
   readonly ended: Promise<void>;
   private resolveEnded!: () => void;
   private readonly client: ZooKeeperClient;
+  private readonly window: RequestWindow;
   private lease: SessionLease;
   private hasConnection = false;
   /** The error with which new requests are rejected. Set when the session is closing or has ended. */
@@ -49,8 +55,12 @@ export class ZooKeeperSession {
    * ends.
    */
   private readonly stateChangeResolvers: (() => void)[] = [];
+  /** The number of calls of `waitUntil` that have neither finished nor timed out. */
+  private pendingWaitCount = 0;
   /** The confirmation that calls of `confirm` currently share. Cleared when its `sync` request starts. */
   private scheduledConfirmation: Promise<void> | undefined;
+  /** Resolves when the most recent confirmation has succeeded or failed. */
+  private lastConfirmation: Promise<void> = Promise.resolve();
 
   /**
    * Creates a session and starts connecting. Does not wait for the connection.
@@ -59,7 +69,7 @@ export class ZooKeeperSession {
    */
   static async open(settings: ZooKeeperSettings, dependencies: SessionDependencies): Promise<ZooKeeperSession> {
     const driver = await dependencies.createDriverHandle();
-    const relay = dependencies.createRelay(settings, dependencies.clock);
+    const relay = dependencies.createRelay(settings, dependencies.clock, dependencies.timeouts);
     return new ZooKeeperSession(settings, dependencies, relay, await relay.open(), driver);
   }
 
@@ -75,14 +85,15 @@ export class ZooKeeperSession {
     // Until the session connects, use a placeholder that grants no leases, because the leader does not know the session
     // yet.
     this.lease = new SessionLease(dependencies.clock, settings.sessionTimeoutMs, -Infinity);
-    this.client = new ZooKeeperClient(driver, dependencies, settings, address, {
+    this.window = new RequestWindow(dependencies.clock, settings.sessionTimeoutMs * WINDOW_PERIOD_RATIO);
+    this.client = new ZooKeeperClient(driver, dependencies, settings, this.window, address, {
       onConnected: () => this.onConnected(),
       onDisconnected: () => (this.hasConnection = false),
       onClosed: (reason) => this.end(reason),
       onNodeDeleted: (path) => this.watches.trigger(path),
     });
     this.watches = new SessionWatches(this.client);
-    this.sendHeartbeats();
+    this.scheduleHeartbeat();
   }
 
   get id(): string {
@@ -100,6 +111,11 @@ export class ZooKeeperSession {
   /** The lease duration of the session's claims, in milliseconds. The value is final once the session has connected. */
   get leaseMs(): number {
     return this.lease.leaseMs;
+  }
+
+  /** Whether the session has no claims, and no call is using it. */
+  get isIdle(): boolean {
+    return this.nodeBytes === 0 && this.window.isEmpty && this.pendingWaitCount === 0;
   }
 
   /** Whether requests can be sent now. */
@@ -123,31 +139,38 @@ export class ZooKeeperSession {
     this.lastLivenessCheckAt = now;
     if (blockedMs >= lease.timeoutMs * MAX_IDLE_RATIO) {
       this.end(new Error(`the event loop was blocked for ${Math.round(blockedMs)} ms`), { immediately: true });
-    } else if (lease.hasExpired) {
+    } else if (lease.hasExpired || this.client.silentMs >= lease.timeoutMs) {
       this.end(new Error(`ZooKeeper has not answered for ${lease.timeoutMs} ms`));
     }
     return !this.hasEnded;
   }
 
   /**
-   * Waits for a connection, calls `send`, and returns its result. Requests that `send` makes without awaiting each
-   * other are pipelined: they take one round trip, and are executed in order. If the wait for a connection times out,
-   * `send` is never called.
+   * Waits for a connection and for room in the `RequestWindow`, calls `send`, and returns its result. Requests that
+   * `send` makes without awaiting each other are pipelined: they take one round trip, and are executed in order. `send`
+   * must make only a few requests. If there is no connection, `send` is never called.
    *
+   * @param priority A renewal does not wait for room, and a withdrawal gets room before the other requests.
    * @throws Error if the session is closed, or if the connection or the response does not arrive in time.
    */
-  async request<T>(send: (client: ZooKeeperClient) => Promise<T>): Promise<T> {
-    await this.waitUntil(() => this.hasConnection || this.closeReason !== undefined, 'no connection to ZooKeeper');
-    if (this.closeReason !== undefined) throw this.closeReason;
-    return this.withRequestTimeout(send(this.client));
+  async request<T>(
+    send: (client: ZooKeeperClient) => Promise<T>,
+    priority: RequestPriority | 'renewal' = 'normal',
+  ): Promise<T> {
+    await this.waitUntil(() => this.hasConnection || this.closeReason !== undefined, NO_CONNECTION);
+    const sendNow = (): Promise<T> => {
+      if (!this.checkAlive() || !this.isConnected) throw this.closeReason ?? new Error(NO_CONNECTION);
+      return this.withRequestTimeout(send(this.client));
+    };
+    return priority === 'renewal' ? sendNow() : this.window.schedule(priority, sendNow);
   }
 
   /**
    * Like `request`, but also waits until the session is guaranteed to stay alive for another `leaseMs`. The caller may
    * therefore grant or renew a lease based on the response.
    */
-  async requestWithLease<T>(send: (client: ZooKeeperClient) => Promise<T>): Promise<T> {
-    const response = await this.request(send);
+  async requestWithLease<T>(send: (client: ZooKeeperClient) => Promise<T>, priority?: 'renewal'): Promise<T> {
+    const response = await this.request(send, priority);
     await this.waitUntil(() => this.lease.canGrant, 'ZooKeeper has not confirmed the session');
     if (this.hasEnded) throw this.closeReason;
     return response;
@@ -155,14 +178,17 @@ export class ZooKeeperSession {
 
   /**
    * Confirms that the session is alive and that its watches are up to date. The confirmation needs a request to the
-   * leader, because a follower that is cut off from the leader would still report deleted nodes as existing. All claims
-   * that are renewed in the same turn of the event loop share one request.
+   * leader, because a follower that is cut off from the leader would still report deleted nodes as existing. Only one
+   * confirmation is in flight, and all claims that are renewed meanwhile, or in the same turn, share the next one.
    */
   confirm(): Promise<void> {
-    this.scheduledConfirmation ??= Promise.resolve().then(() => {
-      this.scheduledConfirmation = undefined;
-      return this.requestWithLease((client) => client.sync());
-    });
+    if (this.scheduledConfirmation === undefined) {
+      this.scheduledConfirmation = this.lastConfirmation.then(() => {
+        this.scheduledConfirmation = undefined;
+        return this.requestWithLease((client) => client.sync(), 'renewal');
+      });
+      this.lastConfirmation = this.scheduledConfirmation.catch(() => undefined);
+    }
     return this.scheduledConfirmation;
   }
 
@@ -223,50 +249,61 @@ export class ZooKeeperSession {
    */
   withRequestTimeout<T>(response: Promise<T>, timeoutMessage = 'ZooKeeper did not answer'): Promise<T> {
     const requestTimeoutMs = Math.min(4_000, Math.max(1_000, this.lease.timeoutMs / 2));
-    return waitWithTimeout(this.dependencies.clock, requestTimeoutMs, response, timeoutMessage);
+    return waitWithTimeout(this.dependencies.timeouts, requestTimeoutMs, response, timeoutMessage);
   }
 
   private onConnected(): void {
     const { clock } = this.dependencies;
     const { timeoutMs } = this.client;
     this.relay.timeoutMs = timeoutMs;
+    this.window.periodMs = timeoutMs * WINDOW_PERIOD_RATIO;
     // During the handshake, the leader created or revalidated the session, so the session is confirmed.
     this.lease = new SessionLease(clock, timeoutMs, this.relay.handshakeSentAt);
     // An earlier block of the event loop does not affect the new connection.
     this.lastLivenessCheckAt = clock.now();
     this.hasConnection = true;
     this.notifyStateChange();
-    this.sendHeartbeats();
+    // The handshake counts as the first heartbeat. Another one could reach the server before the driver's credentials.
+    this.scheduleHeartbeat();
+    this.runPendingRetries();
   }
 
-  /** Schedules the next heartbeat. If the session is connected, also sends one now and runs the pending retries. */
-  private sendHeartbeats(): void {
-    const { lease } = this;
-    const { clock } = this.dependencies;
+  private scheduleHeartbeat(): void {
     this.heartbeatTimer?.cancel();
-    this.heartbeatTimer = clock.setTimeout(() => {
-      if (this.checkAlive()) this.sendHeartbeats();
-    }, lease.timeoutMs / HEARTBEATS_PER_TIMEOUT);
+    this.heartbeatTimer = this.dependencies.clock.setTimeout(() => {
+      if (!this.checkAlive()) return;
+      this.scheduleHeartbeat();
+      if (!this.hasConnection) return;
+      this.sendHeartbeat();
+      this.runPendingRetries();
+    }, this.lease.timeoutMs / HEARTBEATS_PER_TIMEOUT);
     this.heartbeatTimer.unref();
-    if (!this.hasConnection) return;
-    const sentAt = clock.uptime();
-    const onResponse = (): void => {
+  }
+
+  private sendHeartbeat(): void {
+    const { lease } = this;
+    const sentAt = this.dependencies.clock.uptime();
+    this.relay.sendHeartbeat(() => {
       lease.recordHeartbeat(sentAt);
       this.notifyStateChange();
-    };
-    this.client.sync().then(onResponse, () => undefined);
+    });
+  }
+
+  private runPendingRetries(): void {
     const retries = [...this.pendingRetries];
     this.pendingRetries.clear();
     for (const retry of retries) retry();
   }
 
   /** Waits until the condition is true or the session has ended. Rejects after the request timeout. */
-  private waitUntil(condition: () => boolean, timeoutMessage: string): Promise<void> {
+  private async waitUntil(condition: () => boolean, timeoutMessage: string): Promise<void> {
+    if (!this.checkAlive() || condition()) return;
     const wait = async (): Promise<void> => {
       while (this.checkAlive() && !condition())
         await new Promise<void>((resolve) => void this.stateChangeResolvers.push(resolve));
     };
-    return this.withRequestTimeout(wait(), timeoutMessage);
+    this.pendingWaitCount += 1;
+    await this.withRequestTimeout(wait(), timeoutMessage).finally(() => (this.pendingWaitCount -= 1));
   }
 
   private notifyStateChange(): void {

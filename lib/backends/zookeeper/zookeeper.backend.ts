@@ -7,9 +7,10 @@ import type {
 } from '../../core/lock-backend.interface.js';
 import type { Clock } from '../../core/clock.js';
 import { countHolders } from '../../core/lock-mode.js';
+import { ResponseTimeouts } from '../../core/response-timeouts.js';
 import { ReportAges } from '../../diagnostics/report-ages.js';
 import { ZooKeeperClaim, type ZooKeeperContext } from './zookeeper-claim.js';
-import { splitIntoBatches } from './zookeeper-client.js';
+import { type NodeContent, splitIntoBatches } from './zookeeper-client.js';
 import { createDriverHandle } from './zookeeper.driver.js';
 import { resolveOptions, type ZooKeeperBackendOptions } from './zookeeper.options.js';
 import { type SessionDependencies, systemDependencies } from './session-dependencies.js';
@@ -19,8 +20,8 @@ import { SessionPool } from './session-pool.js';
 import type { ZooKeeperSession } from './zookeeper-session.js';
 import { QueueReaper } from './queue-reaper.js';
 
-/** The maximum number of nodes that are read in one pipeline. */
-const NODES_PER_PIPELINE = 500;
+/** The maximum number of nodes that are requested together. */
+const NODES_PER_BATCH = 500;
 /** The name of the parent node of the process reports. No key has this name, because encoded keys contain no comma. */
 const REPORTS_NODE = ',reports';
 
@@ -37,11 +38,10 @@ const REPORTS_NODE = ',reports';
 export class ZooKeeperBackend implements LockBackend {
   readonly name = 'zookeeper';
   /**
-   * Limits the number of attempts in flight. The driver reads only one response per turn of the event loop, so renewals
-   * and releases wait behind all earlier requests. A higher limit would delay renewals and releases without making
-   * attempts faster.
+   * This many attempts fill the largest `RequestWindow`. Further attempts would only wait for room, and in a busy
+   * process they would wait so long that all grants arrive too late.
    */
-  readonly maxConcurrentAttempts = 100;
+  readonly maxConcurrentAttempts = 32;
   private readonly context: ZooKeeperContext;
   private readonly clock: Clock;
   private readonly reportAges = new ReportAges();
@@ -56,13 +56,14 @@ export class ZooKeeperBackend implements LockBackend {
     const settings = resolveOptions(options);
     const resolvedDependencies: SessionDependencies = {
       ...systemDependencies,
+      timeouts: new ResponseTimeouts(dependencies.clock),
       createDriverHandle,
       createRelay: (...args) => new ZooKeeperRelay(...args),
       ...dependencies,
     };
     this.clock = resolvedDependencies.clock;
-    const sessions = new SessionPool(settings, resolvedDependencies);
-    const queueReaper = new QueueReaper(sessions, resolvedDependencies.clock);
+    const sessions = new SessionPool(settings, resolvedDependencies, () => queueReaper.flush());
+    const queueReaper: QueueReaper = new QueueReaper(sessions, resolvedDependencies);
     this.context = { root: settings.root, sessions, queueReaper, claims: new Map() };
   }
 
@@ -77,9 +78,11 @@ export class ZooKeeperBackend implements LockBackend {
     const session = await this.context.sessions.reserve();
     const queuePath = this.getQueuePath(key);
     const entries: Omit<QueueEntry, 'held'>[] = [];
-    for (const batch of splitIntoBatches(parseQueue(await listChildren(session, queuePath)), NODES_PER_PIPELINE)) {
-      const nodes = await session.request((client) =>
-        Promise.all(batch.map(({ name }) => client.read(`${queuePath}/${name}`))),
+    for (const batch of splitIntoBatches(parseQueue(await listChildren(session, queuePath)), NODES_PER_BATCH)) {
+      const nodes = await readNodes(
+        session,
+        queuePath,
+        batch.map(({ name }) => name),
       );
       for (const [index, { id, maxHolders }] of batch.entries()) {
         const node = nodes[index];
@@ -100,8 +103,9 @@ export class ZooKeeperBackend implements LockBackend {
     const names = (await listChildren(session, root)).filter(
       (name) => decodeNodeName(name)?.startsWith(prefix) === true,
     );
-    for (const batch of splitIntoBatches(names, NODES_PER_PIPELINE)) {
-      const nodes = await session.request((client) => Promise.all(batch.map((name) => client.read(`${root}/${name}`))));
+    for (const batch of splitIntoBatches(names, NODES_PER_BATCH)) {
+      // The earlier session may have ended as idle while the caller was processing the previous batch.
+      const nodes = await readNodes(await sessions.reserve(), root, batch);
       // Skip empty queues, whose nodes are deleted only after a few seconds.
       yield* batch.filter((_, index) => (nodes[index]?.numChildren ?? 0) > 0).map((name) => decodeNodeName(name)!);
     }
@@ -126,6 +130,7 @@ export class ZooKeeperBackend implements LockBackend {
     const { root, sessions } = this.context;
     const path = `${root}/${REPORTS_NODE}`;
     const session = await sessions.reserve();
+    sessions.recordReport(id, report !== undefined);
     // `create` returns false if the root node does not exist. Report nodes reuse the name format of claims, in which
     // `maxHolders` is only a placeholder.
     const [hasRoot, , , children] = await session.request((client) =>
@@ -153,7 +158,7 @@ export class ZooKeeperBackend implements LockBackend {
     const session = await sessions.reserve();
     const latestNameById = new Map(parseQueue(await listChildren(session, path)).map(({ id, name }) => [id, name]));
     const names = [...latestNameById.values()];
-    const nodes = await session.request((client) => Promise.all(names.map((name) => client.read(`${path}/${name}`))));
+    const nodes = await readNodes(session, path, names);
     const ages = this.reportAges.measure(names, this.clock.now());
     return nodes.flatMap((node, index) => (node === undefined ? [] : [{ report: node.data, ageMs: ages[index]! }]));
   }
@@ -172,4 +177,13 @@ export class ZooKeeperBackend implements LockBackend {
 async function listChildren(session: ZooKeeperSession, path: string): Promise<readonly string[]> {
   const [, children] = await session.request((client) => Promise.all([client.sync(), client.getChildren(path)]));
   return children?.names ?? [];
+}
+
+/** Reads children of a node. Each read waits for room in the session's window, so that renewals can go between them. */
+function readNodes(
+  session: ZooKeeperSession,
+  parentPath: string,
+  names: readonly string[],
+): Promise<(NodeContent | undefined)[]> {
+  return Promise.all(names.map((name) => session.request((client) => client.read(`${parentPath}/${name}`))));
 }

@@ -1,4 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
+import { splitIntoBatches } from '../../../lib/backends/zookeeper/zookeeper-client.js';
 import { LockNotAcquiredError } from '../../../lib/core/index.js';
 import { TestZooKeeper } from '../../support/test-zookeeper.js';
 
@@ -20,6 +21,25 @@ describe('thousands of calls for different keys at once', () => {
     expect(ran).toBe(CALLS);
     expect(await kept.release()).toBe(true);
     await locks.close();
+  });
+
+  it(`let a renewal go first if ${WAITING} locks are released at once`, async () => {
+    const { backend } = zooKeeper.manager({ sessionTimeoutMs: 40_000 });
+    const createClaim = (key: string) => backend.claim({ key, id: 'x', maxHolders: 1, leaseMs: 1_000 });
+    const kept = createClaim('renewed');
+    const claims = Array.from({ length: WAITING }, (_, n) => createClaim(`released:${n}`));
+    for (const batch of splitIntoBatches([kept, ...claims], 100)) {
+      await Promise.all(batch.map(async (claim) => claim.attempt({ enqueue: true })));
+    }
+    let releasedCount = 0;
+    const releases = claims.map(async (claim) => {
+      if (await claim.withdraw()) releasedCount += 1;
+    });
+    await Promise.race(releases);
+    expect(await kept.renew(1_000)).toBe('renewed');
+    expect(releasedCount).toBeLessThan(WAITING / 2);
+    await Promise.all(releases);
+    expect(releasedCount).toBe(WAITING);
   });
 
   it(`report contention if ${WAITING} of them stop waiting at once, run if the keys are released, and keep a lock held before`, async () => {

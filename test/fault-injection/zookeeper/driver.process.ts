@@ -1,8 +1,10 @@
 import { spawn } from 'node:child_process';
+import dns from 'node:dns/promises';
 import { once } from 'node:events';
+import { syncBuiltinESMExports } from 'node:module';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
 import { isLockError, LockManager } from '../../../lib/index.js';
 import { CLOSE_INHERITED } from '../../support/close-inherited.js';
@@ -241,6 +243,36 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const codes = await Promise.all(managers.map((manager) => getErrorCode(manager.acquire('a', { waitMs: 300 }))));
     await Promise.all(managers.map((manager) => manager.close()));
     return codes;
+  },
+
+  async 'name lookups that take longer than the attempt to connect to one server'(server) {
+    const { lookup } = dns;
+    Object.assign(dns, { lookup: (host: string) => sleep(1_500).then(() => lookup(host, { all: true })) });
+    syncBuiltinESMExports();
+    const manager = open([server, server, server].join(), LONG_SESSION_MS);
+    const code = await getErrorCode(manager.acquire('slow lookup'));
+    await manager.close();
+    return code;
+  },
+
+  async 'a manager that is never closed'(server) {
+    const manager = open(server, LONG_SESSION_MS);
+    return manager.run('never closed', () => 'ran');
+  },
+
+  async 'a job that blocks the event loop in slices of 250 ms'(server) {
+    const manager = open(server, LONG_SESSION_MS);
+    // The queues of these keys are deleted during the job.
+    await Promise.all(Array.from({ length: 50 }, (_, n) => manager.run(`before ${n}`, () => undefined)));
+    const lock = await manager.acquire('job');
+    for (let slice = 0; slice < 50; slice += 1) {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
+      await nextTurn();
+    }
+    const isLost = lock.signal.aborted;
+    await lock.release().catch(() => undefined);
+    await manager.close();
+    return isLost ? 'lost' : 'held';
   },
 
   async 'a server that does not answer when the session is closed'(server) {

@@ -25,8 +25,11 @@ describe('a process with the ZooKeeper driver', () => {
     ['requests after closing, and closing again', [2, 'rejected', 'lost', true, 'rejected']],
     ['a long answer in small pieces', [1, 300, true]],
     ['a host name without an address, and a port without a server', ['LOCK_BACKEND', 'LOCK_BACKEND']],
+    ['name lookups that take longer than the attempt to connect to one server', 'acquired'],
+    ['a manager that is never closed', 'ran'],
+    ['a job that blocks the event loop in slices of 250 ms', 'held'],
     ['a server that does not answer when the session is closed', 'closed'],
-  ])('survives, and exits when all is closed: %s', async (name, result) => {
+  ])('survives, and exits at the end: %s', async (name, result) => {
     expect(await inLane(() => run(name, zooKeeper.server.connect))).toEqual({
       code: 0,
       signal: null,

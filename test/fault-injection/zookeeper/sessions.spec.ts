@@ -6,6 +6,7 @@ import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { type DriverHandle, createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { until } from '../../support/until.js';
 import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
+import { readOperation, startZooKeeperProxy } from '../../support/zookeeper-proxy.js';
 import { TestZooKeeper } from '../../support/test-zookeeper.js';
 
 /** A single attempt may have to connect first, which takes long on a busy machine. */
@@ -55,6 +56,27 @@ describe('sessions on ZooKeeper with many paths', () => {
   async function sessions(): Promise<number> {
     return (await zooKeeper.server.readMetric('zk_num_alive_connections')) - 1;
   }
+});
+
+describe('a session on ZooKeeper with a long timeout', () => {
+  const zooKeeper = new TestZooKeeper();
+
+  it('keeps its connection although heartbeats are rare', async () => {
+    const proxy = await startZooKeeperProxy(zooKeeper.server);
+    let handshakeCount = 0;
+    proxy.toServer.drop((request) => {
+      if (readOperation(request) === undefined) handshakeCount += 1;
+      return false;
+    });
+    const manager = zooKeeper.manager({ connect: `127.0.0.1:${proxy.port}`, sessionTimeoutMs: 600_000 });
+    const lock = await manager.acquire('a');
+    handshakeCount = 0;
+    await sleep(8_000);
+    expect(await lock.release()).toBe(true);
+    await manager.close();
+    proxy.close();
+    expect(handshakeCount).toBe(0);
+  });
 });
 
 describe('sessions on ZooKeeper', () => {

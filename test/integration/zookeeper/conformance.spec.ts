@@ -1,7 +1,5 @@
-import { startZooKeeperServer } from '../../support/zookeeper-server.js';
-import { CONFORMANCE_SERVER, describeZooKeeperConformance } from '../../support/suites/zookeeper-conformance.js';
+import { ONE_MODE_WITHOUT_LOAD } from '../../support/suites/one-mode.js';
+import { describeZooKeeperConformance, startSingleServer } from '../../support/suites/zookeeper-conformance.js';
 
-describeZooKeeperConformance('one server', async () => {
-  const server = await startZooKeeperServer(CONFORMANCE_SERVER);
-  return { servers: [server], stop: () => server.stop() };
-});
+// The cases of load run in load/zookeeper-conformance.spec.ts.
+describeZooKeeperConformance('one server', startSingleServer, ONE_MODE_WITHOUT_LOAD);

@@ -69,10 +69,25 @@ describe('the ZooKeeper backend', () => {
     for (const claim of claims) await claim.attempt({ enqueue: true });
     client.requests.length = 0;
     expect(await Promise.all(claims.map((claim) => claim.renew(1_000)))).toEqual(['renewed', 'renewed', 'renewed']);
-    expect(client.requests).toEqual(['sync', ...Array(3).fill('getChildren2')]);
+    expect(client.requests).toEqual([...Array(3).fill('getChildren2'), 'sync']);
     client.requests.length = 0;
     expect(await Promise.all(claims.map((claim) => claim.renew(1_000)))).toEqual(['renewed', 'renewed', 'renewed']);
     expect(client.requests).toEqual(['sync']);
+  });
+
+  it('sends one renewal for all calls that wait behind a slow renewal of their claim', async () => {
+    const { backend, proxy, requests } = await connect();
+    const claim = backend.claim({ key: 'slow', id: 'x', maxHolders: 1, leaseMs: 1_000 });
+    await claim.attempt({ enqueue: true });
+    await claim.renew(1_000);
+    requests.length = 0;
+    proxy.toClient.delay(Infinity);
+    const first = claim.renew(1_000);
+    await until('the first renewal is sent', () => requests.length === 1);
+    const later = [claim.renew(1_000), claim.renew(1_000), claim.renew(1_000)];
+    proxy.toClient.forward();
+    expect(await Promise.all([first, ...later])).toEqual(Array(4).fill('renewed'));
+    expect(requests).toEqual(['sync', 'sync']);
   });
 
   it('notifies one of many waiters at a hand-off, with at most two reads', async () => {

@@ -1,5 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
+import { LockConfigError } from '../../../lib/errors/lock-config.error.js';
 import { VirtualZooKeeper } from './virtual-zookeeper.js';
 
 let zooKeeper: VirtualZooKeeper;
@@ -40,6 +42,47 @@ describe('a queue on ZooKeeper that its last claim has left', () => {
     await backend.close();
     expect(zooKeeper.now - closedAt).toBeLessThanOrEqual(1_010);
   });
+});
+
+describe('an idle ZooKeeper backend', () => {
+  it('sends nothing after its cleanup, and connects again for the next lock', async () => {
+    const backend = zooKeeper.connect();
+    await lockOnce(backend, 'a');
+    await backend.writeReport('process', 'report');
+    await backend.writeReport('process', undefined);
+    await zooKeeper.sleep(6_000);
+    const { sentCount } = zooKeeper;
+    await zooKeeper.sleep(20_000);
+    const idleCount = zooKeeper.sentCount - sentCount;
+    await lockOnce(backend, 'a');
+    await backend.close();
+    expect(idleCount).toBe(0);
+  });
+
+  it('keeps its session while it has a claim, or a report that has not expired', async () => {
+    const [holder, reporter] = [zooKeeper.connect(), zooKeeper.connect()];
+    const claim = holder.claim({ key: 'a', id: 'x', maxHolders: 1, leaseMs: 1_000 });
+    await claim.attempt({ enqueue: true });
+    await reporter.writeReport('process', 'report');
+    await zooKeeper.sleep(29_000);
+    expect(await holder.readReports()).toHaveLength(1);
+    await zooKeeper.sleep(7_000);
+    expect(await holder.readReports()).toHaveLength(0);
+    expect(await claim.withdraw()).toBe(true);
+    await Promise.all([holder.close(), reporter.close()]);
+  });
+});
+
+it('a closed ZooKeeper backend rejects an attempt with an error that is not retried', async () => {
+  const backend = zooKeeper.connect();
+  await backend.close();
+  const attempt = lockOnce(backend, 'a');
+  await expect(attempt).rejects.toThrow(LockConfigError);
+  await expect(attempt).rejects.toThrow('Create a new backend');
+});
+
+it.each(['tls://host:2281', 'host:2281/app?ssl=true'])('ZooKeeperBackend does not ignore the TLS in %s', (connect) => {
+  expect(() => new ZooKeeperBackend({ connect })).toThrow(LockConfigError);
 });
 
 it('a release that waits for a lost connection reports no loss when the backend is closed', async () => {

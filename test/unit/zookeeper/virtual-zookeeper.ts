@@ -11,6 +11,8 @@ const SESSION_MS = 4_000;
 export class VirtualZooKeeper {
   /** Whether messages between clients and servers are lost. */
   isCut = false;
+  /** The number of messages that the clients have sent. */
+  sentCount = 0;
   private readonly clock = new IdleClock();
   private readonly random = createRepeatableRandom();
   private readonly timeline = createTimeline(this.clock);
@@ -40,7 +42,10 @@ export class VirtualZooKeeper {
     const way = {
       timeline: this.timeline,
       clock: this.clock,
-      planRequest: () => ({ delayMs: 0 }),
+      planRequest: () => {
+        this.sentCount += 1;
+        return { delayMs: 0 };
+      },
       getResponseDelayMs: () => 0,
       canReach: () => !this.isCut,
       whenAwake: (work: () => void) => work(),
