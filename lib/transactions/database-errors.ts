@@ -1,32 +1,32 @@
-import { STALE_TOKEN_CONSTRAINT } from './fence.sql.js';
-
 /** The kinds of database errors that are handled, with their codes in PostgreSQL, MySQL, MariaDB and Prisma. */
 const ERROR_CODES = {
   /** The transaction was rolled back because of a serialization failure or a deadlock. */
   conflict: ['40001', '40P01', 'ER_LOCK_DEADLOCK', 'ER_CHECKREAD', 'P2034', '1213', '1020'],
   missingTable: ['42P01', 'ER_NO_SUCH_TABLE', '1146'],
-  /** The user is not allowed to create the table. PostgreSQL reports 3F000 if the user cannot even use the schema. */
-  creationDenied: ['42501', '3F000', 'ER_TABLEACCESS_DENIED_ERROR', 'ER_DBACCESS_DENIED_ERROR', '1142', '1044'],
+  /** The user may not create or use the table. PostgreSQL reports 3F000 if the user cannot even use the schema. */
+  denied: ['42501', '3F000', 'ER_TABLEACCESS_DENIED_ERROR', 'ER_DBACCESS_DENIED_ERROR', '1142', '1044'],
   /** An earlier statement has failed, so PostgreSQL rejects all statements until the end of the transaction. */
   aborted: ['25P02'],
-  /** The database rejected a stale fencing token. This error is recognized by its message only. */
-  staleToken: [],
+  /** A column or the primary key is missing, a column has another type, or the table has further constraints. */
+  changedTable: [
+    ...['42703', '42P10', '42804', '42846', '42883', '22001', '22003', '22P02', '23502', '23505', '55000'],
+    ...['ER_BAD_FIELD_ERROR', 'ER_WARN_DATA_OUT_OF_RANGE', 'ER_DATA_TOO_LONG', 'ER_NO_DEFAULT_FOR_FIELD'],
+    ...['WARN_DATA_TRUNCATED', 'ER_TRUNCATED_WRONG_VALUE_FOR_FIELD', '1054', '1264', '1406', '1364', '1265', '1366'],
+    ...['ER_KEY_DOES_NOT_EXITS', '1176'],
+  ],
 };
 
-/** Message fragments for the errors that have no code of their own. All clients preserve these fragments. */
-const MESSAGE_FRAGMENTS: Partial<Record<keyof typeof ERROR_CODES, string>> = {
-  // SQLite reports a missing table with this message.
-  missingTable: 'no such table: ',
-  staleToken: STALE_TOKEN_CONSTRAINT,
+/** The messages of SQLite, whose errors have no codes of their own. All clients preserve these fragments. */
+const SQLITE_MESSAGES: Partial<Record<keyof typeof ERROR_CODES, RegExp>> = {
+  missingTable: /no such table: /,
+  changedTable: /no such column: |has no column named |ON CONFLICT clause does not match|constraint failed: /,
 };
 
 /** Returns whether the error, or one of its causes, is a database error of this kind. */
 export function isDatabaseError(error: unknown, kind: keyof typeof ERROR_CODES): boolean {
   const codes: readonly unknown[] = ERROR_CODES[kind];
-  const fragment = MESSAGE_FRAGMENTS[kind];
   return getCauseChain(error).some(
-    (cause) =>
-      codes.includes(getErrorCode(cause)) || (fragment !== undefined && String(cause.message).includes(fragment)),
+    (cause) => codes.includes(getErrorCode(cause)) || SQLITE_MESSAGES[kind]?.test(String(cause.message)) === true,
   );
 }
 

@@ -1,21 +1,14 @@
-/**
- * The supported SQL dialects. `'mysql'` covers MariaDB, and MySQL 8.0.16 or newer. Older versions of MySQL do not
- * enforce CHECK constraints.
- */
-export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
+import { buildRevokeAnonymousAccessSql } from '../core/utils/revoke-anonymous-access.js';
 
-/**
- * The name of the CHECK constraint that rejects stale tokens. The name appears in the error message of the database.
- *
- * @internal
- */
-export const STALE_TOKEN_CONSTRAINT = 'nestjs_locked_stale_token';
+/** The supported SQL dialects. `'mysql'` covers MySQL and MariaDB. */
+export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
 
 /** @internal */
 export const DEFAULT_TABLE = 'nestjs_locked_fences';
 
 /**
  * Returns the statement that creates the table of fencing tokens if it does not exist. Use it in a migration.
+ * On PostgreSQL, it also revokes the default privileges of PUBLIC and of anonymous roles, such as those of Supabase.
  *
  * @param table The name of the table. Default: `'nestjs_locked_fences'`.
  */
@@ -23,11 +16,18 @@ export function fenceTableSql(dialect: SqlDialect, table: string = DEFAULT_TABLE
   // `encodeKey` returns at most 1375 characters for a key of 1024 bytes. The collation is binary, because MySQL's
   // default collations ignore case.
   const keyType = dialect === 'mysql' ? 'varchar(1375) CHARACTER SET ascii COLLATE ascii_bin' : 'text';
-  return (
-    `CREATE TABLE IF NOT EXISTS ${table} (lock_key ${keyType} NOT NULL, mode varchar(9) NOT NULL, ` +
-    'token bigint NOT NULL, writer varchar(36), PRIMARY KEY (lock_key, mode), ' +
-    `CONSTRAINT ${STALE_TOKEN_CONSTRAINT} CHECK (token >= 0))`
-  );
+  const definition =
+    `${table} (lock_key ${keyType} NOT NULL, mode varchar(9) NOT NULL, token bigint NOT NULL, writer varchar(36), ` +
+    'PRIMARY KEY (lock_key, mode))';
+  return {
+    // The block is a single statement, because clients that prepare statements accept no more. It leaves an existing
+    // table alone, because concurrent REVOKE statements for one table fail.
+    postgres:
+      `DO $create$ BEGIN CREATE TABLE ${definition};\n${buildRevokeAnonymousAccessSql(table)}\n` +
+      'EXCEPTION WHEN duplicate_table THEN NULL; END $create$',
+    mysql: `CREATE TABLE IF NOT EXISTS ${definition} ENGINE=InnoDB`,
+    sqlite: `CREATE TABLE IF NOT EXISTS ${definition}`,
+  }[dialect];
 }
 
 /**
@@ -50,50 +50,53 @@ export function encodeKey(key: string): string {
  * shared locks do not wait for each other: the token is written before the transaction begins, and the transaction
  * takes only a read lock on the exclusive row.
  *
- * Each method returns one statement for `keyCount` keys. The keys must always be passed in the same order, because two
- * transactions could otherwise deadlock.
+ * No statement rejects a stale token. A statement only refuses to lower a token, and `Fence` compares the rows that it
+ * reads back. A CHECK constraint would save that read, but some servers ignore it, and ORMs drop it.
+ *
+ * Each function returns one statement for `keyCount` keys. The keys must always be passed in the same order, because two
+ * transactions could otherwise deadlock. The rows of each result have the columns of a `FenceRow`.
  *
  * @internal
  */
 export interface FenceSql {
+  /** Whether `raiseExclusive` returns its rows, so that `findRows` is not needed after it. */
+  readonly returnsRaisedRows: boolean;
   /**
-   * Raises the tokens in both rows of each key. If a stored token is larger than the new one, the statement writes -1,
-   * which violates the CHECK constraint. A stale token therefore causes an error with every client, regardless of how
-   * the client reports affected rows.
+   * Locks both rows of each key, stores the writer in them, and raises their tokens unless they are already larger. A
+   * writer is the random id of one `Fence`. Because the writer always changes, the transaction reads the current rows
+   * afterwards, even if its snapshot is older.
    *
-   * Parameters for each key: key, token, writer, key, token - 1. The last parameter is the largest token that the
-   * shared row may already contain.
+   * Parameters for each key: key, exclusive token, writer, key, shared token, writer. For MySQL, the first key and the
+   * writer follow once more at the end.
    */
-  raiseExclusive(keyCount: number): string;
+  readonly raiseExclusive: (keyCount: number) => string;
   /**
    * Raises the token in the shared row if the new token is larger, and creates the exclusive row if it is missing. The
    * statement must not rewrite an unchanged row, because concurrent readers with REPEATABLE READ would fail.
    *
-   * Parameters for each key: key, 0, writer, key, token.
+   * The parameters are those of `raiseExclusive`, with 0 as the exclusive token.
    */
-  raiseShared(keyCount: number): string;
+  readonly raiseShared: (keyCount: number) => string;
   /**
-   * Selects the exclusive rows that the given writer has raised. A writer is the random id of one `Fence`. A missing
-   * row means that the transaction has been rolled back. A savepoint could also detect a rollback, but Prisma sends
-   * prepared statements, in which MySQL does not allow savepoints.
+   * Selects both rows of each key.
+   *
+   * Parameters for each key: key.
+   */
+  readonly findRows: (keyCount: number) => string;
+  /**
+   * Selects the exclusive rows that the given writer has raised. A missing row means that the transaction has been
+   * rolled back. A savepoint could also detect a rollback, but Prisma sends prepared statements, in which MySQL does
+   * not allow savepoints.
    *
    * Parameters for each key: key, writer.
    */
-  findRowsByWriter(keyCount: number): string;
+  readonly findRowsByWriter: (keyCount: number) => string;
   /**
-   * Selects the exclusive row of each key. Also selects the shared row if its token is at least the given token. Two
-   * rows for a key mean that `raiseShared` is not needed.
+   * Selects the exclusive row of each key, and locks it against changes until the commit.
    *
-   * Parameters for each key: key, token.
+   * Parameters for each key: key.
    */
-  findRaisedRows(keyCount: number): string;
-  /**
-   * Selects the exclusive rows whose token is smaller than the given one, and locks them against changes until the
-   * commit.
-   *
-   * Parameters for each key: key, token.
-   */
-  lockExclusiveRows(keyCount: number): string;
+  readonly lockExclusiveRows: (keyCount: number) => string;
 }
 
 /** @internal */
@@ -105,36 +108,56 @@ export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
     const repeated = Array<string>(keyCount).fill(text).join(separator);
     return dialect === 'postgres' ? repeated.replaceAll('?', () => `$${(parameter += 1)}`) : repeated;
   };
+  // PostgreSQL and SQLite reject the statement if the table lacks its primary key, but MySQL inserts the rows again in
+  // each transaction. The statement therefore inserts one row twice there, which shows as a duplicate without the key.
   const upsert = (keyCount: number, update: string): string =>
     `INSERT INTO ${table} (lock_key, mode, token, writer) VALUES ` +
-    `${repeatForKeys(keyCount, "(?, 'exclusive', ?, ?), (?, 'shared', ?, NULL)", ', ')} ` +
-    `${isMySql ? 'ON DUPLICATE KEY UPDATE' : 'ON CONFLICT (lock_key, mode) DO UPDATE SET'} ${update}`;
-  const select = (keyCount: number, condition: string): string =>
-    `SELECT mode FROM ${table} WHERE ${repeatForKeys(keyCount, `(lock_key = ? AND ${condition})`, ' OR ')}`;
-  const [newToken, storedToken, newWriter] = isMySql
-    ? ['VALUES(token)', 'token', 'VALUES(writer)']
-    : ['excluded.token', `${table}.token`, 'excluded.writer'];
+    repeatForKeys(keyCount, "(?, 'exclusive', ?, ?), (?, 'shared', ?, ?)", ', ') +
+    (isMySql
+      ? `, (?, 'exclusive', 0, ?) ON DUPLICATE KEY UPDATE ${update}`
+      : ` ON CONFLICT (lock_key, mode) DO UPDATE SET ${update}`);
+  // Tokens are read as text, because clients convert a bigint to a number or lose its digits in other ways.
+  const columns = `lock_key, mode, CAST(token AS ${isMySql ? 'CHAR' : 'text'}) AS digits, writer`;
+  const columnsWithEngine = isMySql ? `${columns}, (${selectEngine(table)}) AS engine` : columns;
+  // MySQL prefers to scan a small table. With SERIALIZABLE or LOCK IN SHARE MODE, that would lock the rows of all keys.
+  const source = isMySql ? `${table} FORCE INDEX (PRIMARY)` : table;
+  const select = (selected: string, keyCount: number, condition: string): string =>
+    `SELECT ${selected} FROM ${source} WHERE ${repeatForKeys(keyCount, `(${condition})`, ' OR ')}`;
+  const [newToken, storedToken, newWriter, integer] = isMySql
+    ? ['VALUES(token)', 'token', 'VALUES(writer)', 'SIGNED']
+    : ['excluded.token', `${table}.token`, 'excluded.writer', 'bigint'];
+  // Without the casts, a column of text would sort 10 before 9.
+  const isLarger = `CAST(${newToken} AS ${integer}) > CAST(${storedToken} AS ${integer})`;
+  const raiseToken = `token = CASE WHEN ${isLarger} THEN ${newToken} ELSE ${storedToken} END`;
   const readLockClause = {
     postgres: ' ORDER BY lock_key COLLATE "C" FOR SHARE',
     mysql: ' LOCK IN SHARE MODE',
     sqlite: '',
   }[dialect];
+  // MySQL has no RETURNING, and some clients of SQLite do not return the rows of an INSERT.
+  const returnsRaisedRows = dialect === 'postgres';
   return {
+    returnsRaisedRows,
     raiseExclusive: (keyCount) =>
-      upsert(
-        keyCount,
-        `token = CASE WHEN ${storedToken} <= ${newToken} THEN ${newToken} ELSE -1 END, writer = ${newWriter}`,
-      ),
-    raiseShared: (keyCount) =>
-      // MySQL needs no condition, because it does not write a row whose values are unchanged.
-      upsert(
-        keyCount,
-        isMySql
-          ? `token = GREATEST(${storedToken}, ${newToken})`
-          : `token = ${newToken} WHERE ${storedToken} < ${newToken}`,
-      ),
-    findRowsByWriter: (keyCount) => select(keyCount, "mode = 'exclusive' AND writer = ?"),
-    findRaisedRows: (keyCount) => select(keyCount, "(mode = 'exclusive' OR token >= ?)"),
-    lockExclusiveRows: (keyCount) => select(keyCount, "mode = 'exclusive' AND token < ?") + readLockClause,
+      upsert(keyCount, `${raiseToken}, writer = ${newWriter}`) + (returnsRaisedRows ? ` RETURNING ${columns}` : ''),
+    // MySQL needs no condition, because it does not write a row whose values are unchanged.
+    raiseShared: (keyCount) => upsert(keyCount, isMySql ? raiseToken : `token = ${newToken} WHERE ${isLarger}`),
+    // The condition has the whole primary key, because MySQL with SERIALIZABLE would otherwise lock other keys too.
+    findRows: (keyCount) => select(columnsWithEngine, keyCount, "lock_key = ? AND mode IN ('exclusive', 'shared')"),
+    findRowsByWriter: (keyCount) => select(columns, keyCount, "lock_key = ? AND mode = 'exclusive' AND writer = ?"),
+    lockExclusiveRows: (keyCount) =>
+      select(columnsWithEngine, keyCount, "lock_key = ? AND mode = 'exclusive'") + readLockClause,
   };
+}
+
+/**
+ * Returns a query for the storage engine of a table of MySQL. The engine cannot change between that query and the
+ * commit, because ALTER TABLE waits for each transaction that has used the table.
+ */
+function selectEngine(table: string): string {
+  const [name, schema] = table.replaceAll(/[`"]/g, '').split('.').toReversed();
+  return (
+    'SELECT ENGINE FROM information_schema.TABLES ' +
+    `WHERE TABLE_SCHEMA = ${schema === undefined ? 'DATABASE()' : `'${schema}'`} AND TABLE_NAME = '${name}'`
+  );
 }

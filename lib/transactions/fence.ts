@@ -2,9 +2,10 @@ import { randomUUID } from 'node:crypto';
 import { INTERNALS } from '../core/internals.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
-import { quote, formatValue } from '../errors/messages.js';
+import { quote } from '../errors/messages.js';
 import type { Lock } from '../core/lock.interface.js';
 import { isDatabaseError } from './database-errors.js';
+import { type FenceRow, parseFenceRows } from './fence-row.js';
 import {
   DEFAULT_TABLE,
   type FenceSql,
@@ -15,9 +16,9 @@ import {
 } from './fence.sql.js';
 
 /**
- * Runs a statement in the open transaction, and returns the result of the database client. For a SELECT, that result
- * must contain the rows. `values` are bound in order to the parameters of the statement, which are `$1`, `$2` and so on
- * for PostgreSQL, and `?` for the other databases.
+ * Runs a statement in the open transaction, and returns the result of the database client. That result must contain the
+ * rows of a SELECT, and on PostgreSQL those of `INSERT … RETURNING`. `values` are bound in order to the parameters of
+ * the statement, which are `$1`, `$2` and so on for PostgreSQL, and `?` for the other databases.
  */
 export type Query = (sql: string, values: string[]) => Promise<unknown>;
 
@@ -37,9 +38,9 @@ export interface FenceOptions {
  * await fence(lock, (sql, values) => transaction.query(sql, values));
  * ```
  *
- * `fence` stores the lock's fencing token in a row for the key. From then on, the database rejects any transaction with
- * an older token, and the row lock makes transactions for the same key wait for each other. Fencing costs one
- * statement.
+ * `fence` stores the lock's fencing token in a row for the key. From then on, `fence` fails in any transaction with an
+ * older token, and the row lock makes transactions for the same key wait for each other. Fencing costs one statement on
+ * PostgreSQL, and two on the other databases.
  *
  * With a shared lock, call `fence` before the transaction begins, and again as the last statement of the transaction.
  * Transactions with shared locks then do not wait for each other.
@@ -49,7 +50,8 @@ export interface FenceOptions {
  *
  * @throws LockLostError with the reason `'fenced'` if a later holder has already stored its token. Roll back the
  * transaction in that case.
- * @throws LockConfigError if the table does not exist. The message contains the statement that creates it.
+ * @throws LockConfigError if the table does not exist, or cannot refuse a late transaction, for example because it has
+ * no primary key. The message contains the statement that creates it.
  */
 export async function fence(lock: Lock, query: Query, options: FenceOptions = {}): Promise<void> {
   const fence = new Fence(lock, query, options);
@@ -75,12 +77,19 @@ export function createMissingTableError(options: FenceOptions, advice: string, c
 }
 
 type KeyTokenPairs = readonly (readonly [encodedKey: string, token: bigint])[];
-type KeyValuePairs = readonly (readonly [encodedKey: string, value: bigint | string])[];
+/** The tokens that a fence writes to the two rows of a key. */
+type RowTokens = readonly [encodedKey: string, exclusive: bigint, shared: bigint];
+
+/** Without strict mode, MySQL shortens a value that does not fit into its column, and reports no error. */
+const NOT_STORED = 'it did not store the values that were written (a column is too narrow, or the primary key differs)';
 
 /**
  * Runs the fencing statements for one lock. The methods with `Exclusive` in their name handle the keys that are locked
  * exclusively, and the methods with `Shared` in their name handle all other keys. A method does nothing if the lock has
  * no such keys.
+ *
+ * Each transaction verifies the table by the rows that it reads back, so no result is cached. A migration may change
+ * the table at any time, and each tenant may have a table of its own.
  *
  * @internal
  */
@@ -115,18 +124,20 @@ export class Fence {
    * keys wait until this transaction commits.
    */
   async raiseExclusive(): Promise<void> {
-    if (this.exclusiveTokens.length === 0) return;
-    const values = this.exclusiveTokens.flatMap(([key, token]) => [
-      key,
-      `${token}`,
-      this.writerId,
-      key,
-      `${token - 1n}`,
-    ]);
+    const tokens = this.exclusiveTokens;
+    if (tokens.length === 0) return;
+    // The shared row may already contain any token before the exclusive one.
+    const raised = tokens.map(([key, token]) => [key, token, token - 1n] as const);
     try {
-      await this.query(this.sql.raiseExclusive(this.exclusiveTokens.length), values);
+      const result = await this.upsert(this.sql.raiseExclusive, raised);
+      const rows = this.sql.returnsRaisedRows ? parseFenceRows(result) : await this.select(this.sql.findRows, tokens);
+      this.assertValidRows(rows, tokens);
+      const isStored =
+        rows.every(({ writer }) => writer === this.writerId) && hasTokens(rows, raised, (stored, own) => stored >= own);
+      if (!isStored) throw this.createUnsafeTableError(NOT_STORED);
+      if (!hasTokens(rows, raised, (stored, own) => stored === own)) throw this.createFencedError();
     } catch (error) {
-      throw isDatabaseError(error, 'staleToken') ? this.createFencedError(error) : this.translateError(error);
+      throw this.translateError(error);
     }
   }
 
@@ -136,10 +147,17 @@ export class Fence {
    * skipped if another caller that shares the claim has already stored the token in this database.
    */
   async raiseShared(): Promise<void> {
+    const tokens = this.sharedTokens;
+    const raised = tokens.map(([key, token]) => [key, 0n, token] as const);
+    const isStored = async (): Promise<boolean> => {
+      const rows = await this.select(this.sql.findRows, tokens);
+      this.assertValidRows(rows, tokens);
+      return hasTokens(rows, raised, (stored, own) => stored >= own);
+    };
     try {
-      if ((await this.countRows(this.sql.findRaisedRows, this.sharedTokens)) === 2 * this.sharedTokens.length) return;
-      const values = this.sharedTokens.flatMap(([key, token]) => [key, '0', this.writerId, key, `${token}`]);
-      await this.query(this.sql.raiseShared(this.sharedTokens.length), values);
+      if (await isStored()) return;
+      await this.upsert(this.sql.raiseShared, raised);
+      if (!(await isStored())) throw this.createUnsafeTableError(NOT_STORED);
     } catch (error) {
       throw this.translateError(error);
     }
@@ -151,14 +169,18 @@ export class Fence {
    * transaction.
    */
   async checkSharedTokensAndLockRows(): Promise<void> {
-    if ((await this.countRows(this.sql.lockExclusiveRows, this.sharedTokens)) < this.sharedTokens.length)
-      throw this.createFencedError();
+    const rows = await this.select(this.sql.lockExclusiveRows, this.sharedTokens);
+    this.assertValidRows(rows, this.sharedTokens);
+    const isCurrent = this.sharedTokens.every(([key, token]) =>
+      rows.some((row) => row.encodedKey === key && BigInt(row.token) < token),
+    );
+    if (!isCurrent) throw this.createFencedError();
   }
 
   /** Fails if the database has rolled back the write of `raiseExclusive`. */
-  async checkExclusiveNotRolledBack(): Promise<void> {
-    const raised = this.exclusiveTokens.map(([key]) => [key, this.writerId] as const);
-    if ((await this.countRows(this.sql.findRowsByWriter, raised)) < raised.length) throw this.createRolledBackError();
+  private async checkExclusiveNotRolledBack(): Promise<void> {
+    const rows = await this.select(this.sql.findRowsByWriter, this.exclusiveTokens, this.writerId);
+    if (rows.length < this.exclusiveTokens.length) throw this.createRolledBackError();
   }
 
   /**
@@ -178,20 +200,67 @@ export class Fence {
     }
   }
 
-  /** Runs a SELECT for the keys, and returns the number of rows. */
-  private async countRows(buildSql: (keyCount: number) => string, values: KeyValuePairs): Promise<number> {
-    if (values.length === 0) return 0;
-    return getRowCount(await this.query(buildSql(values.length), values.flat().map(String)));
+  /** Writes both rows of each key, and returns the result of the client. */
+  private upsert(buildSql: (keyCount: number) => string, raised: readonly RowTokens[]): Promise<unknown> {
+    const { writerId } = this;
+    const values = raised.flatMap(([key, exclusive, shared]) => [key, exclusive, writerId, key, shared, writerId]);
+    const duplicate = this.options.dialect === 'mysql' ? [values[0], writerId] : [];
+    return this.query(buildSql(raised.length), [...values, ...duplicate].map(String));
   }
 
-  /** Converts the database's error for a missing table to a LockConfigError. Returns other errors unchanged. */
+  /** Runs a SELECT whose parameters are each key, followed by `values`. */
+  private async select(
+    buildSql: (keyCount: number) => string,
+    tokens: KeyTokenPairs,
+    ...values: string[]
+  ): Promise<FenceRow[]> {
+    if (tokens.length === 0) return [];
+    const parameters = tokens.flatMap(([key]) => [key, ...values]);
+    return parseFenceRows(await this.query(buildSql(tokens.length), parameters));
+  }
+
+  /** Fails if the rows that were read for these keys show that the table cannot refuse a late transaction. */
+  private assertValidRows(rows: readonly FenceRow[], tokens: KeyTokenPairs): void {
+    const keys = new Set(tokens.map(([key]) => key));
+    for (const { encodedKey, token, engine } of rows) {
+      if (engine !== undefined && engine !== 'InnoDB')
+        throw this.createUnsafeTableError(`its storage engine is ${engine} instead of InnoDB`);
+      if (!keys.has(encodedKey)) throw this.createUnsafeTableError('its column lock_key confuses different keys');
+      if (!/^\d+$/.test(token)) throw this.createUnsafeTableError('its column token is not a bigint');
+    }
+    if (new Set(rows.map(({ encodedKey, mode }) => `${encodedKey} ${mode}`)).size < rows.length)
+      throw this.createUnsafeTableError('its primary key is not (lock_key, mode)');
+  }
+
+  /** Converts the errors for a missing, changed or forbidden table to LockConfigError. Returns others unchanged. */
   private translateError(error: unknown): unknown {
+    if (isDatabaseError(error, 'changedTable'))
+      return this.createUnsafeTableError('its columns or its primary key have been changed', error);
+    if (isDatabaseError(error, 'denied')) {
+      return new LockConfigError(
+        `The user of the database may not use the table ${this.options.table ?? DEFAULT_TABLE} for fencing tokens. ` +
+          'Grant it SELECT, INSERT and UPDATE on the table, and exempt it from any row-level security there.',
+        this.lock.key,
+        { cause: error },
+      );
+    }
     if (!isDatabaseError(error, 'missingTable')) return error;
     return (this.missingTableError = createMissingTableError(
       this.options,
       'Set createTable: true in FencedTransactions',
       error,
     ));
+  }
+
+  private createUnsafeTableError(problem: string, cause?: unknown): LockConfigError {
+    const { dialect = 'postgres', table = DEFAULT_TABLE } = this.options;
+    return new LockConfigError(
+      `The table ${table} for fencing tokens cannot protect lock ${quote(this.lock.key)}, because ${problem}. ` +
+        'Exclude the table from the schema of your ORM, drop it, and create it with the result of fenceTableSql(): ' +
+        fenceTableSql(dialect, table),
+      this.lock.key,
+      { cause },
+    );
   }
 
   private createRolledBackError(cause?: unknown): LockConfigError {
@@ -204,21 +273,23 @@ export class Fence {
     );
   }
 
-  private createFencedError(cause?: unknown): LockLostError {
-    return Object.assign(new LockLostError(this.lock.key, 'fenced'), { cause });
+  private createFencedError(): LockLostError {
+    return new LockLostError(this.lock.key, 'fenced');
   }
 }
 
-/**
- * Returns the number of rows in the result of a SELECT. Depending on the client, the result is an array of rows, an
- * object with a `rows` property, or a tuple of the rows and metadata.
- */
-function getRowCount(result: unknown): number {
-  const rows: unknown = Array.isArray(result) ? result : (result as { readonly rows?: unknown } | undefined)?.rows;
-  if (!Array.isArray(rows)) {
-    throw new LockConfigError(
-      `FencedTransactions and fence: query must return the rows of a SELECT, not ${formatValue(result)}`,
-    );
-  }
-  return Array.isArray(rows[0]) ? rows[0].length : rows.length;
+/** Returns whether both rows of each key exist, with tokens that `matches` accepts. */
+function hasTokens(
+  rows: readonly FenceRow[],
+  raised: readonly RowTokens[],
+  matches: (stored: bigint, own: bigint) => boolean,
+): boolean {
+  const storedTokens = new Map(rows.map(({ encodedKey, mode, token }) => [`${encodedKey} ${mode}`, BigInt(token)]));
+  const hasToken = (key: string, mode: string, own: bigint): boolean => {
+    const stored = storedTokens.get(`${key} ${mode}`);
+    return stored !== undefined && matches(stored, own);
+  };
+  return raised.every(
+    ([key, exclusive, shared]) => hasToken(key, 'exclusive', exclusive) && hasToken(key, 'shared', shared),
+  );
 }

@@ -68,8 +68,8 @@ const KNOWN_OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
  *
  * A call goes through these steps:
  * 1. The lock is acquired, without occupying a database connection.
- * 2. The first statement of the transaction stores the fencing token. The statement fails if a later holder has already
- *    stored a token.
+ * 2. The transaction first stores the fencing token. This step fails if a later holder has already stored a token, or
+ *    if the table could not refuse a late transaction.
  * 3. The locked code runs.
  * 4. The last statement checks whether the database has rolled back the transaction after an error that the code
  *    caught.
@@ -87,11 +87,6 @@ export class FencedTransactions implements TransactionRunner {
    * map is cleared when the body ends, because code that the body did not await may still be running.
    */
   private readonly transactionTokens = new AsyncLocalStorage<Map<string, bigint>>();
-  /**
-   * Whether the `query` option is known to return the rows of a SELECT. Until then, each transaction runs an extra
-   * SELECT before its body, so that a wrong `query` fails before any work is done.
-   */
-  private isQueryVerified = false;
   /** Provides the lock that serializes SQLite transactions within this process, on a private `MemoryBackend`. */
   private readonly sqliteLocks = new LockManager({ backend: new MemoryBackend(), name: 'sqlite' });
 
@@ -166,8 +161,6 @@ export class FencedTransactions implements TransactionRunner {
     await this.retryIfTableMissing(fence, () => fence.raiseShared());
     const fencedBody = async (): Promise<T> => {
       await fence.raiseExclusive();
-      if (!this.isQueryVerified) await fence.checkExclusiveNotRolledBack();
-      this.isQueryVerified = true;
       const tokens = new Map(lock.fencingTokens);
       const value = await this.transactionTokens.run(tokens, body).finally(() => tokens.clear());
       await fence.checkAll();
@@ -220,7 +213,7 @@ export class FencedTransactions implements TransactionRunner {
       // exists by then, so a second try succeeds.
       await create().catch(create);
     } catch (error) {
-      if (!isDatabaseError(error, 'creationDenied')) throw error;
+      if (!isDatabaseError(error, 'denied')) throw error;
       throw createMissingTableError(this.options, 'Grant the user of the database the right to create tables', error);
     }
   }

@@ -14,11 +14,12 @@ import { ClsModule } from 'nestjs-cls';
 import { Locked, LockManager, LockModule, LockService } from 'nestjs-locked';
 import { FencedTransactions } from 'nestjs-locked/transactions';
 import pg from 'pg';
-import { DataSource } from 'typeorm';
+import { DataSource, EntitySchema as TypeOrmSchema } from 'typeorm';
 import { BrokenBackend } from './broken.backend.js';
 import { lockModule, mikroOrm, queriesOf } from './orms.js';
 
 const DEPOSITS = 100;
+const GUARDED_DEPOSITS = 10;
 const REPLICAS = 8;
 const DATABASE = 'DATABASE';
 /** With the characters that stand for parameters. */
@@ -40,17 +41,19 @@ const ORMS = {
       ...withHost('prisma', prisma, adapter),
       // The documentation shows it for PostgreSQL.
       ...(isMySql ? {} : { lockModule }),
-      read: async (tx) => (await tx.wallet.findFirst()).balance,
+      read: async (tx) => (await tx.wallet.findUnique({ where: { id: 1 } })).balance,
       write: (tx, balance) => tx.wallet.updateMany({ data: { balance } }),
       close: () => prisma.$disconnect(),
     };
   },
   async typeorm() {
-    const database = await new DataSource({ type: common.dialect, url }).initialize();
+    const columns = { id: { type: 'int', primary: true }, balance: { type: 'int' } };
+    const entities = [new TypeOrmSchema({ name: 'wallet', columns })];
+    const database = await new DataSource({ type: common.dialect, url, entities }).initialize();
     return {
       ...withHost('typeorm', database, new TransactionalAdapterTypeOrm({ dataSourceToken: DATABASE })),
-      read: async (tx) => (await tx.query(SELECT))[0].balance,
-      write: (tx, balance) => tx.query(update(balance)),
+      read: async (tx) => (await tx.findOneByOrFail('wallet', { id: 1 })).balance,
+      write: (tx, balance) => tx.save('wallet', { id: 1, balance }),
       close: () => database.destroy(),
     };
   },
@@ -97,7 +100,9 @@ const ORMS = {
     };
   },
   async mikroOrm() {
-    const { EntitySchema, MikroORM } = await import(isMySql ? '@mikro-orm/mariadb' : '@mikro-orm/postgresql');
+    const { EntitySchema, MikroORM, RequestContext } = await import(
+      isMySql ? '@mikro-orm/mariadb' : '@mikro-orm/postgresql'
+    );
     const properties = { id: { type: 'number', primary: true }, balance: { type: 'number' } };
     const orm = await MikroORM.init({ entities: [new EntitySchema({ name: 'Wallet', properties })], clientUrl: url });
     const options = { ...common, ...mikroOrm(orm.em) };
@@ -107,8 +112,10 @@ const ORMS = {
       // The decorator of MikroORM throws if it stands above @Locked, when the class is loaded.
       transactional: () => around((body) => orm.em.transactional(body)),
       getOptions: () => options,
-      read: async () => (await orm.em.execute(SELECT))[0].balance,
-      write: (_tx, balance) => orm.em.execute(update(balance)),
+      // Each request has an identity map of its own, which must not write old values back afterwards.
+      inRequest: (handle) => RequestContext.create(orm.em, () => handle().then(() => orm.em.flush())),
+      read: async () => (await orm.em.findOneOrFail('Wallet', 1)).balance,
+      write: async (_tx, balance) => void ((await orm.em.findOneOrFail('Wallet', 1)).balance = balance),
       close: () => orm.close(),
     };
   },
@@ -161,7 +168,16 @@ function withHost(name, database, adapter) {
   };
 }
 
-async function check({ imports, lockModule, transactional, getOptions, read, write, close }) {
+async function check({
+  imports,
+  lockModule,
+  transactional,
+  getOptions,
+  read,
+  write,
+  close,
+  inRequest = (handle) => handle(),
+}) {
   class Mistakes {
     async transactionAboveLock() {}
     async locked() {}
@@ -183,11 +199,29 @@ async function check({ imports, lockModule, transactional, getOptions, read, wri
   const host = imports.length > 0 ? app.get(TransactionHost, { strict: false }) : undefined;
   const deposit = async () => write(host?.tx, (await read(host?.tx)) + 1);
 
-  const before = await read(host?.tx);
+  const readCommitted = async () => {
+    let balance;
+    await inRequest(async () => (balance = await read(host?.tx)));
+    return balance;
+  };
+
+  const before = await readCommitted();
   const { query } = getOptions(host);
   // Each has its own error for a missing table.
   await query('DROP TABLE IF EXISTS nestjs_locked_fences', []);
   const withLock = await deposits([app.get(LockService)], deposit);
+  // All requests load the wallet before the first one gets the lock, as a guard does.
+  let loaded = 0;
+  let onAllLoaded;
+  const allLoaded = new Promise((resolve) => (onAllLoaded = resolve));
+  const loadAndDeposit = async () => {
+    await read(host?.tx);
+    if ((loaded += 1) === GUARDED_DEPOSITS) onAllLoaded();
+    await allLoaded;
+    await app.get(LockService).run(KEY, { transaction: true }, deposit);
+  };
+  await Promise.all(Array.from({ length: GUARDED_DEPOSITS }, () => inRequest(loadAndDeposit)));
+  const afterGuard = (await readCommitted()) - before - withLock.committed;
   // Its first statement conflicts with those of others, because all of them hold the lock.
   const transactions = new FencedTransactions({ ...getOptions(host), retries: DEPOSITS });
   const backend = new BrokenBackend();
@@ -212,7 +246,8 @@ async function check({ imports, lockModule, transactional, getOptions, read, wri
   }
   await app.close();
   await close();
-  return { withLock, withBrokenLock, lost: before + withLock.committed + withBrokenLock.committed - balance, mistakes };
+  const lost = before + withLock.committed + afterGuard + withBrokenLock.committed - balance;
+  return { withLock, afterGuard, withBrokenLock, lost, mistakes };
 }
 
 /** Makes all deposits at once. Returns how many were committed, and how many were refused because of a later holder. */

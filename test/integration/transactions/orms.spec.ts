@@ -46,6 +46,8 @@ model Wallet {
 
 const outcome = {
   withLock: { committed: 100, refused: 0 },
+  // Ten deposits whose requests had loaded the wallet before the lock.
+  afterGuard: 10,
   withBrokenLock: { committed: expect.any(Number), refused: expect.any(Number) },
   lost: 0,
   mistakes: {
