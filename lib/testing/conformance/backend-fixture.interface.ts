@@ -17,8 +17,19 @@ export interface BackendFixture {
    * `leaseMs` is the lease duration that the case needs from this client, in milliseconds. It matters only for backends
    * whose claims live as long as the client's session. For such a backend, derive the session timeout from `leaseMs`,
    * so that a session is short only if the case waits for it to expire.
+   *
+   * The cases of load also pass `commandTimeoutMs`. If the backend has a timeout for its requests, set it to this value.
    */
-  connect(options: { readonly leaseMs: number }): LockBackend | Promise<LockBackend>;
+  connect(options: {
+    readonly leaseMs: number;
+    readonly commandTimeoutMs?: number;
+  }): LockBackend | Promise<LockBackend>;
+
+  /**
+   * Returns the arguments with which `node` runs a script that passes a new client to `runConformanceProcess`, such as
+   * `['dist/conformance.process.js', url]`. Without this method, the cases of process exit fail unless they are skipped.
+   */
+  getChildProcessArgs?(): readonly string[];
 
   /**
    * Cuts the connection of a client without closing the client, as if its process were stopped. Resolves to a function
@@ -43,13 +54,28 @@ export interface BackendFixture {
   readonly leaseMs?: number;
 
   /**
+   * How many locks one process must be able to hold at the same time. The case of overload makes twice as many calls at
+   * once. Lower it only to a limit that the documentation of the backend states. Default: 5,000.
+   */
+  readonly maxHeldLocks?: number;
+
+  /**
+   * The longest time for which a holder may block the event loop again and again without losing its lock, in
+   * milliseconds. Set it only to a limit that the documentation of the backend states. Default: a fifth of the lease.
+   */
+  readonly maxSliceMs?: number;
+
+  /**
    * Whether calls may reject even though the backend is correct. If true, the suite retries rejected calls, as a lock
    * manager does. If false, a rejection fails the case, unless the call may have timed out or a short session may have
    * expired. Default: false.
    */
   readonly mayReject?: boolean;
 
-  /** The clock that the suite uses. Set it if the store runs on simulated time. Default: the system clock. */
+  /**
+   * The clock that the suite uses. Set it if the store runs on simulated time, and skip the cases that block the event
+   * loop or start a process. Default: the system clock.
+   */
   readonly clock?: Clock;
 
   /** The cases that do not apply to this backend, each with a reason. The test report lists them. Default: none. */
@@ -60,7 +86,7 @@ export interface BackendFixture {
 export interface SkippedTest {
   /**
    * The name of one case, or a regular expression that is matched against `<part>: <title>` of each case. The part is
-   * `claims` or `locks`. At least one case must match. Example: `/^claims: .*notif/`.
+   * `claims`, `locks` or `load`. At least one case must match. Example: `/^claims: .*notif/`.
    */
   readonly test: string | RegExp;
   /** The reason for skipping, which the test report shows. It must not be empty. */

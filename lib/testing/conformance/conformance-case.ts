@@ -2,7 +2,7 @@ import type { LockTestContext } from './lock-test-context.js';
 
 /** A test of one requirement that every backend must meet. */
 export interface ConformanceCase {
-  /** A sentence that states the requirement. It must be unique within its part of the suite (`claims` or `locks`). */
+  /** A sentence that states the requirement. It must be unique within its part of the suite (see `CaseVariant`). */
   readonly name: string;
   /**
    * With `'every mutex'`, the case runs once for each mode that behaves like a mutex (see `mutexModes`). With

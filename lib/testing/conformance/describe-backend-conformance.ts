@@ -1,5 +1,6 @@
 import { systemClock } from '../../core/clock.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
+import { CaseScheduler } from './case-scheduler.js';
 import { getTimeouts } from './timeouts.js';
 import { type CaseVariant, conformanceCases } from './cases/index.js';
 import { LockTestContext } from './lock-test-context.js';
@@ -14,6 +15,9 @@ const SIGNIFICANT_DELAY_FRACTION = 1 / 10;
 /** The longest `shortLeaseMs` with which a timing-sensitive case is retried, as a multiple of `fixture.leaseMs`. */
 const MAX_LEASE_FACTOR = 8;
 
+/** All suites share one scheduler, because they share the event loop. */
+const scheduler = new CaseScheduler();
+
 /** The functions of a test runner that the suite needs. Jest, Vitest, Mocha and `node:test` have them. */
 export interface TestRunner {
   readonly describe: (name: string, body: () => void) => unknown;
@@ -24,7 +28,7 @@ export interface TestRunner {
 export interface ConformanceSelection {
   /**
    * The name of one case, or a regular expression. A name selects that case in all its modes. A regular expression is
-   * matched against `<part>: <title>` of each case. The part is `claims` or `locks`. Default: all cases.
+   * matched against `<part>: <title>` of each case. The part is `claims`, `locks` or `load`. Default: all cases.
    */
   readonly only?: string | RegExp | undefined;
 }
@@ -57,18 +61,24 @@ export function describeBackendConformance(
   // The case, its teardown, and the earlier runs of a timing-sensitive case may each take `caseTimeoutMs`. The factor
   // of 3.5 instead of 3 adds a safety margin.
   const testTimeoutMs = 3.5 * getTimeouts(fixture).caseTimeoutMs;
+  const loadCaseCount = selected.filter(({ part }) => part === 'load').length;
   const activeContexts = new Set<TestContext>();
 
   const register = (variant: CaseVariant): void => {
     const skip = skips.find(({ test }) => isMatch(variant, test));
     if (skip !== undefined) return void it(`NOT RUN (${skip.reason}): ${variant.title}`, async () => undefined);
+    const run = (): Promise<void> =>
+      variant.isTimingSensitive
+        ? runTimingSensitiveCase(fixture, variant, activeContexts)
+        : runCase(new LockTestContext(fixture, variant.mode, activeContexts), variant);
+    // The timeout of a case of load includes its wait for the cases before it.
+    const timeoutMs = variant.part === 'load' ? (loadCaseCount + 1) * testTimeoutMs : testTimeoutMs;
     const body = function (this: { timeout?: unknown } | undefined): Promise<void> {
       // Mocha ignores the third argument of `it`.
-      if (typeof this?.timeout === 'function') this.timeout(testTimeoutMs);
-      if (variant.isTimingSensitive) return runTimingSensitiveCase(fixture, variant, activeContexts);
-      return runCase(new LockTestContext(fixture, variant.mode, activeContexts), variant);
+      if (typeof this?.timeout === 'function') this.timeout(timeoutMs);
+      return variant.part === 'load' ? scheduler.runAlone(run) : scheduler.runConcurrently(run);
     };
-    it(variant.title, body, testTimeoutMs);
+    it(variant.title, body, timeoutMs);
   };
   describe(`conformance of ${backend}`, () => {
     for (const part of new Set(selected.map((variant) => variant.part))) {

@@ -4,3 +4,4 @@ export {
   describeBackendConformance,
   type TestRunner,
 } from './describe-backend-conformance.js';
+export { runConformanceProcess } from './run-conformance-process.js';

@@ -80,6 +80,14 @@ export class TestContext implements Timeouts {
     return this.clock.now();
   }
 
+  /** Fails if the fixture runs on simulated time, which neither a blocked event loop nor another process follows. */
+  assertRealTime(): void {
+    assert.ok(
+      this.clock === systemClock,
+      'The case needs real time. Remove the clock of the fixture, or skip the case.',
+    );
+  }
+
   /**
    * Waits for the given time. Rejects if the context was torn down meanwhile. The rejection stops a case that has timed
    * out.
@@ -283,13 +291,14 @@ export class TestContext implements Timeouts {
   async waitForQueueCounts(
     key: string,
     expected: { readonly holders: number; readonly waiters: number },
+    timeoutMs?: number,
   ): Promise<void> {
     const readCounts = async (): Promise<typeof expected> => {
       const queue = await this.readQueue(key);
       const holders = queue.filter(({ held }) => held).length;
       return { holders, waiters: queue.length - holders };
     };
-    await this.waitForValue(expected, readCounts, `the queue of key ${JSON.stringify(key)}`);
+    await this.waitForValue(expected, readCounts, `the queue of key ${JSON.stringify(key)}`, timeoutMs);
   }
 
   // Teardown
@@ -298,17 +307,22 @@ export class TestContext implements Timeouts {
   async tearDown(): Promise<void> {
     try {
       await this.cleanUp();
-      for (const key of this.keys.keys()) {
-        this.keys.set(key, new Set());
-        await this.waitForQueueCounts(key, { holders: 0, waiters: 0 });
-      }
-      this.activeContexts.delete(this);
-      await this.waitForValue(0, () => this.countLeftovers(), 'number of records left in the store');
+      await this.waitForEmptyStore();
     } finally {
       this.activeContexts.delete(this);
       this.isTornDown = true;
       await Promise.allSettled([...this.clients].map(async (backend) => backend.close?.()));
     }
+  }
+
+  /** Waits until the keys of this case have empty queues, and the store has no records left. */
+  async waitForEmptyStore(timeoutMs?: number): Promise<void> {
+    for (const key of this.keys.keys()) {
+      this.keys.set(key, new Set());
+      await this.waitForQueueCounts(key, { holders: 0, waiters: 0 }, timeoutMs);
+    }
+    this.activeContexts.delete(this);
+    await this.waitForValue(0, () => this.countLeftovers(), 'number of records left in the store', timeoutMs);
   }
 
   /**

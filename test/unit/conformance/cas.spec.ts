@@ -3,13 +3,18 @@ import { describeBackendConformance } from '../../../lib/testing/conformance/ind
 import { IdleClock } from '../../support/idle-clock.js';
 import { countKeys } from '../../support/memory.fixture.js';
 import { createRepeatableRandom } from '../../support/repeatable-random.js';
+import { WITHOUT_LOAD } from '../../support/suites/one-mode.js';
 
 const clock = new IdleClock();
 const random = createRepeatableRandom();
 const store = new MemoryStore(() => clock.now());
-describeBackendConformance({
-  name: 'compare-and-swap in memory, in virtual time',
-  connect: () => new CasBackend({ store }, { clock, random }),
-  countLeftovers: () => countKeys({ list: () => store.list('') }),
-  clock,
-});
+// The cases of load run in real time, on each store of integration.
+describeBackendConformance(
+  {
+    name: 'compare-and-swap in memory, in virtual time',
+    connect: () => new CasBackend({ store }, { clock, random }),
+    countLeftovers: () => countKeys({ list: () => store.list('') }),
+    clock,
+  },
+  { only: WITHOUT_LOAD },
+);

@@ -5,12 +5,16 @@ import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { TestingBackend } from '../../../lib/testing/index.js';
 import { countKeys, createMemoryFixture } from '../../support/memory.fixture.js';
 import { IdleClock } from '../../support/idle-clock.js';
+import { WITHOUT_LOAD } from '../../support/suites/one-mode.js';
 
-describeBackendConformance(createMemoryFixture('memory, in virtual time', { clock: new IdleClock() }));
+// The cases of load run in real time, in integration/load/memory-conformance.spec.ts.
+const selection = { only: WITHOUT_LOAD };
 
-describeBackendConformance(ofTesting());
+describeBackendConformance(createMemoryFixture('memory, in virtual time', { clock: new IdleClock() }), selection);
 
-describeBackendConformance(behindFaults());
+describeBackendConformance(ofTesting(), selection);
+
+describeBackendConformance(behindFaults(), selection);
 
 function ofTesting(): BackendFixture {
   const clock = new IdleClock();

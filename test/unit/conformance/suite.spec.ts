@@ -35,6 +35,29 @@ describe('the conformance suite', () => {
     await expect(hanging!.run()).rejects.toThrow('did not end within');
     expect(clock.now() - startedAt).toBeLessThanOrEqual(hanging!.timeoutMs!);
   });
+
+  it('runs no other case beside a case of load, even if the test runner starts them concurrently', async () => {
+    const clock = new IdleClock();
+    const clients: string[] = [];
+    const start = (label: string, only: string | RegExp): Promise<void> => {
+      const memory = createMemoryFixture(label, { clock });
+      const connect: BackendFixture['connect'] = async (options) => {
+        await clock.after(1);
+        clients.push(label);
+        return memory.connect(options);
+      };
+      return collectCases({ ...memory, connect, maxHeldLocks: 10 }, { only })[0]!.run();
+    };
+    await Promise.all([start('before', SHARED), start('load', /many held locks/), start('after', SHARED)]);
+    expect(clients.filter((label, index) => label !== clients[index - 1])).toEqual(['before', 'load', 'after']);
+  });
+
+  it('fails a case that the fixture cannot run and does not skip, and names the remedy', async () => {
+    const [withoutProcess] = collectCases(createMemoryFixture(), { only: /exits without close/ });
+    await expect(withoutProcess!.run()).rejects.toThrow('Add getChildProcessArgs');
+    const [inVirtualTime] = collectCases(fixture(), { only: /in slices/ });
+    await expect(inVirtualTime!.run()).rejects.toThrow('needs real time');
+  });
 });
 
 function fixture(): BackendFixture {

@@ -7,8 +7,10 @@ import { inspectionCases } from './inspection.cases.js';
 import { joiningCases } from './joining.cases.js';
 import { keysCases } from './keys.cases.js';
 import { leasesCases } from './leases.cases.js';
+import { loadCases } from './load.cases.js';
 import { notificationsCases } from './notifications.cases.js';
 import { orderCases } from './order.cases.js';
+import { processExitCases } from './process-exit.cases.js';
 import { runCases } from './run.cases.js';
 import { sequencesCases } from './sequences.cases.js';
 import { waitingCases } from './waiting.cases.js';
@@ -20,9 +22,9 @@ import { distinctMutexModes, type MutexMode, mutexModes } from '../mutex-modes.j
 export interface CaseVariant {
   /**
    * The `'claims'` part tests the contract of `LockBackend` directly. The `'locks'` part tests lock managers that use
-   * the backend.
+   * the backend. The `'load'` part tests lock managers under load and at the exit of a process, one case at a time.
    */
-  readonly part: 'claims' | 'locks';
+  readonly part: 'claims' | 'locks' | 'load';
   readonly name: string;
   /** `name`, followed by the mode if the case runs in several modes. */
   readonly title: string;
@@ -56,6 +58,7 @@ const lockCases: readonly ConformanceCase[] = [
 export const conformanceCases: readonly CaseVariant[] = [
   ...createVariants('claims', claimCases, distinctMutexModes),
   ...createVariants('locks', lockCases, mutexModes),
+  ...createVariants('load', [...loadCases, ...processExitCases], mutexModes),
 ];
 
 function createVariants(

@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { defineSingleCase } from '../conformance-case.js';
+import type { LockTestContext } from '../lock-test-context.js';
+import { FINISHED_MESSAGE, type ProcessTask, TASK_VARIABLE } from '../run-conformance-process.js';
+
+/** The number of locks that the child process releases at once. It is more than a backend has connections. */
+const LOCK_COUNT = 200;
+
+/** Tests in a child process that an awaited call keeps the process alive, and that nothing else does. */
+export const processExitCases = [
+  defineSingleCase('a process continues after many calls of run, and exits without close', (context) =>
+    assertFinishesAndExits(context, { usesRun: true, usesClose: false }),
+  ),
+
+  defineSingleCase('a process continues after many calls of run, and exits after close', (context) =>
+    assertFinishesAndExits(context, { usesRun: true, usesClose: true }),
+  ),
+
+  defineSingleCase('a process continues after close has released many locks, and exits', (context) =>
+    assertFinishesAndExits(context, { usesRun: false, usesClose: true }),
+  ),
+];
+
+/**
+ * Runs a task in a child process. The leases outlast the case, so the teardown notices each lock that the process has
+ * not released.
+ */
+async function assertFinishesAndExits(
+  context: LockTestContext,
+  calls: Pick<ProcessTask, 'usesRun' | 'usesClose'>,
+): Promise<void> {
+  context.assertRealTime();
+  const args = context.fixture.getChildProcessArgs?.();
+  assert.ok(args, 'The case needs a child process. Add getChildProcessArgs to the fixture, or list the case in skip.');
+  const keys = Array.from({ length: LOCK_COUNT }, () => context.createKey());
+  const task: ProcessTask = { ...calls, keys, leaseMs: context.longLeaseMs, waitMs: context.waitTimeoutMs };
+  const child = spawn(process.execPath, args, { env: { ...process.env, [TASK_VARIABLE]: JSON.stringify(task) } });
+  let output = '';
+  let hasExited = false;
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (data: Buffer) => (output += data.toString()));
+  child.on('error', (error) => (output += String(error)));
+  child.on('close', () => (hasExited = true));
+  try {
+    const hasFinished = (): boolean => output.includes(FINISHED_MESSAGE);
+    const isOver = (): boolean => hasFinished() || hasExited;
+    await context.waitUntil('the process finishes its task', isOver, 3 * context.waitTimeoutMs);
+    assert.ok(hasFinished(), `the process exited with code ${child.exitCode} before the end of its task\n${output}`);
+    await context.waitUntil('the process exits by itself', () => hasExited);
+    assert.equal(child.exitCode, 0, `the exit code of the process\n${output}`);
+  } finally {
+    child.kill('SIGKILL');
+  }
+}

@@ -1,0 +1,67 @@
+import type { LockBackend } from '../../core/lock-backend.interface.js';
+import { LockManager } from '../../core/lock-manager.js';
+import { LockConfigError } from '../../errors/lock-config.error.js';
+
+/**
+ * The environment variable in which the suite passes a `ProcessTask` to the child process, as JSON.
+ *
+ * @internal
+ */
+export const TASK_VARIABLE = 'NESTJS_LOCKED_CONFORMANCE_TASK';
+
+/**
+ * The text that the child process prints after its last `await`.
+ *
+ * @internal
+ */
+export const FINISHED_MESSAGE = 'The conformance process has finished its task.';
+
+/**
+ * Describes what the child process does: it holds all keys at the same time, and then releases them at once.
+ *
+ * @internal
+ */
+export interface ProcessTask {
+  readonly keys: readonly string[];
+  readonly leaseMs: number;
+  readonly waitMs: number;
+  /** Whether the process holds the locks in bodies of `run`. Otherwise it calls `acquire`, and `close` releases them. */
+  readonly usesRun: boolean;
+  /** Whether the process calls `close` at the end. */
+  readonly usesClose: boolean;
+}
+
+/**
+ * Runs the part of the conformance suite that needs its own process. Call it in the script that
+ * `BackendFixture.getChildProcessArgs` names, with a new backend that opens its own connections. Do nothing else in that
+ * script, because the suite checks that the process exits by itself.
+ *
+ * @throws LockConfigError if the suite did not start this process.
+ */
+export async function runConformanceProcess(backend: LockBackend): Promise<void> {
+  const json = process.env[TASK_VARIABLE];
+  if (json === undefined) {
+    throw new LockConfigError(
+      'The conformance suite did not start this process. Name the script in getChildProcessArgs of your fixture.',
+    );
+  }
+  const { keys, leaseMs, waitMs, usesRun, usesClose }: ProcessTask = JSON.parse(json);
+  const manager = new LockManager({ backend, leaseMs, waitMs });
+  if (usesRun) await runTogether(manager, keys);
+  else await Promise.all(keys.map((key) => manager.acquire(key)));
+  if (usesClose) await manager.close();
+  process.stdout.write(`${FINISHED_MESSAGE}\n`);
+}
+
+/**
+ * Runs one body for each key, and ends all bodies when the last one has started. The bodies wait without a timer,
+ * because a timer would keep the process alive in place of the backend.
+ */
+async function runTogether(manager: LockManager, keys: readonly string[]): Promise<void> {
+  const endBodies: (() => void)[] = [];
+  const body = (): Promise<void> =>
+    new Promise((resolve) => {
+      if (endBodies.push(resolve) === keys.length) for (const endBody of endBodies) endBody();
+    });
+  await Promise.all(keys.map((key) => manager.run(key, body)));
+}
