@@ -2,7 +2,7 @@
 
 declare module '@mikro-orm/postgresql' {
   export interface EntityManager {
-    transactional<T>(body: () => Promise<T>): Promise<T>;
+    transactional<T>(body: () => Promise<T>, options?: { clear?: boolean }): Promise<T>;
     execute(sql: string, values: unknown[]): Promise<unknown>;
     isInTransaction(): boolean;
   }

@@ -43,7 +43,8 @@ export const queriesOf = (host: TransactionHost<TransactionalAdapter<unknown, an
 
 export const mikroOrm = (em: EntityManager): Pick<FencedTransactionsOptions, 'run' | 'query' | 'isActive'> => ({
   // #region mikro-orm
-  run: (body) => em.transactional(body),
+  // Without clear, the method would get the entities that were loaded before the lock.
+  run: (body) => em.transactional(body, { clear: true }),
   query: (sql, values) => em.execute(sql.replaceAll(/\$\d+/g, '?'), values),
   isActive: () => em.isInTransaction(),
   // #endregion
