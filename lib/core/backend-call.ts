@@ -10,7 +10,7 @@ export const CALL_TIMEOUT_MS = 5_000;
  * How long after its timeout a request counts as ended, even if its promise is still pending. A backend whose promises
  * never settle would otherwise use up its limit of concurrent attempts for ever.
  */
-const ABANDON_AFTER_MS = 30_000;
+const FORCE_SETTLE_AFTER_MS = 30_000;
 
 /** A request to the backend, with the callbacks for its result. */
 export interface BackendCall<T> {
@@ -48,21 +48,21 @@ export function callWithTimeout<T>(
     call.onSuccess(response);
     return;
   }
-  let abandonTimeout: Timer | undefined;
+  let forceSettleTimeout: Timer | undefined;
   const timeout = timeouts.start(timeoutMs, keepsProcessAlive, () => {
     if (call.onSettled !== undefined)
-      abandonTimeout = timeouts.start(ABANDON_AFTER_MS, false, () => call.onSettled?.());
+      forceSettleTimeout = timeouts.start(FORCE_SETTLE_AFTER_MS, false, () => call.onSettled?.());
     call.onError(new BackendTimeoutError(runtime.backend.name, timeoutMs));
   });
   /** Reports that the request has ended, and returns whether that was before its timeout. */
-  const settle = (): boolean => {
+  const finishAndCheckInTime = (): boolean => {
     const isInTime = timeouts.cancel(timeout);
-    if (isInTime || timeouts.cancel(abandonTimeout)) call.onSettled?.();
+    if (isInTime || timeouts.cancel(forceSettleTimeout)) call.onSettled?.();
     return isInTime;
   };
   response.then(
-    (value) => settle() && call.onSuccess(value),
-    (error: unknown) => settle() && call.onError(error),
+    (value) => finishAndCheckInTime() && call.onSuccess(value),
+    (error: unknown) => finishAndCheckInTime() && call.onError(error),
   );
 }
 

@@ -413,7 +413,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
         this.close();
         // A slow withdrawal finds nothing if the lease has expired on its way. That is no loss, because the lease was
         // valid for as long as the caller used it.
-        if (failures === 0) onReleased?.(result !== false || lease.hasExpiredSince(startedAt));
+        if (failures === 0) onReleased?.(result !== false || lease.hasExpiredOnlyAfter(startedAt));
       },
       onError: (error) => {
         if (events.hasListeners) events.emit({ type: 'release-failed', error, ...this.eventFields });

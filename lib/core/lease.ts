@@ -118,8 +118,8 @@ export class Lease {
     this.renewalGroup = undefined;
   }
 
-  /** Returns whether the lease was valid at the monotonic time `time`, and has expired since. */
-  hasExpiredSince(time: number): boolean {
+  /** Returns whether the lease was valid at the monotonic time `time` and has expired since, unless it is suspect. */
+  hasExpiredOnlyAfter(time: number): boolean {
     return time < this.deadline && this.hasExpired && this.suspectSince === -Infinity;
   }
 

@@ -95,11 +95,11 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   ): void {
     const waiter = new LocalWaiter(this.runtime, request, context, resolve, reject);
     this.addWaiter(waiter);
-    // Fast path: a waiter without a signal needs no timer yet if its first attempt has been sent, and times out before
-    // `waitMs` is over. If the attempt does not get the lock, `onRefused`, `onFailed` or `onGranted` starts the timer.
-    const { claim } = waiter;
-    const canDeferWatching = request.signal === undefined && claim !== undefined && request.waitMs > claim.timeoutMs;
-    if (!canDeferWatching || claim.isThrottled) this.watchSignalAndDeadline(waiter);
+    if (waiter.isSettled) return;
+    waiter.watchSignalAndDeadline(
+      (reason) => this.reject(waiter, reason, true),
+      (isGraceOver) => this.onDeadline(waiter, isGraceOver),
+    );
   }
 
   /** Rejects the given waiters, or all of them, each with its own error. */
@@ -129,7 +129,6 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       this.handleConflictingGrant(claim, waiter);
     }
     if (this.backlog.size > 0) this.dispatch();
-    this.watchSignalAndDeadline(waiter);
   }
 
   onRefused(claim: LocalClaim, { ahead }: WaitingStatus): void {
@@ -144,7 +143,6 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       isPastDeadline && (keepsWaiting || maxHolders === 1 || maxHolders === waiter.maxHolders);
     const others = [...this.backlog].filter(isAlsoRefused);
     this.rejectAll((each) => this.createNotAcquiredError(each), keepsWaiting ? others : [waiter, ...others]);
-    this.watchSignalAndDeadline(waiter);
   }
 
   onFailed(claim: LocalClaim, error: unknown): void {
@@ -152,7 +150,6 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     if (waiter === undefined) return;
     if (claim.isPending) {
       if (position !== undefined) this.emitQueued(waiter, position.ahead);
-      this.watchSignalAndDeadline(waiter);
     } else if (isForcedRelease(error)) {
       this.reject(waiter, this.createNotAcquiredError(waiter, { reason: 'forced' }));
     } else {
@@ -287,14 +284,6 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     }
     claim.release();
     if (waiter.isPastDeadline) this.reject(waiter, this.createNotAcquiredError(waiter));
-  }
-
-  private watchSignalAndDeadline(waiter: LocalWaiter): void {
-    if (waiter.isSettled) return;
-    waiter.watchSignalAndDeadline(
-      (reason) => this.reject(waiter, reason, true),
-      (isGraceOver) => this.onDeadline(waiter, isGraceOver),
-    );
   }
 
   /**

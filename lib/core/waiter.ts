@@ -14,7 +14,6 @@ export class Waiter<T> {
   /** The monotonic time at which the caller began to wait, in milliseconds. */
   readonly startedAt: number;
   private settled = false;
-  private isWatching = false;
   private timer: Timer | undefined = undefined;
   private removeAbortListener: (() => void) | undefined = undefined;
 
@@ -36,7 +35,7 @@ export class Waiter<T> {
   }
 
   /**
-   * Starts to watch the caller's signal and deadline. Later calls do nothing.
+   * Starts to watch the caller's signal and deadline. Call this method at most once, before the waiter is settled.
    *
    * @param onAborted Called when the signal aborts, or at once if it has already aborted.
    * @param onDeadline Called when `waitMs` is over, and then at every check until the waiter is settled. A grace period
@@ -46,8 +45,6 @@ export class Waiter<T> {
   watchSignalAndDeadline(onAborted: (reason: unknown) => void, onDeadline: (isGraceOver: boolean) => void): void {
     const { clock, timers } = this.runtime;
     const { waitMs, backendTimeoutMs, signal } = this.request;
-    if (this.settled || this.isWatching) return;
-    this.isWatching = true;
     if (signal !== undefined) this.removeAbortListener = onAbort(signal, onAborted);
     if (this.settled || waitMs === Infinity) return;
     // A check that runs late means that the event loop was blocked, so a response may be waiting in a socket. A late

@@ -248,7 +248,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
 
   /** Refuses an attempt whose claim must not wait (`enqueue` is false), and removes the claim from the queue. */
   private decideRefusal(draft: QueueDraft, ahead: number): ResultFactory<ClaimStatus> {
-    draft.forceWriteIfAnyCorrected();
+    draft.forceWriteIfJoinTimeCorrected();
     return this.decideRemoval(draft, () => ({ held: false, ahead, retryAfterMs: this.request.leaseMs }));
   }
 

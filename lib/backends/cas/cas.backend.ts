@@ -41,7 +41,7 @@ export interface CasBackendOptions extends ClockDriftOptions {
  * process may remove the claim. By then the claim's own process considers the lock lost, unless a clock drifts by more
  * than `driftRatio`. A claim may also be removed if the store reports that its heartbeat is twice as old as `leaseMs`.
  * So the lock of a crashed process is free after twice `leaseMs` at most. If the wall clock of that process was ahead,
- * this time counts from the first attempt of another process.
+ * this time counts from the first attempt that another process makes after the lease has ended.
  *
  * Limitations: if the store loses confirmed writes, two processes may hold the same lock, and fencing tokens may
  * decrease. If the store's clock is set forward by more than `leaseMs`, two processes may also hold the same lock until

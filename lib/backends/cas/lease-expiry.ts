@@ -69,10 +69,13 @@ export class LeaseExpiry {
    * Returns the entry with the current time as its join time if that time is in the future, and otherwise the entry
    * itself. The join time limits the age of a heartbeat (see `QueueCache.set`). So the claim of a crashed process whose
    * clock was ahead would look new to every process that sees it for the first time, until its join time has passed.
+   *
+   * A claim with a recent heartbeat is never corrected, because it may be this process whose clock is wrong.
    */
   correctJoinTime(entry: ClaimEntry): ClaimEntry {
+    if (entry.heartbeatAgeMs <= entry.leaseMs || entry.hasExactLease) return entry;
     const now = this.clock.wall();
-    return entry.since > now + CLOCK_SKEW_TOLERANCE_MS && !entry.hasExactLease ? { ...entry, since: now } : entry;
+    return entry.since > now + CLOCK_SKEW_TOLERANCE_MS ? { ...entry, since: now } : entry;
   }
 
   /** Returns the milliseconds after which all these claims have expired if the queue is not written again. */

@@ -151,7 +151,7 @@ export class QueueDraft {
   }
 
   /** Forces a write if the draft has corrected the join time of a claim. See `LeaseExpiry.correctJoinTime`. */
-  forceWriteIfAnyCorrected(): void {
+  forceWriteIfJoinTimeCorrected(): void {
     this.needsWrite ||= this.hasCorrectedJoinTime;
   }
 

@@ -13,7 +13,7 @@ const PRIORITIES = ['renewal', 'release', 'normal'] as const;
 export type RequestPriority = (typeof PRIORITIES)[number];
 
 /** How many of the store's concurrent requests each priority must leave free for the higher priorities. */
-const RESERVED_REQUESTS: Readonly<Record<RequestPriority, number>> = { renewal: 0, release: 1, normal: 2 };
+const REQUESTS_TO_LEAVE_FREE: Readonly<Record<RequestPriority, number>> = { renewal: 0, release: 1, normal: 2 };
 const DEFAULT_MAX_CONCURRENT_REQUESTS = 16;
 const DEFAULT_MAX_BATCH_SIZE = 64;
 /** How long a request may wait in the scheduler before it fails with a NotSentError, in milliseconds. */
@@ -23,7 +23,7 @@ const MAX_QUEUE_TIME_MS = 2_000;
 interface QueuedRequest {
   readonly priority: RequestPriority;
   /** Sends the request by itself, and resolves the caller's promise with the response. */
-  readonly send: () => Promise<void>;
+  readonly sendAlone: () => Promise<void>;
   readonly reject: (error: unknown) => void;
   timeout?: Timer;
 }
@@ -66,7 +66,7 @@ export class RequestScheduler {
   /** Schedules a call of `CasStore.read`. */
   read(key: string, priority: RequestPriority): Promise<VersionedValue | null> {
     return new Promise((resolve, reject) => {
-      this.enqueue({ priority, reject, send: async () => resolve(await this.store.read(key)) });
+      this.enqueue({ priority, reject, sendAlone: async () => resolve(await this.store.read(key)) });
     });
   }
 
@@ -74,9 +74,9 @@ export class RequestScheduler {
   write(write: CasWrite, priority: RequestPriority): Promise<WriteResult> {
     const { key, next, expected, notify, claimLifetimeMs } = write;
     return new Promise((resolve, reject) => {
-      const send = async (): Promise<void> =>
+      const sendAlone = async (): Promise<void> =>
         resolve(await this.store.write(key, next, expected, notify, claimLifetimeMs));
-      const request: BatchableRequest = { priority, reject, send, write, resolve };
+      const request: BatchableRequest = { priority, reject, sendAlone, write, resolve };
       this.enqueue(request);
     });
   }
@@ -121,7 +121,7 @@ export class RequestScheduler {
     const { maxConcurrentRequests = DEFAULT_MAX_CONCURRENT_REQUESTS } = this.store;
     this.isDispatchScheduled = false;
     for (const priority of PRIORITIES) {
-      const limit = Math.max(1, maxConcurrentRequests - RESERVED_REQUESTS[priority]);
+      const limit = Math.max(1, maxConcurrentRequests - REQUESTS_TO_LEAVE_FREE[priority]);
       for (const request of this.queues[priority]) {
         if (this.requestsInFlight >= limit) break;
         void this.send(request);
@@ -148,7 +148,7 @@ export class RequestScheduler {
     for (const each of requests) this.dequeue(each);
     this.requestsInFlight += 1;
     try {
-      await (batch.length > 1 ? this.sendBatch(batch) : request.send());
+      await (batch.length > 1 ? this.sendBatch(batch) : request.sendAlone());
     } catch (error) {
       for (const { reject } of requests) reject(error);
     }
@@ -170,9 +170,10 @@ export class RequestScheduler {
 
   private async sendBatch(batch: readonly BatchableRequest[]): Promise<void> {
     const results = await this.store.writeBatch?.(batch.map(({ write }) => write));
-    for (const [index, { priority, send, resolve, reject }] of batch.entries()) {
+    for (const [index, { priority, sendAlone, resolve, reject }] of batch.entries()) {
       const result = results?.[index];
-      if (result === undefined) this.enqueue({ priority, send, reject });
+      // Without the field `write`, the request is not batched again.
+      if (result === undefined) this.enqueue({ priority, sendAlone, reject });
       else resolve(result);
     }
   }

@@ -43,6 +43,7 @@ describe('the lock of a process that crashed', () => {
     world.clock.suspend(60_000);
     await world.claim().attempt({ enqueue: true });
     world.clock.suspend(-60_000);
+    await world.clock.advance(1.1 * LEASE);
     expect(await world.try()).toBe(false);
     await world.clock.advance(1.9 * LEASE);
     expect(await world.try()).toBe(false);
@@ -101,6 +102,17 @@ describe('the lock of a process that crashed', () => {
 });
 
 describe('a lock that is held', () => {
+  it('outlasts a jump of the clock of the store after a try of a process whose clock is an hour behind', async () => {
+    const world = new World();
+    const holder = world.claim();
+    await holder.attempt({ enqueue: true });
+    world.clock.suspend(-3_600_000);
+    expect(await world.try()).toBe(false);
+    world.clock.suspend(3_600_000);
+    world.aheadMs = 1_000 * LEASE;
+    expect(await world.try()).toBe(false);
+  });
+
   it('outlasts a jump of the clock of the store, even if the clock of its process is ahead', async () => {
     const world = new World();
     world.clock.suspend(60_000);
