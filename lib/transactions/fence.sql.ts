@@ -53,8 +53,8 @@ export function encodeKey(key: string): string {
  * No statement rejects a stale token. A statement only refuses to lower a token, and `Fence` compares the rows that it
  * reads back. A CHECK constraint would save that read, but some servers ignore it, and ORMs drop it.
  *
- * Each function returns one statement for `keyCount` keys. The keys must always be passed in the same order, because two
- * transactions could otherwise deadlock. The rows of each result have the columns of a `FenceRow`.
+ * Each function returns one statement for `keyCount` keys. The keys must always be passed in the same order, because
+ * two transactions could otherwise deadlock. The rows of each result have the columns of a `FenceRow`.
  *
  * @internal
  */

@@ -204,8 +204,9 @@ export class Fence {
   private upsert(buildSql: (keyCount: number) => string, raised: readonly RowTokens[]): Promise<unknown> {
     const { writerId } = this;
     const values = raised.flatMap(([key, exclusive, shared]) => [key, exclusive, writerId, key, shared, writerId]);
-    const duplicate = this.options.dialect === 'mysql' ? [values[0], writerId] : [];
-    return this.query(buildSql(raised.length), [...values, ...duplicate].map(String));
+    // On MySQL, the statement inserts the first row twice, so that a table without its primary key is noticed.
+    const repeatedRowValues = this.options.dialect === 'mysql' ? [values[0], writerId] : [];
+    return this.query(buildSql(raised.length), [...values, ...repeatedRowValues].map(String));
   }
 
   /** Runs a SELECT whose parameters are each key, followed by `values`. */

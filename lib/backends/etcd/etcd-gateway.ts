@@ -30,6 +30,8 @@ interface GatewayRequest {
   readonly signal: AbortSignal;
   /** Receives each JSON object of a streaming response. The end of a stream is always reported as an error. */
   readonly onMessage?: (message: never) => void;
+  /** See `readResponse`. */
+  readonly redact?: (text: string) => string;
 }
 
 /** The reason with which a request or a watch is aborted if etcd does not respond. */
@@ -221,7 +223,7 @@ export class EtcdGateway {
     try {
       const response = await this.post(endpoint, request, token);
       this.hasReceivedResponse = true;
-      return await readResponse(response, request.onMessage);
+      return await readResponse(response, request.onMessage, request.redact);
     } catch (error) {
       const wasReset = !this.isClosed && ['ECONNRESET', 'EPIPE'].includes(getErrorDetails(error).code);
       const mayNeedTls = wasReset && !this.hasReceivedResponse && endpoint.protocol === 'http:';
@@ -236,8 +238,8 @@ export class EtcdGateway {
     const { user } = this.settings;
     if (user === undefined) return undefined;
     try {
-      const path = '/v3/auth/authenticate';
-      const response = await this.runWithTimeout((signal) => this.sendWithFailover({ path, body: user, signal }));
+      const request = { path: '/v3/auth/authenticate', body: user, redact: redactLoginResponse };
+      const response = await this.runWithTimeout((signal) => this.sendWithFailover({ ...request, signal }));
       return (response as { token: string }).token;
     } catch (error) {
       // Continue without a token. Once authentication is enabled, etcd rejects a request, and `send` logs in again.
@@ -272,6 +274,16 @@ export class EtcdGateway {
 function isMemberFailure(error: unknown, signal: AbortSignal): boolean {
   if (signal.aborted) return signal.reason instanceof EtcdTimeoutError;
   return !(error instanceof EtcdResponseError && error.status < 408);
+}
+
+/**
+ * Reduces the response to a failed login to a known phrase. Another server than etcd may echo the request in any
+ * encoding, so searching for the password would not be enough.
+ */
+function redactLoginResponse(text: string): string {
+  const patterns = [/^etcdserver: [\w ,]+$/, ...PERMANENT_ERRORS.config.map(([pattern]) => pattern)];
+  const phrase = patterns.map((pattern) => pattern.exec(text)?.[0]).find((match) => match !== undefined);
+  return phrase ?? 'the response to the login is not shown, because it may contain the password';
 }
 
 /** Returns whether the request failed before it was sent, so that it surely had no effect. */

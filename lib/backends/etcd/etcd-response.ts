@@ -17,8 +17,14 @@ export class EtcdResponseError extends Error {
 /**
  * Reads a response of the JSON gateway and returns its body. For a stream, passes each line to `onMessage` instead.
  * Rejects if the response is an error, or does not come from etcd.
+ *
+ * @param redact Returns the part of the server's text that an error may contain.
  */
-export async function readResponse(response: IncomingMessage, onMessage?: (message: never) => void): Promise<unknown> {
+export async function readResponse(
+  response: IncomingMessage,
+  onMessage?: (message: never) => void,
+  redact = (text: string): string => text,
+): Promise<unknown> {
   const { statusCode = 0 } = response;
   const isStream = statusCode === 200 && onMessage !== undefined;
   let text = '';
@@ -34,9 +40,9 @@ export async function readResponse(response: IncomingMessage, onMessage?: (messa
   // Every result of etcd has a header. Without this check, the `{}` of another server would mean that a key is free.
   if (statusCode === 200 && body['header'] !== undefined) return body;
   const { code, message } = body;
-  if (typeof code === 'number' && typeof message === 'string') throw new EtcdResponseError(message, statusCode);
+  if (typeof code === 'number' && typeof message === 'string') throw new EtcdResponseError(redact(message), statusCode);
   if (statusCode === PAYLOAD_TOO_LARGE) throw new Error('the request is too large for a proxy');
-  const description = `HTTP status ${statusCode}: ${text.slice(0, 200).trim()}`;
+  const description = `HTTP status ${statusCode}: ${redact(text).slice(0, 200).trim()}`;
   const isTemporary = TEMPORARY_STATUSES.has(statusCode) || statusCode > 504;
   throw new Error(isTemporary ? description : `unexpected response with ${description}`);
 }

@@ -10,8 +10,8 @@ const RUNNING_STATEMENTS_SQL = `SELECT CAST(id AS CHAR), CAST(LEFT(info, 100) AS
 const tags = new WeakMap<PoolConnection, string>();
 
 /**
- * Adds the connection's comment to a statement, so that `killStatements` can recognize it. The id of
- * the connection is not enough, because after a restart or a failover, that id belongs to another client.
+ * Adds the connection's comment to a statement, so that `killStatements` can recognize it. The id of the connection
+ * cannot be used: a proxy makes up its own ids, and after a restart or a failover, the id belongs to another client.
  */
 export function tagStatement(connection: PoolConnection, sql: string): string {
   return `${getTag(connection)} ${sql}`;
@@ -37,11 +37,14 @@ export async function killStatements(
   };
   try {
     const rows = await query<readonly (readonly [id: string, statement: string])[]>(RUNNING_STATEMENTS_SQL);
-    const running = connections.filter((connection) =>
-      rows.some(([id, statement]) => Number(id) === connection.threadId && statement.includes(getTag(connection))),
-    );
-    // KILL CONNECTION would close the socket at once, even if the statement cannot be interrupted yet.
-    for (const { threadId } of running) await query(`KILL QUERY ${threadId}`);
+    const running: PoolConnection[] = [];
+    for (const connection of connections) {
+      const [id] = rows.find(([, statement]) => statement.includes(getTag(connection))) ?? [];
+      if (id === undefined) continue;
+      running.push(connection);
+      // KILL CONNECTION would close the socket at once, even if the statement cannot be interrupted yet.
+      await query(`KILL QUERY ${id}`);
+    }
     return running;
   } finally {
     control.end(() => undefined);

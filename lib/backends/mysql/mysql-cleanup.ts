@@ -31,8 +31,7 @@ export class MysqlCleanup {
   /** Records that this process has deleted keys, and schedules a cleanup. */
   addDeletions(count: number): void {
     this.deletionCount += count;
-    if (this.deletionCount === 0 || this.running !== undefined || this.isClosed) return;
-    this.timer ??= setTimeout(() => void this.run(), DELAY_MS).unref();
+    this.scheduleIfNeeded();
   }
 
   /** Runs the scheduled cleanup now. If a cleanup is running, returns that one instead. */
@@ -41,7 +40,7 @@ export class MysqlCleanup {
     this.timer = undefined;
     return (this.running ??= this.removePages().then(() => {
       this.running = undefined;
-      this.addDeletions(0);
+      this.scheduleIfNeeded();
     }));
   }
 
@@ -50,6 +49,11 @@ export class MysqlCleanup {
     this.isClosed = true;
     await this.running;
     if (this.deletionCount > 0) await this.run();
+  }
+
+  private scheduleIfNeeded(): void {
+    if (this.deletionCount === 0 || this.running !== undefined || this.isClosed) return;
+    this.timer ??= setTimeout(() => void this.run(), DELAY_MS).unref();
   }
 
   private async removePages(): Promise<void> {

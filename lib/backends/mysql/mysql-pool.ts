@@ -108,7 +108,7 @@ export class MysqlPool extends SqlPool<Pool, PoolConnection> {
     else connection.query(options, callback);
   }
 
-  protected getSharedConnectionCount(): number {
+  protected getPoolSizeForStatements(): number {
     // A limit of 0 means that the pool is unlimited.
     return this.pool.config.connectionLimit || Infinity;
   }
@@ -211,20 +211,17 @@ function createPool(uri: string, timeoutMs: number): Pool {
         'ssl={"verifyIdentity":true}, or pass your own pool with the option ssl',
     );
   }
-  limitConnectTime(pool, timeoutMs);
-  pool.on('connection', (connection) => {
-    // The timeout of each statement keeps the process alive, so a connection never has to.
-    getSocket(connection).unref();
-    for (const sql of SESSION_SETUP_SQL) connection.query(sql, (error) => error && connection.destroy());
-  });
-  return pool;
+  setUpNewConnections(pool, timeoutMs);
+  // The timeout of each statement keeps the process alive, so a connection never has to.
+  return pool.on('connection', (connection) => getSocket(connection).unref());
 }
 
 /**
- * Aborts each connection attempt of the pool that takes longer than the timeout. The option `connectTimeout` would also
+ * Makes the pool run `SESSION_SETUP_SQL` before it provides a new connection, so that no statement waits behind the
+ * setup. Aborts each connection attempt that takes longer than the timeout. The option `connectTimeout` would also
  * count the time in which the event loop is blocked.
  */
-function limitConnectTime(pool: Pool, timeoutMs: number): void {
+function setUpNewConnections(pool: Pool, timeoutMs: number): void {
   const timeouts = new ResponseTimeouts();
   // The pool has no event for the start of an attempt, but it adds the connection to this queue synchronously.
   const connections = getAllConnections(pool);
@@ -235,11 +232,29 @@ function limitConnectTime(pool: Pool, timeoutMs: number): void {
       if (opened !== undefined) getSocket(opened).destroy(new Error('connect ETIMEDOUT'));
     });
     getConnection((error, connection) => {
-      timeouts.cancel(timeout);
-      callback(error, connection);
+      const finish = (failure: typeof error): void => {
+        timeouts.cancel(timeout);
+        callback(failure, connection);
+      };
+      if (error || opened === undefined) finish(error);
+      else runSessionSetup(connection, SESSION_SETUP_SQL, finish);
     });
     const opened = connections.length > index ? connections.get(index) : undefined;
   };
+}
+
+/** Runs the statements one after the other. Closes the connection if one of them fails. */
+function runSessionSetup(
+  connection: PoolConnection,
+  [sql, ...remaining]: readonly string[],
+  callback: (error: Error | null) => void,
+): void {
+  if (sql === undefined) return callback(null);
+  connection.query(sql, (error) => {
+    if (!error) return runSessionSetup(connection, remaining, callback);
+    connection.destroy();
+    callback(error);
+  });
 }
 
 /** Returns whether a statement was rolled back because of a deadlock with a concurrent statement. */

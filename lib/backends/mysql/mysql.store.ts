@@ -14,6 +14,8 @@ import { verifyTable } from './verify-table.js';
 
 /** An SQL expression for the microseconds since 1970, independent of the connection's time zone. */
 const NOW_MICROS_SQL = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`;
+/** Adding this to any version exceeds the largest integer, which is `~0`, and so fails with ER_DATA_OUT_OF_RANGE. */
+const OVERFLOW_SQL = '1 + ~0';
 /** Larger values are written by themselves, so that a batch never exceeds the server's `max_allowed_packet`. */
 const MAX_BATCHED_VALUE_BYTES = 32_768;
 /** The `insertId` of an insertion that found no version floor, and so had no effect. */
@@ -73,7 +75,7 @@ export class MysqlStore implements CasStore {
   }
 
   get maxConcurrentRequests(): number {
-    return this.pool.maxConcurrentStatements;
+    return this.pool.availableConcurrency;
   }
 
   async read(key: string): Promise<VersionedValue | null> {
@@ -202,7 +204,7 @@ export class MysqlStore implements CasStore {
       CROSS JOIN ${table} AS floor_row WHERE floor_row.lock_key = '' LOCK IN SHARE MODE /*M! NOWAIT */
       ON DUPLICATE KEY UPDATE
         version = IF(${table}.value IS NULL AND ${table}.version < VALUES(version), VALUES(version),
-          ${table}.version + 1 + ~0),
+          ${table}.version + ${OVERFLOW_SQL}),
         value = VALUES(value)`;
     const values = [...sorted.flatMap(({ next }, index) => [keys[index], next]), ...(rowLocks === '' ? [] : keys)];
     const version = await this.runInsertion({ text, values }).catch(ignoreBatchConflict);
@@ -238,11 +240,12 @@ export class MysqlStore implements CasStore {
       if (result === undefined) throw new NotSentError(new Error('another transaction has locked the row of the key'));
       return result;
     }
+    // The statement has no name, because preparing it would cost a renewal a second round trip on each new connection.
     const text = `UPDATE ${this.table} SET value = ?, version = version + 1
       WHERE lock_key = ? AND version = ? AND value IS NOT NULL`;
     this.waitingUpdates += 1;
     const { affectedRows } = await this.pool
-      .run<ResultSetHeader>({ name: 'update', text, values: [next, Buffer.from(key), `${expected}`] })
+      .run<ResultSetHeader>({ text, values: [next, Buffer.from(key), `${expected}`] })
       .finally(() => (this.waitingUpdates -= 1));
     if (affectedRows === 0) return this.readConflict(key);
     if (next === null) this.cleanup.addDeletions(1);

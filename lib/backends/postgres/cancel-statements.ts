@@ -8,8 +8,10 @@ interface ClientInternals {
   readonly connection?: Connection & { startup?(): void; cancel?(processID?: number, secretKey?: number): void };
 }
 
+/** After a restart or a failover, a process id may belong to another user, or to a process of the server itself. */
 const ACTIVE_SESSIONS_SQL = `SELECT pid::text FROM pg_stat_activity
-  WHERE pid = ANY ($1::bigint[]) AND pid <> pg_backend_pid() AND state <> 'idle'`;
+  WHERE pid = ANY ($1::bigint[]) AND pid <> pg_backend_pid() AND state <> 'idle'
+    AND backend_type = 'client backend' AND usename = session_user`;
 
 /**
  * Cancels the statements of the clients, and returns those clients whose statements were still running after that.
@@ -24,8 +26,9 @@ export async function cancelStatements(
   for (const client of clients) await sendCancelRequest(pool, client, timeoutMs);
   const activePids = await findActivePids(pool, clients.map(getPid), timeoutMs);
   const running = clients.filter((client) => activePids.includes(getPid(client) ?? NaN));
-  // A pooler reports made-up process ids, and ignores a cancel request while the statement is in its queue. The query
-  // above was behind these statements in that queue, so a second request reaches them.
+  // Behind a pooler, no statement is found, because the process ids are made up. A pooler also ignores a cancel request
+  // for a statement that still waits in its queue. `findActivePids` waited in the same queue, so the statements have
+  // reached the server by now, and a second request cancels them.
   for (const client of clients) if (!running.includes(client)) await sendCancelRequest(pool, client, timeoutMs);
   return running;
 }

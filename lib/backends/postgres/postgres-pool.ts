@@ -78,8 +78,7 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
    * application.
    */
   async acquireDedicatedConnection(): Promise<PoolClient> {
-    const storeCount = this.pool.listeners('release').filter((listener) => listener === onRelease).length;
-    if (this.pool.options.max < storeCount + 2) throw new Error('the pool is too small');
+    if (this.pool.options.max < this.storeCount + 2) throw new Error('the pool is too small');
     const client = await this.acquireConnection();
     unrefConnection(client);
     return client;
@@ -92,8 +91,8 @@ export class PostgresPool extends SqlPool<Pool, PoolClient> {
     client.release(!isUsable);
   }
 
-  protected getSharedConnectionCount(): number {
-    return this.pool.options.max - 1;
+  protected getPoolSizeForStatements(): number {
+    return this.pool.options.max - this.storeCount;
   }
 
   protected connect(callback: Callback<PoolClient>): void {

@@ -42,7 +42,8 @@ export function postgresTableSql(table?: string): string {
 /**
  * Returns a statement that sets a new or restarted sequence to the server's time in microseconds. That time is greater
  * than all earlier versions, because the earlier sequence also started at a time, and a table gets far fewer than a
- * million writes per second. The clock matters only at this moment, and never while the sequence is in use.
+ * million writes per second. The clock matters only at this moment, and never while the sequence is in use. In case
+ * the clock was set back, the sequence is never set below the version of a row that still exists.
  *
  * The advisory lock lets only the first of several concurrent statements set the sequence. A delayed second one would
  * set it back.
@@ -51,7 +52,8 @@ export function postgresTableSql(table?: string): string {
  */
 export function buildInitializeSequenceSql({ name, sequence }: ObjectNames): string {
   return [
-    `SELECT setval('${sequence}', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)`,
+    `SELECT setval('${sequence}', greatest(`,
+    `    (extract(epoch FROM clock_timestamp()) * 1000000)::bigint, (SELECT max(version) FROM ${name})))`,
     `  FROM ${buildSchemaLockSql(name)}`,
     `  WHERE nextval('${sequence}') <= ${VERSION_FLOOR};`,
   ].join('\n');

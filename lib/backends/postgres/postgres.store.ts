@@ -67,7 +67,7 @@ export class PostgresStore implements CasStore {
   }
 
   get maxConcurrentRequests(): number {
-    return this.pool.maxConcurrentStatements;
+    return this.pool.availableConcurrency;
   }
 
   async read(key: string): Promise<VersionedValue | null> {

@@ -80,6 +80,8 @@ export function buildWriteStatements(
  */
 function buildNextVersionSql(names: ObjectNames): string {
   const [min, max] = [VERSION_FLOOR, Number.MAX_SAFE_INTEGER];
+  // `least` and `greatest` clamp the number to the bounds, and each `nullif` turns one bound into NULL. A range check
+  // with CASE would have to call `nextval` twice.
   return `CASE WHEN ${buildFingerprintSql(names)} = $4
     THEN nullif(nullif(least(greatest(nextval('${names.sequence}'), ${min}), ${max}), ${min}), ${max}) END`;
 }

@@ -5,7 +5,13 @@ export class Semaphore {
   private readonly waiters = new Map<object, () => void>();
   private isDispatching = false;
 
-  constructor(private readonly permits: number) {}
+  constructor(private permits: number) {}
+
+  /** Changes the number of permits. The permits that are in use stay valid until they are released. */
+  resize(permits: number): void {
+    this.permits = permits;
+    this.dispatch();
+  }
 
   /** Calls `onAcquired` as soon as a permit is free, which may be at once. After that, call `release` exactly once. */
   acquire(waiter: object, onAcquired: () => void): void {
@@ -13,7 +19,9 @@ export class Semaphore {
     this.dispatch();
   }
 
-  /** Takes a permit and returns true if one is free and nobody waits for it. After that, call `release` exactly once. */
+  /**
+   * Takes a permit and returns true if one is free and nobody waits for it. After that, call `release` exactly once.
+   */
   tryAcquire(): boolean {
     if (this.permitsInUse >= this.permits || this.waiters.size > 0) return false;
     this.permitsInUse += 1;

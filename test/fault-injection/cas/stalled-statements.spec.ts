@@ -1,7 +1,10 @@
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import { MysqlPool } from '../../../lib/backends/mysql/mysql-pool.js';
+import { cancelStatements } from '../../../lib/backends/postgres/cancel-statements.js';
 import { PostgresPool } from '../../../lib/backends/postgres/postgres-pool.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { startPgbouncer } from '../../support/pgbouncer.js';
@@ -97,8 +100,46 @@ describe('statements that time out on PostgreSQL', () => {
         EXCEPTION WHEN query_canceled THEN NULL; END; END LOOP; END $$`);
     await runUntilTimeouts(pool, 'SELECT ignore_cancels() AS stalled', countStalled);
     expect(await countStalled()).toBeLessThanOrEqual(5);
+    expect(pool.availableConcurrency).toBe(1);
     await shared.query('UPDATE gate SET open = true');
     await expectRecovery(pool, countStalled);
+    await until('all connections are available again', () => pool.availableConcurrency === 5, WAIT_MS);
+  });
+
+  it('leave half of a pool to the application if two stores share it', async () => {
+    const shared = createPool();
+    const openPatient = (): PostgresPool =>
+      closeAfterTest(new PostgresPool({ ...SETTINGS, source: shared, timeoutMs: WAIT_MS }));
+    const [first, second] = [openPatient(), openPatient()];
+    const sql = `SELECT count(*) AS running, pg_sleep(0.1) FROM pg_stat_activity
+      WHERE state = 'active' AND query LIKE '%AS running%'`;
+    const countRunning = async (pool: PostgresPool): Promise<number> =>
+      Number((await pool.run<pg.QueryResult>({ text: sql, values: [] })).rows[0].running);
+    const counts = [first, second].flatMap((pool) => Array.from({ length: 10 }, () => countRunning(pool)));
+    expect(Math.max(...(await Promise.all(counts)))).toBeLessThanOrEqual(5);
+    await second.close();
+    expect(first.maxConcurrentStatements).toBe(5);
+  });
+
+  it.each([
+    ['another user', { user: 'other' }],
+    ['a WAL sender', { replication: 'database' }],
+  ])('are not mistaken for %s with the same process id', async (_name, config) => {
+    await server.admin.query('DROP ROLE IF EXISTS other; CREATE ROLE other LOGIN');
+    const other = await createPool(config as pg.PoolConfig).connect();
+    const { rows } = await other.query('SELECT pg_backend_pid() AS pid');
+    await other.query('BEGIN');
+    const shared = createPool();
+    const client = Object.assign(await shared.connect(), { processID: rows[0].pid });
+    const running = await cancelStatements(shared, [client], WAIT_MS);
+    for (const each of [client, other]) each.release(true);
+    expect(running.length).toBe(0);
+  });
+
+  it('are rare in a busy process, because a statement does not wait for a new connection', async () => {
+    const getUrl = (port: number): string => server.url.replace(String(server.port), String(port));
+    const openAt = (port: number): Pool => new PostgresPool({ ...SETTINGS, source: getUrl(port), timeoutMs: WAIT_MS });
+    await expectHandOver(openAt, server.port);
   });
 
   it('give up their connections if those have died in silence', async () => {
@@ -142,7 +183,7 @@ describe('statements that time out on MariaDB', () => {
   const getUrl = (): string => server.url.replace('root@', 'app@');
   const open = (source: MysqlPool['settings']['source']): MysqlPool =>
     closeAfterTest(new MysqlPool({ source, ...SETTINGS }));
-  const createPool = (): MysqlPool['settings']['source'] => {
+  const createPool = (): Exclude<MysqlPool['settings']['source'], string> => {
     const pool = mysql.createPool(getUrl());
     afterTest(() => pool.end());
     return pool.pool;
@@ -155,6 +196,10 @@ describe('statements that time out on MariaDB', () => {
   it.each([
     ['its own pool', getUrl],
     ['the pool of the application', createPool],
+    [
+      'connection ids that a proxy has made up',
+      () => createPool().on('connection', (each) => (each.threadId += 1_000)),
+    ],
   ])('are killed: %s', async (_name, getSource) => {
     const pool = open(getSource());
     await runUntilTimeouts(pool, 'SELECT SLEEP(600) AS stalled', countStalled);
@@ -186,6 +231,12 @@ describe('statements that time out on MariaDB', () => {
     expect((await Promise.all([countSets(), readTimeout()]))[1]).toEqual([{ s: 50 }]);
   });
 
+  it('are rare in a busy process, because a statement does not wait for a new connection', async () => {
+    const openAt = (port: number): Pool =>
+      new MysqlPool({ ...SETTINGS, source: getUrl().replace(String(server.port), String(port)), timeoutMs: WAIT_MS });
+    await expectHandOver(openAt, server.port);
+  });
+
   it('open new connections in place of those that were started while the server did not answer', async () => {
     const proxy = await startProxy(server.port);
     proxy.toClient.blackHole();
@@ -199,6 +250,25 @@ describe('statements that time out on MariaDB', () => {
     await expectSuccessInSlices(new MysqlPool({ ...SETTINGS, source: server.url, timeoutMs: 1_500 }));
   });
 });
+
+/** Sends two statements on a pool with one open connection, while no other connection can be opened. */
+async function expectHandOver(open: (port: number) => Pool, port: number): Promise<void> {
+  const sockets: Socket[] = [];
+  const gate = createServer((socket) => {
+    const isFirst = sockets.push(socket.on('error', () => undefined)) === 1;
+    if (isFirst) socket.pipe(connect(port, '127.0.0.1').on('error', () => undefined)).pipe(socket);
+  });
+  await once(gate.listen(0, '127.0.0.1'), 'listening');
+  const pool = open((gate.address() as AddressInfo).port);
+  try {
+    await run(pool, 'SELECT 1');
+    await expect(Promise.all([run(pool, 'SELECT 1'), run(pool, 'SELECT 1')])).resolves.toHaveLength(2);
+  } finally {
+    gate.close();
+    for (const socket of sockets) socket.destroy();
+    await pool.close();
+  }
+}
 
 /** Blocks the event loop for longer than the timeout, first while the pool connects, and then during a statement. */
 async function expectSuccessInSlices(pool: Pool): Promise<void> {

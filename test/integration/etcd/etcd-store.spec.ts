@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { type AddressInfo, createServer as createTcpServer, type Server } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { inspect } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { EtcdBackendOptions } from '../../../lib/backends/etcd/index.js';
 import { EtcdStore } from '../../../lib/backends/etcd/etcd.store.js';
@@ -296,6 +297,15 @@ describe('a connection to etcd', () => {
     [405, 'Method Not Allowed'],
   ])('fails with LockConfigError if the server is not etcd, and responds with %i %s', async (status, body) => {
     await expectAdvice(open({ url: await startHttpServer(status, body) }).read('key'), 'no JSON gateway at this URL');
+  });
+
+  it.each([
+    [200, '{"json":{"name":"app","password":"hunter2"}}'],
+    [400, '{"code":3,"message":"cannot parse {name: app, password: hunter2}"}'],
+    [502, '<p>&quot;password&quot;:&quot;hunter2&quot;</p>'],
+  ])('does not show the password that another server echoes with %i', async (status, body) => {
+    const store = open({ url: await startHttpServer(status, body), username: 'app', password: 'hunter2' });
+    expect(inspect(await captureError(store.read('key')), { depth: 5 })).not.toContain('hunter2');
   });
 
   it('fails with LockConfigError if the server does not speak HTTP', async () => {

@@ -56,6 +56,16 @@ describe('the versions of a running store keep rising', () => {
     expect(getVersion(updated[0])).toBeGreaterThan(before[1]!);
   });
 
+  it('if the sequence is restarted while the clock is behind the version of a row', async () => {
+    const table = createTableName();
+    const store = openStore({ table });
+    const [, last] = await useKey(store);
+    await runOn(table, `SELECT setval('locks_version', ${last + 10n ** 12n})`);
+    const held = await getWrittenVersion(store.write('held', A, null));
+    await runOn(table, 'ALTER SEQUENCE locks_version RESTART');
+    expect(await getWrittenVersion(store.write('held', B, held))).toBeGreaterThan(held);
+  });
+
   it('after the migration, if the store may neither create nor set the sequence and fails until then', async () => {
     const table = createTableName();
     await server.admin.query(`${postgresTableSql(table)} CREATE ROLE restricted LOGIN`);

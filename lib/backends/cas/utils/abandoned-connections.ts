@@ -30,6 +30,10 @@ export class AbandonedConnections<Connection extends object> {
     private readonly closeConnection: (connection: Connection) => void,
   ) {}
 
+  get size(): number {
+    return this.callbacks.size;
+  }
+
   /** Adds a connection, and starts to cancel its statement. */
   add(connection: Connection): void {
     this.callbacks.set(connection, []);

@@ -1,4 +1,6 @@
-/** The parameters with which the clients of various languages switch TLS on or off, in lower case and without - or _. */
+/**
+ * The parameters with which the clients of various languages switch TLS on or off, in lower case and without - or _.
+ */
 const TLS_SWITCH_PATTERN = /^((use|require|enable)?(ssl|tls)(mode|accept|enabled|required)?|encrypt|channelbinding)$/;
 /** The values that allow a connection in plain text. */
 const OPTIONAL_VALUE_PATTERN = /^(|0|false|no|off|none|disabled?|allow|prefer(red)?)$/i;

@@ -41,6 +41,16 @@ const NO_RESPONSE_MESSAGE = 'the server did not answer';
 /** The message with which `pg` gives up on a statement, without canceling it, if the pool has a `query_timeout`. */
 const CLIENT_TIMEOUT_MESSAGE = 'Query read timeout';
 
+/** The error for a callback that was not called in time. */
+class CallbackTimeoutError extends Error {
+  constructor(description: string, timeoutMs: number) {
+    super(`${description} within ${timeoutMs} ms`);
+  }
+}
+
+/** How many open stores use each pool. */
+const storeCounts = new WeakMap<object, number>();
+
 /** A counter that orders the sending of statements and the responses of connections. */
 let logicalTime = 0;
 /** When each connection was opened or last responded. The map is global, because several stores may share a pool. */
@@ -56,6 +66,9 @@ export function markConnectionAlive(connection: object): void {
  *
  * At most `maxConcurrentStatements` statements use a connection at a time. A statement that has timed out counts until
  * the server has ended it (see `AbandonedConnections`), and its late result is ignored.
+ *
+ * Opening a connection takes several round trips, which a renewal cannot afford while the event loop is busy. So a
+ * statement that waits for a connection takes over the connection of the next statement that completes.
  *
  * A firewall or a restarted host may drop all open connections without informing the client. Each of those connections
  * would make a statement wait for the full timeout, and locks would be lost in the meantime. So after a statement gets
@@ -79,7 +92,11 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
     (connection) => this.releaseConnection(connection, false),
   );
   /** How many requests for a connection have timed out, and are still waiting in the client's pool. */
-  private overdueRequests = 0;
+  private timedOutConnectRequests = 0;
+  /** The callbacks of the callers that are waiting for a connection, in order of arrival. */
+  private readonly connectionWaiters = new Set<Callback<Connection>>();
+  /** How many requests are still waiting in the client's pool, although their callers have taken over a connection. */
+  private supersededConnectRequests = 0;
   /**
    * The send time of the latest statement that left its connection unusable. A connection is suspect if its
    * `lastAliveAt` is earlier than this time.
@@ -96,6 +113,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
     const { source, timeoutMs } = settings;
     this.ownsPool = typeof source === 'string';
     this.pool = typeof source === 'string' ? createPool(source, timeoutMs) : source;
+    storeCounts.set(this.pool, this.storeCount + 1);
     this.permits = new Semaphore(this.maxConcurrentStatements);
     // Raise the limit to avoid Node's warning about too many listeners when many stores share the pool.
     this.pool.setMaxListeners(this.pool.getMaxListeners() + 1);
@@ -104,11 +122,23 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
 
   /**
    * How many connections the store's statements may use at the same time. This is the size of the pool without the
-   * dedicated connections. Of the application's pool, the store uses at most half, rounded up.
+   * dedicated connections. The stores on an application's pool divide half of it, rounded up, and each gets at least
+   * one.
    */
   get maxConcurrentStatements(): number {
-    const size = this.getSharedConnectionCount();
-    return Math.max(1, Math.min(MAX_CONNECTIONS, this.ownsPool ? size : Math.ceil(size / 2)));
+    const size = this.getPoolSizeForStatements();
+    const share = this.ownsPool ? size : Math.floor(Math.ceil(size / 2) / Math.max(1, this.storeCount));
+    return Math.max(1, Math.min(MAX_CONNECTIONS, share));
+  }
+
+  /** `maxConcurrentStatements` without the statements that have timed out and still occupy a connection. At least 1. */
+  get availableConcurrency(): number {
+    return Math.max(1, this.maxConcurrentStatements - this.abandoned.size);
+  }
+
+  /** How many open stores use the client's pool. */
+  protected get storeCount(): number {
+    return storeCounts.get(this.pool) ?? 0;
   }
 
   /**
@@ -135,6 +165,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
       }
       for (const [event, listener] of Object.entries(this.listeners)) this.pool.off(event, listener);
       this.pool.setMaxListeners(this.pool.getMaxListeners() - 1);
+      storeCounts.set(this.pool, this.storeCount - 1);
     }));
   }
 
@@ -143,6 +174,8 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
     if (this.closing !== undefined) throw createBackendClosedError(this.name);
     this.inFlight.add();
     try {
+      // The limit changes when another store starts or stops using the pool.
+      this.permits.resize(this.maxConcurrentStatements);
       if (!this.permits.tryAcquire()) await this.waitForPermit();
       return await this.sendWithPermit<T>(statement);
     } finally {
@@ -161,16 +194,32 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
 
   /** Sends a statement, and releases the permit when the statement no longer occupies a connection. */
   private async sendWithPermit<T>(statement: Statement): Promise<T> {
-    let lastUsed: Connection | undefined;
+    let lastPreparedConnection: Connection | undefined;
     try {
-      const connection = await this.acquireConnection((candidate) => (lastUsed = candidate));
+      const connection = await this.acquireConnection((candidate) => (lastPreparedConnection = candidate));
       const result = await this.runOnConnection<T>(connection, statement);
-      this.releaseConnection(connection, true);
+      this.handOverOrRelease(connection);
       return result;
     } finally {
-      if (lastUsed === undefined) this.permits.release();
-      else this.abandoned.afterClose(lastUsed, () => this.permits.release());
+      if (lastPreparedConnection === undefined) this.permits.release();
+      else this.abandoned.afterClose(lastPreparedConnection, () => this.permits.release());
     }
+  }
+
+  /**
+   * Passes a connection to the caller that has waited longest for one, or else returns it to the pool. The number of
+   * superseded requests is limited, so that the store cannot keep overtaking the application in the queue of its pool.
+   */
+  private handOverOrRelease(connection: Connection): void {
+    const [waiter] = this.connectionWaiters;
+    if (waiter === undefined || this.supersededConnectRequests >= this.maxConcurrentStatements) {
+      this.releaseConnection(connection, true);
+      return;
+    }
+    this.connectionWaiters.delete(waiter);
+    this.supersededConnectRequests += 1;
+    markConnectionAlive(connection);
+    waiter(undefined, connection);
   }
 
   /** Runs a statement on the given connection. If the statement fails, the connection is released or abandoned. */
@@ -183,7 +232,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
       const { code, message } = getErrorDetails(error);
       const isUsable = this.isConnectionUsableAfter(code);
       if (!isUsable) this.lastFailureSentAt = Math.max(this.lastFailureSentAt, sentAt);
-      if (message.startsWith(NO_RESPONSE_MESSAGE) || message === CLIENT_TIMEOUT_MESSAGE) {
+      if (error instanceof CallbackTimeoutError || message === CLIENT_TIMEOUT_MESSAGE) {
         this.unrefConnection(connection);
         this.abandoned.add(connection);
       } else {
@@ -221,7 +270,7 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   }
 
   /** Returns the size of the client's pool, without the connections that stores may keep as dedicated connections. */
-  protected abstract getSharedConnectionCount(): number;
+  protected abstract getPoolSizeForStatements(): number;
   /** Requests a connection from the client's pool. */
   protected abstract connect(callback: Callback<Connection>): void;
   /**
@@ -234,7 +283,9 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
   /** Returns a connection to the pool. An unusable connection is closed instead, because it may be dead or busy. */
   protected abstract releaseConnection(connection: Connection, isUsable: boolean): void;
   protected abstract query(connection: Connection, statement: Statement, callback: Callback<unknown>): void;
-  /** See the constructor of `AbandonedConnections`. Must not keep the process alive, or use a connection of the pool. */
+  /**
+   * See the constructor of `AbandonedConnections`. Must not keep the process alive, or use a connection of the pool.
+   */
   protected abstract cancelStatements(connections: readonly Connection[]): Promise<readonly Connection[]>;
   /** Lets the process exit while the connection is open. */
   protected abstract unrefConnection(connection: Connection): void;
@@ -242,20 +293,32 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
 
   private async connectWithTimeout(): Promise<Connection> {
     // A request cannot be removed from the queue of the client's pool, so stop adding to a queue that does not move.
-    if (this.overdueRequests > Math.max(MAX_CONNECTIONS, this.getSharedConnectionCount())) {
+    if (this.timedOutConnectRequests > Math.max(MAX_CONNECTIONS, this.getPoolSizeForStatements())) {
       throw new NotSentError(new Error(`${NO_CONNECTION_MESSAGE} to earlier requests`));
     }
-    const onLateResponse: Callback<Connection> = (_error, connection) => {
-      this.overdueRequests -= 1;
-      if (connection !== undefined) this.releaseConnection(connection, true);
-    };
-    try {
-      const start = (callback: Callback<Connection>): void => this.connect(callback);
-      return await this.awaitResponse(start, NO_CONNECTION_MESSAGE, onLateResponse);
-    } catch (error) {
-      if (getErrorDetails(error).message.startsWith(NO_CONNECTION_MESSAGE)) this.overdueRequests += 1;
-      throw toNotSentError(classifyError(this.name, this.permanentErrors, error));
-    }
+    return new Promise((resolve, reject) => {
+      let hasTimedOut = false;
+      const waiter: Callback<Connection> = (error, connection) => {
+        this.timeouts.cancel(timeout);
+        if (error || connection === undefined)
+          reject(toNotSentError(classifyError(this.name, this.permanentErrors, error)));
+        else resolve(connection);
+      };
+      const { timeoutMs } = this.settings;
+      const timeout = this.timeouts.start(timeoutMs, true, () => {
+        hasTimedOut = true;
+        this.timedOutConnectRequests += 1;
+        this.connectionWaiters.delete(waiter);
+        waiter(new CallbackTimeoutError(NO_CONNECTION_MESSAGE, timeoutMs));
+      });
+      this.connectionWaiters.add(waiter);
+      this.connect((error, connection) => {
+        if (this.connectionWaiters.delete(waiter)) return waiter(error, connection);
+        if (hasTimedOut) this.timedOutConnectRequests -= 1;
+        else this.supersededConnectRequests -= 1;
+        if (!error && connection !== undefined) this.releaseConnection(connection, true);
+      });
+    });
   }
 
   private awaitResponse<T>(start: Starter<T>, timeoutMessage: string, onLateResponse?: Callback<T>): Promise<T> {
@@ -292,7 +355,7 @@ function awaitWithTimeout<T>(
     let hasTimedOut = false;
     const timeout = timeouts.start(timeoutMs, true, () => {
       hasTimedOut = true;
-      reject(new Error(`${timeoutMessage} within ${timeoutMs} ms`));
+      reject(new CallbackTimeoutError(timeoutMessage, timeoutMs));
     });
     start((error, result) => {
       timeouts.cancel(timeout);
