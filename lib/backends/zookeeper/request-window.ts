@@ -9,12 +9,12 @@ const MAX_SIZE = 100;
 export type RequestPriority = 'withdrawal' | 'normal';
 
 /**
- * Limits the requests that a session has in flight, so that a renewal never waits long behind them.
+ * Limits the requests that a session has in flight in its driver, so that a release never waits long behind them.
  *
  * The driver reads only one response per turn of the event loop, in the order of the requests. It therefore handles
  * thousands of responses per second in an idle process, but only four if each turn takes 250 ms. No fixed limit suits
  * both cases, so the size of the window is the number of responses that the driver has handled in the last `periodMs`.
- * Renewals count as requests in flight, but never wait for room.
+ * Renewals need no room, because they bypass the driver.
  */
 export class RequestWindow {
   private inFlightCount = 0;

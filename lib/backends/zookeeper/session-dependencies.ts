@@ -36,14 +36,22 @@ export interface Relay {
    * timeout, because the driver may then close the connection without reading any new data.
    */
   readonly lastReceivedAt: number;
+  /**
+   * Called when the server reports that a watched node was deleted. The call precedes the results of all later
+   * responses, even if the driver has not read the earlier ones yet.
+   */
+  onNodeDeleted: ((path: string) => void) | undefined;
   /** Starts listening, and resolves to the `host:port` address that the driver must connect to. */
   open(): Promise<string>;
   /**
-   * Sends a `sync` request to the connected server, if there is one, and calls `onResponse` if the request succeeds.
-   * The response bypasses the driver, so it neither waits for the responses that the driver has not read yet, nor
-   * delays them.
+   * Sends a `sync` request to the connected server. The response bypasses the driver, so it neither waits for the
+   * responses that the driver has not read yet, nor delays them.
+   *
+   * @throws Error if there is no connection, if the connection is lost, or if the server refuses the request.
    */
-  sendHeartbeat(onResponse: () => void): void;
+  sync(): Promise<void>;
+  /** Resolves to whether a node exists. Like `sync`, this request bypasses the driver. */
+  exists(path: string): Promise<boolean>;
   /**
    * Ends the session if a server is reachable, and closes the driver's connection. Resolves when the connection is
    * closed.
@@ -61,6 +69,20 @@ export interface Relay {
  * @internal
  */
 export const MAX_IDLE_RATIO = 0.6;
+
+/**
+ * The fraction of the session timeout for which the relay tries to connect to a server.
+ *
+ * @internal
+ */
+export const CONNECT_TIMEOUT_RATIO = 1 / 3;
+
+/**
+ * The fraction of the session timeout for which a connected server may be silent after a request.
+ *
+ * @internal
+ */
+export const RESPONSE_TIMEOUT_RATIO = 1 / 4;
 
 /**
  * The default dependencies that use the real clocks and the real event loop.

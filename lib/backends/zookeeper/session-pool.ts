@@ -122,8 +122,8 @@ export class SessionPool {
     // Check again, because a call may have arrived during the cleanup.
     if (!this.isIdle && this.sessions.size > 0) return this.scheduleIdleCheck();
     this.idleTimer = undefined;
-    // Close the driver first. Otherwise it would see a lost connection, which it cannot handle while a child process has
-    // inherited its socket.
+    // Close the driver first. Otherwise it would see a lost connection, which it cannot handle while a child process
+    // has inherited its socket.
     const reason = new Error('the ZooKeeper session was no longer needed');
     for (const session of this.sessions) session.end(reason, { immediately: true });
   }

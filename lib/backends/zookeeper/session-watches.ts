@@ -1,4 +1,4 @@
-import type { ZooKeeperClient } from './zookeeper-client.js';
+import type { RequestWindow } from './request-window.js';
 
 /**
  * The maximum total length of the watched paths. After a reconnect, the driver lists all of them in one request, and
@@ -9,8 +9,8 @@ const MAX_WATCHED_BYTES = 900_000;
 interface Watch {
   /** The callbacks to run when the watch is triggered. */
   readonly watchers: Set<() => void>;
-  /** Whether the node existed when the watch was set. */
-  readonly exists: Promise<boolean>;
+  /** Whether the server has set the watch. Until then, the request waits for room or is in flight. */
+  isSet: boolean;
 }
 
 /**
@@ -24,31 +24,43 @@ export class SessionWatches {
   /** The total length of the watched paths, in bytes. */
   bytes = 0;
 
-  constructor(private readonly client: ZooKeeperClient) {}
+  /** @param setWatch Sends the request that sets a watch, and resolves to whether the node exists. */
+  constructor(
+    private readonly window: RequestWindow,
+    private readonly setWatch: (path: string) => Promise<boolean>,
+  ) {}
 
   /**
    * Watches a node. The watcher is called when the node is deleted or does not exist, when the session ends, or when
    * the connection is lost before the watch is set. The driver restores existing watches after a reconnect.
    *
-   * @returns A promise of whether the node exists, or undefined if the session has no capacity for another watch. The
-   * value of the promise reflects every deletion up to the last response that the session received, because the server
-   * reports a deletion before it responds to any later request.
+   * @returns False if the session has no capacity for another watch.
    */
-  watch(path: string, watcher: () => void): Promise<boolean> | undefined {
+  watch(path: string, watcher: () => void): boolean {
     const existing = this.watches.get(path);
     if (existing !== undefined) {
       existing.watchers.add(watcher);
-      return existing.exists;
+      return true;
     }
-    if (this.bytes + path.length > MAX_WATCHED_BYTES) return undefined;
-    const exists = this.client.getChildren(path, true).then((children) => children !== undefined);
-    this.watches.set(path, { watchers: new Set([watcher]), exists });
+    if (this.bytes + path.length > MAX_WATCHED_BYTES) return false;
+    const watch: Watch = { watchers: new Set([watcher]), isSet: false };
+    this.watches.set(path, watch);
     this.bytes += path.length;
-    exists.then(
-      (doesExist) => doesExist || this.trigger(path),
-      () => this.trigger(path),
-    );
-    return exists;
+    void this.window.schedule('normal', async () => {
+      // All watchers may have left while the request waited for room.
+      watch.isSet = watch.watchers.size > 0 && (await this.setWatch(path).catch(() => false));
+      if (!watch.isSet) this.trigger(path);
+    });
+    return true;
+  }
+
+  /**
+   * Returns whether a node has a watch that the server has set and that has not fired. If so, the node existed at the
+   * last response that the session received, because the server reports a deletion before it responds to any later
+   * request.
+   */
+  isSet(path: string): boolean {
+    return this.watches.get(path)?.isSet === true;
   }
 
   unwatch(path: string, watcher: () => void): void {

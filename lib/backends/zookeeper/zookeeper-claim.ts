@@ -68,7 +68,7 @@ export class ZooKeeperClaim implements BackendClaim {
       const watches = [name, ...selectWatchTargets(queue, ahead)].map((target) =>
         this.watchNode(node, node.getSiblingPath(target)),
       );
-      return { held, ahead, sequence, retryAfterMs: watches.includes(undefined) ? POLL_INTERVAL_MS : leaseMs };
+      return { held, ahead, sequence, retryAfterMs: watches.includes(false) ? POLL_INTERVAL_MS : leaseMs };
     });
   }
 
@@ -84,15 +84,12 @@ export class ZooKeeperClaim implements BackendClaim {
       // If `leaseMs` differs from `this.request.leaseMs`, the claim should expire after `leaseMs`. A node lives as long
       // as its session, so a timer has to withdraw the claim instead.
       if (leaseMs !== this.request.leaseMs) session.retainFor(leaseMs, this.withdrawInBackground);
+      await session.confirm();
       // The first renewal sets a watch on the claim's node. The holder is then notified of an eviction immediately, and
       // later renewals need not read the node. The watch is not set at the grant, because that would cost too much for
-      // locks that are held only briefly. It is sent before the confirmation, so that both take one round trip.
-      if (session.isConnected) void this.watchNode(node, path);
-      await session.confirm();
-      const exists =
-        this.watchNode(node, path) ??
-        session.request(async (client) => (await client.read(path)) !== undefined, 'renewal');
-      this.isEvicted = !(await session.withRequestTimeout(exists));
+      // locks that are held only briefly. The renewal does not wait for the watch, which needs room in the window.
+      this.watchNode(node, path);
+      this.isEvicted = !(await session.hasNode(path));
       return this.isEvicted ? 'evicted' : 'renewed';
     });
     this.queuedRenewal = { leaseMs, result };
@@ -172,7 +169,7 @@ export class ZooKeeperClaim implements BackendClaim {
     claims.delete(this.nodeSpec.pathPrefix);
   }
 
-  private watchNode({ session }: ZooKeeperNode, path: string): Promise<boolean> | undefined {
+  private watchNode({ session }: ZooKeeperNode, path: string): boolean {
     this.watchedPaths.add(path);
     return session.watches.watch(path, this.onWatchTriggered);
   }

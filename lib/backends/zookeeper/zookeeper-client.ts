@@ -26,14 +26,12 @@ const CREATOR_ALL_ACL = [{ perms: 31, scheme: 'auth', auth: '' }];
 /** The metadata and the data of a node. */
 export type NodeContent = Stat & { readonly data: string };
 
-/** Receives the connection events and the watch events of a `ZooKeeperClient`. */
+/** Receives the connection events of a `ZooKeeperClient`. */
 export interface ClientListeners {
   onConnected(): void;
   onDisconnected(): void;
   /** The server has ended or refused the session. */
   onClosed(reason: Error): void;
-  /** A watched node was deleted. The watch does not fire again. */
-  onNodeDeleted(path: string): void;
 }
 
 /** Splits a list into batches of requests. A limited size bounds how long attempts wait behind a batch. */
@@ -48,7 +46,7 @@ export function* splitIntoBatches<T>(items: readonly T[], size: number): Iterabl
  * - `close` is never called while the driver is running a listener or a callback.
  * - A handle is initialized only once, so each session has its own handle and client.
  * - Every request passes a callback, and no request reads an ACL.
- * - Watches are delivered as events of the handle. Per-watch callbacks would be unsafe, and would leak memory.
+ * - Watch events are read by the relay. Per-watch callbacks would be unsafe, and would leak memory.
  * - `response_counter_limit` is set to its maximum, because a response may arrive in more than ten chunks.
  * - The driver connects only to `ZooKeeperRelay`. Without the relay, the driver would resolve host names after every
  *   response. The relay also ensures that the driver's connection is always closed gracefully.
@@ -93,7 +91,6 @@ export class ZooKeeperClient {
     handle.on('close', (_client, code) =>
       notify(() => listeners.onClosed(this.createError(code, 'the session has ended'))),
     );
-    handle.on('deleted', (_client, path) => notify(() => listeners.onNodeDeleted(path)));
     handle.init({
       connect: relayAddress,
       timeout: settings.sessionTimeoutMs,

@@ -8,29 +8,40 @@ import type { ResponseTimeouts } from '../../core/response-timeouts.js';
 import type { Timer } from '../../core/utils/timer-heap.js';
 import { MessageReader } from './message-reader.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
-import { MAX_IDLE_RATIO, type Relay, type SessionClock, waitWithTimeout } from './session-dependencies.js';
+import {
+  CONNECT_TIMEOUT_RATIO,
+  MAX_IDLE_RATIO,
+  type Relay,
+  RESPONSE_TIMEOUT_RATIO,
+  type SessionClock,
+  waitWithTimeout,
+} from './session-dependencies.js';
 
-/** The fraction of the session timeout for which the relay tries to connect to a server. */
-const CONNECT_TIMEOUT_RATIO = 1 / 3;
-/** The fraction of the session timeout for which a connected server may be silent after a request. */
-const RESPONSE_TIMEOUT_RATIO = 1 / 4;
-/** After this fraction of the session timeout without data, the driver receives the next heartbeat response as a ping. */
+/** After this fraction of the session timeout without data, the driver receives a response to the relay as a ping. */
 const PING_RATIO = 1 / 32;
 const MAX_SERVER_TIMEOUT_MS = 5_000;
 const CLOSE_TIMEOUT_MS = 1_500;
 const RETRY_DELAY_MS = 50;
 /** The request that ends a session: its length (8), an arbitrary request id, and the opcode -11, in 4 bytes each. */
 const CLOSE_SESSION_REQUEST = Buffer.from('000000087ffffffefffffff5', 'hex');
-/**
- * A heartbeat: its length (13), the request id -16, which the driver never uses, the opcode of `sync` (9), and the path
- * "/" after its length.
- */
-const HEARTBEAT_REQUEST = Buffer.from('0000000dfffffff000000009000000012f', 'hex');
-/** The positions of the request id in a request or response, and of the result code in a response. */
-const REQUEST_ID_OFFSET = 4;
-const RESULT_CODE_OFFSET = 16;
-const HEARTBEAT_ID = HEARTBEAT_REQUEST.readInt32BE(REQUEST_ID_OFFSET);
+/** The positions of the fields in a message. The event type and the path exist only in a watch event. */
+const OFFSETS = { requestId: 4, opcode: 8, resultCode: 16, eventType: 20, eventPath: 32 };
+/** The id of the relay's own requests. The driver never uses it. */
+const RELAY_REQUEST_ID = -16;
+const WATCH_EVENT_ID = -1;
 const PING_ID = -2;
+const EXISTS_OPCODE = 3;
+const SYNC_OPCODE = 9;
+const NODE_DELETED_EVENT = 2;
+const OK = 0;
+const NO_NODE = -101;
+
+/** A request of the relay that is in flight. */
+interface PendingRequest {
+  /** @param isOk False if the node does not exist. */
+  resolve(isOk: boolean): void;
+  reject(error: Error): void;
+}
 
 /**
  * A TCP proxy between the driver and one of the ZooKeeper servers. The driver connects to this relay on the loopback
@@ -43,12 +54,17 @@ const PING_ID = -2;
  *
  * The relay therefore accepts every connection, and closes it gracefully before any of these cases can occur. For each
  * connection, the relay resolves the host names again and chooses a server. It forwards only complete messages,
- * so that it can insert requests of its own: the heartbeats, and the request that ends the session.
+ * so that it can insert requests of its own: heartbeats, renewals, and the request that ends the session.
+ *
+ * The driver reads only one message per turn of the event loop, so it can fall many seconds behind in a busy process.
+ * The relay reads all messages that have arrived. It therefore handles everything that a held lock depends on: the
+ * responses to its own requests, and the events for deleted nodes.
  */
 export class ZooKeeperRelay implements Relay {
   timeoutMs: number;
   handshakeSentAt: number;
   lastReceivedAt = Infinity;
+  onNodeDeleted: ((path: string) => void) | undefined;
   private readonly listener = createServer(
     { allowHalfOpen: true, noDelay: true },
     (driver) => void this.handleConnection(driver),
@@ -60,8 +76,8 @@ export class ZooKeeperRelay implements Relay {
    * server has responded.
    */
   private handshakeChunks: Buffer[] | undefined;
-  /** The callbacks of the heartbeats that are in flight on the current connection, oldest first. */
-  private heartbeatCallbacks: (() => void)[] = [];
+  /** The relay's own requests that are in flight on the current connection, oldest first. */
+  private readonly pendingRequests: PendingRequest[] = [];
   /** Closes the connection to the server, unless the server sends data first. */
   private responseTimeout: Timer | undefined;
   /** The name lookups that were too slow for their connection attempt, by host. The next attempt uses their result. */
@@ -86,10 +102,13 @@ export class ZooKeeperRelay implements Relay {
     return `127.0.0.1:${port}`;
   }
 
-  sendHeartbeat(onResponse: () => void): void {
-    if (this.handshakeChunks !== undefined || this.serverSocket?.writable !== true) return;
-    this.heartbeatCallbacks.push(onResponse);
-    this.sendToServer(HEARTBEAT_REQUEST);
+  async sync(): Promise<void> {
+    await this.request(encodeRequest(SYNC_OPCODE, '/'));
+  }
+
+  exists(path: string): Promise<boolean> {
+    // The last byte says that the request sets no watch.
+    return this.request(encodeRequest(EXISTS_OPCODE, path, Buffer.of(0)));
   }
 
   /**
@@ -99,6 +118,7 @@ export class ZooKeeperRelay implements Relay {
   async close(immediately: boolean): Promise<void> {
     this.isClosed = true;
     this.listener.close();
+    this.rejectPendingRequests();
     const { driverSocket, serverSocket } = this;
     const closeEvents = [driverSocket, serverSocket].map(
       (socket) => socket && !socket.destroyed && once(socket, 'close'),
@@ -124,7 +144,7 @@ export class ZooKeeperRelay implements Relay {
     this.serverSocket?.destroy();
     this.driverSocket = driver;
     this.handshakeChunks = [];
-    this.heartbeatCallbacks = [];
+    this.rejectPendingRequests();
     this.cancelResponseTimeout();
     this.lastReceivedAt = this.clock.now();
     driver.on('error', () => undefined);
@@ -145,7 +165,24 @@ export class ZooKeeperRelay implements Relay {
     if (!isConnected) driver.end();
   }
 
-  /** Sends complete requests. If a connected server then stays silent, closes its connection, and the driver reconnects. */
+  /** Sends a request of the relay. Resolves to false if the server responds that the node does not exist. */
+  private request(message: Buffer): Promise<boolean> {
+    if (this.isClosed || this.handshakeChunks !== undefined || this.serverSocket?.writable !== true)
+      return Promise.reject(new Error('no connection to ZooKeeper'));
+    return new Promise((resolve, reject) => {
+      this.pendingRequests.push({ resolve, reject });
+      this.sendToServer(message);
+    });
+  }
+
+  private rejectPendingRequests(): void {
+    const error = new Error('ZooKeeper did not answer: connection loss');
+    for (const request of this.pendingRequests.splice(0)) request.reject(error);
+  }
+
+  /**
+   * Sends complete requests. If a connected server then stays silent, closes its connection, and the driver reconnects.
+   */
   private sendToServer(requests: Buffer): void {
     const { handshakeChunks, serverSocket } = this;
     serverSocket?.write(requests);
@@ -162,21 +199,29 @@ export class ZooKeeperRelay implements Relay {
     this.responseTimeout = undefined;
   }
 
-  /** Handles the responses to heartbeats, and forwards all other messages of the server to the driver. */
+  /** Handles the responses to the relay's requests, reports deleted nodes, and forwards the driver's messages. */
   private handleMessages(driver: Socket, messages: readonly Buffer[]): void {
     const now = this.clock.now();
     const idleMs = now - this.lastReceivedAt;
     const forwarded: Buffer[] = [];
     for (const message of messages) {
-      if (message.length < RESULT_CODE_OFFSET + 4 || message.readInt32BE(REQUEST_ID_OFFSET) !== HEARTBEAT_ID) {
+      const requestId = message.length < OFFSETS.resultCode + 4 ? undefined : message.readInt32BE(OFFSETS.requestId);
+      if (requestId === WATCH_EVENT_ID && isDeletionEvent(message))
+        this.onNodeDeleted?.(message.toString('utf8', OFFSETS.eventPath));
+      // The driver gets watch events too, so that it does not restore their watches after a reconnect.
+      if (requestId !== RELAY_REQUEST_ID) {
         forwarded.push(message);
         continue;
       }
-      const onResponse = this.heartbeatCallbacks.shift();
-      if (message.readInt32BE(RESULT_CODE_OFFSET) === 0) onResponse?.();
-      // The driver must not consider its connection idle (see `MAX_IDLE_RATIO`). It accepts a ping response at any time.
+      const request = this.pendingRequests.shift();
+      const code = message.readInt32BE(OFFSETS.resultCode);
+      if (code === OK || code === NO_NODE) request?.resolve(code === OK);
+      else request?.reject(new Error(`ZooKeeper refused a request (${code})`));
+      // The driver must not consider its connection idle (see `MAX_IDLE_RATIO`). It accepts a ping response at any
+      // time.
       if (forwarded.length === 0 && idleMs >= this.timeoutMs * PING_RATIO) {
-        message.writeInt32BE(PING_ID, REQUEST_ID_OFFSET);
+        message.writeInt32BE(PING_ID, OFFSETS.requestId);
+        message.writeInt32BE(OK, OFFSETS.resultCode);
         forwarded.push(message);
       }
     }
@@ -249,10 +294,30 @@ export class ZooKeeperRelay implements Relay {
         this.handshakeChunks = undefined;
         // Close the driver's connection gracefully, because a reset could trigger the driver bug that the class comment
         // describes.
-        server.on('close', () => driver.end());
+        server.on('close', () => {
+          if (this.serverSocket === server) this.rejectPendingRequests();
+          driver.end();
+        });
         resolve(true);
       });
       server.on('close', () => resolve(false));
     });
   }
+}
+
+/**
+ * Encodes a request of the relay: its length, its id, the opcode, the path after its length, and any further fields.
+ */
+function encodeRequest(opcode: number, path: string, furtherFields: Buffer = Buffer.alloc(0)): Buffer {
+  const pathBytes = Buffer.from(path);
+  const message = Buffer.concat([Buffer.alloc(OFFSETS.opcode + 8), pathBytes, furtherFields]);
+  message.writeInt32BE(message.length - 4);
+  message.writeInt32BE(RELAY_REQUEST_ID, OFFSETS.requestId);
+  message.writeInt32BE(opcode, OFFSETS.opcode);
+  message.writeInt32BE(pathBytes.length, OFFSETS.opcode + 4);
+  return message;
+}
+
+function isDeletionEvent(watchEvent: Buffer): boolean {
+  return watchEvent.length > OFFSETS.eventPath && watchEvent.readInt32BE(OFFSETS.eventType) === NODE_DELETED_EVENT;
 }

@@ -7,7 +7,7 @@ import { MAX_IDLE_RATIO, type Relay, type SessionDependencies, waitWithTimeout }
 import { HEARTBEATS_PER_TIMEOUT, SessionLease } from './session-lease.js';
 import { SessionWatches } from './session-watches.js';
 
-/** The fraction of the session timeout for which a renewal may have to wait behind other requests. */
+/** The fraction of the session timeout for which a withdrawal may have to wait behind other requests. */
 const WINDOW_PERIOD_RATIO = 1 / 16;
 const NO_CONNECTION = 'no connection to ZooKeeper';
 
@@ -57,6 +57,11 @@ export class ZooKeeperSession {
   private readonly stateChangeResolvers: (() => void)[] = [];
   /** The number of calls of `waitUntil` that have neither finished nor timed out. */
   private pendingWaitCount = 0;
+  /**
+   * Resolves when the server has received what the driver sends first on the current connection: the credentials, and
+   * the watches that it restores. A renewal must not overtake them.
+   */
+  private connectionSetup: Promise<void> = Promise.resolve();
   /** The confirmation that calls of `confirm` currently share. Cleared when its `sync` request starts. */
   private scheduledConfirmation: Promise<void> | undefined;
   /** Resolves when the most recent confirmation has succeeded or failed. */
@@ -90,9 +95,12 @@ export class ZooKeeperSession {
       onConnected: () => this.onConnected(),
       onDisconnected: () => (this.hasConnection = false),
       onClosed: (reason) => this.end(reason),
-      onNodeDeleted: (path) => this.watches.trigger(path),
     });
-    this.watches = new SessionWatches(this.client);
+    this.watches = new SessionWatches(this.window, async (path) => {
+      this.assertConnected();
+      return (await this.client.getChildren(path, true)) !== undefined;
+    });
+    relay.onNodeDeleted = (path) => this.watches.trigger(path);
     this.scheduleHeartbeat();
   }
 
@@ -150,29 +158,24 @@ export class ZooKeeperSession {
    * `send` makes without awaiting each other are pipelined: they take one round trip, and are executed in order. `send`
    * must make only a few requests. If there is no connection, `send` is never called.
    *
-   * @param priority A renewal does not wait for room, and a withdrawal gets room before the other requests.
+   * @param priority A withdrawal gets room before the other requests.
    * @throws Error if the session is closed, or if the connection or the response does not arrive in time.
    */
-  async request<T>(
-    send: (client: ZooKeeperClient) => Promise<T>,
-    priority: RequestPriority | 'renewal' = 'normal',
-  ): Promise<T> {
-    await this.waitUntil(() => this.hasConnection || this.closeReason !== undefined, NO_CONNECTION);
-    const sendNow = (): Promise<T> => {
-      if (!this.checkAlive() || !this.isConnected) throw this.closeReason ?? new Error(NO_CONNECTION);
+  async request<T>(send: (client: ZooKeeperClient) => Promise<T>, priority: RequestPriority = 'normal'): Promise<T> {
+    await this.waitForConnection();
+    return this.window.schedule(priority, () => {
+      this.assertConnected();
       return this.withRequestTimeout(send(this.client));
-    };
-    return priority === 'renewal' ? sendNow() : this.window.schedule(priority, sendNow);
+    });
   }
 
   /**
    * Like `request`, but also waits until the session is guaranteed to stay alive for another `leaseMs`. The caller may
    * therefore grant or renew a lease based on the response.
    */
-  async requestWithLease<T>(send: (client: ZooKeeperClient) => Promise<T>, priority?: 'renewal'): Promise<T> {
-    const response = await this.request(send, priority);
-    await this.waitUntil(() => this.lease.canGrant, 'ZooKeeper has not confirmed the session');
-    if (this.hasEnded) throw this.closeReason;
+  async requestWithLease<T>(send: (client: ZooKeeperClient) => Promise<T>): Promise<T> {
+    const response = await this.request(send);
+    await this.waitForLease();
     return response;
   }
 
@@ -183,13 +186,19 @@ export class ZooKeeperSession {
    */
   confirm(): Promise<void> {
     if (this.scheduledConfirmation === undefined) {
-      this.scheduledConfirmation = this.lastConfirmation.then(() => {
+      this.scheduledConfirmation = this.lastConfirmation.then(async () => {
         this.scheduledConfirmation = undefined;
-        return this.requestWithLease((client) => client.sync(), 'renewal');
+        await this.requestThroughRelay((relay) => relay.sync());
+        await this.waitForLease();
       });
       this.lastConfirmation = this.scheduledConfirmation.catch(() => undefined);
     }
     return this.scheduledConfirmation;
+  }
+
+  /** Returns whether a node exists, as of the last confirmation or later. A watched node needs no request. */
+  async hasNode(path: string): Promise<boolean> {
+    return this.watches.isSet(path) || this.requestThroughRelay((relay) => relay.exists(path));
   }
 
   /**
@@ -247,9 +256,35 @@ export class ZooKeeperSession {
    * @param timeoutMessage The beginning of the timeout error's message, which says what did not happen.
    * @throws Error if the response does not arrive in time.
    */
-  withRequestTimeout<T>(response: Promise<T>, timeoutMessage = 'ZooKeeper did not answer'): Promise<T> {
+  private withRequestTimeout<T>(response: Promise<T>, timeoutMessage = 'ZooKeeper did not answer'): Promise<T> {
     const requestTimeoutMs = Math.min(4_000, Math.max(1_000, this.lease.timeoutMs / 2));
     return waitWithTimeout(this.dependencies.timeouts, requestTimeoutMs, response, timeoutMessage);
+  }
+
+  /** Like `request`, but bypasses the window and the driver, so that no other call of this process can delay it. */
+  private async requestThroughRelay<T>(send: (relay: Relay) => Promise<T>): Promise<T> {
+    await this.waitForConnection();
+    const { connectionSetup } = this;
+    const sendAfterSetup = async (): Promise<T> => {
+      await connectionSetup;
+      this.assertConnected();
+      return send(this.relay);
+    };
+    return this.withRequestTimeout(sendAfterSetup());
+  }
+
+  private waitForConnection(): Promise<void> {
+    return this.waitUntil(() => this.hasConnection || this.closeReason !== undefined, NO_CONNECTION);
+  }
+
+  private assertConnected(): void {
+    if (!this.checkAlive() || !this.isConnected) throw this.closeReason ?? new Error(NO_CONNECTION);
+  }
+
+  /** Waits until the session is guaranteed to stay alive for another `leaseMs`. */
+  private async waitForLease(): Promise<void> {
+    await this.waitUntil(() => this.lease.canGrant, 'ZooKeeper has not confirmed the session');
+    if (this.hasEnded) throw this.closeReason;
   }
 
   private onConnected(): void {
@@ -262,6 +297,8 @@ export class ZooKeeperSession {
     // An earlier block of the event loop does not affect the new connection.
     this.lastLivenessCheckAt = clock.now();
     this.hasConnection = true;
+    this.connectionSetup = this.client.sync();
+    this.connectionSetup.catch(() => undefined);
     this.notifyStateChange();
     // The handshake counts as the first heartbeat. Another one could reach the server before the driver's credentials.
     this.scheduleHeartbeat();
@@ -283,10 +320,11 @@ export class ZooKeeperSession {
   private sendHeartbeat(): void {
     const { lease } = this;
     const sentAt = this.dependencies.clock.uptime();
-    this.relay.sendHeartbeat(() => {
+    const onResponse = (): void => {
       lease.recordHeartbeat(sentAt);
       this.notifyStateChange();
-    });
+    };
+    this.relay.sync().then(onResponse, () => undefined);
   }
 
   private runPendingRetries(): void {

@@ -28,7 +28,6 @@ export interface DriverHandle {
   readonly timeout: number;
   on(event: 'connect' | 'connecting', listener: () => void): unknown;
   on(event: 'close', listener: (client: unknown, code: number) => void): unknown;
-  on(event: 'deleted', listener: (client: unknown, path: string) => void): unknown;
   init(config: { readonly connect: string; readonly timeout: number; readonly [option: string]: unknown }): unknown;
   add_auth(scheme: string, auth: string, done: DriverCallback): number;
   a_create(path: string, data: string, flags: number, done: DriverCallback<[path: string]>): number;

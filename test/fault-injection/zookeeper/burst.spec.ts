@@ -3,7 +3,7 @@ import { splitIntoBatches } from '../../../lib/backends/zookeeper/zookeeper-clie
 import { LockNotAcquiredError } from '../../../lib/core/index.js';
 import { TestZooKeeper } from '../../support/test-zookeeper.js';
 
-const CALLS = 4_000;
+const CALLS = 5_000;
 const WAITING = 2_000;
 
 describe('thousands of calls for different keys at once', () => {

@@ -265,12 +265,37 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     // The queues of these keys are deleted during the job.
     await Promise.all(Array.from({ length: 50 }, (_, n) => manager.run(`before ${n}`, () => undefined)));
     const lock = await manager.acquire('job');
-    for (let slice = 0; slice < 50; slice += 1) {
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
-      await nextTurn();
-    }
+    await blockInSlices();
     const isLost = lock.signal.aborted;
     await lock.release().catch(() => undefined);
+    await manager.close();
+    return isLost ? 'lost' : 'held';
+  },
+
+  async 'slices of 250 ms that begin after 40 new locks were taken'(server) {
+    const manager = open(server, LONG_SESSION_MS);
+    const locks = await Promise.all(Array.from({ length: 41 }, (_, n) => manager.acquire(`new ${n}`)));
+    await blockInSlices();
+    const lostCount = locks.filter(({ signal }) => signal.aborted).length;
+    await manager.close();
+    return lostCount;
+  },
+
+  async 'slices of 250 ms that begin while 50 callers have requests in flight'(server) {
+    const manager = open(server, LONG_SESSION_MS);
+    const lock = await manager.acquire('job beside callers');
+    const stop = new AbortController();
+    const warm = Array.from({ length: 50 }, (_, n) => manager.run(`warm ${n}`, () => undefined));
+    const callers = warm.map(async (firstCall, caller) => {
+      await firstCall;
+      for (let n = 0; n < 1_000 && !stop.signal.aborted; n += 1)
+        await manager.run(`caller ${caller} ${n}`, () => undefined).catch(() => undefined);
+    });
+    await Promise.all(warm);
+    await blockInSlices();
+    const isLost = lock.signal.aborted;
+    stop.abort();
+    await Promise.all(callers);
     await manager.close();
     return isLost ? 'lost' : 'held';
   },
@@ -305,6 +330,14 @@ function open(server: string, sessionTimeoutMs = 3_000): LockManager {
     waitMs: 60_000,
     drainMs: 300,
   });
+}
+
+/** Blocks the event loop in slices of 250 ms, for two and a half leases of a long session. */
+async function blockInSlices(): Promise<void> {
+  for (let slice = 0; slice < 50; slice += 1) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
+    await nextTurn();
+  }
 }
 
 async function getErrorCode(acquiring: Promise<unknown>): Promise<string> {

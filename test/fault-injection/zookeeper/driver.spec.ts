@@ -28,6 +28,8 @@ describe('a process with the ZooKeeper driver', () => {
     ['name lookups that take longer than the attempt to connect to one server', 'acquired'],
     ['a manager that is never closed', 'ran'],
     ['a job that blocks the event loop in slices of 250 ms', 'held'],
+    ['slices of 250 ms that begin after 40 new locks were taken', 0],
+    ['slices of 250 ms that begin while 50 callers have requests in flight', 'held'],
     ['a server that does not answer when the session is closed', 'closed'],
   ])('survives, and exits at the end: %s', async (name, result) => {
     expect(await inLane(() => run(name, zooKeeper.server.connect))).toEqual({

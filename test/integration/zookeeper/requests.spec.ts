@@ -69,7 +69,10 @@ describe('the ZooKeeper backend', () => {
     for (const claim of claims) await claim.attempt({ enqueue: true });
     client.requests.length = 0;
     expect(await Promise.all(claims.map((claim) => claim.renew(1_000)))).toEqual(['renewed', 'renewed', 'renewed']);
-    expect(client.requests).toEqual([...Array(3).fill('getChildren2'), 'sync']);
+    // The response to a later request shows that the watches are set.
+    await client.backend.inspect('nothing');
+    const firstRenewals = ['sync', ...Array(3).fill('exists'), ...Array(3).fill('getChildren2')];
+    expect(client.requests.slice(0, -2).toSorted()).toEqual(firstRenewals.toSorted());
     client.requests.length = 0;
     expect(await Promise.all(claims.map((claim) => claim.renew(1_000)))).toEqual(['renewed', 'renewed', 'renewed']);
     expect(client.requests).toEqual(['sync']);
@@ -80,6 +83,7 @@ describe('the ZooKeeper backend', () => {
     const claim = backend.claim({ key: 'slow', id: 'x', maxHolders: 1, leaseMs: 1_000 });
     await claim.attempt({ enqueue: true });
     await claim.renew(1_000);
+    await backend.inspect('nothing');
     requests.length = 0;
     proxy.toClient.delay(Infinity);
     const first = claim.renew(1_000);

@@ -10,7 +10,7 @@ const INVALID_STATE = -9;
 const SENT = 0;
 const RECONNECTS_AFTER_MS = 20;
 
-type Event = 'connect' | 'connecting' | 'close' | 'deleted';
+type Event = 'connect' | 'connecting' | 'close';
 type Listener = (client: unknown, payload: never) => void;
 type Settle = (response: Response) => void;
 
@@ -100,7 +100,7 @@ export class SimulatedDriver implements DriverHandle {
         this.pendingRequests.shift()?.settle(response);
       },
       onDeleted: (path) => {
-        if (this.watched.delete(path)) this.emit('deleted', path);
+        this.watched.delete(path);
       },
       onLost: () => this.lost(),
     });

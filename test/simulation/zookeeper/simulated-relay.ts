@@ -1,22 +1,29 @@
-import { type Relay } from '../../../lib/backends/zookeeper/session-dependencies.js';
+import {
+  CONNECT_TIMEOUT_RATIO,
+  type Relay,
+  RESPONSE_TIMEOUT_RATIO,
+} from '../../../lib/backends/zookeeper/session-dependencies.js';
 import { type Ensemble } from './ensemble.js';
-import { type ConnectRequest, type Request } from './member.js';
+import { type ConnectRequest, NO_NODE, OK, type Request, type Response } from './member.js';
 import { type DriverEnd, type NetworkLink, Wire } from './wire.js';
 
 const RETRY_MS = 50;
-const READ_TIMEOUT_RATIO = 1 / 3;
 
 /**
  * Behaves as `ZooKeeperRelay` does: tries one server after another, and leaves a server that is silent for too long.
  */
 export class SimulatedRelay implements Relay {
   handshakeSentAt: number;
+  onNodeDeleted: ((path: string) => void) | undefined;
   private current: Wire | undefined;
   /** When the driver connected. Infinity while it has no connection. */
   private since = Infinity;
   private closed = false;
-  /** Has an entry for each request in flight: the callback of a heartbeat, or undefined. Undefined until connected. */
-  private inFlight: ((() => void) | undefined)[] | undefined;
+  /**
+   * Has an entry for each request in flight: undefined for the driver's, and a callback for the relay's own. The callback
+   * gets no response if the connection ends first. Undefined until connected.
+   */
+  private inFlight: (((response?: Response) => void) | undefined)[] | undefined;
 
   constructor(
     private readonly ensemble: Ensemble,
@@ -41,6 +48,7 @@ export class SimulatedRelay implements Relay {
     if (atOnce) this.since = Infinity;
     this.current?.send({ kind: 'close session' });
     this.current?.close();
+    this.failRequests();
   }
 
   /**
@@ -50,10 +58,10 @@ export class SimulatedRelay implements Relay {
   connect(connectRequest: ConnectRequest, driver: DriverEnd): void {
     const { clock } = this.link;
     this.since = clock.now();
-    const until = clock.now() + this.readTimeoutMs;
+    const until = clock.now() + this.timeoutMs * CONNECT_TIMEOUT_RATIO;
     const lost = (): void => {
       this.since = Infinity;
-      this.inFlight = undefined;
+      this.failRequests();
       driver.onLost();
     };
     const attempt = (): void => {
@@ -73,9 +81,13 @@ export class SimulatedRelay implements Relay {
           driver.onConnected(session, timeoutMs);
         },
         onResponse: (response, zxid) => {
-          const onHeartbeat = this.inFlight?.shift();
-          if (onHeartbeat === undefined) driver.onResponse(response, zxid);
-          else if (response.code === 0) onHeartbeat();
+          const onOwnResponse = this.inFlight?.shift();
+          if (onOwnResponse === undefined) driver.onResponse(response, zxid);
+          else onOwnResponse(response);
+        },
+        onDeleted: (path) => {
+          this.onNodeDeleted?.(path);
+          driver.onDeleted(path);
         },
         onLost: () => {
           late.cancel();
@@ -96,14 +108,32 @@ export class SimulatedRelay implements Relay {
     this.current?.send(request);
   }
 
-  sendHeartbeat(onResponse: () => void): void {
-    if (this.inFlight === undefined) return;
-    this.inFlight.push(onResponse);
-    this.current?.send({ kind: 'sync' });
+  async sync(): Promise<void> {
+    await this.request({ kind: 'sync' });
+  }
+
+  exists(path: string): Promise<boolean> {
+    return this.request({ kind: 'get', path });
+  }
+
+  private request(request: Request): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      if (this.inFlight === undefined) return reject(new Error('no connection to ZooKeeper'));
+      this.inFlight.push((response) => {
+        if (response?.code === OK || response?.code === NO_NODE) resolve(response.code === OK);
+        else reject(new Error('ZooKeeper did not answer'));
+      });
+      this.current?.send(request);
+    });
+  }
+
+  private failRequests(): void {
+    for (const onOwnResponse of this.inFlight ?? []) onOwnResponse?.();
+    this.inFlight = undefined;
   }
 
   private get readTimeoutMs(): number {
-    return this.timeoutMs * READ_TIMEOUT_RATIO;
+    return this.timeoutMs * RESPONSE_TIMEOUT_RATIO;
   }
 
   /** Leaves a server that is silent for too long. Sends pings, so that a live server always has something to answer. */
