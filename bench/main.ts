@@ -1,21 +1,36 @@
 // npm run bench [-- --quick] [--only NAME] [--redis URL]: `run.mjs` starts this file.
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { startRedisServer } from '../test/support/redis-server.js';
-import { renderHeader, renderSection, type Scenario } from './page.js';
+import { describeRun, renderSection, type Scenario, writeSection } from './page.js';
+import { reportProgress } from './report-progress.js';
 import { type RunSettings } from './rounds.js';
 import { otherBackends } from './scenarios/backends.js';
 import { busyKey } from './scenarios/busy-key.js';
-import { freeKey } from './scenarios/free-key.js';
 import { heldLocks } from './scenarios/held-locks.js';
-import { inMemory } from './scenarios/in-memory.js';
-import { size } from './scenarios/size.js';
+import { httpOnRedis } from './scenarios/http-on-redis.js';
+import { httpOnSql } from './scenarios/http-on-sql.js';
+import { readRedisVersion } from './versions.js';
 
-const scenarios: readonly Scenario[] = [freeKey, busyKey, heldLocks, inMemory, otherBackends, size];
+const scenarios: readonly Scenario[] = [...httpOnRedis, ...httpOnSql, busyKey, heldLocks, otherBackends];
 
-const FULL: RunSettings = { rounds: 9, warmUps: 3, measurementMs: 300 };
-const QUICK: RunSettings = { rounds: 3, warmUps: 3, measurementMs: 200 };
+const FULL: RunSettings = {
+  processes: 5,
+  warmUpRequests: 8_000,
+  requests: 1_000,
+  rounds: 3,
+  warmUps: 1,
+  measurementMs: 300,
+};
+/** Shows that the benchmark works. Its processes are not warmed up, so only its counts are valid. */
+const QUICK: RunSettings = {
+  processes: 1,
+  warmUpRequests: 500,
+  requests: 250,
+  rounds: 1,
+  warmUps: 1,
+  measurementMs: 200,
+};
 
 const { values } = parseArgs({
   options: {
@@ -23,7 +38,7 @@ const { values } = parseArgs({
     only: { type: 'string', multiple: true },
     /** A server of the user. The scenarios that do not use it are left out. */
     redis: { type: 'string' },
-    /** File for the page. Default: RESULTS.md if all scenarios run, otherwise none. */
+    /** The page in which the measured sections are replaced. Default: RESULTS.md, or none with --quick or --redis. */
     out: { type: 'string' },
   },
 });
@@ -34,19 +49,23 @@ if (only !== undefined && chosen.length < only.length) {
   console.error(`--only is one of ${scenarios.map(({ name }) => name).join(', ')}`);
   process.exit(2);
 }
-const out = values.out ?? (chosen.length === scenarios.length ? join(import.meta.dirname, 'RESULTS.md') : undefined);
+const out = values.out ?? (values.quick || redis !== undefined ? undefined : join(import.meta.dirname, 'RESULTS.md'));
+const titles = scenarios.map(({ title }) => title);
+const run = describeRun();
 
 const server = redis === undefined ? await startRedisServer() : undefined;
 try {
   const url = redis ?? server!.url;
-  const page = [await renderHeader(url, settings)];
-  for (const { name, measure } of chosen) {
-    console.error(`bench: ${name}`);
-    const section = renderSection(await measure(url, settings));
+  const redisVersion = `Redis ${await readRedisVersion(url)}`;
+  for (const [index, { name, title, onRedis, measure }] of chosen.entries()) {
+    reportProgress(`${name} (${index + 1} of ${chosen.length})`);
+    const measured = await measure(url, settings);
+    const versions = onRedis ? [redisVersion, ...measured.versions] : measured.versions;
+    const section = renderSection(title, { ...measured, versions }, run);
     console.log(`${section.replace(/```mermaid.*```\n\n/s, '')}\n`);
-    page.push(section);
+    if (out !== undefined) writeSection(out, section, titles);
   }
-  if (out !== undefined) writeFileSync(out, `${page.join('\n\n')}\n`);
+  reportProgress('done');
 } catch (error) {
   // Not the whole error, because that of a command has its arguments, and they may be a password.
   console.error(`bench: ${(error as Error).stack}`);

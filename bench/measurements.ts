@@ -1,4 +1,5 @@
 import { Socket } from 'node:net';
+import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Run } from './contenders/contender.js';
 import { type Contender, contenders, type Holder, holders } from './contenders/index.js';
@@ -29,7 +30,6 @@ export const measurements = {
     const nothing = async (): Promise<void> => undefined;
     let locks = 0;
     let isOver = false;
-    const cpu = process.cpuUsage();
     const startedAt = performance.now();
     const callers = Array.from({ length: options.count }, async (_, caller) => {
       const key = `bench:${options.contender}:${caller}`;
@@ -41,7 +41,7 @@ export const measurements = {
       }
     });
     await Promise.all(callers);
-    return { perSecond: (locks * 1_000) / (performance.now() - startedAt), cpuMicros: cpuMicrosSince(cpu) / locks };
+    return { perSecond: (locks * 1_000) / (performance.now() - startedAt) };
   },
 
   /** All callers want one key again and again. Each has at least one section. */
@@ -65,19 +65,26 @@ export const measurements = {
     return { sections, longestMs, commands: endCount(), elapsedMs: performance.now() - startedAt };
   },
 
-  /** Acquires locks and keeps them. Measures their memory, and then the work for their renewals. */
+  /** Acquires locks and keeps them. Measures their memory, and then how long their renewals stall the event loop. */
   async heldLocks({ contender, url, forMs, count }: MeasurementOptions<Holder>) {
     const hold = holders[contender](url);
-    await hold('bench:first');
+    // The locks of the previous process have not expired yet.
+    const prefix = `bench:${process.pid}`;
+    await hold(`${prefix}:first`);
     const before = measureHeapBytes();
     for (let index = 0; index < count; index += BATCH_SIZE) {
-      const keys = Array.from({ length: Math.min(BATCH_SIZE, count - index) }, (_, each) => `bench:${index + each}`);
+      const keys = Array.from(
+        { length: Math.min(BATCH_SIZE, count - index) },
+        (_, each) => `${prefix}:${index + each}`,
+      );
       held.push(...(await Promise.all(keys.map(hold))));
     }
     const bytes = (measureHeapBytes() - before) / count;
-    const cpu = process.cpuUsage();
+    const delays = monitorEventLoopDelay({ resolution: 1 });
+    delays.enable();
     await sleep(forMs);
-    return { heapBytes: bytes, cpuPercent: cpuMicrosSince(cpu) / forMs / 10 };
+    delays.disable();
+    return { heapBytes: bytes, longestStallMs: delays.max / 1e6 };
   },
 };
 
@@ -106,11 +113,6 @@ function countCommands(): () => number {
     Socket.prototype.write = write;
     return commands;
   };
-}
-
-function cpuMicrosSince(before: NodeJS.CpuUsage): number {
-  const { user, system } = process.cpuUsage(before);
-  return user + system;
 }
 
 /** Needs --expose-gc. It collects twice, because the first collection may free objects that keep others alive. */

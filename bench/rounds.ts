@@ -1,22 +1,26 @@
-import { type Contender } from './contenders/index.js';
-import { Worker } from './worker.js';
-
 /** How much a run measures. */
 export interface RunSettings {
+  /** Number of processes of each contender of an HTTP application. */
+  readonly processes: number;
+  /** Number of requests to a new process that do not count, because connections open and the engine compiles. */
+  readonly warmUpRequests: number;
+  /** Number of requests to an application in one round. */
+  readonly requests: number;
+  /** Number of rounds of the scenarios without an HTTP application. */
   readonly rounds: number;
-  /** Number of rounds before them that do not count, because connections open and the engine compiles. */
+  /** Number of rounds before them that do not count. */
   readonly warmUps: number;
   readonly measurementMs: number;
 }
 
-/** The median of all rounds, with the lowest and the highest. */
+/** The median of all samples, with the lowest and the highest. */
 export interface Estimate {
   readonly value: number;
   readonly low: number;
   readonly high: number;
 }
 
-/** Returns a figure of a contender, for each round. */
+/** Returns a figure of a contender, for each round or process. */
 export type Samples<Name extends string, Figure extends string> = (name: Name, figure: Figure) => readonly number[];
 
 /**
@@ -39,27 +43,6 @@ export async function runRounds<Name extends string, Figure extends string>(
   return (name, figure) => results.get(name)!.map((figures) => figures[figure]);
 }
 
-/**
- * Measures locks that no other caller wants, for each number of callers. Each contender has a process of its own.
- * Returns the samples for a number of callers.
- */
-export async function measureFreeKeys<Name extends Contender>(
-  contenders: readonly Name[],
-  url: string,
-  sizes: readonly number[],
-  settings: RunSettings,
-): Promise<(callers: number) => Samples<Name, 'perSecond' | 'cpuMicros'>> {
-  const workers = new Map(contenders.map((name) => [name, new Worker()]));
-  const results = new Map<number, Samples<Name, 'perSecond' | 'cpuMicros'>>();
-  for (const count of sizes) {
-    const measurement = (contender: Name) =>
-      workers.get(contender)!.measure('freeKeys', { contender, url, count, forMs: settings.measurementMs });
-    results.set(count, await runRounds(contenders, settings, measurement));
-  }
-  await Promise.all(Array.from(workers.values(), (worker) => worker.stop()));
-  return (callers) => results.get(callers)!;
-}
-
 export function estimate(samples: readonly number[]): Estimate {
   const sorted = samples.toSorted((a, b) => a - b);
   const middle = (sorted.length - 1) / 2;
@@ -70,6 +53,11 @@ export function estimate(samples: readonly number[]): Estimate {
 /** Compares two contenders round by round, so that what the machine did to both in a round cancels out. */
 export function ratio(samples: readonly number[], others: readonly number[]): Estimate {
   return estimate(samples.map((sample, round) => sample / others[round]!));
+}
+
+/** Subtracts the samples of another contender, paired as in `ratio`. */
+export function difference(samples: readonly number[], others: readonly number[]): Estimate {
+  return estimate(samples.map((sample, round) => sample - others[round]!));
 }
 
 export function sum(numbers: readonly number[]): number {

@@ -10,6 +10,9 @@ export type Acquire = (key: string) => Promise<() => Promise<unknown>>;
 /** Lease duration. It is the default of nestjs-locked. */
 export const LEASE_MS = 10_000;
 
+/** How long nestjs-locked waits for a server. With the default, calls would fail on a busy machine. */
+export const COMMAND_TIMEOUT_MS = 30_000;
+
 /** Time between two attempts of the contenders that poll. It is shorter than their defaults, so that they wait less. */
 export const POLL_MS = 5;
 

@@ -14,7 +14,7 @@ const CONNECTIONS = 10;
 
 /** The locks that most applications would write without a package. On a database, a crash leaves the row behind. */
 export const handWritten = {
-  async 'by hand'(url) {
+  async onRedis(url) {
     const client = new Redis(url);
     const release = (await client.script('LOAD', COMPARE_AND_DELETE)) as string;
     return createPollingRun(
@@ -22,7 +22,7 @@ export const handWritten = {
       (key, owner) => client.evalsha(release, 1, key, owner),
     );
   },
-  async 'PostgreSQL, by hand'(connectionString) {
+  async onPostgres(connectionString) {
     const pool = new pg.Pool({ connectionString, max: CONNECTIONS });
     await pool.query(CREATE);
     const insert = 'INSERT INTO locks_by_hand (name, owner) VALUES ($1, $2) ON CONFLICT DO NOTHING';
@@ -31,7 +31,7 @@ export const handWritten = {
       (key, owner) => pool.query('DELETE FROM locks_by_hand WHERE name = $1 AND owner = $2', [key, owner]),
     );
   },
-  async 'MariaDB, by hand'(uri) {
+  async onMysql(uri) {
     const pool = mysql.createPool({ uri, connectionLimit: CONNECTIONS });
     await pool.query(CREATE);
     const insert = 'INSERT IGNORE INTO locks_by_hand (name, owner) VALUES (?, ?)';

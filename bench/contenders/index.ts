@@ -4,7 +4,7 @@ import { holdNestjsLocked, nestjsLocked } from './nestjs-locked.js';
 import { holdSemaphores, peers } from './peers.js';
 
 /** All contenders by their names, which can be sent to another process. */
-export const contenders = { ...nestjsLocked, ...handWritten, ...peers } satisfies Record<string, Open>;
+export const contenders = { ...nestjsLocked, 'by hand': handWritten.onRedis, ...peers } satisfies Record<string, Open>;
 
 export type Contender = keyof typeof contenders;
 

@@ -1,6 +1,6 @@
-import { createRequire } from 'node:module';
 import { Redis } from 'ioredis';
 import { type Acquire, LEASE_MS, type Open, WAIT_TIMEOUT_MS, POLL_MS, toRun } from './contender.js';
+import { loadPeer } from './load-peer.js';
 
 // Each package is set for speed: it polls often, leaves out its own statistics, and if it has many callers, ioredis
 // sends the commands of one turn of the event loop together (`enableAutoPipelining`). The limit of retries is raised,
@@ -70,18 +70,6 @@ export const peers = {
     const service = application.get(MurLockService);
     return (key, body) => service.runWithLock(key, LEASE_MS, body);
   },
-  'async-mutex'() {
-    const { Mutex } = loadPeer<{ Mutex: new () => { runExclusive(body: () => Promise<void>): Promise<void> } }>(
-      'async-mutex',
-    );
-    // It has no keys, so its users keep a mutex for each key.
-    const mutexes = new Map<string, InstanceType<typeof Mutex>>();
-    return (key, body) => {
-      let mutex = mutexes.get(key);
-      if (mutex === undefined) mutexes.set(key, (mutex = new Mutex()));
-      return mutex.runExclusive(body);
-    };
-  },
 } satisfies Record<string, Open>;
 
 /** Returns a function that acquires a lock and keeps it. */
@@ -108,9 +96,4 @@ function redlock(Redlock: RedlockClass, url: string, callers: number): ReturnTyp
 
 function connect(url: string, callers: number, Client = Redis): Redis {
   return new Client(url, { enableAutoPipelining: callers > 1 });
-}
-
-/** Loads a package. It is not installed when types are checked, so the caller declares the part that it uses. */
-function loadPeer<T>(name: string): T {
-  return createRequire(new URL('../peers/package.json', import.meta.url))(name) as T;
 }

@@ -1,6 +1,9 @@
 import { type Contender, onRedis } from '../contenders/index.js';
-import { formatEstimate, formatNumber, type Scenario, checkTarget } from '../page.js';
+import { peers } from '../contenders/peers.js';
+import { formatEstimate, formatNumber, type Scenario } from '../page.js';
+import { reportProgress } from '../report-progress.js';
 import { estimate, runRounds, sum } from '../rounds.js';
+import { readPackageVersions } from '../versions.js';
 import { Worker } from '../worker.js';
 
 const PROCESSES = 4;
@@ -8,12 +11,14 @@ const CALLERS = 10;
 
 export const busyKey: Scenario = {
   name: 'busy-key',
+  title: 'A busy key',
   onRedis: true,
   async measure(url, settings) {
     const workers = Array.from({ length: PROCESSES }, () => new Worker());
     // Long enough for every caller to hold the lock many times.
     const forMs = settings.measurementMs * 4;
     const samples = await runRounds(onRedis, settings, async (contender: Contender) => {
+      if (contender === 'nestjs-locked') reportProgress('  next round');
       const options = { contender, url, forMs, count: CALLERS };
       const reports = await Promise.all(workers.map((worker) => worker.measure('busyKey', options)));
       const callers = reports.flatMap(({ sections }) => sections);
@@ -25,13 +30,11 @@ export const busyKey: Scenario = {
       };
     });
     await Promise.all(workers.map((worker) => worker.stop()));
-    const ours = 'nestjs-locked';
     return {
-      title: 'A busy key',
       text:
         `${PROCESSES} processes with ${CALLERS} callers each want one key again and again, and hold it for 1 ms. ` +
         'The others ask every 5 ms whether it is free. Fairness is the index of Jain: 1 if all callers got the lock ' +
-        'equally often.',
+        `equally often. Rounds: ${settings.rounds}.`,
       chart: {
         title: 'Longest wait of a caller, ms',
         bars: Object.fromEntries(onRedis.map((name) => [name, estimate(samples(name, 'longestMs')).value])),
@@ -43,11 +46,7 @@ export const busyKey: Scenario = {
         'longest wait, ms': formatEstimate(estimate(samples(name, 'longestMs'))),
         fairness: formatEstimate(estimate(samples(name, 'fairness'))),
       })),
-      targets: [
-        checkTarget('Commands for a section', estimate(samples(ours, 'commands')), '≤', 0.15),
-        checkTarget('Longest wait', estimate(samples(ours, 'longestMs')), '≤', 120, ' ms'),
-        checkTarget('Fairness', estimate(samples(ours, 'fairness')), '≥', 0.98),
-      ],
+      versions: readPackageVersions(['ioredis', ...Object.keys(peers)]),
     };
   },
 };

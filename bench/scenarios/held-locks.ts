@@ -1,48 +1,59 @@
 import { type Holder } from '../contenders/index.js';
-import { formatEstimate, type Scenario, checkTarget } from '../page.js';
-import { estimate, runRounds } from '../rounds.js';
+import { formatEstimate, formatNumber, type Scenario } from '../page.js';
+import { reportProgress } from '../report-progress.js';
+import { estimate } from '../rounds.js';
+import { readPackageVersions } from '../versions.js';
 import { Worker } from '../worker.js';
 
-const LOCKS = 10_000;
+const LOCKS = 20_000;
 
-/** How long to measure: whole periods of renewal, so that their start does not matter. */
-const PERIODS_MS: Readonly<Record<Holder, number>> = { 'nestjs-locked': 10_000, 'redis-semaphore': 8_000 };
+/** In this time, nestjs-locked renews each lock three times, and redis-semaphore once. */
+const HOLD_MS = 10_000;
 
-const contenders = Object.keys(PERIODS_MS) as Holder[];
+/** These measurements have fewer processes than the others, because each takes so long. */
+const MAX_PROCESSES: Readonly<Record<Holder, number>> = { 'nestjs-locked': 3, 'redis-semaphore': 1 };
 
 export const heldLocks: Scenario = {
   name: 'held-locks',
+  title: 'Held locks',
   onRedis: true,
   async measure(url, settings) {
-    // A measurement takes ten seconds, so there are few rounds.
-    const few = { rounds: Math.ceil(settings.rounds / 5), warmUps: 0 };
-    const samples = await runRounds(contenders, few, async (contender) => {
-      const worker = new Worker();
-      const options = { contender, url, forMs: PERIODS_MS[contender], count: LOCKS };
-      const figures = await worker.measure('heldLocks', options);
-      await worker.stop();
-      return figures;
-    });
-    const estimateCpu = (name: Holder) => estimate(samples(name, 'cpuPercent'));
-    const estimateHeap = (name: Holder) => estimate(samples(name, 'heapBytes'));
+    const results = [];
+    for (const contender of Object.keys(MAX_PROCESSES) as Holder[]) {
+      results.push(await measureHolder(contender, url, Math.min(settings.processes, MAX_PROCESSES[contender])));
+    }
     return {
-      title: 'Held locks',
       text:
-        'One process holds 10,000 locks and renews them, with the default lease of 10 s. Only redis-semaphore does ' +
-        'that, too. The other packages renew a lock only while they run a function.',
+        `One process holds ${formatNumber(LOCKS)} locks on Redis for ${HOLD_MS / 1_000} s, with the default lease of ` +
+        '10 s. In this time, nestjs-locked renews each lock three times, and redis-semaphore once. The other packages ' +
+        'renew a lock only while they run a function. A stall is the time between two calls of a timer of 1 ms.',
       chart: {
-        title: 'CPU of the client for 10,000 held locks, % of a core',
-        bars: Object.fromEntries(contenders.map((name) => [name, estimateCpu(name).value])),
+        title: 'Longest stall of the event loop, ms',
+        bars: Object.fromEntries(results.map(({ contender, stallMs }) => [contender, stallMs.value])),
       },
-      rows: contenders.map((name) => ({
-        '': name,
-        'CPU of the client, %': formatEstimate(estimateCpu(name)),
-        'heap for a lock, bytes': formatEstimate(estimateHeap(name)),
+      rows: results.map(({ contender, stallMs, heapBytes, processes }) => ({
+        '': contender,
+        'longest stall of the event loop, ms': formatEstimate(stallMs),
+        'heap for a lock, bytes': formatEstimate(heapBytes),
+        processes: String(processes),
       })),
-      targets: [
-        checkTarget('10,000 held locks: CPU of the client', estimateCpu('nestjs-locked'), '≤', 1.5, ' %'),
-        checkTarget('A held lock: heap', estimateHeap('nestjs-locked'), '≤', 1_000, ' bytes'),
-      ],
+      versions: readPackageVersions(['ioredis', 'redis-semaphore']),
     };
   },
 };
+
+async function measureHolder(contender: Holder, url: string, processes: number) {
+  const samples = [];
+  while (samples.length < processes) {
+    reportProgress(`  process ${samples.length + 1} of ${processes} of ${contender}`);
+    const worker = new Worker();
+    samples.push(await worker.measure('heldLocks', { contender, url, forMs: HOLD_MS, count: LOCKS }));
+    await worker.stop();
+  }
+  return {
+    contender,
+    processes,
+    stallMs: estimate(samples.map(({ longestStallMs }) => longestStallMs)),
+    heapBytes: estimate(samples.map(({ heapBytes }) => heapBytes)),
+  };
+}

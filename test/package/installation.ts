@@ -85,7 +85,7 @@ export function copyOfClone(): string {
 /**
  * Gives a folder links to the packages of this clone, and the file that tells tools/setup.mjs that they are installed.
  */
-export function borrowPackages(folder: string): void {
+function borrowPackages(folder: string): void {
   const [from, to] = [join(ROOT, 'node_modules'), join(folder, 'node_modules')];
   const filter = (path: string): boolean => path === SETUP_FOLDER || basename(path).startsWith('package-lock.');
   cpSync(SETUP_FOLDER, join(folder, relative(ROOT, SETUP_FOLDER)), { recursive: true, filter });
