@@ -250,8 +250,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   }
 
   /**
-   * Frees the attempt's permit. An attempt that has timed out keeps its permit until the backend has ended it. Otherwise
-   * the retries would pile up in a backend that is already too slow.
+   * Frees the attempt's permit. An attempt that has timed out keeps its permit until the backend has ended it.
+   * Otherwise the retries would pile up in a backend that is already too slow.
    */
   onSettled(): void {
     this.runtime.attemptSemaphore.release();

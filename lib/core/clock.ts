@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { setImmediate } from 'node:timers';
 
 /**
  * The clocks and timers of the machine. The core uses them only through this interface, so that a simulation can
@@ -17,6 +18,11 @@ export interface Clock {
    * fire early.
    */
   setTimeout(callback: () => void, delayMs: number): TimerHandle;
+  /**
+   * Calls `callback` once, after the other I/O callbacks of the current turn of the event loop. A backend then sends
+   * the requests that it has collected. The process stays alive until then.
+   */
+  setImmediate(callback: () => void): void;
 }
 
 /** A timer that was started with `Clock.setTimeout`. */
@@ -49,6 +55,8 @@ export const systemClock: Clock = {
       unref: () => void timeout.unref(),
     };
   },
+  // The function of `node:timers` stays real when a test of the application fakes the global timers.
+  setImmediate: (callback) => void setImmediate(callback),
 };
 
 /**

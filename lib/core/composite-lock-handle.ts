@@ -33,10 +33,6 @@ export class CompositeLockHandle extends LockHandle {
     return new Map(all.filter(([key]) => this.keys.includes(key)));
   }
 
-  get isHealthy(): boolean {
-    return this.parts.every(({ isHealthy }) => isHealthy);
-  }
-
   getMaxHolders(key: string): number {
     return this.parts.find((part) => part.keys.includes(key))!.getMaxHolders(key);
   }

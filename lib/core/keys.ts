@@ -11,10 +11,11 @@ export const MAX_KEY_BYTES = 1024;
  * @throws LockConfigError if the list is empty or a key is invalid.
  */
 export function normalizeKeys(keys: LockKeys): readonly string[] {
+  if (!Array.isArray(keys)) return [validateKey(keys)];
+  if (keys.length === 0) throw new LockConfigError('keys must not be an empty list. Give at least one key.');
+  if (keys.length === 1) return [validateKey(keys[0])];
   // `Array.from` also visits the holes of a sparse array, which `map` would skip.
-  const validKeys = Array.isArray(keys) ? Array.from(keys, validateKey) : [validateKey(keys)];
-  if (validKeys.length === 0) throw new LockConfigError('keys must not be an empty list. Give at least one key.');
-  return validKeys.length === 1 ? validKeys : [...new Set(validKeys)].toSorted();
+  return [...new Set(Array.from(keys, validateKey))].toSorted();
 }
 
 function validateKey(key: unknown): string {

@@ -4,6 +4,7 @@ import type { LockBackend } from './lock-backend.interface.js';
 import type { Runtime } from './runtime.js';
 import type { Timer } from './utils/timer-heap.js';
 import { WaitGroup } from './utils/wait-group.js';
+import type { TransientMap } from './utils/transient-map.js';
 
 // The next two timeouts are chosen so that an application whose backend is down closes within 5 s, which is the default
 // timeout of a test runner's hook.
@@ -35,7 +36,7 @@ export class Lifecycle {
   constructor(
     private readonly runtime: Runtime,
     private readonly drainMs: number,
-    private readonly queues: ReadonlyMap<string, LocalQueue>,
+    private readonly queues: TransientMap<string, LocalQueue>,
   ) {
     const { backend } = runtime;
     backendUseCounts.set(backend, (backendUseCounts.get(backend) ?? 0) + 1);

@@ -14,6 +14,7 @@ import type { LockRequest, ResolvedManagerOptions } from './options.js';
 import type { Runtime } from './runtime.js';
 import { SharingSet } from './sharing-set.js';
 import type { Timer } from './utils/timer-heap.js';
+import type { TransientMap } from './utils/transient-map.js';
 
 /**
  * The length of the hand-off window, which starts when a claim is granted. Within the window, the claim may pass to
@@ -58,7 +59,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     private readonly runtime: Runtime,
     private readonly options: ResolvedManagerOptions,
     readonly key: string,
-    private readonly queues: Map<string, LocalQueue>,
+    private readonly queues: TransientMap<string, LocalQueue>,
   ) {
     queues.set(key, this);
     this.holders = new LocalHolders(runtime, key, this);

@@ -50,12 +50,6 @@ export interface LockBackend {
    */
   readonly maxConcurrentAttempts?: number;
 
-  /**
-   * Whether the backend writes a withdrawal to the socket before the current turn of the event loop ends, and before
-   * the process exits. If so, a locked method returns without waiting for the response. Default: false.
-   */
-  readonly flushesReleases?: boolean;
-
   /** Creates a claim. This method sends no request and never throws. */
   claim(request: ClaimRequest): BackendClaim;
 

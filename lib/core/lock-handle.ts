@@ -28,6 +28,8 @@ export abstract class LockHandle implements Lock, LockInternals {
   private released = false;
   private releasePromise: Promise<boolean> | undefined = undefined;
   private resolveReleasePromise: ((wasHeld: boolean) => void) | undefined = undefined;
+  private isReleaseResolved = false;
+  private releaseTimeout: Timer | undefined = undefined;
   /** The number of nested calls that keep the key locked, even after `release`. */
   private retainCount = 0;
   private nestedCallSemaphores: Map<string, Semaphore> | undefined = undefined;
@@ -43,8 +45,6 @@ export abstract class LockHandle implements Lock, LockInternals {
   abstract revoke(reason: LossReason): void;
   /** Keeps the key locked for `minHoldMs` from now, even if the lock is released sooner. */
   abstract setMinHold(minHoldMs: number): void;
-  /** Whether the lock is held and its lease shows no sign of trouble. See `Lease.isHealthy`. */
-  abstract get isHealthy(): boolean;
   /** Returns the remaining time of the lease in milliseconds, or 0 if the lease may no longer be valid. */
   protected abstract checkRemainingLeaseMs(): number;
   /** Frees the key, and then calls `resolveRelease`. This method is also called for a lock that was lost. */
@@ -183,9 +183,21 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.releasePromise;
   }
 
+  /** Works like `release`, but resolves to false after `timeoutMs`. The release then continues in the background. */
+  releaseWithin(timeoutMs: number): Promise<boolean> {
+    const released = this.release();
+    if (!this.isReleaseResolved) {
+      this.releaseTimeout ??= this.runtime.timeouts.start(timeoutMs, true, () => this.resolveRelease(false));
+    }
+    return released;
+  }
+
   /** Resolves the promise that `release` has returned. Does nothing if `release` has not been called. */
   resolveRelease(wasHeld: boolean): void {
-    this.resolveReleasePromise?.(wasHeld);
+    if (this.resolveReleasePromise === undefined) return;
+    this.isReleaseResolved = true;
+    this.runtime.timeouts.cancel(this.releaseTimeout);
+    this.resolveReleasePromise(wasHeld);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

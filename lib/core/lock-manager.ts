@@ -30,6 +30,7 @@ import { assertCanReenter, reenter } from './reentrancy.js';
 import { runAsLeader } from './run-as-leader.js';
 import { Runtime } from './runtime.js';
 import { acquireChannel, holdChannel, type LockTrace, traceCall } from './tracing.js';
+import { TransientMap } from './utils/transient-map.js';
 
 const NO_OPTIONS: RunOptions = Object.freeze({});
 
@@ -44,7 +45,7 @@ type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 export interface LockManagerInternals {
   readonly runtime: Runtime;
   /** The local queue of each key that callers of this lock manager hold or wait for. */
-  readonly queues: ReadonlyMap<string, LocalQueue>;
+  readonly queues: Pick<TransientMap<string, LocalQueue>, 'size' | 'get' | 'values'>;
   /** The description of this process, or undefined with the option `owner: false`. */
   readonly owner: LockOwner | undefined;
 }
@@ -67,7 +68,7 @@ export class LockManager {
   private readonly runtime: Runtime;
   private readonly lifecycle: Lifecycle;
   /** The local queue of each key in use. A queue adds itself to this map, and removes itself when it is empty. */
-  private readonly queues = new Map<string, LocalQueue>();
+  private readonly queues = new TransientMap<string, LocalQueue>();
 
   /** @param dependencies Replaces the clock and the random numbers, for tests and simulations. */
   constructor(options: LockManagerOptions, dependencies: { readonly clock?: Clock; readonly random?: Random } = {}) {
@@ -147,6 +148,10 @@ export class LockManager {
   /**
    * Acquires a lock on one key, or on all of several keys, runs the callback `body`, and then releases the lock.
    * Returns the result of `body`. An error that `body` throws is rethrown unchanged, even if the lock was lost.
+   *
+   * The call returns when the backend has confirmed the release, so the key is then free for other processes, unless
+   * `minHoldMs` or another caller of this process keeps it. If the backend does not confirm the release within
+   * `backendTimeoutMs`, the call returns anyway, and the release continues in the background.
    *
    * @throws LockLostError if the lock was lost while `body` ran, unless `onLost` is `'ignore'`.
    * @throws all errors that `acquire` throws.
@@ -328,9 +333,7 @@ export class LockManager {
       throw error;
     } finally {
       runningBody.done();
-      // If the lock is healthy and the backend guarantees that the release is sent, do not wait for the response.
-      if (backend.flushesReleases === true && lock.isHealthy) void lock.release();
-      else await lock.release();
+      await lock.releaseWithin(request.backendTimeoutMs);
       context.clear();
     }
     // A transaction checks the lock before its commit, so a loss after that check does not fail the call.

@@ -13,8 +13,8 @@ export interface AcquireOptions {
   readonly waitMs?: number | undefined;
   /**
    * How much longer than `waitMs` the call waits if the backend does not respond, in milliseconds. After that, the call
-   * fails with LockBackendError. Time during which the event loop of this process was blocked does not count. Default:
-   * 1000.
+   * fails with LockBackendError. `run` also waits at most this long for the response to its release. Time during which
+   * the event loop of this process was blocked does not count. Default: 1000.
    */
   readonly backendTimeoutMs?: number | undefined;
   /**

@@ -84,8 +84,8 @@ export class ResponseTimeouts {
   /**
    * Calls `onTimeout` after `timeoutMs`, unless the timeout is canceled.
    *
-   * @param keepsProcessAlive Whether the pending timeout prevents the process from exiting. Pass true if a caller awaits
-   * the response.
+   * @param keepsProcessAlive Whether the pending timeout prevents the process from exiting. Pass true if a caller
+   * awaits the response.
    */
   start(timeoutMs: number, keepsProcessAlive: boolean, onTimeout: () => void): Timer {
     return this.timers.set(this.activeClock.now() + timeoutMs, keepsProcessAlive, onTimeout);

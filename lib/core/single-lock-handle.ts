@@ -49,10 +49,6 @@ export class SingleLockHandle<C extends Claim> extends LockHandle {
     return [this.claim.spec.key];
   }
 
-  get isHealthy(): boolean {
-    return this.loss === undefined && this.claim.lease.isHealthy;
-  }
-
   /** The monotonic time until which `minHoldMs` keeps the key locked, or 0 without `minHoldMs`. */
   get minHoldUntil(): number {
     return this.minHoldDeadline;

@@ -2,6 +2,7 @@ import type { IncomingMessage, Server as HttpServer, ServerResponse } from 'node
 import type { Http2ServerRequest, Http2ServerResponse, ServerHttp2Session } from 'node:http2';
 import { Server, type Socket } from 'node:net';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { TransientMap } from '../core/utils/transient-map.js';
 
 type Response = ServerResponse | Http2ServerResponse;
 
@@ -20,6 +21,25 @@ const ACCEPT_TIMEOUT_MS = 1_000;
 const POLL_INTERVAL_MS = 5;
 
 /**
+ * The open connections of a server. Closed sockets are removed when new ones arrive, and not by a `close` listener. A
+ * listener on each long-lived socket changes where V8 allocates objects, so that finished requests are promoted to the
+ * old generation (docs/adr/0035).
+ */
+class OpenSockets {
+  private sockets: Socket[] = [];
+  private cleanupSize = 0;
+
+  add(socket: Socket): void {
+    if (this.sockets.push(socket) > this.cleanupSize) this.cleanupSize = 2 * this.values().length;
+  }
+
+  values(): readonly Socket[] {
+    this.sockets = this.sockets.filter(({ destroyed }) => !destroyed);
+    return this.sockets;
+  }
+}
+
+/**
  * Drains an HTTP server without dropping a request. The server stops accepting connections, responds to all requests on
  * its open connections, and signals to the clients that they should close those connections.
  *
@@ -27,9 +47,9 @@ const POLL_INTERVAL_MS = 5;
  * open connections.
  */
 export class HttpDrainer {
-  private readonly responses = new Set<Response>();
-  private readonly sockets = new Set<Socket>();
-  private readonly sessions = new Set<ServerHttp2Session>();
+  private readonly responses = new TransientMap<Response, Response>();
+  private readonly sockets = new OpenSockets();
+  private readonly sessions = new TransientMap<ServerHttp2Session, ServerHttp2Session>();
   private isDraining = false;
   /** The time at which idle connections are closed. Each new request resets this deadline. */
   private idleDeadline = 0;
@@ -42,7 +62,7 @@ export class HttpDrainer {
       this.idleDeadline = performance.now() + IDLE_TIMEOUT_MS;
       setConnectionCloseHeader(response);
     });
-    server.on('connection', (socket: Socket) => trackUntilClosed(this.sockets, socket));
+    server.on('connection', (socket: Socket) => this.sockets.add(socket));
     server.on('session', (session: ServerHttp2Session) => trackUntilClosed(this.sessions, session));
   }
 
@@ -59,10 +79,10 @@ export class HttpDrainer {
     this.isDraining = true;
     // Use `close` of net.Server, because `close` of http.Server also closes idle connections immediately.
     Server.prototype.close.call(this.server);
-    for (const response of this.responses) setConnectionCloseHeader(response);
+    for (const response of this.responses.values()) setConnectionCloseHeader(response);
     // GOAWAY stops an HTTP/2 client from opening streams. It carries the highest possible stream ID, so that the
     // streams in flight are still served.
-    for (const session of this.sessions) session.goaway(0, 2 ** 31 - 1);
+    for (const session of this.sessions.values()) session.goaway(0, 2 ** 31 - 1);
     this.idleDeadline = performance.now() + nextRequestMs;
     while (!signal.aborted && this.hasPendingRequests) {
       await waitForNextPoll();
@@ -70,10 +90,10 @@ export class HttpDrainer {
       // them.
       if (performance.now() >= this.idleDeadline) this.closeIdleConnections();
     }
-    for (const session of this.sessions) session.close();
+    for (const session of this.sessions.values()) session.close();
     this.closeIdleConnections();
     // Node.js does not treat unused connections as idle, and would wait for their first request.
-    for (const socket of this.sockets) if (isUnused(socket)) socket.destroy();
+    for (const socket of this.sockets.values()) if (isUnused(socket)) socket.destroy();
   }
 
   /**
@@ -81,9 +101,10 @@ export class HttpDrainer {
    * streamed does not count as in progress.
    */
   private get hasPendingRequests(): boolean {
-    if ([...this.responses].some(shouldWaitForResponse)) return true;
-    const waitMs = [...this.sockets].some(isUnused) ? FIRST_REQUEST_TIMEOUT_MS : 0;
-    return this.sockets.size > 0 && performance.now() < this.idleDeadline + waitMs;
+    if (this.responses.values().some(shouldWaitForResponse)) return true;
+    const sockets = this.sockets.values();
+    const waitMs = sockets.some(isUnused) ? FIRST_REQUEST_TIMEOUT_MS : 0;
+    return sockets.length > 0 && performance.now() < this.idleDeadline + waitMs;
   }
 
   private closeIdleConnections(): void {
@@ -119,10 +140,10 @@ async function waitForNextPoll(): Promise<void> {
 }
 
 function trackUntilClosed<T extends { once(event: 'close', listener: () => void): unknown }>(
-  items: Set<T>,
+  items: TransientMap<T, T>,
   item: T,
 ): void {
-  items.add(item);
+  items.set(item, item);
   item.once('close', () => items.delete(item));
 }
 

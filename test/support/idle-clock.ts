@@ -41,6 +41,13 @@ export class IdleClock implements Clock {
     };
   }
 
+  /** Calls `callback` before time passes. */
+  setImmediate(callback: () => void): void {
+    const later = this.timers.findIndex(({ due }) => due > this.time);
+    this.timers.splice(later < 0 ? this.timers.length : later, 0, { due: this.time, callback });
+    this.run();
+  }
+
   /** Resolves after this many milliseconds. */
   after(ms: number): Promise<void> {
     return new Promise((resolve) => void this.setTimeout(resolve, ms));

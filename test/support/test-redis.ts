@@ -18,7 +18,10 @@ interface ManagerOptions extends Partial<Omit<LockManagerOptions, 'backend'>> {
   readonly commandTimeoutMs?: number;
   /** Whether the manager runs on the `time` of the test instead of the real clock. */
   readonly virtual?: boolean;
-  /** The clock of the backend, with which a test can let `commandTimeoutMs` expire. Default: the real clock. */
+  /**
+   * The clock of the backend, with which a test can let `commandTimeoutMs` expire. Requests are still sent at the end
+   * of each real turn of the event loop. Default: the real clock.
+   */
   readonly backendClock?: Clock;
 }
 
@@ -49,11 +52,11 @@ export class TestRedis {
     via = this.server,
     commandTimeoutMs,
     virtual = false,
-    backendClock,
+    backendClock = systemClock,
     ...options
   }: ManagerOptions = {}): LockManager {
     const connection: RedisConnection = 'port' in via ? { url: `redis://127.0.0.1:${via.port}` } : via;
-    const backend = this.backend({ ...connection, commandTimeoutMs }, backendClock);
+    const backend = this.backend({ ...connection, commandTimeoutMs }, withRealTurns(backendClock));
     if (virtual) this.time.observe(backend);
     const defaults = { drainMs: 500, leaseMs: 60_000, waitMs: 120_000 };
     const manager = new LockManager({ ...defaults, ...options, backend }, virtual ? { clock: this.time.clock } : {});
@@ -90,6 +93,15 @@ export class TestRedis {
   async closeAll(): Promise<void> {
     for (const stop of this.cleanups.splice(0).toReversed()) await stop();
   }
+}
+
+function withRealTurns(clock: Clock): Clock {
+  return {
+    now: () => clock.now(),
+    wall: () => clock.wall(),
+    setTimeout: (callback, delayMs) => clock.setTimeout(callback, delayMs),
+    setImmediate: (callback) => systemClock.setImmediate(callback),
+  };
 }
 
 /** Waits until so many claims wait for the key. */

@@ -25,6 +25,10 @@ export class VirtualClock implements Clock {
     return { cancel: () => void this.timers.delete(timer), ref: () => undefined, unref: () => undefined };
   }
 
+  setImmediate(callback: () => void): void {
+    this.setTimeout(callback, 0);
+  }
+
   /** Lets time pass. Fires the timers that become due, in order, and lets all promises settle after each of them. */
   async advance(ms: number): Promise<void> {
     const end = this.time + ms;

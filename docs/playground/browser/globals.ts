@@ -14,10 +14,6 @@ export function setImmediate(work: () => void): void {
 export const process = {
   env: {},
   pid: 1,
-  nextTick: (work: (argument: unknown) => void, argument: unknown): void => queueMicrotask(() => work(argument)),
-  // A page does not exit.
-  on: (): void => undefined,
-  off: (): void => undefined,
   emitWarning: (warning: unknown): void => console.warn(warning),
   /** Runs the callbacks of promises in Node. A browser runs them between two turns, so `World.next` waits for that. */
   _tickCallback: (): void => undefined,

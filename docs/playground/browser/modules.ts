@@ -35,3 +35,4 @@ const unused = (): never => {
   throw new Error('not available in browsers');
 };
 export { unused as randomUUID, unused as setTimeout };
+export { setImmediate } from './globals.js';

@@ -83,7 +83,6 @@ export class Redis {
     const { server } = this;
     return {
       isCluster: false,
-      writesSynchronously: true,
       runScript: async (keys, args) => server.run(keys, args),
       subscribe: async () => undefined,
       reconnectSubscriber: () => undefined,

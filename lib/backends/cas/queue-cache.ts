@@ -1,6 +1,7 @@
 import type { Clock } from '../../core/clock.js';
 import { decodeQueue, type ClaimEntry } from './queue-codec.js';
 import type { Version, VersionedValue } from './cas-store.interface.js';
+import { TransientMap } from '../../core/utils/transient-map.js';
 
 /** When a request to the store was sent and when its response arrived, by this process's monotonic clock. */
 export interface RoundTrip {
@@ -42,7 +43,7 @@ const EMPTY_QUEUE: CachedQueue = { version: null, entries: [], observations: new
  *   claim's `leaseMs`.
  */
 export class QueueCache {
-  private readonly queues = new Map<string, CachedQueue>();
+  private readonly queues = new TransientMap<string, CachedQueue>();
 
   constructor(
     private readonly clock: Clock,
@@ -85,7 +86,7 @@ export class QueueCache {
    * observations, the waiting claim would start to count the lease of a crashed holder from zero again.
    */
   private dropOldest(): void {
-    const [key, queue] = this.queues.entries().next().value!;
+    const [key, queue] = this.queues.getFirstEntry()!;
     this.queues.delete(key);
     if (this.hasLocalClaims(key)) this.queues.set(key, queue);
   }

@@ -8,6 +8,7 @@ import { type RoundTrip, type CachedQueue, QueueCache } from './queue-cache.js';
 import type { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
 import type { RequestPriority, RequestScheduler } from './request-scheduler.js';
+import { TransientMap } from '../../core/utils/transient-map.js';
 
 /** How long an operation waits at most for the request in flight on its key, as a fraction of the claim's `leaseMs`. */
 const MAX_BATCH_WAIT_FRACTION = 1 / 20;
@@ -105,8 +106,8 @@ const OPERATION_ORDER = { remove: 0, renew: 1, attempt: 2 };
  * operation that changes nothing needs a fresh queue: one that the store returned after the operation was submitted.
  */
 export class QueueWriter {
-  private readonly backlogs = new Map<string, Backlog>();
-  private readonly listeners = new Map<string, Set<(queue: QueueDraft) => void>>();
+  private readonly backlogs = new TransientMap<string, Backlog>();
+  private readonly listeners = new TransientMap<string, Set<(queue: QueueDraft) => void>>();
   private readonly cache: QueueCache;
 
   constructor(

@@ -4,6 +4,7 @@ import type { Timer } from '../../core/utils/timer-heap.js';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import type { CasStore, CasWrite, VersionedValue, WriteResult } from './cas-store.interface.js';
+import { TurnFlusher } from '../../core/utils/turn-flusher.js';
 
 /**
  * The priorities of requests, the highest first. A late renewal loses a lock, and a late release makes other callers
@@ -52,8 +53,8 @@ export class RequestScheduler {
   /** The requests that were added since the last dispatch. They need a timeout only if that dispatch leaves them. */
   private readonly newRequests: QueuedRequest[] = [];
   private readonly timeouts: ResponseTimeouts;
+  private readonly flusher: TurnFlusher;
   private requestsInFlight = 0;
-  private isDispatchScheduled = false;
   private isClosed = false;
 
   constructor(
@@ -61,6 +62,7 @@ export class RequestScheduler {
     clock: Clock,
   ) {
     this.timeouts = new ResponseTimeouts(clock);
+    this.flusher = new TurnFlusher(clock, () => this.dispatch());
   }
 
   /** Schedules a call of `CasStore.read`. */
@@ -107,19 +109,15 @@ export class RequestScheduler {
     this.timeouts.cancel(request.timeout);
   }
 
-  /** Dispatches after the pending promise callbacks if the store supports batches, and otherwise at once. */
+  /** Dispatches at the end of the turn if the store supports batches, and otherwise at once. */
   private scheduleDispatch(): void {
     if (this.store.writeBatch === undefined) this.dispatch();
-    else if (!this.isDispatchScheduled) {
-      this.isDispatchScheduled = true;
-      process.nextTick(() => this.dispatch());
-    }
+    else this.flusher.schedule(this.queues.renewal.size > 0);
   }
 
   /** Sends as many requests as the limits allow, and starts the timeouts of the new requests that have to wait. */
   private dispatch(): void {
     const { maxConcurrentRequests = DEFAULT_MAX_CONCURRENT_REQUESTS } = this.store;
-    this.isDispatchScheduled = false;
     for (const priority of PRIORITIES) {
       const limit = Math.max(1, maxConcurrentRequests - REQUESTS_TO_LEAVE_FREE[priority]);
       for (const request of this.queues[priority]) {

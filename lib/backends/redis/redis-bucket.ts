@@ -2,6 +2,7 @@ import type { Clock } from '../../core/clock.js';
 import type { RedisChannel } from './redis-channel.js';
 import { classifyError } from './redis.errors.js';
 import type { RedisTransport } from './redis-transport.interface.js';
+import { TurnFlusher } from '../../core/utils/turn-flusher.js';
 
 /**
  * Adding a call other than a renewal closes the batch if the batch then has at least this many calls. With larger
@@ -32,24 +33,20 @@ const VERB_CODES = {
 /** An operation of the Lua script. */
 export type CallVerb = keyof typeof VERB_CODES;
 
-/** Calls that are sent as one command. The i-th call consists of `keys[i]`, `verbs[i]` and `payloads[i]`. */
+/** A call that waits for its reply. */
+interface PendingCall {
+  onReply(reply: unknown): void;
+  onError(error: unknown): void;
+}
+
+/**
+ * Calls that are sent as one command. The i-th call consists of `keys[i]`, `verbs[i]`, `payloads[i]` and `calls[i]`.
+ */
 interface Batch {
   readonly keys: string[];
   verbs: string;
   readonly payloads: string[];
-  /** The server time, followed by the reply to each call. */
-  readonly replies: Promise<readonly unknown[]>;
-}
-
-/** The batches that have not been sent yet, each with its bucket. */
-const unsentBatches = new Map<Batch, RedisBucket>();
-
-/**
- * Sends the pending withdrawals if the process exits before their batches are sent. Otherwise the key of a locked
- * method that has just returned would stay locked until the lease expires.
- */
-function sendWithdrawalsOnExit(): void {
-  for (const [batch, bucket] of unsentBatches) bucket.sendWithdrawals(batch);
+  readonly calls: PendingCall[];
 }
 
 /**
@@ -60,6 +57,9 @@ function sendWithdrawalsOnExit(): void {
 export class RedisBucket {
   /** The batch to which new calls are added. */
   private openBatch: Batch | undefined = undefined;
+  private readonly flusher: TurnFlusher;
+  private commandsInFlight = 0;
+  private lastBatchSize = 0;
   /** The server time in µs from the latest reply that contained it, or 0 before the first such reply. */
   private serverTimeMicros = 0;
   /** The local monotonic time at which the request for `serverTimeMicros` was sent, in milliseconds. */
@@ -76,7 +76,9 @@ export class RedisBucket {
     private readonly transport: RedisTransport,
     private readonly clock: Clock,
     private readonly commandTimeoutMs: number,
-  ) {}
+  ) {
+    this.flusher = new TurnFlusher(clock, () => this.flush());
+  }
 
   /** Returns the Redis key of the queue for a lock key. The lock key comes last, so different keys never collide. */
   getQueueKey(key: string): string {
@@ -93,54 +95,59 @@ export class RedisBucket {
    * replies.
    */
   call<T>(verb: CallVerb, key: string, payload: string, parseReply: (reply: unknown) => T | Promise<T>): Promise<T> {
-    const batch = (this.openBatch ??= this.createBatch());
-    batch.keys.push(key);
-    batch.verbs += VERB_CODES[verb];
-    const batchSize = batch.payloads.push(payload);
-    const maxBatchSize = verb === 'renew' ? MAX_BATCH_SIZE_AFTER_RENEWAL : MAX_CALLS_PER_COMMAND;
-    if (batchSize >= maxBatchSize) this.openBatch = undefined;
-    // The replies to the calls start at index 1, because the first reply is the server's time.
-    const replyIndex = batchSize;
-    return batch.replies.then((replies) => {
-      const reply = replies[replyIndex];
-      // This call failed in the script. The other calls of the batch are not affected.
-      if (Array.isArray(reply) && reply[0] === 'failed')
-        throw classifyError(new Error(reply[1] as string), this.transport.isCluster);
-      return parseReply(reply);
+    return new Promise((resolve, reject) => {
+      const batch = (this.openBatch ??= { keys: [], verbs: '', payloads: [], calls: [] });
+      batch.keys.push(key);
+      batch.verbs += VERB_CODES[verb];
+      batch.payloads.push(payload);
+      const batchSize = batch.calls.push({ onReply: (reply) => resolve(parseReply(reply)), onError: reject });
+      const isRenewal = verb === 'renew';
+      if (batchSize >= (isRenewal ? MAX_BATCH_SIZE_AFTER_RENEWAL : MAX_CALLS_PER_COMMAND)) this.flush();
+      else this.flusher.schedule(isRenewal || this.isIdle);
     });
   }
 
-  private createBatch(): Batch {
-    // Send the batch after the pending microtasks, so that all callers that were resumed by the same reply share one
-    // batch.
-    const nextTick = new Promise((resolve) => process.nextTick(resolve));
-    const batch: Batch = {
-      keys: [],
-      verbs: '',
-      payloads: [],
-      replies: nextTick.then(() => this.send(batch)),
-    };
-    if (unsentBatches.size === 0) process.on('exit', sendWithdrawalsOnExit);
-    unsentBatches.set(batch, this);
-    return batch;
+  /**
+   * Whether calls arrive one at a time, judging by the last batch. Waiting for the end of the turn would then only add
+   * latency.
+   */
+  private get isIdle(): boolean {
+    return this.commandsInFlight === 0 && this.lastBatchSize === 1;
   }
 
-  /**
-   * Sends the withdrawals of a batch when the process exits. The other calls are skipped, because an attempt to acquire
-   * a lock would leave a claim behind.
-   */
-  sendWithdrawals({ keys, verbs, payloads }: Batch): void {
-    const indexes = payloads.flatMap((_, index) => (verbs[index] === VERB_CODES.withdraw ? index : []));
-    if (indexes.length === 0) return;
-    const withdrawalVerbs = VERB_CODES.withdraw.repeat(indexes.length);
-    const withdrawalKeys = indexes.map((index) => keys[index]!);
-    void this.transport.runScript(withdrawalKeys, [0, withdrawalVerbs, ...indexes.map((index) => payloads[index]!)]);
+  /** Sends the open batch, and passes each reply to its call. */
+  private flush(): void {
+    const batch = this.openBatch;
+    if (batch === undefined) return;
+    this.openBatch = undefined;
+    const { calls } = batch;
+    this.lastBatchSize = calls.length;
+    this.commandsInFlight += 1;
+    this.send(batch).then(
+      (replies) => {
+        this.commandsInFlight -= 1;
+        // The replies to the calls start at index 1, because the first reply is the server's time.
+        calls.forEach((call, index) => this.settle(call, replies[index + 1]));
+      },
+      (error: unknown) => {
+        this.commandsInFlight -= 1;
+        calls.forEach((call) => call.onError(error));
+      },
+    );
+  }
+
+  /** Passes a reply to its call. If this call has failed, the other calls of the batch are not affected. */
+  private settle(call: PendingCall, reply: unknown): void {
+    try {
+      const hasFailed = Array.isArray(reply) && reply[0] === 'failed';
+      if (hasFailed) call.onError(classifyError(new Error(reply[1] as string), this.transport.isCluster));
+      else call.onReply(reply);
+    } catch (error) {
+      call.onError(error);
+    }
   }
 
   private async send(batch: Batch): Promise<readonly unknown[]> {
-    unsentBatches.delete(batch);
-    if (unsentBatches.size === 0) process.off('exit', sendWithdrawalsOnExit);
-    if (this.openBatch === batch) this.openBatch = undefined;
     const sentAt = this.clock.now();
     const keys = /[jt]/i.test(batch.verbs) ? [...batch.keys, `${this.keyPrefix}last`] : batch.keys;
     // `notAfter` is the server time after which the script rejects the attempts of this batch, because the command has

@@ -1,5 +1,6 @@
 import type { HeldStatus } from '../../core/lock-backend.interface.js';
 import type { RedisTransport } from './redis-transport.interface.js';
+import { TransientMap } from '../../core/utils/transient-map.js';
 
 /** Receives the notifications for one claim. */
 interface ChannelListener {
@@ -13,7 +14,7 @@ interface ChannelListener {
 /** The pub/sub channel on which this process receives the notifications for the keys of one bucket. */
 export class RedisChannel {
   /** The listeners, by claim id. */
-  readonly listeners = new Map<string, ChannelListener>();
+  readonly listeners = new TransientMap<string, ChannelListener>();
   isSubscribed = false;
   /** The pending or confirmed subscription. Undefined before the first one, and after a failure. */
   private subscription: Promise<void> | undefined = undefined;
@@ -51,7 +52,7 @@ export class RedisChannel {
     this.isSubscribed = false;
     if (this.listeners.size === 0) return;
     await this.subscribe().then(
-      () => [...this.listeners.values()].forEach((listener) => listener.onNotification()),
+      () => this.listeners.values().forEach((listener) => listener.onNotification()),
       // After a failure, the transport calls `onUnsubscribed` again when it is time to retry.
       () => undefined,
     );

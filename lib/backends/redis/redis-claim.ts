@@ -96,7 +96,7 @@ export class RedisClaim implements BackendClaim {
     const { listeners } = this.bucket.channel;
     this.notify = notify;
     listeners.set(id, this);
-    return () => void listeners.delete(id);
+    return () => listeners.delete(id);
   }
 
   /**

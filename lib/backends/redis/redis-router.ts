@@ -23,7 +23,6 @@ const MAX_DROPPED_SUBSCRIPTIONS = 3;
  */
 export class RedisRouter implements RedisTransport {
   readonly isCluster: boolean;
-  writesSynchronously = false;
   private readonly script: Script;
   private readonly commandPool: RedisConnectionPool;
   private readonly subscriberPool: RedisConnectionPool;
@@ -50,11 +49,8 @@ export class RedisRouter implements RedisTransport {
     this.discoveryConnector = new RedisConnector(timeouts, commandTimeoutMs, driver.connectTimeoutMs);
     this.commandPool = new RedisConnectionPool(driver, timeouts, commandTimeoutMs, {
       onMessage: () => undefined,
-      onReady: () => {
-        this.writesSynchronously = driver.writesSynchronously;
-        listeners.onCommandConnectionReady();
-      },
-      onClosed: () => (this.writesSynchronously = false),
+      onReady: listeners.onCommandConnectionReady,
+      onClosed: () => undefined,
     });
     this.subscriberPool = new RedisConnectionPool(driver, timeouts, commandTimeoutMs, {
       onMessage: listeners.onMessage,
@@ -124,8 +120,8 @@ export class RedisRouter implements RedisTransport {
   }
 
   /**
-   * Returns a LockConfigError if the server has no Pub/Sub, and otherwise the error itself. Some proxies do not reply to
-   * SUBSCRIBE, but close the connection. That differs from an outage in that no subscription has ever succeeded, and
+   * Returns a LockConfigError if the server has no Pub/Sub, and otherwise the error itself. Some proxies do not reply
+   * to SUBSCRIBE, but close the connection. That differs from an outage in that no subscription has ever succeeded, and
    * that the server responds to other commands.
    */
   private async explainFailedSubscription(channel: string, error: Error): Promise<Error> {

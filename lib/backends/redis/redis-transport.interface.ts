@@ -4,8 +4,6 @@ import type { CommandArguments } from './drivers/redis-driver.interface.js';
 export interface RedisTransport {
   /** Whether keys are spread over several primaries. */
   readonly isCluster: boolean;
-  /** Whether `runScript` would currently write to the socket before it returns. */
-  readonly writesSynchronously: boolean;
   /**
    * Runs the script of `calls.lua.ts`, without retries. If the promise rejects, the script may have run or may still
    * run.

@@ -35,8 +35,9 @@ export function normalizeRedisUrl(value: unknown): string {
 }
 
 /**
- * Returns the URL for a port, for `host:port` or for a URL, or undefined if it is malformed. The check is strict because
- * ioredis would parse part of a password with an unencoded `/` as the host name, and host names appear in errors.
+ * Returns the URL for a port, for `host:port` or for a URL, or undefined if it is malformed. The check is strict
+ * because ioredis would parse part of a password with an unencoded `/` as the host name, and host names appear in
+ * errors.
  */
 function normalizeTcpAddress(address: string): string | undefined {
   if (/^\d+$/.test(address)) return `redis://localhost:${address}`;

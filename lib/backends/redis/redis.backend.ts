@@ -82,10 +82,6 @@ export class RedisBackend implements LockBackend {
     });
   }
 
-  get flushesReleases(): boolean {
-    return this.transport.writesSynchronously;
-  }
-
   get warnings(): readonly string[] {
     return [...this.reportedWarnings];
   }

@@ -10,24 +10,24 @@ export interface Timer {
   readonly keepsProcessAlive: boolean;
   /** The heap sets this to undefined when the timer fires or is canceled. */
   callback: (() => void) | undefined;
+  /** The position of a pending timer in the heap. Only the heap changes it. */
+  index: number;
 }
-
-/** The heap is rebuilt when it contains more than `MAX_CANCELED` canceled timers, and they are the majority. */
-const MAX_CANCELED = 1_000;
 
 /**
  * Keeps all timers of one lock manager in a binary heap, and sets a single system timer for the earliest of them. A
  * separate Node.js timer for each lock cost between 6 µs and 200 µs (docs/adr/0003).
  *
- * Most timers are canceled long before they are due. Canceling therefore only removes the callback, and leaves the
- * system timer as it is, even if the system timer then fires too early.
+ * Most timers are canceled long before they are due. Canceling therefore leaves the system timer as it is, even if
+ * the system timer then fires too early.
  *
  * A timer keeps the process alive only if a caller waits for that timer. No caller waits for the renewal timer of a
  * lease, so a process that has nothing else to do can exit, and its locks expire.
+ *
+ * @internal
  */
 export class TimerHeap {
-  private heap: Timer[] = [];
-  private canceledCount = 0;
+  private readonly heap: Timer[] = [];
   /** The number of timers that keep the process alive, or -Infinity after `unref`. */
   private refCount = 0;
   private systemTimer: TimerHandle | undefined;
@@ -48,16 +48,9 @@ export class TimerHeap {
 
   /** Calls `callback` at the monotonic time `dueAt`. */
   set(dueAt: number, keepsProcessAlive: boolean, callback: () => void): Timer {
-    const { heap } = this;
-    const timer: Timer = { dueAt, keepsProcessAlive, callback };
-    let index = heap.push(timer) - 1;
-    while (index > 0) {
-      const parent = (index - 1) >> 1;
-      if (heap[parent]!.dueAt <= dueAt) break;
-      heap[index] = heap[parent]!;
-      index = parent;
-    }
-    heap[index] = timer;
+    const timer: Timer = { dueAt, keepsProcessAlive, callback, index: this.heap.length };
+    this.heap.push(timer);
+    this.place(timer, timer.index);
     if (keepsProcessAlive) this.refCount += 1;
     if (dueAt < this.systemTimerDueAt) this.updateSystemTimer();
     else if (keepsProcessAlive && this.refCount === 1) this.systemTimer?.ref();
@@ -67,10 +60,8 @@ export class TimerHeap {
   /** Cancels a timer. Returns false if it has already fired or been canceled. */
   cancel(timer: Timer | undefined): boolean {
     if (timer?.callback === undefined) return false;
-    timer.callback = undefined;
-    this.canceledCount += 1;
-    if (timer.keepsProcessAlive && (this.refCount -= 1) === 0) this.systemTimer?.unref();
-    if (this.canceledCount > MAX_CANCELED && this.canceledCount > this.heap.length / 2) this.removeCanceled();
+    this.remove(timer);
+    if (timer.keepsProcessAlive && this.refCount === 0) this.systemTimer?.unref();
     return true;
   }
 
@@ -98,11 +89,9 @@ export class TimerHeap {
     this.systemTimerDueAt = Infinity;
     this.isFiring = true;
     try {
-      for (let next = this.peek(); next !== undefined && next.dueAt <= now; next = this.peek()) {
-        this.removeFirst();
-        if (next.keepsProcessAlive) this.refCount -= 1;
+      for (let next = this.heap[0]; next !== undefined && next.dueAt <= now; next = this.heap[0]) {
         const { callback } = next;
-        next.callback = undefined;
+        this.remove(next);
         callback?.();
       }
     } finally {
@@ -114,7 +103,7 @@ export class TimerHeap {
   private updateSystemTimer(): void {
     // `fireDueTimers` calls this method again when it has finished.
     if (this.isFiring) return;
-    const first = this.peek();
+    const first = this.heap[0];
     if (first !== undefined && first.dueAt < this.systemTimerDueAt) {
       this.systemTimer?.cancel();
       this.systemTimer = this.clock.setTimeout(() => this.fireDetached(), first.dueAt - this.clock.now());
@@ -124,33 +113,38 @@ export class TimerHeap {
     else this.systemTimer?.unref();
   }
 
-  /** Returns the earliest timer that is not canceled, and removes the canceled timers before it. */
-  private peek(): Timer | undefined {
-    while (this.heap[0]?.callback === undefined && this.heap.length > 0) {
-      this.removeFirst();
-      this.canceledCount -= 1;
-    }
-    return this.heap[0];
+  private remove(timer: Timer): void {
+    const last = this.heap.pop();
+    if (last !== undefined && last !== timer) this.place(last, timer.index);
+    timer.callback = undefined;
+    if (timer.keepsProcessAlive) this.refCount -= 1;
   }
 
-  private removeFirst(): void {
+  /** Stores a timer in the vacant position `index`, and moves it up or down until the heap is in order. */
+  private place(timer: Timer, index: number): void {
     const { heap } = this;
-    const last = heap.pop()!;
-    if (heap.length === 0) return;
-    let index = 0;
     for (;;) {
-      let child = 2 * index + 1;
-      if (child + 1 < heap.length && heap[child + 1]!.dueAt < heap[child]!.dueAt) child += 1;
-      if (child >= heap.length || heap[child]!.dueAt >= last.dueAt) break;
-      heap[index] = heap[child]!;
-      index = child;
+      const parent = index === 0 ? undefined : heap[(index - 1) >> 1];
+      const child = this.getEarlierChild(index);
+      let neighbor: Timer;
+      if (parent !== undefined && parent.dueAt > timer.dueAt) neighbor = parent;
+      else if (child !== undefined && child.dueAt < timer.dueAt) neighbor = child;
+      else break;
+      heap[index] = neighbor;
+      const vacatedIndex = neighbor.index;
+      neighbor.index = index;
+      index = vacatedIndex;
     }
-    heap[index] = last;
+    heap[index] = timer;
+    timer.index = index;
   }
 
-  /** Rebuilds the heap without the canceled timers. A sorted array is a valid heap. */
-  private removeCanceled(): void {
-    this.heap = this.heap.filter(({ callback }) => callback !== undefined).toSorted((a, b) => a.dueAt - b.dueAt);
-    this.canceledCount = 0;
+  private getEarlierChild(index: number): Timer | undefined {
+    const { heap } = this;
+    const leftIndex = 2 * index + 1;
+    if (leftIndex >= heap.length) return undefined;
+    const left = heap[leftIndex];
+    const right = leftIndex + 1 < heap.length ? heap[leftIndex + 1] : undefined;
+    return left !== undefined && right !== undefined && right.dueAt < left.dueAt ? right : left;
   }
 }

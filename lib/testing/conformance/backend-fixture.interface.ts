@@ -18,7 +18,8 @@ export interface BackendFixture {
    * whose claims live as long as the client's session. For such a backend, derive the session timeout from `leaseMs`,
    * so that a session is short only if the case waits for it to expire.
    *
-   * The cases of load also pass `commandTimeoutMs`. If the backend has a timeout for its requests, set it to this value.
+   * The cases of load also pass `commandTimeoutMs`. If the backend has a timeout for its requests, set it to this
+   * value.
    */
   connect(options: {
     readonly leaseMs: number;
@@ -27,7 +28,8 @@ export interface BackendFixture {
 
   /**
    * Returns the arguments with which `node` runs a script that passes a new client to `runConformanceProcess`, such as
-   * `['dist/conformance.process.js', url]`. Without this method, the cases of process exit fail unless they are skipped.
+   * `['dist/conformance.process.js', url]`. Without this method, the cases of process exit fail unless they are
+   * skipped.
    */
   getChildProcessArgs?(): readonly string[];
 

@@ -3,11 +3,11 @@ import { LockManager } from '../../core/lock-manager.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 
 /**
- * The environment variable in which the suite passes a `ProcessTask` to the child process, as JSON.
+ * The start of the argument in which the suite passes a `ProcessTask` to the child process, as JSON.
  *
  * @internal
  */
-export const TASK_VARIABLE = 'NESTJS_LOCKED_CONFORMANCE_TASK';
+export const TASK_ARGUMENT = '--conformance-task=';
 
 /**
  * The text that the child process prints after its last `await`.
@@ -25,7 +25,9 @@ export interface ProcessTask {
   readonly keys: readonly string[];
   readonly leaseMs: number;
   readonly waitMs: number;
-  /** Whether the process holds the locks in bodies of `run`. Otherwise it calls `acquire`, and `close` releases them. */
+  /**
+   * Whether the process holds the locks in bodies of `run`. Otherwise it calls `acquire`, and `close` releases them.
+   */
   readonly usesRun: boolean;
   /** Whether the process calls `close` at the end. */
   readonly usesClose: boolean;
@@ -33,13 +35,13 @@ export interface ProcessTask {
 
 /**
  * Runs the part of the conformance suite that needs its own process. Call it in the script that
- * `BackendFixture.getChildProcessArgs` names, with a new backend that opens its own connections. Do nothing else in that
- * script, because the suite checks that the process exits by itself.
+ * `BackendFixture.getChildProcessArgs` names, with a new backend that opens its own connections. Do nothing else in
+ * that script, because the suite checks that the process exits by itself.
  *
  * @throws LockConfigError if the suite did not start this process.
  */
 export async function runConformanceProcess(backend: LockBackend): Promise<void> {
-  const json = process.env[TASK_VARIABLE];
+  const json = process.argv.find((argument) => argument.startsWith(TASK_ARGUMENT))?.slice(TASK_ARGUMENT.length);
   if (json === undefined) {
     throw new LockConfigError(
       'The conformance suite did not start this process. Name the script in getChildProcessArgs of your fixture.',

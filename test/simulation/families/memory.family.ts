@@ -53,11 +53,13 @@ function createRemoteClaim(backend: LockBackend, request: ClaimRequest, { networ
 
 /** Returns the clock of the store. It is exact and has no timers. */
 function createExactClock(simulation: Simulation): Clock {
+  const refuseTimer = (): never => {
+    throw new Error('the clock of the store has no timers');
+  };
   return {
     now: () => simulation.time,
     wall: () => 1_800_000_000_000 + simulation.time,
-    setTimeout: () => {
-      throw new Error('the clock of the store has no timers');
-    },
+    setTimeout: refuseTimer,
+    setImmediate: refuseTimer,
   };
 }

@@ -64,6 +64,11 @@ export class Machine implements Clock {
     return { cancel, ref: () => undefined, unref: () => undefined };
   }
 
+  /** Other events of the same moment run first, and the process may be blocked or crash in between. */
+  setImmediate(callback: () => void): void {
+    this.simulation.at(this.simulation.time + MIN_TIMER_LAG_MS, () => this.whenAwake(callback));
+  }
+
   get isAwake(): boolean {
     return this.simulation.time >= this.awakeSince;
   }

@@ -35,7 +35,7 @@ export const casBugs: readonly PlantedBug[] = [
   {
     name: 'an observer counts the lease of a claim from its request, which is too early',
     caughtBy: 'mutual exclusion',
-    firstSeed: 850,
+    firstSeed: 974,
     // If a read takes long, the heartbeat is often written meanwhile, and the next one follows soon.
     family: {
       ...createCasFamily({ drift: LOW_DRIFT, through: withSlowReads }),

@@ -6,7 +6,7 @@ import {
 } from '../../../lib/backends/index.js';
 import { LockBackendError } from '../../../lib/core/index.js';
 import { Claim } from '../../../lib/core/claim.js';
-import { readClocks } from '../../../lib/core/clock.js';
+import { type Clock, readClocks } from '../../../lib/core/clock.js';
 import type { LocalLock } from '../../../lib/core/local-claim.js';
 import { LocalQueue } from '../../../lib/core/local-queue.js';
 import { LockHandle } from '../../../lib/core/lock-handle.js';
@@ -24,14 +24,14 @@ export const coreBugs: readonly PlantedBug[] = [
   {
     name: 'a lease has no margin for clock drift',
     caughtBy: 'mutual exclusion',
-    firstSeed: 28,
+    firstSeed: 431,
     byNoOther: true,
     family: createMemoryFamily(withoutMargin),
   },
   {
     name: 'a lease counts from the reply to its renewal',
     caughtBy: 'mutual exclusion',
-    firstSeed: 219,
+    firstSeed: 227,
     family,
     plant: () =>
       replaceMethod(Lease.prototype, 'handleRenewResult', (original) => {
@@ -43,7 +43,7 @@ export const coreBugs: readonly PlantedBug[] = [
   {
     name: 'a lock stays held after its machine was suspended',
     caughtBy: 'mutual exclusion',
-    firstSeed: 274,
+    firstSeed: 480,
     family,
     plant: () =>
       replaceMethod(
@@ -120,7 +120,7 @@ export const coreBugs: readonly PlantedBug[] = [
   {
     name: 'a lock returns the fencing token of the next holder after a hand-off',
     caughtBy: 'write order',
-    firstSeed: 450,
+    firstSeed: 603,
     byNoOther: true,
     family,
     plant: () =>
@@ -170,7 +170,7 @@ export const coreBugs: readonly PlantedBug[] = [
 
 interface PrivateClaim {
   readonly runtime: {
-    readonly clock: { now(): number; wall(): number; setTimeout: never };
+    readonly clock: Clock;
     readonly timers: { cancel(timer: never): void };
   };
   readonly lastError: unknown;

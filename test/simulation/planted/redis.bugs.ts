@@ -9,7 +9,7 @@ export const redisBugs: readonly PlantedBug[] = [
     name: 'Redis: sequences count from the latest one and not from the clock, so they fall after a failover',
     caughtBy: 'token order',
     byNoOther: true,
-    firstSeed: 321,
+    firstSeed: 398,
     family: withBug(
       [`if previous >= nowMicros then redis.call`, `redis.call`],
       [`previous + 1 + reservedCount) end`, `previous + 1 + reservedCount)`],
@@ -19,7 +19,7 @@ export const redisBugs: readonly PlantedBug[] = [
   {
     name: 'Redis: a claim that waits keeps its sequence when an older replica takes over',
     caughtBy: 'token order',
-    firstSeed: 5500,
+    firstSeed: 8299,
     family: withBug([`and queuedEpoch ~= getEpoch()`, `and false`]),
   },
   {

@@ -24,7 +24,7 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
   {
     name: 'ZooKeeper: a claim uses its node of a session that has ended',
     caughtBy: 'mutual exclusion',
-    firstSeed: 1_126,
+    firstSeed: 2_127,
     family,
     plant: () =>
       replaceMethod(ZooKeeperNode.prototype, 'resolveExistence', (original) => {
@@ -53,7 +53,7 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
   {
     name: 'ZooKeeper: a renewal succeeds although the session has ended',
     caughtBy: 'mutual exclusion',
-    firstSeed: 499,
+    firstSeed: 746,
     family,
     plant: () =>
       replaceMethod(ZooKeeperClaim.prototype, 'renew', (original) => {

@@ -100,7 +100,6 @@ class Connection {
 /** Behaves towards the backend as the real connections do: it sends no request twice, and reports failures soon. */
 export class RedisConnections implements RedisTransport {
   readonly isCluster = false;
-  readonly writesSynchronously = true;
   private readonly commands: Connection;
   private readonly messages: Connection;
   private subscriber: Subscriber | undefined;

@@ -17,6 +17,8 @@ export const CONFORMANCE_SERVER = {
   properties: {
     // The server deletes empty queues every 200 ms, so that claims often join one that is being deleted.
     'znode.container.checkIntervalMs': 200,
+    // By default, the server would need half a minute for the 5,000 empty queues that a load case leaves.
+    'znode.container.maxPerMinute': 1_000_000,
     // A session may end after it has created a queue and before it has joined it.
     'znode.container.maxNeverUsedIntervalMs': 5_000,
   },

@@ -4,7 +4,7 @@ import { CasBackend, type CasStore, MemoryStore, NotSentError } from '../../../l
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { createRepeatableRandom } from '../../support/repeatable-random.js';
 import { trackPromise } from '../../support/test-cluster.js';
-import { VirtualClock } from '../../support/virtual-clock.js';
+import { flushPromises, VirtualClock } from '../../support/virtual-clock.js';
 
 const VALUE = Buffer.from('value');
 
@@ -65,6 +65,20 @@ it('batches writes of one kind with different keys, up to the size that the stor
   await clock.advance(10);
   expect(requests).toEqual(['a b c', 'a d', 'x']);
   expect(results.map(({ value }) => value?.ok)).toEqual([true, false, false, true, true, true]);
+});
+
+it('sends a batch at the end of the turn, unless a renewal is waiting', async () => {
+  const { clock, write, requests } = setUp(10, { batches: true });
+  for (const key of ['a', 'b']) {
+    write(key);
+    await flushPromises();
+  }
+  expect(requests).toEqual([]);
+  await clock.advance(10);
+  expect(requests).toEqual(['a b']);
+  for (const key of ['c', 'd']) write(key, 'renewal');
+  await flushPromises();
+  expect(requests).toEqual(['a b', 'c d']);
 });
 
 it('repeats a write by itself if the store has left it out of its batch', async () => {

@@ -68,6 +68,7 @@ function asNode(clock: VirtualClock): Clock {
     now: () => clock.now(),
     wall: () => clock.wall(),
     setTimeout: (ring, delayMs) => clock.setTimeout(AsyncResource.bind(ring), delayMs),
+    setImmediate: (callback) => clock.setImmediate(AsyncResource.bind(callback)),
   };
 }
 

@@ -60,21 +60,6 @@ describe('a backend that hangs', () => {
       expect(next.value?.held).toBe(true);
     },
   );
-
-  it('delays the result of a body by 5 s for the last renewal and by 5 s for the release', async () => {
-    const world = new TestCluster();
-    const { locks, network } = world.process({ leaseMs: 60_000 });
-    const body = async (): Promise<string> => {
-      network.fault = () => 'hangs';
-      await world.after(21_000);
-      return 'value';
-    };
-    const running = trackPromise(locks.run('a', body));
-    await world.clock.advance(21_000 + 2 * PATIENCE - 1);
-    expect(running.state).toBe('pending');
-    await world.clock.advance(1);
-    expect(running.value).toBe('value');
-  });
 });
 
 describe('a backend that fails', () => {

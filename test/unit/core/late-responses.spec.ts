@@ -379,6 +379,7 @@ it('a process closes while more callers share a key than a function can have arg
     now: () => clock.now(),
     wall: () => clock.wall(),
     setTimeout: (ring, delayMs) => clock.setTimeout(() => callWithRoomFor(0.8 * callers, ring), delayMs),
+    setImmediate: (callback) => clock.setImmediate(callback),
   };
   // Its time stands still, so all of them share one claim.
   const locks = new LockManager({ backend: new MemoryBackend(), drainMs: 100 }, { clock: cramped });

@@ -2,32 +2,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { LockManager } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { flushPromises } from '../../support/virtual-clock.js';
 import { NO_RETAINED_STATE, trackPromise, getRetainedState, TestCluster } from '../../support/test-cluster.js';
 
 describe('run', () => {
-  it('returns the result without the answer to the release if the backend sends that at once, and close waits for it', async () => {
-    const world = new TestCluster();
-    const { locks, network, events } = world.process();
-    Object.assign(network, { flushesReleases: true });
-    let answer!: () => void;
-    const answered = new Promise<void>((resolve) => (answer = resolve));
-    network.fault = (call) => (call === 'withdraw' ? answered : 'none');
-    expect(await locks.run('a', () => 'value')).toBe('value');
-    const closed = trackPromise(locks.close());
-    await flushPromises();
-    expect(closed.state).toBe('pending');
-    answer();
-    await flushPromises();
-    expect(closed.state).toBe('fulfilled');
-    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
-    expect(events.filter(({ type }) => type === 'released')).toHaveLength(1);
-  });
-
-  it('waits for the answer to the release while it is in doubt whether the lock was held', async () => {
+  it('rejects with LockLostError if the lock was lost while its renewals failed', async () => {
     const world = new TestCluster();
     const { locks, network } = world.process({ leaseMs: 1_000 });
-    Object.assign(network, { flushesReleases: true });
     network.fault = (call) => (call === 'renew' ? 'not sent' : 'none');
     const late = trackPromise(locks.run('a', () => world.after(2_000)));
     const gone = trackPromise(locks.run('b', () => world.after(500)));
@@ -78,6 +58,84 @@ describe('run', () => {
     const { locks } = world.process({ leaseMs: 1_000 });
     await locks.run('a', { minHoldMs: 5_000 }, () => undefined);
     expect((await locks.inspect('a')).holders[0]!.leaseLeftMs).toBeGreaterThanOrEqual(5_000);
+  });
+});
+
+describe.each([
+  { name: 'one key', keys: ['a'] },
+  { name: 'several keys', keys: ['a', 'b', 'c'] },
+])('run with $name', ({ keys }) => {
+  const backendTimeoutMs = 700;
+
+  it('returns when the backend has confirmed the release', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process();
+    // Only the response to the last withdrawal is late.
+    const isLast = (): boolean => network.count('withdraw') === keys.length;
+    network.fault = (call) => (call === 'withdraw' && isLast() ? world.after(500) : 'none');
+    const call = trackPromise(locks.run(keys, { backendTimeoutMs }, () => 'value'));
+    await world.clock.advance(499);
+    expect(call.state).toBe('pending');
+    await world.clock.advance(1);
+    expect(call.value).toBe('value');
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+  });
+
+  it('returns the result or the error of the body after backendTimeoutMs if the backend is silent', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process();
+    network.fault = (call) => (call === 'withdraw' ? 'hangs' : 'none');
+    const error = new Error('thrown by the body');
+    const otherKeys = keys.map((key) => `other ${key}`);
+    const returning = trackPromise(locks.run(keys, { backendTimeoutMs }, () => 'value'));
+    const throwing = trackPromise(locks.run(otherKeys, { backendTimeoutMs }, () => Promise.reject(error)));
+    await world.clock.advance(backendTimeoutMs - 1);
+    expect([returning.state, throwing.state]).toEqual(['pending', 'pending']);
+    await world.clock.advance(1);
+    expect(returning.value).toBe('value');
+    expect(throwing.error).toBe(error);
+  });
+
+  it('returns after backendTimeoutMs while a renewal hangs', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ leaseMs: 30_000 });
+    network.fault = (call) => (call === 'attempt' ? 'none' : 'hangs');
+    const call = trackPromise(locks.run(keys, { backendTimeoutMs }, () => world.after(10_500).then(() => 'value')));
+    await world.clock.advance(10_500);
+    expect(network.count('renew')).toBeGreaterThanOrEqual(keys.length);
+    await world.clock.advance(backendTimeoutMs - 1);
+    expect(call.state).toBe('pending');
+    await world.clock.advance(1);
+    expect(call.value).toBe('value');
+  });
+
+  it('continues the release in the background after backendTimeoutMs, and close waits for it', async () => {
+    const world = new TestCluster();
+    const { locks, network, events } = world.process();
+    network.fault = (call) => (call === 'withdraw' ? world.after(backendTimeoutMs + 200) : 'none');
+    const call = trackPromise(locks.run(keys, { backendTimeoutMs }, () => 'value'));
+    await world.clock.advance(backendTimeoutMs);
+    expect(call.value).toBe('value');
+    const closing = trackPromise(locks.close());
+    await world.clock.advance(199);
+    expect(closing.state).toBe('pending');
+    await world.clock.advance(1);
+    expect(closing.state).toBe('fulfilled');
+    expect(events.filter(({ type }) => type === 'released')).toHaveLength(keys.length);
+    expect(getRetainedState(locks)).toEqual(NO_RETAINED_STATE);
+  });
+
+  it('frees its keys before the lease ends if the backend is unreachable for longer than backendTimeoutMs', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ leaseMs: 60_000 });
+    const getQueueLengths = (): Promise<number[]> => Promise.all(keys.map((key) => world.queueLength(key)));
+    network.fault = (call) => (call === 'withdraw' ? 'not sent' : 'none');
+    const call = trackPromise(locks.run(keys, { backendTimeoutMs }, () => 'value'));
+    await world.clock.advance(backendTimeoutMs);
+    expect([call.value, await getQueueLengths()]).toEqual(['value', keys.map(() => 1)]);
+    network.fault = () => 'none';
+    await world.clock.advance(10_000);
+    expect(await getQueueLengths()).toEqual(keys.map(() => 0));
   });
 });
 

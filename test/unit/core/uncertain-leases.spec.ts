@@ -104,6 +104,7 @@ describe('a process whose clocks are unreliable', () => {
       now: () => 0.99 * (world.clock.now() - sleptMs),
       wall: () => 0.99 * world.clock.wall(),
       setTimeout: (ring, delayMs) => world.clock.setTimeout(ring, delayMs),
+      setImmediate: (callback) => world.clock.setImmediate(callback),
     };
     const sleeper = new LockManager({ backend: world.memory, leaseMs }, { clock: slow, random: world.random });
     const { locks } = world.process({ leaseMs });
@@ -191,6 +192,7 @@ describe('a lease that ends between two statements', () => {
         },
         wall: () => world.clock.wall(),
         setTimeout: (ring, delayMs) => world.clock.setTimeout(ring, delayMs),
+        setImmediate: (callback) => world.clock.setImmediate(callback),
       };
       const claim = world.memory.claim.bind(world.memory);
       world.memory.claim = (request) => {

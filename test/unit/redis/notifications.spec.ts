@@ -21,7 +21,6 @@ describe('a claim on Redis', () => {
     notifications.length = sent.length = answers.length = 0;
     const connection: RedisTransport = {
       isCluster: false,
-      writesSynchronously: true,
       runScript: (_keys, [, verb, call]) => {
         sent.push(`${verb} ${call}`);
         return new Promise((resolve) => answers.push((reply) => resolve([0, reply])));

@@ -71,7 +71,6 @@ export function createIoredisDriver(connection: IoredisConnection): RedisDriver 
   ioredisImport.catch(() => undefined);
   return {
     isCluster: false,
-    writesSynchronously: true,
     connectTimeoutMs: getConnectTimeoutMs(connection),
     findPrimaries: async () => ['the primary'],
     connect: async (_address, listeners, attempt) =>
@@ -144,7 +143,6 @@ function createClusterDriver(client: Cluster): RedisDriver {
   let templateClient: Redis | undefined;
   return {
     isCluster: true,
-    writesSynchronously: true,
     connectTimeoutMs: client.options?.redisOptions?.connectTimeout,
     findPrimaries: async ({ signal }) => {
       const options = {

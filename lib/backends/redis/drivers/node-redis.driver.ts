@@ -37,7 +37,7 @@ export function createNodeRedisDriver(client: NodeRedisClient): RedisDriver {
   else if ('getMasterNode' in client) connector = createSentinelConnector(client as unknown as RedisSentinelType);
   else connector = createStandaloneConnector(client as unknown as ServerClient);
   // node-redis buffers commands, and writes them in a later turn of the event loop.
-  return { isCluster, writesSynchronously: false, ...connector };
+  return { isCluster, ...connector };
 }
 
 function createStandaloneConnector(client: ServerClient): Connector {

@@ -9,8 +9,6 @@ export type CommandArguments = readonly (string | number)[];
  */
 export interface RedisDriver {
   readonly isCluster: boolean;
-  /** Whether `DriverClient.send` writes to the socket before it returns. */
-  readonly writesSynchronously: boolean;
   /** The connect timeout that the application has set for its client, in milliseconds. */
   readonly connectTimeoutMs: number | undefined;
   /**

@@ -90,8 +90,8 @@ end
 
 -- Returns the epoch, which identifies the server that issues the sequences. The epoch changes when a replica is
 -- promoted and when a primary restarts, with or without its data. Reading the epoch takes 2.4 µs, so the value is
--- cached for this script run. If INFO is forbidden, the epoch never changes. Locks then work, and the backend warns that
--- a claim that waits during a failover keeps its sequence.
+-- cached for this script run. If INFO is forbidden, the epoch never changes. Locks then work, and the backend warns
+-- that a claim that waits during a failover keeps its sequence.
 local replicationId
 local function getEpoch()
   if not replicationId then

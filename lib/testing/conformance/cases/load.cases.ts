@@ -22,8 +22,9 @@ const KEY_SAMPLE_INTERVAL = 50;
 /**
  * Tests that load never costs a lock that is held.
  *
- * These cases use `stableLeaseMs`, which outlasts the pauses of a busy machine. They are not retried with a longer lease
- * after a delay, because they cause delays themselves, and a longer lease would hide the faults that they look for.
+ * These cases use `stableLeaseMs`, which outlasts the pauses of a busy machine. They are not retried with a longer
+ * lease after a delay, because they cause delays themselves, and a longer lease would hide the faults that they look
+ * for.
  */
 export const loadCases = [
   defineSingleCase('overload refuses new callers with LockBackendError, and costs no held lock', async (context) => {

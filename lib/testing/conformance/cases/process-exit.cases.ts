@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { defineSingleCase } from '../conformance-case.js';
 import type { LockTestContext } from '../lock-test-context.js';
-import { FINISHED_MESSAGE, type ProcessTask, TASK_VARIABLE } from '../run-conformance-process.js';
+import { FINISHED_MESSAGE, type ProcessTask, TASK_ARGUMENT } from '../run-conformance-process.js';
 
 /** The number of locks that the child process releases at once. It is more than a backend has connections. */
 const LOCK_COUNT = 200;
@@ -35,7 +35,7 @@ async function assertFinishesAndExits(
   assert.ok(args, 'The case needs a child process. Add getChildProcessArgs to the fixture, or list the case in skip.');
   const keys = Array.from({ length: LOCK_COUNT }, () => context.createKey());
   const task: ProcessTask = { ...calls, keys, leaseMs: context.longLeaseMs, waitMs: context.waitTimeoutMs };
-  const child = spawn(process.execPath, args, { env: { ...process.env, [TASK_VARIABLE]: JSON.stringify(task) } });
+  const child = spawn(process.execPath, [...args, TASK_ARGUMENT + JSON.stringify(task)]);
   let output = '';
   let hasExited = false;
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (data: Buffer) => (output += data.toString()));
