@@ -33,10 +33,13 @@ export async function acquireInOrder(
     if (!composite.held) await confirmHeld(runtime, composite, request);
     return composite;
   } catch (error) {
-    for (const lock of locks.toReversed()) void lock.release();
-    if (!(error instanceof LockNotAcquiredError)) throw error;
     // Report the time that the call has waited for all keys, not only for the last one.
     const waitedMs = clock.now() - startedAt;
+    const releases = locks.toReversed().map((lock) => lock.releaseWithin(request.backendTimeoutMs));
+    if (!(error instanceof LockNotAcquiredError)) throw error;
+    // Wait for the releases, so that a retry on another replica is not refused because of this call's own keys. After
+    // an abort or a backend error, the caller should not wait any longer.
+    await Promise.all(releases);
     throw new LockNotAcquiredError(error.key!, { waitedMs, ahead: error.ahead, reason: error.reason });
   } finally {
     for (const removeListener of listenerRemovers) removeListener();

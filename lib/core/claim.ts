@@ -405,7 +405,8 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     const shouldExpire = keepLockedMs > 0 && lease.durationMs !== Infinity;
     let failures = 0;
     // No caller waits for a retry, so only the first request keeps the process alive.
-    const sendWithdrawal = (): void => callWithTimeout(runtime, withdrawal, timeoutMs, failures === 0);
+    const sendWithdrawal = (): void =>
+      runtime.runDetached(() => callWithTimeout(runtime, withdrawal, timeoutMs, failures === 0));
     const withdrawal: BackendCall<boolean | RenewResult> = {
       send: () => (shouldExpire ? backendClaim.renew(keepLockedMs) : backendClaim.withdraw()),
       onSuccess: (result) => {

@@ -183,7 +183,10 @@ export abstract class LockHandle implements Lock, LockInternals {
     return this.releasePromise;
   }
 
-  /** Works like `release`, but resolves to false after `timeoutMs`. The release then continues in the background. */
+  /**
+   * Works like `release`, but resolves to false if the release is not confirmed within `timeoutMs`. The release then
+   * continues in the background.
+   */
   releaseWithin(timeoutMs: number): Promise<boolean> {
     const released = this.release();
     if (!this.isReleaseResolved) {

@@ -109,7 +109,10 @@ export class RequestScheduler {
     this.timeouts.cancel(request.timeout);
   }
 
-  /** Dispatches at the end of the turn if the store supports batches, and otherwise at once. */
+  /**
+   * Dispatches at once if the store has no batches, after the current callback if a renewal is waiting, and otherwise
+   * at the end of the turn.
+   */
   private scheduleDispatch(): void {
     if (this.store.writeBatch === undefined) this.dispatch();
     else this.flusher.schedule(this.queues.renewal.size > 0);

@@ -103,15 +103,15 @@ export class RedisBucket {
       const batchSize = batch.calls.push({ onReply: (reply) => resolve(parseReply(reply)), onError: reject });
       const isRenewal = verb === 'renew';
       if (batchSize >= (isRenewal ? MAX_BATCH_SIZE_AFTER_RENEWAL : MAX_CALLS_PER_COMMAND)) this.flush();
-      else this.flusher.schedule(isRenewal || this.isIdle);
+      else this.flusher.schedule(isRenewal || this.isTrafficSequential);
     });
   }
 
   /**
-   * Whether calls arrive one at a time, judging by the last batch. Waiting for the end of the turn would then only add
-   * latency.
+   * Whether calls arrive one at a time: the last batch had one call, and no command is in flight. Waiting for the end
+   * of the turn would then only add latency.
    */
-  private get isIdle(): boolean {
+  private get isTrafficSequential(): boolean {
     return this.commandsInFlight === 0 && this.lastBatchSize === 1;
   }
 

@@ -91,6 +91,8 @@ export class ZooKeeperClient {
     handle.on('close', (_client, code) =>
       notify(() => listeners.onClosed(this.createError(code, 'the session has ended'))),
     );
+    // The relay reports deleted nodes. Here, the event only shows that the driver is still reading messages.
+    handle.on('deleted', () => (this.lastProgressAt = dependencies.clock.now()));
     handle.init({
       connect: relayAddress,
       timeout: settings.sessionTimeoutMs,

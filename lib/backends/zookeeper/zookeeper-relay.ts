@@ -17,7 +17,10 @@ import {
   waitWithTimeout,
 } from './session-dependencies.js';
 
-/** After this fraction of the session timeout without data, the driver receives a response to the relay as a ping. */
+/**
+ * If the driver has received nothing for this fraction of the session timeout, the relay forwards its next own
+ * response, rewritten as a ping response.
+ */
 const PING_RATIO = 1 / 32;
 const MAX_SERVER_TIMEOUT_MS = 5_000;
 const CLOSE_TIMEOUT_MS = 1_500;
@@ -38,8 +41,7 @@ const NO_NODE = -101;
 
 /** A request of the relay that is in flight. */
 interface PendingRequest {
-  /** @param isOk False if the node does not exist. */
-  resolve(isOk: boolean): void;
+  resolve(nodeExists: boolean): void;
   reject(error: Error): void;
 }
 

@@ -19,7 +19,7 @@ const NO_CONNECTION = 'no connection to ZooKeeper';
  * | ------------ | ---------------------------------------------------------- | --------------------- |
  * | connecting   | the session is opened, or loses its connection             | wait for a connection |
  * | connected    | a server accepts the handshake                             | are sent              |
- * | closing      | `close` is called while a claim is retained (`retainFor`)  | are rejected          |
+ * | closing      | a claim is retained at `close`, or the driver is silent    | are rejected          |
  * | ended        | the session expires, is closed, or is no longer needed     | are rejected          |
  *
  * The driver keeps the session alive, but does not report whether its pings succeed, and reports an expired session
@@ -147,10 +147,22 @@ export class ZooKeeperSession {
     this.lastLivenessCheckAt = now;
     if (blockedMs >= lease.timeoutMs * MAX_IDLE_RATIO) {
       this.end(new Error(`the event loop was blocked for ${Math.round(blockedMs)} ms`), { immediately: true });
-    } else if (lease.hasExpired || this.client.silentMs >= lease.timeoutMs) {
+    } else if (lease.hasExpired) {
       this.end(new Error(`ZooKeeper has not answered for ${lease.timeoutMs} ms`));
+    } else if (this.closeReason === undefined && this.client.silentMs >= lease.timeoutMs) {
+      this.endAfterLeases(new Error(`the ZooKeeper driver has delivered no response for ${lease.timeoutMs} ms`));
     }
     return !this.hasEnded;
+  }
+
+  /**
+   * Rejects new requests and renewals, and ends the session when all its leases have expired. Renewals bypass the
+   * driver, so the leases are still valid if only the driver has stopped working. Ending the session at once would
+   * delete the nodes of locks that still count as held.
+   */
+  private endAfterLeases(reason: Error): void {
+    this.closeReason = reason;
+    this.dependencies.clock.setTimeout(() => this.end(reason), this.leaseMs).unref();
   }
 
   /**

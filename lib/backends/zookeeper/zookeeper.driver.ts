@@ -26,7 +26,7 @@ export interface DriverHandle {
   readonly client_id: string;
   /** The session timeout that the server granted, in milliseconds. */
   readonly timeout: number;
-  on(event: 'connect' | 'connecting', listener: () => void): unknown;
+  on(event: 'connect' | 'connecting' | 'deleted', listener: () => void): unknown;
   on(event: 'close', listener: (client: unknown, code: number) => void): unknown;
   init(config: { readonly connect: string; readonly timeout: number; readonly [option: string]: unknown }): unknown;
   add_auth(scheme: string, auth: string, done: DriverCallback): number;

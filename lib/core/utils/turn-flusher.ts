@@ -4,8 +4,8 @@ import type { Clock } from '../clock.js';
  * Decides when a backend sends the requests that it has collected: at the end of the current turn of the event loop.
  * Each HTTP request has its own I/O callback, so `process.nextTick` would be too early to batch their locks.
  *
- * Renewals are urgent, and are sent as soon as the current callback has ended. If a job blocks the event loop in every
- * turn, waiting for the end of the turn would delay them by one more slice of that job.
+ * An urgent request, such as a renewal, is sent as soon as the current callback has ended. If a job blocks the event
+ * loop in every turn, waiting for the end of the turn would delay a renewal by one more slice of that job.
  */
 export class TurnFlusher {
   private isScheduled = false;
@@ -17,11 +17,14 @@ export class TurnFlusher {
     private readonly flush: () => void,
   ) {}
 
-  /** Makes sure that `flush` is called. */
+  /**
+   * Makes sure that `flush` is called: after the current callback if `isUrgent` is true, and otherwise after the turn.
+   */
   schedule(isUrgent: boolean): void {
     if (isUrgent && !this.isUrgentFlushScheduled) {
       this.isUrgentFlushScheduled = true;
-      queueMicrotask(this.flushUrgently);
+      // Use a promise, because the fake timers of Jest replace `queueMicrotask`.
+      void Promise.resolve().then(this.flushUrgently);
     } else if (!isUrgent && !this.isScheduled) {
       this.isScheduled = true;
       this.clock.setImmediate(this.flushAfterTurn);

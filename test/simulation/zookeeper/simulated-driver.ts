@@ -10,7 +10,7 @@ const INVALID_STATE = -9;
 const SENT = 0;
 const RECONNECTS_AFTER_MS = 20;
 
-type Event = 'connect' | 'connecting' | 'close';
+type Event = 'connect' | 'connecting' | 'close' | 'deleted';
 type Listener = (client: unknown, payload: never) => void;
 type Settle = (response: Response) => void;
 
@@ -101,6 +101,7 @@ export class SimulatedDriver implements DriverHandle {
       },
       onDeleted: (path) => {
         this.watched.delete(path);
+        this.emit('deleted', path);
       },
       onLost: () => this.lost(),
     });

@@ -95,6 +95,18 @@ describe('a lock of several keys', () => {
 });
 
 describe('a caller of several keys that waits for the rest of them', () => {
+  it('is refused only when the backend has confirmed the release of the keys that it had', async () => {
+    const world = new TestCluster();
+    const [one, two] = [world.process(), world.process()];
+    await one.locks.acquire('b');
+    two.network.fault = (call) => (call === 'withdraw' ? world.after(50) : 'none');
+    const call = trackPromise(two.locks.acquire(['a', 'b'], { waitMs: 0 }));
+    await world.clock.advance(49);
+    expect(call.state).toBe('pending');
+    await world.clock.advance(1);
+    expect(call.error).toMatchObject({ code: 'LOCK_NOT_ACQUIRED', key: 'b' });
+  });
+
   it('is rejected at once after an abort, however long the withdrawals take', async () => {
     const world = new TestCluster();
     const [one, two] = [world.process(), world.process()];

@@ -1,7 +1,8 @@
-import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
 import { LockConfigError } from '../../../lib/errors/lock-config.error.js';
+import { SimulatedDriver } from '../../simulation/zookeeper/simulated-driver.js';
 import { VirtualZooKeeper } from './virtual-zookeeper.js';
 
 let zooKeeper: VirtualZooKeeper;
@@ -110,6 +111,31 @@ it('a claim that was renewed for some time keeps its key for so long after the b
   await zooKeeper.sleep(200);
   expect(await next.attempt({ enqueue: true })).toMatchObject({ held: true });
   await other.close();
+});
+
+it('a session whose driver has stopped responding keeps its nodes until their leases have expired', async () => {
+  const [stuck, other] = [zooKeeper.connect(), zooKeeper.connect()];
+  const request = { key: 'a', maxHolders: 1, leaseMs: 1_000 };
+  const holder = stuck.claim({ ...request, id: 'holder' });
+  const status = await holder.attempt({ enqueue: true });
+  const leaseMs = status.held ? status.leaseMs : 0;
+  // The driver accepts the next read, and never responds to it.
+  const getChildren = jest.spyOn(SimulatedDriver.prototype, 'a_get_children2').mockReturnValueOnce(0);
+  stuck.inspect('a').catch(() => undefined);
+  await zooKeeper.sleep(100);
+  getChildren.mockRestore();
+  let heldUntil = 0;
+  let isGrantedToOther = false;
+  for (let tries = 0; tries < 200 && !isGrantedToOther; tries += 1) {
+    const sentAt = zooKeeper.now;
+    const result = await Promise.resolve(holder.renew(leaseMs)).catch(() => undefined);
+    if (result === 'renewed') heldUntil = sentAt + leaseMs;
+    await zooKeeper.sleep(100);
+    isGrantedToOther = (await other.claim({ ...request, id: `try${tries}` }).attempt({ enqueue: false })).held;
+  }
+  const grantedAt = zooKeeper.now;
+  await Promise.all([stuck.close(), other.close()]);
+  expect([isGrantedToOther, heldUntil > 0, grantedAt >= heldUntil]).toEqual([true, true, true]);
 });
 
 async function lockOnce(backend: LockBackend, key: string): Promise<void> {

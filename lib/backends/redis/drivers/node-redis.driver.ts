@@ -36,7 +36,6 @@ export function createNodeRedisDriver(client: NodeRedisClient): RedisDriver {
   if (isCluster) connector = createClusterConnector(client as unknown as ClusterClient);
   else if ('getMasterNode' in client) connector = createSentinelConnector(client as unknown as RedisSentinelType);
   else connector = createStandaloneConnector(client as unknown as ServerClient);
-  // node-redis buffers commands, and writes them in a later turn of the event loop.
   return { isCluster, ...connector };
 }
 
