@@ -18,7 +18,10 @@ const CLEANUP_TIMEOUT_MS = 2_500;
  */
 const BLOCKED_THRESHOLD_MS = 50;
 
-/** The number of open lock managers that use each backend. The last one closes the backend. */
+/**
+ * The number of open lock managers that use each backend. The last one closes the backend, so 0 means that the backend
+ * was closed. A backend that was never used has no entry.
+ */
 const backendUseCounts = new WeakMap<LockBackend, number>();
 
 /** Shuts a lock manager down, by advancing its runtime through the stages that are listed in `runtime.ts`. */
@@ -38,8 +41,7 @@ export class Lifecycle {
     private readonly drainMs: number,
     private readonly queues: TransientMap<string, LocalQueue>,
   ) {
-    const { backend } = runtime;
-    backendUseCounts.set(backend, (backendUseCounts.get(backend) ?? 0) + 1);
+    addUse(runtime.backend);
   }
 
   /** The wait group that counts new calls of `run`. */
@@ -149,6 +151,13 @@ export class Lifecycle {
 /** Returns the error for a caller that does not get its lock because of the shutdown. */
 export function createClosedError(key: string): LockBackendError {
   return new LockBackendError(key, 'its lock manager is closed or shutting down, and grants no new locks');
+}
+
+/** Starts one lock manager's use of a backend, and reopens the backend if an earlier lock manager has closed it. */
+function addUse(backend: LockBackend): void {
+  const useCount = backendUseCounts.get(backend);
+  if (useCount === 0) backend.reopen?.();
+  backendUseCounts.set(backend, (useCount ?? 0) + 1);
 }
 
 /** Ends one lock manager's use of a backend, and closes the backend if no other lock manager uses it. */

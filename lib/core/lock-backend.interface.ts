@@ -86,8 +86,18 @@ export interface LockBackend {
   /** Returns the process reports of all lock managers that use the same locks. `list` must not include reports. */
   readReports?(): Promise<readonly StoredReport[]>;
 
-  /** Closes the resources that the backend opened. Called once, after the last claim was withdrawn or abandoned. */
+  /**
+   * Closes the resources that the backend opened. The last lock manager that uses the backend calls this method, after
+   * the last claim was withdrawn or abandoned.
+   */
   close?(): Promise<void>;
+
+  /**
+   * Makes a closed backend usable again. A lock manager that is created with a backend that an earlier one has closed
+   * calls this method, as after a hot reload. The method sends no request. `close` may still be running, and must not
+   * close what is opened afterwards. Without this method, a backend with `close` serves only one application.
+   */
+  reopen?(): void;
 }
 
 /**

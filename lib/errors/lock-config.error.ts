@@ -22,7 +22,8 @@ if (typeof String.prototype.isWellFormed !== 'function') {
  */
 export function createBackendClosedError(backend: string): LockConfigError {
   return new LockConfigError(
-    `${backend}: the backend was closed together with the application that used it. Create a new backend for each ` +
-      'application, for example in the factory of LockModule.forRootAsync',
+    `${backend}: the backend was closed together with the application that used it. Create a new backend, or pass ` +
+      'this one to a new LockModule or LockManager, which reopens it. A CasBackend can be reopened only if its option ' +
+      'store is a function that creates the store',
   );
 }

@@ -28,8 +28,18 @@ export interface ClockDriftOptions {
 
 /** The options of `CasBackend`. */
 export interface CasBackendOptions extends ClockDriftOptions {
-  /** The store that keeps the queue of each key. */
-  readonly store: CasStore;
+  /**
+   * The store that keeps the queue of each key, or a function that creates it. With a function, the backend gets a new
+   * store when it is used again after it was closed, as after a hot reload.
+   */
+  readonly store: CasStore | (() => CasStore);
+}
+
+/** The parts of a CasBackend that last until it is closed. `reopen` replaces them. */
+interface BackendContext extends CasContext {
+  readonly scheduler: RequestScheduler;
+  readonly reports: CasReports;
+  isClosed: boolean;
 }
 
 /**
@@ -51,9 +61,9 @@ export class CasBackend implements LockBackend {
   readonly name: string;
   readonly writeReport?: NonNullable<LockBackend['writeReport']>;
   readonly readReports?: NonNullable<LockBackend['readReports']>;
-  private readonly context: CasContext;
-  private readonly scheduler: RequestScheduler;
-  private isClosed = false;
+  private readonly createContext: () => BackendContext;
+  private readonly canReopen: boolean;
+  private context: BackendContext;
 
   /**
    * @param dependencies Replaces the clock and the random numbers, for tests and simulations.
@@ -64,23 +74,21 @@ export class CasBackend implements LockBackend {
     const { store, driftRatio = 0.01 } = options;
     if (!(driftRatio >= 0 && driftRatio <= 0.5)) throw new LockConfigError('driftRatio must be a number from 0 to 0.5');
     const { clock = systemClock, random = systemRandom } = dependencies;
-    const leaseExpiry = new LeaseExpiry(clock, driftRatio);
-    this.scheduler = new RequestScheduler(store, clock);
-    const writer = new QueueWriter(this.scheduler, leaseExpiry, clock);
-    this.name = store.name;
-    this.context = { store, writer, leaseExpiry, clock, random };
+    this.createContext = () => createContext(typeof store === 'function' ? store() : store, driftRatio, clock, random);
+    this.context = this.createContext();
+    this.canReopen = typeof store === 'function' || store.close === undefined;
+    this.name = this.context.store.name;
     // Reports need `store.list`. Without that method, no process could find the reports or delete outdated ones.
-    if (store.list === undefined) return;
-    const reports = new CasReports(store, this.scheduler, clock);
+    if (this.context.store.list === undefined) return;
     let nextSweepAt = clock.now() + FIRST_SWEEP_DELAY_MS;
     this.writeReport = (id, report) => {
       if (report !== undefined && clock.now() >= nextSweepAt) {
         nextSweepAt = clock.now() + SWEEP_INTERVAL_MS;
         this.sweep().catch(() => undefined);
       }
-      return reports.write(id, report);
+      return this.context.reports.write(id, report);
     };
-    this.readReports = () => reports.read();
+    this.readReports = () => this.context.reports.read();
   }
 
   claim(request: ClaimRequest): BackendClaim {
@@ -120,12 +128,16 @@ export class CasBackend implements LockBackend {
   }
 
   async close(): Promise<void> {
-    this.isClosed = true;
-    const { store } = this.context;
+    this.context.isClosed = true;
+    const { store, scheduler } = this.context;
     // A store without `close` has no connections, so it stays usable.
     if (store.close === undefined) return;
-    this.scheduler.close();
+    scheduler.close();
     await store.close();
+  }
+
+  reopen(): void {
+    if (this.context.isClosed && this.canReopen) this.context = this.createContext();
   }
 
   /**
@@ -134,15 +146,24 @@ export class CasBackend implements LockBackend {
    * sequentially, so that lock requests do not have to wait for a connection.
    */
   private async sweep(): Promise<void> {
-    const { leaseExpiry, writer } = this.context;
+    const { context } = this;
+    const { leaseExpiry, writer } = context;
     const decide = (draft: QueueDraft): (() => void) => {
       draft.forceWriteIfAnyExpired();
       return () => undefined;
     };
     for await (const key of this.list()) {
-      if (this.isClosed) return;
+      if (context.isClosed) return;
       const { entries } = new QueueDraft(await writer.read(key), leaseExpiry);
       if (entries.length === 0) await writer.submit(key, { kind: 'remove', decide });
     }
   }
+}
+
+function createContext(store: CasStore, driftRatio: number, clock: Clock, random: Random): BackendContext {
+  const leaseExpiry = new LeaseExpiry(clock, driftRatio);
+  const scheduler = new RequestScheduler(store, clock);
+  const writer = new QueueWriter(scheduler, leaseExpiry, clock);
+  const reports = new CasReports(store, scheduler, clock);
+  return { store, writer, leaseExpiry, clock, random, scheduler, reports, isClosed: false };
 }

@@ -27,6 +27,15 @@ const NO_INFO_CONSEQUENCE =
   'locks work without INFO, but the server settings are not checked, and a caller that waits during a failover may ' +
   'get a fencing token that is too small. Allow it with +info';
 
+/** The parts of a RedisBackend that last until it is closed. `reopen` replaces them. */
+interface RedisContext {
+  readonly transport: RedisTransport;
+  readonly buckets: readonly RedisBucket[];
+  /** Identifies this process in encoded claims and in channel names. */
+  readonly processId: string;
+  isClosed: boolean;
+}
+
 /**
  * Stores locks on Redis or Valkey: a standalone server, a primary managed by Sentinel, or a Cluster. When a lock is
  * released, the server notifies the next waiter. That waiter then holds the lock without sending another request. A
@@ -38,15 +47,12 @@ const NO_INFO_CONSEQUENCE =
  */
 export class RedisBackend implements LockBackend {
   readonly name = 'redis';
-  private readonly transport: RedisTransport;
   /** The prefix of all keys and channels. */
   private readonly prefix: string;
-  private readonly buckets: readonly RedisBucket[];
-  /** Identifies this process in encoded claims and in channel names. */
-  private readonly processId: string;
   private readonly onWarning: (warning: string) => void;
   private readonly reportedWarnings = new Set<string>();
-  private isClosed = false;
+  private readonly createContext: () => RedisContext;
+  private context: RedisContext;
 
   /**
    * Creates the backend. It connects when it is first used.
@@ -63,23 +69,28 @@ export class RedisBackend implements LockBackend {
     } = {},
   ) {
     const { connection, prefix, commandTimeoutMs, onWarning } = resolveOptions(options);
-    const { clock = systemClock } = dependencies;
+    const { clock = systemClock, random = systemRandom } = dependencies;
     this.onWarning = onWarning;
-    this.processId = (dependencies.random ?? systemRandom).id().slice(0, PROCESS_ID_LENGTH);
-    const listeners: RedisTransportListeners = {
-      onMessage: (name, message) => this.findChannel(name)?.onMessage(message),
-      onUnsubscribed: (name) => void this.findChannel(name)?.resubscribe(),
-      onCommandConnectionReady: () => void this.checkServer(),
-    };
-    this.transport =
-      dependencies.createTransport?.(listeners) ??
-      new RedisRouter(createDriver(connection), new ResponseTimeouts(clock), commandTimeoutMs, listeners);
     this.prefix = prefix;
-    this.buckets = Array.from({ length: this.transport.isCluster ? CLUSTER_BUCKET_COUNT : 1 }, (_, index) => {
-      const keyPrefix = `${this.prefix}:{${index}}:`;
-      const channel = new RedisChannel(`${keyPrefix}notify:${this.processId}`, this.transport);
-      return new RedisBucket(keyPrefix, channel, this.transport, clock, commandTimeoutMs);
-    });
+    this.createContext = () => {
+      const processId = random.id().slice(0, PROCESS_ID_LENGTH);
+      const listeners: RedisTransportListeners = {
+        onMessage: (name, message) => findChannel(context, name)?.onMessage(message),
+        onUnsubscribed: (name) => void findChannel(context, name)?.resubscribe(),
+        onCommandConnectionReady: () => void this.checkServer(context),
+      };
+      const transport =
+        dependencies.createTransport?.(listeners) ??
+        new RedisRouter(createDriver(connection), new ResponseTimeouts(clock), commandTimeoutMs, listeners);
+      const buckets = Array.from({ length: transport.isCluster ? CLUSTER_BUCKET_COUNT : 1 }, (_, index) => {
+        const keyPrefix = `${prefix}:{${index}}:`;
+        const channel = new RedisChannel(`${keyPrefix}notify:${processId}`, transport);
+        return new RedisBucket(keyPrefix, channel, transport, clock, commandTimeoutMs);
+      });
+      const context: RedisContext = { transport, buckets, processId, isClosed: false };
+      return context;
+    };
+    this.context = this.createContext();
   }
 
   get warnings(): readonly string[] {
@@ -87,7 +98,7 @@ export class RedisBackend implements LockBackend {
   }
 
   claim(request: ClaimRequest): BackendClaim {
-    return new RedisClaim(this.getBucket(request.key), request, this.processId);
+    return new RedisClaim(this.getBucket(request.key), request, this.context.processId);
   }
 
   async inspect(key: string): Promise<readonly QueueEntry[]> {
@@ -113,7 +124,7 @@ export class RedisBackend implements LockBackend {
 
   async *list({ prefix = '' }: { readonly prefix?: string } = {}): AsyncIterable<string> {
     const pattern = `${escapeGlob(this.prefix)}:{*}:queue:${escapeGlob(prefix)}*`;
-    for await (const queueKey of this.transport.scan(pattern)) {
+    for await (const queueKey of this.context.transport.scan(pattern)) {
       yield queueKey.slice(queueKey.indexOf('}:queue:') + '}:queue:'.length);
     }
   }
@@ -125,12 +136,12 @@ export class RedisBackend implements LockBackend {
 
   /** Stores a process report. All reports are in the first bucket, even in a Cluster. */
   async writeReport(id: string, report = ''): Promise<void> {
-    const bucket = this.buckets[0]!;
+    const bucket = this.context.buckets[0]!;
     await bucket.call('writeReport', bucket.reportIndexKey, `${id} ${report}`, () => undefined);
   }
 
   async readReports(): Promise<readonly StoredReport[]> {
-    const bucket = this.buckets[0]!;
+    const bucket = this.context.buckets[0]!;
     const fields = await bucket.call('readReports', bucket.reportIndexKey, '', (reply) => reply as (string | number)[]);
     const reports: StoredReport[] = [];
     for (let index = 0; index < fields.length; index += 3) {
@@ -142,32 +153,32 @@ export class RedisBackend implements LockBackend {
   }
 
   async close(): Promise<void> {
-    this.isClosed = true;
-    this.transport.close();
+    this.context.isClosed = true;
+    this.context.transport.close();
+  }
+
+  reopen(): void {
+    if (this.context.isClosed) this.context = this.createContext();
   }
 
   private getBucket(key: string): RedisBucket {
-    const { buckets } = this;
+    const { buckets } = this.context;
     return buckets[buckets.length === 1 ? 0 : getClusterBucketIndex(key)]!;
   }
 
-  private findChannel(name: string): RedisChannel | undefined {
-    return this.buckets.find(({ channel }) => channel.name === name)?.channel;
-  }
-
   /** Checks the server settings and the permissions, and reports each new warning to `onWarning`. */
-  private async checkServer(): Promise<void> {
-    const { channel, keyPrefix } = this.buckets[0]!;
+  private async checkServer(context: RedisContext): Promise<void> {
+    const { channel, keyPrefix } = context.buckets[0]!;
     // Without a warning about a missing permission, the application would start normally and fail at its first lock. In
     // Redis 7, for example, a new ACL user has no access to channels.
-    const { transport } = this;
+    const { transport } = context;
     const warnings = await Promise.all([
       transport.info().then((info) => getServerWarnings(info, transport.isCluster), explainAs(NO_INFO_CONSEQUENCE)),
       transport.verifyPermissions(keyPrefix).then(() => [], explainAs('locks fail, some only when processes compete')),
       channel.subscribe().then(() => [], explainAs('every lock that may wait fails')),
     ]);
     // Closing the backend fails the checks, which says nothing about the server.
-    if (this.isClosed) return;
+    if (context.isClosed) return;
     for (const warning of warnings.flat()) {
       if (this.reportedWarnings.has(warning)) continue;
       this.reportedWarnings.add(warning);
@@ -178,6 +189,10 @@ export class RedisBackend implements LockBackend {
       }
     }
   }
+}
+
+function findChannel({ buckets }: RedisContext, name: string): RedisChannel | undefined {
+  return buckets.find(({ channel }) => channel.name === name)?.channel;
 }
 
 /** Returns a function that converts the error of a check into a warning, if the configuration has caused the error. */

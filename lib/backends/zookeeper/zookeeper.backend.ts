@@ -42,9 +42,11 @@ export class ZooKeeperBackend implements LockBackend {
    * process they would wait so long that all grants arrive too late.
    */
   readonly maxConcurrentAttempts = 32;
-  private readonly context: ZooKeeperContext;
+  private readonly createContext: () => ZooKeeperContext;
+  private context: ZooKeeperContext;
   private readonly clock: Clock;
   private readonly reportAges = new ReportAges();
+  private isClosed = false;
 
   /**
    * Validates the options. The backend connects when it is first used.
@@ -62,9 +64,12 @@ export class ZooKeeperBackend implements LockBackend {
       ...dependencies,
     };
     this.clock = resolvedDependencies.clock;
-    const sessions = new SessionPool(settings, resolvedDependencies, () => queueReaper.flush());
-    const queueReaper: QueueReaper = new QueueReaper(sessions, resolvedDependencies);
-    this.context = { root: settings.root, sessions, queueReaper, claims: new Map() };
+    this.createContext = () => {
+      const sessions = new SessionPool(settings, resolvedDependencies, () => queueReaper.flush());
+      const queueReaper: QueueReaper = new QueueReaper(sessions, resolvedDependencies);
+      return { root: settings.root, sessions, queueReaper, claims: new Map() };
+    };
+    this.context = this.createContext();
   }
 
   claim(request: ClaimRequest): BackendClaim {
@@ -164,8 +169,17 @@ export class ZooKeeperBackend implements LockBackend {
   }
 
   async close(): Promise<void> {
-    await this.context.queueReaper.close();
-    await this.context.sessions.close();
+    this.isClosed = true;
+    // Read the context before the first `await`, because `reopen` may replace it meanwhile.
+    const { queueReaper, sessions } = this.context;
+    await queueReaper.close();
+    await sessions.close();
+  }
+
+  reopen(): void {
+    if (!this.isClosed) return;
+    this.context = this.createContext();
+    this.isClosed = false;
   }
 
   private getQueuePath(key: string): string {

@@ -69,7 +69,7 @@ describe.each(Object.entries(CLIENTS))('the Redis backend with %s', (_name, conn
   it('reports that it was closed', async (redis) => {
     const locks = redis.manager({ via: connectTo(redis.server.url) });
     await locks.backend.close?.();
-    await expectConfigError(locks.acquire('a'), 'Create a new backend for each application');
+    await expectConfigError(locks.acquire('a'), 'Create a new backend');
   });
 });
 

@@ -125,3 +125,16 @@ it('fails at once with the remedy after the backend has closed its store', async
   expect(error).toBeInstanceOf(LockConfigError);
   expect(String(error)).toContain('Create a new backend');
 });
+
+it('gets a new store for the next lock manager if a function creates the store', async () => {
+  let storeCount = 0;
+  const createStore = (): CasStore => {
+    storeCount += 1;
+    return Object.assign(new MemoryStore(), { close: async () => undefined });
+  };
+  const backend = new CasBackend({ store: createStore });
+  await new LockManager({ backend }).close();
+  const locks = new LockManager({ backend });
+  expect([await locks.run('k', () => 'ran'), storeCount]).toEqual(['ran', 2]);
+  await locks.close();
+});

@@ -160,6 +160,18 @@ describe('a backend that two lock managers share', () => {
     await two.close();
     expect(closed).toBe(1);
   });
+
+  it('is reopened only for the first lock manager after it was closed', async () => {
+    const calls: string[] = [];
+    const backend = Object.assign(new MemoryBackend(), {
+      close: async () => void calls.push('close'),
+      reopen: () => void calls.push('reopen'),
+    });
+    await new LockManager({ backend }).close();
+    const managers = [new LockManager({ backend }), new LockManager({ backend })];
+    await Promise.all(managers.map((locks) => locks.close()));
+    expect(calls).toEqual(['close', 'reopen', 'close']);
+  });
 });
 
 describe('one signal for many callers', () => {
