@@ -11,6 +11,13 @@ export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 
    */
   readonly backend?: LockBackend | undefined;
   /**
+   * Whether a shutdown first drains the application: the HTTP server stops listening and responds to the requests that
+   * it has accepted, BullMQ workers take no more jobs, and leaders stop. If one LockModule sets this option to false,
+   * the server and the workers are left to Nest. Running calls then still have `drainMs` to finish when the locks are
+   * closed. Default: true.
+   */
+  readonly drainOnShutdown?: boolean | undefined;
+  /**
    * Customizes the response that clients receive for a lock error, over HTTP and all other transports. The function
    * receives the error and the default response. It returns a custom response, or undefined to send the default
    * response. Set this option in only one LockModule, because it applies to the whole application. Default: the

@@ -3,6 +3,7 @@ import { getLockServiceToken } from './invocation/get-lock-service-token.util.js
 import type { LockModuleExtras, LockModuleOptions } from './lock-module-options.interface.js';
 import { DEFAULT_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
 import { createLockProviders } from './lock.providers.js';
+import { provideOnce } from './provide-once.util.js';
 
 /** The generated base class of LockModule, and the parameter types of `forRoot` and `forRootAsync`. */
 export const { ConfigurableModuleClass, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } =
@@ -18,15 +19,18 @@ export const { ConfigurableModuleClass, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } =
     .build();
 
 /**
- * Replaces the value provider of the options with a factory provider. Other providers are returned unchanged.
+ * Adjusts the provider of the options, and returns other providers unchanged.
  *
- * Nest 10 identifies a dynamic module by serializing its values. Serialization is slow for a backend, which contains a
- * database client. Serialization also fails for a bigint, and Nest treats all modules that it cannot serialize as the
- * same module.
+ * A factory is made to run only once for each application, because a second call would create a second backend.
+ *
+ * A value becomes a factory, because Nest 10 identifies a dynamic module by serializing its values. Serialization
+ * is slow for a backend, which contains a database client. Serialization also fails for a bigint, and Nest treats all
+ * modules that it cannot serialize as the same module.
  */
 function convertOptionsToFactory(provider: Provider): Provider {
-  if (!('useValue' in provider) || provider.provide !== LOCK_MODULE_OPTIONS) return provider;
-  return { provide: LOCK_MODULE_OPTIONS, useFactory: (): unknown => provider.useValue };
+  if (!('provide' in provider) || provider.provide !== LOCK_MODULE_OPTIONS) return provider;
+  if ('useValue' in provider) return { provide: LOCK_MODULE_OPTIONS, useFactory: (): unknown => provider.useValue };
+  return 'useFactory' in provider ? provideOnce(provider) : provider;
 }
 
 /** Adds the LockService with the given name to the module definition, and exports it. */

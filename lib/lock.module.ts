@@ -1,47 +1,83 @@
-import { type DynamicModule, Global, Inject, Module } from '@nestjs/common';
-import { APP_FILTER, ModulesContainer } from '@nestjs/core';
-import { LockValidationService } from './discovery/lock-validation.service.js';
-import { ScheduleVersionCheck } from './discovery/schedule-version.check.js';
+import {
+  type DynamicModule,
+  Global,
+  Inject,
+  Logger,
+  type InjectionToken,
+  Module,
+  type Provider,
+  type Type,
+} from '@nestjs/common';
+import {
+  APP_FILTER,
+  DiscoveryModule,
+  DiscoveryService,
+  HttpAdapterHost,
+  MetadataScanner,
+  ModulesContainer,
+} from '@nestjs/core';
+import { orderLifecycleHooks } from './discovery/adapters/nest-core.adapter.js';
+import { detectDuplicatePackage } from './discovery/detect-duplicate-package.js';
+import { HandlerWrapper } from './discovery/handler-wrapper.js';
+import { LockExplorer } from './discovery/lock.explorer.js';
+import { LockConfigError } from './errors/lock-config.error.js';
 import { LockErrorFilter } from './filters/lock-error.filter.js';
 import { ASYNC_OPTIONS_TYPE, ConfigurableModuleClass, OPTIONS_TYPE } from './lock.module-definition.js';
+import { provideOnce } from './provide-once.util.js';
 import { LockCloseService } from './shutdown/lock-close.service.js';
 import { LockDrainService } from './shutdown/lock-drain.service.js';
 
-/**
- * Drains the locks at shutdown. This module is global because Nest calls the shutdown hooks of global modules last, and
- * the hooks of the other modules may still need locks.
- *
- * LockCloseService belongs to the non-global LockCoreModule instead, because that service must close the lock services
- * before a global module closes a connection that a backend uses.
- *
- * ScheduleVersionCheck is in this module because it must run after `@nestjs/schedule` has registered its jobs. On
- * Nest 10, the constructor of LockCoreModule makes this module the last one whose startup hooks are called.
- */
-@Global()
-@Module({ providers: [LockDrainService, ScheduleVersionCheck] })
-class LockDrainModule {}
+/** Provides one instance of a class for each application, even if a lazy module makes Nest create it again. */
+function provideClassOnce<T>(type: Type<T>, inject: InjectionToken[]): Provider {
+  return provideOnce({ provide: type, inject, useFactory: (...dependencies: unknown[]) => new type(...dependencies) });
+}
 
-/** Holds the providers that exist once per application, even if the application imports several LockModules. */
+/**
+ * Validates the locks, and starts jobs and leaders. Its startup hooks are called last, so that the application is ready
+ * and `@nestjs/schedule` has registered its jobs.
+ */
 @Module({
-  imports: [LockDrainModule],
-  providers: [LockValidationService, LockCloseService, { provide: APP_FILTER, useClass: LockErrorFilter }],
+  imports: [DiscoveryModule],
+  providers: [provideClassOnce(LockExplorer, [ModulesContainer, DiscoveryService, MetadataScanner])],
 })
-class LockCoreModule {
+class LockExplorerModule {
   /**
-   * Corrects the order of the shutdown hooks on Nest 10. That version calls them in startup order, from the module with
-   * the greatest `distance` to the one with the smallest, and does not treat global modules specially. Without the
-   * correction, the locks would be drained while hooks of the application still need them. The lock services might also
-   * be closed later than the connections that their backends use.
+   * Fails the startup if a class uses another copy of this package. LockExplorer is created too late for this check,
+   * because Nest fails as soon as it cannot resolve the LockService of that copy.
    */
   constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
-    const allModules = [...modules.values()];
-    const [drainModule, coreModule] = [LockDrainModule, LockCoreModule].map((type) =>
-      allModules.find(({ metatype }) => metatype === type),
-    );
-    // Nest 11 and later need no correction. They give a global module a greater distance than any import chain has.
-    if (drainModule === undefined || coreModule === undefined || drainModule.distance > allModules.length) return;
-    drainModule.distance = -1;
-    coreModule.distance = Number.MAX_VALUE;
+    const message = detectDuplicatePackage(modules);
+    if (message === undefined) return;
+    // Log the message too, because Nest may report only its own error.
+    new Logger('LockModule').error(message);
+    throw new LockConfigError(message);
+  }
+}
+
+/**
+ * Drains the application at shutdown. Its `beforeApplicationShutdown` hook is called last, because the hooks of other
+ * modules may still need the locks and the HTTP server.
+ */
+@Global()
+@Module({ providers: [provideClassOnce(LockDrainService, [ModulesContainer, HttpAdapterHost])] })
+class LockDrainModule {}
+
+/**
+ * Holds the providers that exist once per application, even if the application imports several LockModules. Its
+ * `onApplicationShutdown` hook is called first, because another module may close a connection that a backend uses.
+ */
+@Module({
+  imports: [LockExplorerModule, LockDrainModule],
+  providers: [
+    provideClassOnce(HandlerWrapper, [ModulesContainer]),
+    provideClassOnce(LockCloseService, [ModulesContainer]),
+    { provide: APP_FILTER, useClass: LockErrorFilter },
+  ],
+})
+class LockCoreModule {
+  /** Sets the order of the hooks of these three modules, which would otherwise depend on the order of imports. */
+  constructor(@Inject(ModulesContainer) modules: ModulesContainer) {
+    orderLifecycleHooks(modules, { explorer: LockExplorerModule, core: LockCoreModule, drain: LockDrainModule });
   }
 }
 

@@ -7,16 +7,17 @@ import { getLockServiceToken } from './invocation/get-lock-service-token.util.js
 import type { LockModuleOptions } from './lock-module-options.interface.js';
 import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
 import { LockService } from './lock.service.js';
+import { provideOnce } from './provide-once.util.js';
 
 /** Creates the providers of the LockModule with this name: the name itself, and the LockService. */
 export function createLockProviders(name: string): Provider[] {
   return [
     { provide: LOCK_MODULE_NAME, useValue: name },
-    {
+    provideOnce({
       provide: getLockServiceToken(name),
       inject: [LOCK_MODULE_OPTIONS],
       useFactory: (options: LockModuleOptions) => new LockService(createManagerOptions(options, name)),
-    },
+    }),
   ];
 }
 
@@ -28,7 +29,7 @@ export function createLockProviders(name: string): Provider[] {
 function createManagerOptions(options: LockModuleOptions, name: string): LockManagerOptions {
   // If an options factory lacks its `return` statement, fail instead of silently using the defaults.
   assertFactoryOptions(options, 'LockModule');
-  const { backend = createDefaultBackend(name), errorResponseFactory: _, ...rest } = options;
+  const { backend = createDefaultBackend(name), errorResponseFactory: _, drainOnShutdown: __, ...rest } = options;
   return { ...rest, backend, name };
 }
 

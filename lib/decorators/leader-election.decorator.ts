@@ -1,24 +1,12 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import { Logger, type Type } from '@nestjs/common';
-import type { LockManager } from '../core/lock-manager.js';
-import type { LeaderOptions } from '../core/lock-options.interface.js';
-import type { Lock } from '../core/lock.interface.js';
-import { onAbort } from '../core/utils/abort.js';
+import type { Type } from '@nestjs/common';
 import { assertKnownOptions } from '../core/utils/validate-options.js';
-import { quote } from '../errors/messages.js';
-import { addBootstrapHook } from '../invocation/inject-lock-service.util.js';
+import { watchInstances } from '../discovery/watch-instances.js';
+import { injectLockService } from '../invocation/inject-lock-service.util.js';
+import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
 import { captureConfigError, resolveLockedOptions } from '../invocation/resolve-invocation.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
-import type {
-  LeaderElectionOptions,
-  OnLeadershipAcquired,
-  OnLeadershipLost,
-} from '../scheduling/leader-election.interface.js';
-
-/** The delay before a replica competes again after its `onLeadershipAcquired` failed, in milliseconds. */
-const RETRY_DELAY_MS = 1_000;
-
-type Leader = OnLeadershipAcquired & Partial<OnLeadershipLost>;
+import type { LeaderElectionOptions, OnLeadershipAcquired } from '../scheduling/leader-election.interface.js';
+import { type Leader, runElection } from '../scheduling/run-election.js';
 
 const KNOWN_OPTIONS: Record<keyof LeaderElectionOptions, true> = { leaseMs: true, service: true };
 
@@ -37,60 +25,34 @@ const KNOWN_OPTIONS: Record<keyof LeaderElectionOptions, true> = { leaseMs: true
  * next replica takes over when the lease has expired. A leader that is paused for longer than its lease may not know
  * yet that it was replaced. So check `lock.held`, or use `lock.fencingToken`, before a step that must not happen twice.
  *
- * A request-scoped provider never becomes the leader, because Nest does not call its lifecycle hooks. A subclass that
- * overrides `onApplicationBootstrap` must call `super.onApplicationBootstrap()`.
+ * A provider that is request-scoped or belongs to a lazy module never becomes the leader, and neither does a provider
+ * in an application without LockModule. In these cases, a warning is logged.
  *
  * @param key The key of the lock. At most one provider with this key is the leader at a time.
- * @throws LockConfigError at startup if there is no LockModule, or if the key or an option is invalid.
+ * @throws LockConfigError at startup if no LockModule has the name in `service`, or if the key or an option is invalid.
  */
 export function LeaderElection(
   key: string,
   options: LeaderElectionOptions = {},
 ): (target: Type<OnLeadershipAcquired>) => void {
-  return ({ name, prototype }) => {
+  return (target) => {
+    const operation = target.name;
+    const prototype = target.prototype as Partial<Leader>;
     const { service = DEFAULT_MODULE_NAME, ...leaderOptions } = options;
-    addBootstrapHook(prototype as object, service, name, (instance, locks) => {
-      const configError =
-        captureConfigError(name, () => assertKnownOptions(options, KNOWN_OPTIONS)) ??
-        resolveLockedOptions(name, key, options).configError;
-      if (configError !== undefined) throw configError;
-      void runElection(locks, key, instance as Leader, { operation: name, ...leaderOptions });
+    const getLockService = injectLockService(prototype, service, operation);
+    addLockDeclaration(prototype, {
+      kind: 'leader',
+      name: 'onLeadershipAcquired',
+      operation,
+      // The prototype has no such method if the hook is a property of the instance.
+      method: prototype.onLeadershipAcquired ?? target,
+      service,
+      configError:
+        captureConfigError(operation, () => assertKnownOptions(options, KNOWN_OPTIONS)) ??
+        resolveLockedOptions(operation, key, options).configError,
+      start: (leader) =>
+        void runElection(getLockService(leader), key, leader as Leader, { operation, ...leaderOptions }),
     });
+    watchInstances(prototype);
   };
-}
-
-/** Competes for leadership until the application shuts down. If an error occurs, logs it and competes again. */
-async function runElection(locks: LockManager, key: string, leader: Leader, options: LeaderOptions): Promise<void> {
-  const logger = new Logger(leader.constructor.name);
-  for (let isFinished = false; !isFinished;) {
-    try {
-      await locks.runAsLeader(key, (lock) => runLeadershipHooks(leader, lock, logger), options);
-      isFinished = true;
-    } catch (error) {
-      logger.error(error);
-      await sleep(RETRY_DELAY_MS, undefined, { ref: false });
-    }
-  }
-}
-
-/**
- * Calls `onLeadershipAcquired`, and waits until `lock.signal` aborts or the hook fails. Then calls `onLeadershipLost`.
- * The two hooks never overlap, so the second one can stop everything that the first one started.
- */
-async function runLeadershipHooks(leader: Leader, lock: Lock, logger: Logger): Promise<void> {
-  const quotedKey = quote(lock.key);
-  const aborted = new Promise<void>((resolve) => onAbort(lock.signal, () => resolve()));
-  logger.log(`Leads ${quotedKey}`);
-  try {
-    await leader.onLeadershipAcquired(lock);
-    await aborted;
-  } finally {
-    try {
-      await leader.onLeadershipLost?.(lock);
-    } catch (error) {
-      // Log the error instead of throwing it, because it would replace an error from `onLeadershipAcquired`.
-      logger.error(error);
-    }
-    logger.log(`No longer leads ${quotedKey}`);
-  }
 }

@@ -1,4 +1,5 @@
 import 'reflect-metadata';
+import { isEventListener } from '../discovery/adapters/event-emitter.adapter.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { ClientConnection } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
@@ -82,7 +83,7 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
     let lockedOptions: ResolvedLockedOptions | undefined;
 
     const wrapper: Method = function (...args) {
-      // For an `@Sse` method, `wrapRouteHandlers` appends the client connection to the arguments.
+      // For an `@Sse` method, HandlerWrapper appends the client connection to the arguments.
       const client = args.at(-1) instanceof ClientConnection ? (args.pop() as ClientConnection) : undefined;
       // Detect an event listener at the first call, because an `@OnEvent` above `@Locked` is applied after `@Locked`.
       lockedOptions ??= isEventListener(wrapper) ? applyListenerDefaults(declaredOptions) : declaredOptions;
@@ -109,10 +110,6 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
     // Modify the descriptor in place, because `applyDecorators` ignores a returned descriptor.
     return Object.assign(descriptor!, { value: wrapper });
   };
-}
-
-function isEventListener(method: object): boolean {
-  return Reflect.hasOwnMetadata('EVENT_LISTENER_METADATA', method);
 }
 
 /**

@@ -20,8 +20,11 @@ import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-j
  *
  * A tick may run twice if the clocks of the replicas differ by more than 30 seconds, or if the backend loses its data.
  *
- * @throws LockConfigError at startup if there is no LockModule, if an option is invalid, or if two classes have a job
- * with the same name and no `key`.
+ * A job never runs if its class is request-scoped or belongs to a lazy module, or if the application has no LockModule.
+ * In these cases, a warning is logged.
+ *
+ * @throws LockConfigError at startup if no LockModule has the name in `service`, if an option is invalid, or if two
+ * classes have a job with the same name and no `key`.
  */
 export function OnOneInstance(options: OnOneInstanceOptions = {}): JobDecorator {
   return createJobDecorator('oneInstance', options);

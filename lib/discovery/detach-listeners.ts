@@ -1,48 +1,59 @@
-import 'reflect-metadata';
-import { Logger } from '@nestjs/common';
+import { Logger, type Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { runOutsideOfLocks } from '../core/lock-context.js';
 import { isLockError } from '../errors/lock.error.js';
-import { type Method, wrapMethod } from '../invocation/wrap-method.util.js';
-import { type ClassMethod, findClassMethods, findProvidersWithMethods } from './providers.util.js';
+import { getLockServiceToken } from '../invocation/get-lock-service-token.util.js';
+import { getLockDeclarations } from '../invocation/locked-metadata.util.js';
+import { type Method, walkPrototypeChain } from '../invocation/wrap-method.util.js';
+import { LOCK_MODULE_NAME } from '../lock.constants.js';
+import { isBullListener } from './adapters/bull.adapter.js';
+import { isBullMqListener } from './adapters/bullmq.adapter.js';
+import { getPublishMethodNames } from './adapters/cqrs.adapter.js';
+import { getInjectionTokens } from './adapters/nest-core.adapter.js';
+import { GATEWAY_HOOKS, isGateway } from './adapters/websockets.adapter.js';
+import type { MethodWrapping } from './method-wrapping.interface.js';
+import { getClassMethods, getInstanceWrappers, getProviderClass } from './providers.util.js';
 
-const GATEWAY_HOOKS = ['afterInit', 'handleConnection', 'handleDisconnect'];
 /**
- * The metadata keys of `@OnWorkerEvent` and `@OnQueueEvent` in `@nestjs/bullmq`, and of listeners in `@nestjs/bull`.
+ * Returns whether a class of the application has a lock decorator, or whether a class or a factory injects a lock
+ * service. The result applies to the whole application, because a listener can reach the locks of any other class, for
+ * example through a CommandBus.
  */
-const QUEUE_LISTENER_METADATA = [
-  'bullmq:worker_events_metadata',
-  'bullmq:queue_events_metadata',
-  'bull:module_on_queue_event',
-];
-
-/**
- * Wraps the methods that Nest and other libraries call without awaiting them: CQRS event handlers, gateway hooks and
- * queue listeners. A wrapped method runs outside the lock context of the code that triggered it. So the method waits
- * for a lock like any other caller, even if the triggering code holds the lock. A lock error is logged, and does not
- * crash the process.
- *
- * Call this function before Nest reads the methods from their classes.
- */
-export function detachListeners(modules: ModulesContainer): void {
-  // The EventBus of `@nestjs/cqrs` starts event handlers and the commands of sagas. The EventBus already logs their
-  // errors, so its methods do not need `catchLockErrors`.
-  for (const { metatype } of findProvidersWithMethods(modules, 'publish', 'publishAll', 'registerSagas')) {
-    // A test may have replaced the EventBus with a value or a factory.
-    const prototype = metatype?.prototype as object | undefined;
-    if (prototype === undefined) continue;
-    for (const name of ['publish', 'publishAll']) wrapMethod(prototype, name, 'detach', detachFromLockContext);
+export function mayAcquireLocks(modules: ModulesContainer): boolean {
+  const serviceTokens = new Set<unknown>();
+  for (const { providers } of modules.values()) {
+    const name: unknown = providers.get(LOCK_MODULE_NAME)?.instance;
+    if (typeof name === 'string') serviceTokens.add(getLockServiceToken(name));
   }
-  for (const listener of findClassMethods(modules))
-    if (isListener(listener))
-      wrapMethod(listener.prototype, listener.name, 'detach', (method) =>
-        catchLockErrors(detachFromLockContext(method)),
-      );
+  return getInstanceWrappers(modules).some(({ wrapper }) => {
+    const prototypes = [...walkPrototypeChain(getProviderClass(wrapper)?.prototype ?? null)];
+    return (
+      prototypes.some((prototype) => getLockDeclarations(prototype).length > 0) ||
+      getInjectionTokens(wrapper).some((token) => serviceTokens.has(token))
+    );
+  });
 }
 
-function isListener({ type, name, method }: ClassMethod): boolean {
-  if (QUEUE_LISTENER_METADATA.some((key) => Reflect.hasOwnMetadata(key, method))) return true;
-  return GATEWAY_HOOKS.includes(name) && Reflect.hasMetadata('websockets:is_gateway', type);
+/**
+ * Returns the wrappers for the methods that Nest and other libraries call without awaiting them: CQRS event handlers,
+ * gateway hooks and queue listeners. A wrapped method runs outside the lock context of the code that triggered it. So
+ * the method waits for a lock like any other caller, even if the triggering code holds the lock. A lock error is
+ * logged, and does not crash the process.
+ */
+export function getListenerWrappings(modules: ModulesContainer, type: Type): MethodWrapping[] {
+  const hooks = isGateway(modules, type) ? GATEWAY_HOOKS : [];
+  const listeners = getClassMethods(type).filter(
+    ({ name, method }) => hooks.includes(name) || isBullListener(method) || isBullMqListener(modules, method),
+  );
+  return [
+    // The EventBus starts event handlers and the commands of sagas. It already logs their errors, so its methods do not
+    // need `catchLockErrors`.
+    ...getPublishMethodNames(modules, type).map((name) => ({ name, wrap: detachFromLockContext })),
+    ...listeners.map(({ name }) => ({
+      name,
+      wrap: (method: Method) => catchLockErrors(detachFromLockContext(method)),
+    })),
+  ].map(({ name, wrap }) => ({ name, purpose: 'detach', wrap }));
 }
 
 function detachFromLockContext(method: Method): Method {

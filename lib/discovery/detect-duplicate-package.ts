@@ -1,7 +1,7 @@
-import 'reflect-metadata';
 import type { ModulesContainer } from '@nestjs/core';
 import { withDocsLink } from '../errors/messages.js';
 import { isLockServiceOfAnotherCopy } from '../lock.service.js';
+import { getNeededTokens } from './adapters/nest-core.adapter.js';
 import { getInstanceWrappers } from './providers.util.js';
 
 /**
@@ -14,9 +14,7 @@ import { getInstanceWrappers } from './providers.util.js';
 export function detectDuplicatePackage(modules: ModulesContainer): string | undefined {
   const providedTokens = new Set<unknown>([...modules.values()].flatMap(({ providers }) => [...providers.keys()]));
   const isMissing = (token: unknown): boolean => isLockServiceOfAnotherCopy(token) && !providedTokens.has(token);
-  const consumers = getInstanceWrappers(modules).filter(({ wrapper }) =>
-    (wrapper.inject ?? getInjectionTokens(wrapper.metatype)).some(isMissing),
-  );
+  const consumers = getInstanceWrappers(modules).filter(({ wrapper }) => getNeededTokens(wrapper).some(isMissing));
   if (consumers.length === 0) return undefined;
   const moduleNames = [...new Set(consumers.map(({ module }) => module))];
   return withDocsLink(
@@ -25,22 +23,4 @@ export function detectDuplicatePackage(modules: ModulesContainer): string | unde
       'only one, Jest has loaded it twice.',
     'two-copies',
   );
-}
-
-/**
- * Returns the tokens that Nest injects into a class: the tokens of `@Inject`, and the types of the other constructor
- * parameters unless they are `@Optional`. A dependency with `@Inject` is included even if it is `@Optional`, because
- * LockInterceptor declares its lock service that way.
- */
-function getInjectionTokens(type: unknown): unknown[] {
-  if (typeof type !== 'function') return [];
-  const getList = <Item>(key: string): Item[] => (Reflect.getMetadata(key, type) as Item[] | undefined) ?? [];
-  const parameters = [...getList('design:paramtypes')];
-  for (const index of getList<number>('optional:paramtypes')) parameters[index] = undefined;
-  for (const { index, param } of getList<{ readonly index: number; readonly param: unknown }>('self:paramtypes'))
-    parameters[index] = param;
-  return [
-    ...parameters,
-    ...getList<{ readonly type: unknown }>('self:properties_metadata').map((property) => property.type),
-  ];
 }

@@ -1,5 +1,7 @@
+import type { Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { type Method, walkPrototypeChain } from '../invocation/wrap-method.util.js';
+import type { InstanceWrapper } from './adapters/nest-core.adapter.js';
 
 /**
  * Returns Nest's wrappers of all controllers, providers, enhancers and middleware, each with the name of its module.
@@ -26,23 +28,27 @@ export function findProvidersWithMethods(modules: ModulesContainer, ...methods: 
   );
 }
 
-/** A method of a class that Nest creates. */
+/** Returns the class that Nest instantiates for a wrapper, or undefined for a value, a factory or an alias. */
+export function getProviderClass({ metatype, inject }: InstanceWrapper): Type | undefined {
+  return !inject && typeof metatype === 'function' && metatype.prototype !== undefined ? (metatype as Type) : undefined;
+}
+
 export interface ClassMethod {
-  readonly type: object;
   /** The prototype that declares the method. It belongs to the class or to one of its base classes. */
   readonly prototype: object;
   readonly name: string;
   readonly method: Method;
 }
 
-/** Yields the methods of all classes that Nest creates, including inherited methods. */
-export function* findClassMethods(modules: ModulesContainer): Iterable<ClassMethod> {
-  for (const { metatype: type } of getInstanceWrappers(modules).map(({ wrapper }) => wrapper)) {
-    // Skip value and factory providers, which have no prototype.
-    if (typeof type !== 'function' || type.prototype === undefined) continue;
-    for (const prototype of walkPrototypeChain(type.prototype as object | null)) {
-      for (const [name, { value: method }] of Object.entries(Object.getOwnPropertyDescriptors(prototype)))
-        if (typeof method === 'function' && name !== 'constructor') yield { type, prototype, name, method };
+/** Returns the methods of a class, including the inherited methods that it does not override. */
+export function getClassMethods(type: Type): ClassMethod[] {
+  const seenNames = new Set(['constructor']);
+  const methods: ClassMethod[] = [];
+  for (const prototype of walkPrototypeChain(type.prototype as object)) {
+    for (const [name, { value: method }] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
+      if (typeof method === 'function' && !seenNames.has(name)) methods.push({ prototype, name, method });
+      seenNames.add(name);
     }
   }
+  return methods;
 }

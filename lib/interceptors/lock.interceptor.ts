@@ -7,7 +7,7 @@ import {
   type OnApplicationBootstrap,
   type Type,
 } from '@nestjs/common';
-import { defer, lastValueFrom, mergeMap, type Observable } from 'rxjs';
+import { defer, lastValueFrom, mergeMap, Observable } from 'rxjs';
 import type { LockKeys } from '../core/lock-options.interface.js';
 import { ClientConnection } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
@@ -16,6 +16,7 @@ import type { LockedOptions, LockSignal, OnBusy } from '../invocation/locked-opt
 import { type Invocation, resolveLockedOptions } from '../invocation/resolve-invocation.js';
 import { runAsObservable, runAsPromise, toObservable } from '../invocation/result-handlers.js';
 import { ignoreErrors, type StreamScope } from '../invocation/stream-scope.js';
+import { isStream } from '../invocation/wrap-stream.js';
 import { callHandlerInScope } from './wrap-route-handlers.js';
 
 /**
@@ -33,7 +34,8 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  * The lock is held until the handler's promise, Observable or streamed response has finished. If an HTTP client
  * disconnects while its request waits for the lock, the handler does not run. If a timeout interceptor abandons a
  * handler that is already running, the lock is held until the handler has finished. The exception is a handler that
- * declares an Observable as its return type: it is unsubscribed, which releases the lock immediately.
+ * declares an Observable as its return type: it is unsubscribed, which releases the lock immediately. A result that is
+ * not an Observable or a stream is passed on after the lock has been released.
  *
  * @param key A string, a list of strings that are locked together, or a function that computes one of these from the
  * ExecutionContext.
@@ -55,8 +57,8 @@ export function LockInterceptor(
 
   class KeyedLockInterceptor implements NestInterceptor, OnApplicationBootstrap {
     /**
-     * Fails the startup if the lock service is missing. LockValidationService cannot report this error in an
-     * application that has no LockModule.
+     * Fails the startup if the lock service is missing. LockExplorer cannot report this error in an application that
+     * has no LockModule.
      */
     onApplicationBootstrap(): void {
       getLockService(this);
@@ -76,10 +78,15 @@ export function LockInterceptor(
         args: [context],
         ...getClientAndInput(context),
       };
-      const callHandler = (getScope: () => StreamScope) => callHandlerInScope(handler, getScope(), () => next.handle());
-      if (!transaction) return runAsObservable(invocation, callHandler);
+      const callHandler = (scope: StreamScope, onPlainResult?: () => void) =>
+        callHandlerInScope({ handler, operation: invocation.operation, scope, onPlainResult }, () => next.handle());
+      if (!transaction) {
+        return holdBackPlainResult((onPlainResult) =>
+          runAsObservable(invocation, (getScope) => callHandler(getScope(), onPlainResult)),
+        );
+      }
       return defer(() =>
-        runAsPromise(invocation, (getScope) => waitForHandler(getScope(), callHandler(getScope))),
+        runAsPromise(invocation, (getScope) => waitForHandler(getScope(), callHandler(getScope()))),
       ).pipe(mergeMap(toObservable));
     }
   }
@@ -88,7 +95,7 @@ export function LockInterceptor(
   const getLockService = injectLockService(prototype, service, operation);
   addLockDeclaration(
     prototype,
-    { name: method.name, operation, method, service, transaction, configError },
+    { kind: 'interceptor', name: method.name, operation, method, service, transaction, configError },
     { key, options, service },
   );
   return mixin(KeyedLockInterceptor);
@@ -103,6 +110,36 @@ function getClientAndInput(context: ExecutionContext): Pick<Invocation, 'client'
   if (context.getType() !== 'http') return { client: undefined };
   const request = context.switchToHttp().getRequest<Record<string, unknown>>();
   return { client: new ClientConnection(request), input: [request.params, request.query, request.body] };
+}
+
+/**
+ * Delays the plain result of a handler until the Observable of the locked call completes, which is after the release.
+ * A gateway or a microservice sends each value immediately, so its client could otherwise find the key still locked.
+ *
+ * An inner interceptor may replace the result. A stream is never delayed, because the lock is held until it has been
+ * read. If a second value follows, the delay ends.
+ *
+ * @param run Creates the Observable of the locked call. Its argument reports that the handler has a plain result.
+ */
+function holdBackPlainResult(run: (onPlainResult: () => void) => Observable<unknown>): Observable<unknown> {
+  return new Observable((subscriber) => {
+    let isNextValuePlain = false;
+    const heldBack: unknown[] = [];
+    const flush = (): void => heldBack.splice(0).forEach((value) => subscriber.next(value));
+    return run(() => (isNextValuePlain = true)).subscribe({
+      next(value) {
+        flush();
+        if (isNextValuePlain && !isStream(value)) heldBack.push(value);
+        else subscriber.next(value);
+        isNextValuePlain = false;
+      },
+      error: (error: unknown) => subscriber.error(error),
+      complete() {
+        flush();
+        subscriber.complete();
+      },
+    });
+  });
 }
 
 /**

@@ -1,65 +1,119 @@
 import 'reflect-metadata';
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { Req } from '@nestjs/common';
+import { Logger, Req, type Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { findClassMethods, getInstanceWrappers } from '../discovery/providers.util.js';
+import { isResolver } from '../discovery/adapters/graphql.adapter.js';
+import { getInterceptors, isSseHandler } from '../discovery/adapters/nest-core.adapter.js';
+import { isGateway } from '../discovery/adapters/websockets.adapter.js';
+import type { MethodWrapping } from '../discovery/method-wrapping.interface.js';
+import { type ClassMethod, getClassMethods, getProviderClass } from '../discovery/providers.util.js';
 import { ClientConnection, type HttpRequest } from '../invocation/client-connection.js';
-import { getLockedMetadata } from '../invocation/locked-metadata.util.js';
+import { getLockDeclarations, getLockedMetadata } from '../invocation/locked-metadata.util.js';
 import type { StreamScope } from '../invocation/stream-scope.js';
-import { type Method, wrapMethod } from '../invocation/wrap-method.util.js';
+import { type Method, walkPrototypeChain } from '../invocation/wrap-method.util.js';
+import { isStream } from '../invocation/wrap-stream.js';
 
-/** The route handlers that LockInterceptors are calling in this async context, each with the scope of its lock. */
-const handlerScopeStorage = new AsyncLocalStorage<
-  readonly { readonly handler: unknown; readonly scope: StreamScope }[]
->();
+/** A call of a handler by a LockInterceptor. */
+interface HandlerCall {
+  readonly handler: object;
+  /** The name of the interceptor and the handler, for a warning. */
+  readonly operation: string;
+  /** The scope of the lock. */
+  readonly scope: StreamScope;
+  /** Called when the handler has returned or resolved with a value that is not an Observable or another stream. */
+  readonly onPlainResult?: (() => void) | undefined;
+}
+
+const logger = new Logger('LockModule');
+/** The calls that LockInterceptors are making in this async context. */
+const handlerCallStorage = new AsyncLocalStorage<readonly HandlerCall[]>();
+/** The wrappers that `trackHandler` has created. */
+const trackedHandlers = new WeakSet<object>();
+/** The handlers without such a wrapper for which a warning has been logged. */
+const reportedHandlers = new WeakSet<object>();
 
 /**
- * Wraps route handlers for two purposes:
- * - An `@Sse` method with `@Locked` receives the connection of its client.
- * - If the application has a LockInterceptor, every handler keeps the scopes of its LockInterceptors open until it has
- *   finished. `callHandlerInScope` relies on this.
- *
- * Call this function before Nest reads the routes.
+ * Returns whether a LockInterceptor may apply to all handlers. That is the case if it is a provider, as for
+ * APP_INTERCEPTOR and `useGlobalInterceptors`. Nest registers a request-scoped APP_INTERCEPTOR among the enhancers
+ * instead, where its token distinguishes it from the class in a `@UseInterceptors` decorator.
  */
-export function wrapRouteHandlers(modules: ModulesContainer): void {
-  const hasLockInterceptor = getInstanceWrappers(modules).some(({ wrapper }) => isLockInterceptor(wrapper.metatype));
-  for (const { prototype, name, method } of findClassMethods(modules)) {
-    // A method without metadata is not a handler, because Nest's decorators add metadata such as the route.
-    if (Reflect.getOwnMetadataKeys(method).length === 0) continue;
-    if (Reflect.hasMetadata('__sse__', method) && getLockedMetadata(method).length > 0)
-      wrapMethod(prototype, name, 'client', (lockedMethod) =>
-        addClientConnectionArgument(lockedMethod, prototype, name),
-      );
-    // `trackHandler` must be applied last, because its wrapper compares itself with `context.getHandler()`.
-    if (hasLockInterceptor) wrapMethod(prototype, name, 'track', trackHandler);
-  }
+export function hasGlobalLockInterceptor(modules: ModulesContainer): boolean {
+  return [...modules.values()]
+    .flatMap(({ providers, injectables }) => [
+      ...providers.values(),
+      ...[...injectables.values()].filter(({ token, metatype }) => token !== metatype),
+    ])
+    .some((wrapper) => isLockInterceptor(getProviderClass(wrapper)));
 }
 
 /**
- * Calls `next`, and keeps `scope` open until the route handler has finished. This matters if an inner interceptor
+ * Returns the wrappers for the handlers of a class, innermost first:
+ * - An `@Sse` method with `@Locked` receives the connection of its client. This function declares that parameter, so
+ *   call it before Nest reads the routes.
+ * - A handler that a LockInterceptor covers keeps the scope of the lock open until it has finished.
+ *   `callHandlerInScope` relies on this.
+ */
+export function getHandlerWrappings(
+  modules: ModulesContainer,
+  type: Type,
+  { isController, hasGlobalInterceptor }: { readonly isController: boolean; readonly hasGlobalInterceptor: boolean },
+): MethodWrapping[] {
+  const hasInterceptor = (target: object): boolean => getInterceptors(target).some(isLockInterceptor);
+  const wrappings: MethodWrapping[] = [];
+  for (const classMethod of getClassMethods(type)) {
+    const { name, method } = classMethod;
+    // A method without metadata is not a handler, because Nest's decorators add metadata such as the route.
+    if (Reflect.getOwnMetadataKeys(method).length === 0) continue;
+    const isCoveredByClass =
+      hasInterceptor(type) ||
+      (hasGlobalInterceptor && (isController || isGateway(modules, type) || isResolver(type, method)));
+    if (isSseHandler(method) && getLockedMetadata(method).length > 0)
+      wrappings.push({ name, purpose: 'client', isCoveredByClass, wrap: addClientConnectionArgument(classMethod) });
+    // `trackHandler` must be applied last, because its wrapper compares itself with `context.getHandler()`.
+    if (isCoveredByClass || hasInterceptor(method))
+      wrappings.push({ name, purpose: 'track', isCoveredByClass, wrap: trackHandler });
+  }
+  return wrappings;
+}
+
+/**
+ * Calls `next`, and keeps the scope open until the route handler has finished. This matters if an inner interceptor
  * abandons the handler, for example after a timeout, because the handler keeps running. If the scope closes before the
  * handler is called, the handler does not run.
  */
-export function callHandlerInScope<T>(handler: unknown, scope: StreamScope, next: () => T): T {
-  return handlerScopeStorage.run([...(handlerScopeStorage.getStore() ?? []), { handler, scope }], next);
+export function callHandlerInScope<T>(call: HandlerCall, next: () => T): T {
+  if (!trackedHandlers.has(call.handler) && !reportedHandlers.has(call.handler)) {
+    reportedHandlers.add(call.handler);
+    logger.warn(
+      `${call.operation}: LockModule has not found this handler at startup. If another interceptor abandons the ` +
+        'handler, for example after a timeout, the lock is released while it still runs. Use @Locked on the handler.',
+    );
+  }
+  return handlerCallStorage.run([...(handlerCallStorage.getStore() ?? []), call], next);
 }
 
-function isLockInterceptor(type: unknown): boolean {
-  const intercept: unknown = typeof type === 'function' ? type.prototype?.intercept : undefined;
-  return typeof intercept === 'function' && getLockedMetadata(intercept).length > 0;
+/** Returns whether a class or an instance is a LockInterceptor, or extends one. */
+function isLockInterceptor(interceptor: object | undefined): boolean {
+  const start = (typeof interceptor === 'function' ? interceptor.prototype : interceptor) as object | undefined;
+  return [...walkPrototypeChain(start ?? null)].flatMap(getLockDeclarations).some(({ kind }) => kind === 'interceptor');
 }
 
 /** Wraps a handler so that the scopes of its LockInterceptors stay open until its promise has settled. */
 function trackHandler(method: Method): Method {
-  return function wrapper(...args) {
-    const scopes = (handlerScopeStorage.getStore() ?? []).flatMap(({ handler, scope }) =>
-      handler === wrapper ? scope : [],
-    );
-    for (const scope of scopes) scope.assertOpen();
+  const wrapper: Method = function (...args) {
+    const calls = (handlerCallStorage.getStore() ?? []).filter(({ handler }) => handler === wrapper);
+    for (const { scope } of calls) scope.assertOpen();
     const result = method.apply(this, args);
-    for (const scope of scopes) scope.holdUntilSettled(result);
+    for (const { scope, onPlainResult } of calls) {
+      scope.holdUntilSettled(result);
+      const report = (value: unknown): void => (isStream(value) ? undefined : onPlainResult?.());
+      if (result instanceof Promise) result.then(report, () => undefined);
+      else report(result);
+    }
     return result;
   };
+  trackedHandlers.add(wrapper);
+  return wrapper;
 }
 
 /**
@@ -68,17 +122,20 @@ function trackHandler(method: Method): Method {
  *
  * An interceptor cannot pass the request instead: the response would start before the lock is acquired, so its status
  * could not be 423.
+ *
+ * @returns A function that wraps the method, and converts the request to a ClientConnection.
  */
-function addClientConnectionArgument(lockedMethod: Method, prototype: object, name: string): Method {
+function addClientConnectionArgument({ prototype, name, method }: ClassMethod): MethodWrapping['wrap'] {
   const parameters = Reflect.getMetadata('design:paramtypes', prototype, name) as readonly unknown[] | undefined;
-  const { length } = parameters ?? lockedMethod;
+  const { length } = parameters ?? method;
   Req()(prototype, name, length);
-  return function (...args) {
-    const request = args[length] as HttpRequest | undefined;
-    // There is no request if the application calls the method directly.
-    return lockedMethod.apply(
-      this,
-      request === undefined ? args : [...args.slice(0, length), new ClientConnection(request)],
-    );
-  };
+  return (lockedMethod) =>
+    function (...args) {
+      const request = args[length] as HttpRequest | undefined;
+      // There is no request if the application calls the method directly.
+      return lockedMethod.apply(
+        this,
+        request === undefined ? args : [...args.slice(0, length), new ClientConnection(request)],
+      );
+    };
 }

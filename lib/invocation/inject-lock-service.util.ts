@@ -1,5 +1,5 @@
 import 'reflect-metadata';
-import { Inject, type OnApplicationBootstrap, Optional } from '@nestjs/common';
+import { Inject, Optional } from '@nestjs/common';
 import { LockManager } from '../core/lock-manager.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
@@ -56,27 +56,6 @@ export function describeMissingService(operation: string, name: string): string 
     'or with isGlobal: false in the module of the class. Its options must not depend on the class, and Nest must create ' +
     'the instance: with new, useFactory or useValue it does not.'
   );
-}
-
-/**
- * Extends the `onApplicationBootstrap` hook of a class, so that it also calls `callback` with the instance and its lock
- * service. The startup fails if the instance has no lock service.
- *
- * @returns The same function as `injectLockService`.
- */
-export function addBootstrapHook(
-  prototype: Partial<OnApplicationBootstrap>,
-  service: string,
-  operation: string,
-  callback: (instance: object, locks: LockManager) => void,
-): (instance: unknown) => LockManager {
-  const getLockService = injectLockService(prototype, service, operation);
-  const originalHook = prototype.onApplicationBootstrap;
-  prototype.onApplicationBootstrap = async function (this: OnApplicationBootstrap) {
-    await originalHook?.call(this);
-    callback(this, getLockService(this));
-  };
-  return getLockService;
 }
 
 function getServiceProperty(name: string): symbol {

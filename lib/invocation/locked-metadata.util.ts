@@ -24,12 +24,14 @@ export function getLockedMetadata(method: object): readonly LockedMetadata[] {
 }
 
 /**
- * Records one use of a lock decorator, such as `@Locked`, for the startup validation and for `attachLockService`.
+ * Records one use of a lock decorator, such as `@Locked`, for LockExplorer and for `attachLockService`.
  *
  * @internal
  */
 export interface LockDeclaration {
-  /** The name of the decorated method. */
+  /** Whether the declaration belongs to a job, a leader or a LockInterceptor. It is undefined for `@Locked`. */
+  readonly kind?: 'job' | 'leader' | 'interceptor';
+  /** The name of the decorated method. For a leader, it is `'onLeadershipAcquired'`. */
   readonly name: string | symbol;
   /** The names of the class and the method, such as `'Orders.ship'`. */
   readonly operation: string;
@@ -47,25 +49,31 @@ export interface LockDeclaration {
   readonly needsScheduledTimes?: boolean;
   /** The error for an invalid key or option, or undefined if all are valid. */
   readonly configError: LockConfigError | undefined;
+  /** Starts the job or the leader election for an instance. Further calls for the same instance do nothing. */
+  readonly start?: (instance: object) => void;
 }
 
 /**
  * Records a lock decorator in the metadata of its class.
  *
- * @param metadata If given, it is stored on the method, where `getLockedMetadata` finds it.
+ * @param metadata If given, it is stored on the method, where `getLockedMetadata` finds it. The declaration is then
+ * stored on the method too, so that LockExplorer finds it if a mixin copies the method to another class.
  * @internal
  */
 export function addLockDeclaration(prototype: object, declaration: LockDeclaration, metadata?: LockedMetadata): void {
   const { method } = declaration;
-  if (metadata !== undefined) Reflect.defineMetadata(LOCKED_METADATA, [...getLockedMetadata(method), metadata], method);
   Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(prototype), declaration], prototype);
+  if (metadata === undefined) return;
+  Reflect.defineMetadata(LOCKED_METADATA, [...getLockedMetadata(method), metadata], method);
+  Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(method), declaration], method);
 }
 
 /**
- * Returns the lock decorators of a class, excluding those of its base classes.
+ * Returns the lock decorators of a prototype, excluding those of its base classes, or the `@Locked` decorators of a
+ * method.
  *
  * @internal
  */
-export function getLockDeclarations(prototype: object): readonly LockDeclaration[] {
-  return (Reflect.getOwnMetadata(DECLARATIONS_METADATA, prototype) as LockDeclaration[] | undefined) ?? [];
+export function getLockDeclarations(target: object): readonly LockDeclaration[] {
+  return (Reflect.getOwnMetadata(DECLARATIONS_METADATA, target) as LockDeclaration[] | undefined) ?? [];
 }

@@ -3,21 +3,40 @@ import 'reflect-metadata';
 export type Method = (this: unknown, ...args: unknown[]) => unknown;
 
 /**
- * The purposes for which each method has been wrapped. Several applications in one process may share a class, and must
- * not wrap its methods twice.
+ * The original method of each wrapper, and the purposes for which it has been wrapped. Several applications in one
+ * process may share a class, and must not wrap its methods twice.
  */
-const purposesByWrapper = new WeakMap<object, readonly string[]>();
+const wrappedMethods = new WeakMap<object, { readonly original: Method; readonly purposes: readonly string[] }>();
 
-/** Replaces a method of a prototype with a wrapper, at most once per purpose. Call it before Nest reads the method. */
-export function wrapMethod(prototype: object, name: string, purpose: string, wrap: (method: Method) => Method): void {
-  const method: unknown = Object.getOwnPropertyDescriptor(prototype, name)?.value;
+/**
+ * Defines a wrapper of a method on `target`, at most once per purpose. If `target` inherits the method, its prototype
+ * stays unchanged. Call this function before Nest reads the method.
+ */
+export function wrapMethod(target: object, name: string, purpose: string, wrap: (method: Method) => Method): void {
+  const method = Reflect.get(target, name) as Method;
   if (typeof method !== 'function') return;
-  const purposes = purposesByWrapper.get(method) ?? [];
+  const isOwn = Object.hasOwn(target, name);
+  const purposes = (isOwn ? wrappedMethods.get(method)?.purposes : undefined) ?? [];
   if (purposes.includes(purpose)) return;
-  const wrapper = wrap(method as Method);
-  copyMethodMetadata(wrapper, method as Method);
-  purposesByWrapper.set(wrapper, [...purposes, purpose]);
-  Object.defineProperty(prototype, name, { value: wrapper });
+  const wrapper = wrap(isOwn ? method : delegateToPrototype(target, name));
+  copyMethodMetadata(wrapper, method);
+  wrappedMethods.set(wrapper, { original: unwrapMethod(method), purposes: [...purposes, purpose] });
+  Object.defineProperty(target, name, { value: wrapper, writable: true, configurable: true });
+}
+
+/** Returns a method without the wrappers of `wrapMethod`. */
+export function unwrapMethod(method: Method): Method {
+  return wrappedMethods.get(method)?.original ?? method;
+}
+
+/**
+ * Returns a function that looks up the inherited method for each call, so that a spy or an instrumentation that is
+ * later put on the class still takes effect. It skips the wrappers of the class, because `target` has its own.
+ */
+function delegateToPrototype(target: object, name: string): Method {
+  return function (...args) {
+    return unwrapMethod(Reflect.get(Object.getPrototypeOf(target) as object, name) as Method).apply(this, args);
+  };
 }
 
 /**

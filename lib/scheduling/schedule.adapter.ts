@@ -1,7 +1,24 @@
+/*
+ * This file has everything that the library knows about `@nestjs/schedule`. Tested with versions 4.0, 4.1, 5.0, 6.0,
+ * 6.1 and 12.0, and with the version of `cron` that each of them installs.
+ *
+ * NAME                                           WHERE               USED FOR
+ * getCronJobs, addCronJob, getTimeouts           SchedulerRegistry   recognizing the package, and finding its jobs
+ * SCHEDULER_TYPE                                 method metadata     the kind of schedule
+ * SCHEDULE_{CRON,INTERVAL,TIMEOUT}_OPTIONS       method metadata     the expression or the delay
+ * cronTime, lastDate, fireOnTick                 CronJob             the tick that a call belongs to
+ * isCallbackRunning, waitForCompletion           CronJob, optional   whether the scheduler is the caller
+ * isActive, or running in cron 3                 CronJob             whether missed ticks count
+ * source, realDate, getNextDateFrom              CronTime            the planned times
+ * timeZone, utcOffset                            CronTime, optional  the planned times
+ * _getNextDateFrom                               CronTime of cron 2  rejecting `@nestjs/schedule` 3 and older
+ */
 import type { ModulesContainer } from '@nestjs/core';
 import type { MissedTickDetector } from './missed-tick-detector.js';
 import { GRACE_PERIOD_MS, type Tick } from './job-runner.js';
 import { type CronTime, formatTickName, type CronSchedule, createCronSchedule, getTimeZone } from './cron-schedule.js';
+import { warnProtectionOff } from '../discovery/adapters/warn-protection-off.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
 import { findProvidersWithMethods } from '../discovery/providers.util.js';
 
 /** The `SchedulerRegistry` of `@nestjs/schedule`, reduced to the members that this library uses. */
@@ -183,8 +200,12 @@ export function hasSchedule(method: unknown): boolean {
  * the topmost one, and so does this function.
  */
 function getScheduleMetadata(method: object): ScheduleMetadata {
-  const type = SCHEDULER_TYPES[Number(Reflect.getMetadata('SCHEDULER_TYPE', method) ?? 0)];
+  const type = getSchedulerType(method);
   return type === undefined ? {} : { [type.toLowerCase()]: Reflect.getMetadata(`SCHEDULE_${type}_OPTIONS`, method) };
+}
+
+function getSchedulerType(method: object): (typeof SCHEDULER_TYPES)[number] {
+  return SCHEDULER_TYPES[Number(Reflect.getMetadata('SCHEDULER_TYPE', method) ?? 0)];
 }
 
 /**
@@ -259,12 +280,51 @@ function patchCallbackRunning(job: CronJob): CronJob {
 }
 
 /**
- * Returns whether the cron job of a method comes from `@nestjs/schedule` 3 or older, which stores time zones
- * differently from later versions.
+ * Checks that the ticks of a method with `@OnOneInstance` can be determined, and logs a warning if a private name is
+ * missing. Call it after the scheduler has registered its jobs.
+ *
+ * @throws LockConfigError if the cron job comes from `@nestjs/schedule` 3 or older, which stores time zones differently
+ * from later versions.
  */
-export function usesScheduleV3OrOlder(method: object, modules: ModulesContainer): boolean {
+export function checkScheduleVersion(operation: string, method: object, modules: ModulesContainer): void {
   const { cron } = getScheduleMetadata(method);
-  return cron !== undefined && findAndPatchCronJobs(cron, modules).some(({ cronTime }) => isCronV2(cronTime));
+  const missingName = cron === undefined ? findMissingMetadataKey(method) : findMissingCronJobMember(modules);
+  if (missingName !== undefined) {
+    const protection = 'running each tick of an @OnOneInstance job on exactly one replica';
+    warnProtectionOff(modules, { packageName: '@nestjs/schedule', missingName, protection });
+  } else if (cron !== undefined && findAndPatchCronJobs(cron, modules).some(({ cronTime }) => isCronV2(cronTime))) {
+    throw new LockConfigError(
+      `${operation}: @OnOneInstance cannot read the cron jobs of @nestjs/schedule 3 or older. Update @nestjs/schedule ` +
+        'to 4 or later.',
+    );
+  }
+}
+
+/** A schedule decorator sets two metadata keys. Returns the name of the other key if a method has only one of them. */
+function findMissingMetadataKey(method: object): string | undefined {
+  const hasOptions = SCHEDULER_TYPES.some((type) => Reflect.hasMetadata(`SCHEDULE_${type}_OPTIONS`, method));
+  const type = getSchedulerType(method);
+  if (type === undefined) return hasOptions || hasSchedule(method) ? 'SCHEDULER_TYPE' : undefined;
+  const key = `SCHEDULE_${type}_OPTIONS`;
+  return Reflect.hasMetadata(key, method) ? undefined : key;
+}
+
+/**
+ * Returns the name of a required member that no registered cron job has. One job with the member is enough, because the
+ * application may have added jobs from another version of `cron`.
+ */
+function findMissingCronJobMember(modules: ModulesContainer): string | undefined {
+  const jobs = findSchedulerRegistries(modules).flatMap((registry) => [...registry.getCronJobs().values()]);
+  if (jobs.length === 0) return undefined;
+  const cronTimes = jobs.flatMap(({ cronTime }: Partial<CronJob>) => cronTime ?? []);
+  if (cronTimes.length === 0) return 'cronTime';
+  if (cronTimes.some(isCronV2)) return undefined;
+  const isMissingIn = (objects: readonly object[], name: string): boolean => !objects.some((object) => name in object);
+  if (isMissingIn(jobs, 'isActive') && isMissingIn(jobs, 'running')) return 'isActive';
+  return (
+    ['lastDate', 'fireOnTick'].find((name) => isMissingIn(jobs, name)) ??
+    ['source', 'realDate', 'getNextDateFrom'].find((name) => isMissingIn(cronTimes, name))
+  );
 }
 
 function isCronV2(cronTime: CronTime): boolean {

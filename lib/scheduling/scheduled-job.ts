@@ -1,15 +1,16 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { Inject, Logger, Optional } from '@nestjs/common';
-import { ModulesContainer } from '@nestjs/core';
+import { Logger } from '@nestjs/common';
+import type { ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/internals.js';
 import { normalizeKeys } from '../core/keys.js';
 import { LockManager } from '../core/lock-manager.js';
 import { sleep } from '../core/utils/sleep.js';
 import { assertKnownOptions } from '../core/utils/validate-options.js';
+import { getModules, watchInstances } from '../discovery/watch-instances.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { formatDuration, formatValue } from '../errors/messages.js';
 import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
-import { addBootstrapHook } from '../invocation/inject-lock-service.util.js';
+import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { captureConfigError } from '../invocation/resolve-invocation.js';
 import { runLocked } from '../invocation/run-locked.js';
 import { copyMethodMetadata } from '../invocation/wrap-method.util.js';
@@ -27,13 +28,8 @@ import {
   waitsForCompletion,
 } from './schedule.adapter.js';
 
-/** The property into which Nest injects its `ModulesContainer`, which is used to find the `SchedulerRegistry`. */
-const MODULES = Symbol.for('nestjs-locked:modules');
-
 /** A provider instance that has a scheduled method. */
-type ScheduledInstance = object & { readonly [MODULES]?: ModulesContainer } & Readonly<
-    Record<string | symbol, unknown>
-  >;
+type ScheduledInstance = Readonly<Record<string | symbol, unknown>>;
 type Method = (this: object, ...args: unknown[]) => unknown;
 
 const JOB_OPTIONS: Record<keyof JobOptions, true> = { key: true, service: true };
@@ -126,6 +122,7 @@ export class ScheduledJob {
   private oneInstance: DecoratorConfig | undefined;
   private withoutOverlapping: DecoratorConfig | undefined;
   private readonly stateByInstance = new WeakMap<object, JobState>();
+  private readonly startedInstances = new WeakSet<object>();
 
   /**
    * Returns the job of a method. The first call creates the job, and replaces the method with a wrapper that runs it.
@@ -141,8 +138,7 @@ export class ScheduledJob {
     copyMethodMetadata(wrapper, method);
     jobsByMethod.set(wrapper, job);
     descriptor.value = wrapper;
-    Inject(ModulesContainer)(target, MODULES);
-    Optional()(target, MODULES);
+    watchInstances(target);
     return job;
   }
 
@@ -156,14 +152,24 @@ export class ScheduledJob {
     const { key, service = DEFAULT_MODULE_NAME } = options;
     const operation = this.getOperation(target);
     const configError = captureConfigError(operation, () => validateOptions(decorator, options));
-    const jobFlags = { isNamedByClass: key === undefined, needsScheduledTimes: decorator === 'oneInstance' };
-    addLockDeclaration(target, { name: this.name, operation, method, service, configError, ...jobFlags });
-    const getLockManager = addBootstrapHook(target, service, operation, (instance) => {
-      if (decorator === 'withoutOverlapping' || configError !== undefined) return;
-      this.warnIfNotScheduled(operation, [target, instance], (instance as ScheduledInstance)[MODULES]);
-      this.start(instance as ScheduledInstance, { ...options, getLockManager });
+    const config = { ...options, getLockManager: injectLockService(target, service, operation) };
+    this[decorator] = config;
+    const start = (instance: object): void => {
+      if (this.startedInstances.has(instance)) return;
+      this.startedInstances.add(instance);
+      this.warnIfNotScheduled(operation, [target, instance], getModules(instance));
+      this.start(instance as ScheduledInstance, config);
+    };
+    addLockDeclaration(target, {
+      kind: 'job',
+      name: this.name,
+      operation,
+      method,
+      service,
+      configError,
+      isNamedByClass: key === undefined,
+      ...(decorator === 'oneInstance' && { needsScheduledTimes: true, start }),
     });
-    this[decorator] = { ...options, getLockManager };
   }
 
   /**
@@ -173,15 +179,18 @@ export class ScheduledJob {
    */
   private start(instance: ScheduledInstance, config: DecoratorConfig): void {
     const method = instance[this.name] as object;
-    const modules = instance[MODULES];
+    const modules = getModules(instance);
     if (config.catchUpMs !== undefined && !hasCronExpression(method))
       throw new LockConfigError(
         `${this.getOperation(instance)}: catchUpMs needs @Cron with an expression, such as '0 3 * * *'`,
       );
+    if (isMock(config.getLockManager(instance))) return;
+    // The scheduler starts its timers earlier, so a `@Timeout` may have fired during a slow bootstrap hook.
+    const hasBeenCalled = this.stateByInstance.has(instance);
     const { missedTickDetector, runner, adapter } = this.getState(instance, config);
     const { runtime } = runner;
-    adapter.startedAt = Date.now();
-    if (modules === undefined || !hasCronExpression(method) || isMock(config.getLockManager(instance))) return;
+    if (!hasBeenCalled) adapter.startedAt = Date.now();
+    if (modules === undefined || !hasCronExpression(method)) return;
     const startWhenActive = async (): Promise<void> => {
       for (
         let waitMs = 100;
@@ -232,7 +241,7 @@ export class ScheduledJob {
       return guardedBody();
     }
     const resolveTick = (): Tick | undefined =>
-      adapter.resolveTick(instance[this.name] as object, instance[MODULES], Date.now());
+      adapter.resolveTick(instance[this.name] as object, getModules(instance), Date.now());
     // If a job is due during startup, the scheduler calls the method just before it registers the job. So try again one
     // microtask later.
     const tick = resolveTick() ?? (await Promise.resolve().then(resolveTick));
@@ -250,7 +259,7 @@ export class ScheduledJob {
     // Call the method through the instance, as the scheduler does, so that the decorators above this one also apply.
     const call = (): unknown => (instance[this.name] as Method).call(instance);
     const log = (error: unknown): void => logger.error(error);
-    const [method, modules] = [instance[this.name] as object, instance[MODULES]];
+    const [method, modules] = [instance[this.name] as object, getModules(instance)];
     const isActive = (scheduleName?: string): boolean => {
       const schedule = modules && findActiveSchedule(method, modules);
       return (
@@ -278,6 +287,9 @@ export class ScheduledJob {
     const locks = getLockManager(instance);
     const operation = this.getOperation(instance);
     const job = key ?? operation;
+    // A mock has no events, and does not know whether the application is shutting down.
+    if (isMock(locks))
+      return runLocked({ locks, keys: [job], options: { operation, waitMs: 0 }, onBusy: 'skip' }, body);
     const currentRun = getCurrentRun();
     const run = currentRun?.runner === this.stateByInstance.get(instance)?.runner ? currentRun : undefined;
     const reportSkip = async (): Promise<void> => {

@@ -16,8 +16,10 @@ const IDLE_TIMEOUT_MS = 100;
 const FIRST_REQUEST_TIMEOUT_MS = 1_000;
 /** The drainer polls for new connections. The server stops listening when this many polls in a row have found none. */
 const REQUIRED_EMPTY_POLLS = 5;
-/** The server stops listening after this many milliseconds, even if new connections keep arriving. */
+/** After this many milliseconds, the drainer stops waiting for a gap between new connections. */
 const ACCEPT_TIMEOUT_MS = 1_000;
+/** How many connections the operating system queues for a server, with the default `backlog` of Node.js. */
+const MAX_QUEUED_CONNECTIONS = 512;
 const POLL_INTERVAL_MS = 5;
 
 /**
@@ -51,7 +53,7 @@ export class HttpDrainer {
   private readonly sockets = new OpenSockets();
   private readonly sessions = new TransientMap<ServerHttp2Session, ServerHttp2Session>();
   private isDraining = false;
-  /** The time at which idle connections are closed. Each new request resets this deadline. */
+  /** The time at which idle connections are closed. A new request may postpone this deadline. */
   private idleDeadline = 0;
 
   constructor(private readonly server: Server) {
@@ -59,7 +61,7 @@ export class HttpDrainer {
     server.prependListener('request', (_request: IncomingMessage | Http2ServerRequest, response: Response) => {
       trackUntilClosed(this.responses, response);
       if (!this.isDraining) return;
-      this.idleDeadline = performance.now() + IDLE_TIMEOUT_MS;
+      this.idleDeadline = Math.max(this.idleDeadline, performance.now() + IDLE_TIMEOUT_MS);
       setConnectionCloseHeader(response);
     });
     server.on('connection', (socket: Socket) => this.sockets.add(socket));
@@ -75,7 +77,7 @@ export class HttpDrainer {
    */
   async drain(signal: AbortSignal, nextRequestMs = IDLE_TIMEOUT_MS): Promise<void> {
     if (!this.server.listening) return;
-    await this.acceptPendingConnections();
+    await this.acceptPendingConnections(signal);
     this.isDraining = true;
     // Use `close` of net.Server, because `close` of http.Server also closes idle connections immediately.
     Server.prototype.close.call(this.server);
@@ -83,12 +85,13 @@ export class HttpDrainer {
     // GOAWAY stops an HTTP/2 client from opening streams. It carries the highest possible stream ID, so that the
     // streams in flight are still served.
     for (const session of this.sessions.values()) session.goaway(0, 2 ** 31 - 1);
-    this.idleDeadline = performance.now() + nextRequestMs;
-    while (!signal.aborted && this.hasPendingRequests) {
-      await waitForNextPoll();
+    let polledAt = performance.now();
+    this.idleDeadline = polledAt + nextRequestMs;
+    while (!signal.aborted && this.hasPendingRequests(polledAt)) {
+      polledAt = await waitForNextPoll();
       // Close idle connections before the last response is sent, because that response may trigger new requests on
       // them.
-      if (performance.now() >= this.idleDeadline) this.closeIdleConnections();
+      if (polledAt >= this.idleDeadline) this.closeIdleConnections();
     }
     for (const session of this.sessions.values()) session.close();
     this.closeIdleConnections();
@@ -97,14 +100,14 @@ export class HttpDrainer {
   }
 
   /**
-   * Whether a request is in progress, or may still arrive on an open connection. A request whose response is being
-   * streamed does not count as in progress.
+   * Returns whether a request is in progress, or may still arrive on an open connection. A request whose response is
+   * being streamed does not count as in progress.
    */
-  private get hasPendingRequests(): boolean {
+  private hasPendingRequests(polledAt: number): boolean {
     if (this.responses.values().some(shouldWaitForResponse)) return true;
     const sockets = this.sockets.values();
     const waitMs = sockets.some(isUnused) ? FIRST_REQUEST_TIMEOUT_MS : 0;
-    return sockets.length > 0 && performance.now() < this.idleDeadline + waitMs;
+    return sockets.length > 0 && polledAt < this.idleDeadline + waitMs;
   }
 
   private closeIdleConnections(): void {
@@ -113,11 +116,11 @@ export class HttpDrainer {
   }
 
   /**
-   * Waits until no new connections arrive, but at most for `ACCEPT_TIMEOUT_MS`. Closing a server resets the connections
-   * that the operating system has accepted but Node.js has not. Clients open many connections at once, and Node.js
-   * accepts only one in each turn of the event loop.
+   * Waits until no new connections arrive, or for `ACCEPT_TIMEOUT_MS`, and then accepts the connections that are still
+   * queued. Closing a server resets the connections that the operating system has accepted but Node.js has not. Clients
+   * open many connections at once, and Node.js accepts only one in each turn of the event loop.
    */
-  private async acceptPendingConnections(): Promise<void> {
+  private async acceptPendingConnections(signal: AbortSignal): Promise<void> {
     const deadline = performance.now() + ACCEPT_TIMEOUT_MS;
     let emptyPolls = 0;
     const onConnection = (): void => void (emptyPolls = 0);
@@ -126,6 +129,11 @@ export class HttpDrainer {
       emptyPolls += 1;
       await waitForNextPoll();
     }
+    for (let turn = 0; turn < MAX_QUEUED_CONNECTIONS && !signal.aborted; turn += 1) {
+      emptyPolls += 1;
+      await nextTurn();
+      if (emptyPolls > 0) break;
+    }
     this.server.off('connection', onConnection);
   }
 }
@@ -133,10 +141,15 @@ export class HttpDrainer {
 /**
  * Waits for the poll interval and then for the I/O phase of the event loop. Node.js runs timers before it processes new
  * connections and requests, so a timer alone could miss them.
+ *
+ * Returns a time before that I/O phase, so all requests that had arrived by that time have been read. The current time
+ * gives no such guarantee, because a busy machine may have paused the process since the I/O phase.
  */
-async function waitForNextPoll(): Promise<void> {
+async function waitForNextPoll(): Promise<number> {
   await sleep(POLL_INTERVAL_MS);
+  const polledAt = performance.now();
   await nextTurn();
+  return polledAt;
 }
 
 function trackUntilClosed<T extends { once(event: 'close', listener: () => void): unknown }>(

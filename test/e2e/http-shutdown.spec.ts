@@ -1,10 +1,10 @@
 import { once } from 'node:events';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { connect as connectHttp2, createServer as createHttp2Server, type Http2ServerResponse } from 'node:http2';
-import { type AddressInfo, connect, type Server as NetServer } from 'node:net';
+import { type AddressInfo, connect, type Server as NetServer, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { beforeEach, expect, it } from '@jest/globals';
+import { beforeEach, expect, it, jest } from '@jest/globals';
 import { HttpDrainer } from '../../lib/shutdown/http-drainer.js';
 import { advanceSeconds, freezeTime, until } from '../support/apps.js';
 
@@ -21,28 +21,87 @@ function closed(server: Server): Promise<unknown> {
   return new Promise((resolve) => server.close(resolve));
 }
 
-it('answers the next request on an idle connection, tells its client to close, and waits for no other one', async () => {
+const REQUEST = 'GET / HTTP/1.1\r\nHost: a\r\n\r\n';
+const LAST_REQUEST = 'GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n';
+
+/** Resolves with the `Connection` headers of all responses on a socket, when the server has closed it. */
+async function readConnectionHeaders(socket: Socket): Promise<string[]> {
+  return (await text(socket)).match(/(?<=^Connection: )\S+/gm) ?? [];
+}
+
+it('keeps all idle connections for their next request, tells their clients to close, and then closes the rest', async () => {
   const server = createServer({ keepAliveTimeout: 600_000 }, (_request, response) => response.end('answer'));
   const drainer = new HttpDrainer(server);
   const port = await listen(server);
-  const sockets = [connect(port, '127.0.0.1'), connect(port, '127.0.0.1')];
-  const answers = sockets.map((socket) => text(socket));
+  const sockets = Array.from({ length: 3 }, () => connect(port, '127.0.0.1'));
+  const headers = sockets.map(readConnectionHeaders);
   for (const socket of sockets) {
-    socket.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
+    socket.write(REQUEST);
     await once(socket, 'data');
   }
-  const left = drainer.drain(new AbortController().signal, 600_000);
+  const drained = drainer.drain(new AbortController().signal, 200_000);
   await until(() => !server.listening);
-  // This is longer than the shutdown would otherwise keep the connection. Then it gets real time to poll.
-  await advanceSeconds(60);
-  await sleep(30);
-  sockets[0]!.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
-  await answers[0];
-  await advanceSeconds(1);
-  await left;
-  const connections = (await Promise.all(answers)).map((all) => all.match(/(?<=^Connection: )\S+/gm));
-  expect(connections).toEqual([['keep-alive', 'close'], ['keep-alive']]);
+  for (const index of [0, 1]) {
+    // This is longer than the shutdown would otherwise keep the connection. Then it gets real time to poll.
+    await advanceSeconds(60);
+    await sleep(30);
+    sockets[index]!.write(REQUEST);
+    await headers[index];
+  }
+  await advanceSeconds(80);
+  await drained;
+  expect(await Promise.all(headers)).toEqual([['keep-alive', 'close'], ['keep-alive', 'close'], ['keep-alive']]);
   await closed(server);
+});
+
+it.each([
+  ['an idle', [REQUEST], ['keep-alive', 'close']],
+  ['an unused', [], ['close']],
+])('answers a request that arrives on %s connection while the process is paused', async (_kind, earlier, expected) => {
+  const server = createServer({ keepAliveTimeout: 600_000 }, (_request, response) => response.end('answer'));
+  const drainer = new HttpDrainer(server);
+  const socket = connect(await listen(server), '127.0.0.1');
+  const headers = readConnectionHeaders(socket);
+  await once(socket, 'connect');
+  for (const request of earlier) {
+    socket.write(request);
+    await once(socket, 'data');
+  }
+  const drained = drainer.drain(new AbortController().signal);
+  await until(() => !server.listening);
+  // The process is paused just before the drainer next reads the clock.
+  jest.spyOn(performance, 'now').mockImplementationOnce(() => {
+    socket.write(REQUEST);
+    jest.advanceTimersByTime(60_000);
+    return performance.now();
+  });
+  expect(await headers).toEqual(expected);
+  await drained;
+  await closed(server);
+});
+
+it('accepts the queued connections of a busy server, even after the time for new connections is over', async () => {
+  const server = createServer((_request, response) => response.end('answer'));
+  // Each turn of the event loop takes longer than the poll interval of the drainer.
+  server.on('connection', () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10));
+  const drainer = new HttpDrainer(server);
+  const port = await listen(server);
+  const sockets = Array.from({ length: 20 }, () => connect(port, '127.0.0.1'));
+  for (const socket of sockets) socket.write(LAST_REQUEST);
+  const drained = drainer.drain(new AbortController().signal);
+  jest.advanceTimersByTime(60_000);
+  expect(await Promise.all(sockets.map(readConnectionHeaders))).toEqual(sockets.map(() => ['close']));
+  await drained;
+  await closed(server);
+});
+
+it('a plain Node.js server also resets a connection that arrives between its last accept and its close', async () => {
+  const server = createServer((_request, response) => response.end('answer'));
+  const socket = connect(await listen(server), '127.0.0.1');
+  socket.write(REQUEST);
+  // The socket connects in the next tick, and the server would accept it in the next turn of the event loop.
+  process.nextTick(() => server.close());
+  await expect(text(socket)).rejects.toMatchObject({ code: 'ECONNRESET' });
 });
 
 it('answers the requests on connections that the system has accepted, but the server has not', async () => {
@@ -50,7 +109,7 @@ it('answers the requests on connections that the system has accepted, but the se
   const drainer = new HttpDrainer(server);
   const port = await listen(server);
   const sockets = Array.from({ length: 20 }, () => connect(port, '127.0.0.1'));
-  for (const socket of sockets) socket.write('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
+  for (const socket of sockets) socket.write(LAST_REQUEST);
   const answers = Promise.all(sockets.map((socket) => text(socket)));
   // The sockets connect in the next tick, and the server accepts them in later turns of the event loop.
   await new Promise((resolve) => process.nextTick(resolve));

@@ -14,11 +14,12 @@ import {
   Query,
   Scope,
   Sse,
+  StreamableFile,
   UnauthorizedException,
   UseGuards,
   UseInterceptors,
 } from '@nestjs/common';
-import { Observable, Subject, timeout } from 'rxjs';
+import { concatWith, map, Observable, of, Subject, timeout, toArray } from 'rxjs';
 import { LockConfigError, LockInterceptor, LockModule, LockService, type TransactionRunner } from 'nestjs-locked';
 import {
   flushEventLoop,
@@ -195,6 +196,32 @@ describe('LockInterceptor', () => {
     expect(String(log.errors[0])).toContain('CartController.nameless: key "cart:undefined"');
     // The client has sent this word itself.
     expect(await (await send('/cart/nameless?user=undefined', anonymous)).text()).toBe('added');
+  });
+
+  it('passes on a stream or more values that an inner interceptor makes of a plain result', async () => {
+    const toFile: NestInterceptor = {
+      intercept: (_context, next) => next.handle().pipe(map((text: string) => new StreamableFile(Buffer.from(text)))),
+    };
+    const append: NestInterceptor = { intercept: (_context, next) => next.handle().pipe(concatWith(of('second'))) };
+    const join: NestInterceptor = { intercept: (_context, next) => next.handle().pipe(toArray()) };
+
+    @Controller()
+    class Reports {
+      @Get('file')
+      @UseInterceptors(LockInterceptor('report'), toFile)
+      file(): string {
+        return 'report';
+      }
+
+      @Get('values')
+      @UseInterceptors(join, LockInterceptor('report'), append)
+      values(): string {
+        return 'first';
+      }
+    }
+    const get = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Reports] });
+    expect(await (await get('/file')).text()).toBe('report');
+    expect(await (await get('/values')).json()).toEqual(['first', 'second']);
   });
 
   it('fails the start without LockModule, or with an unknown service name', async () => {

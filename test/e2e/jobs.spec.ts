@@ -412,7 +412,7 @@ describe('@OnOneInstance', () => {
     expect([runs, log.errors]).toEqual([['ran'], []]);
   });
 
-  it('fails the start without a LockModule, and if two classes have a job with one name', async () => {
+  it('fails the start if two classes have a job with one name', async () => {
     const jobs = (): Type => {
       @Injectable()
       class Tasks {
@@ -422,11 +422,7 @@ describe('@OnOneInstance', () => {
       }
       return Tasks;
     };
-    const schedule = ScheduleModule.forRoot();
-    await expect(startApp({ imports: [schedule], providers: [jobs()] })).rejects.toThrow(
-      /^Tasks\.handleCron needs the lock service 'default', .* Import LockModule/,
-    );
-    const imports = [schedule, LockModule.forRoot()];
+    const imports = [ScheduleModule.forRoot(), LockModule.forRoot()];
     await expect(startApp({ imports, providers: [jobs(), jobs()] })).rejects.toThrow(
       'Two classes have a job with the name Tasks.handleCron. Set another key in one of them.',
     );

@@ -1,14 +1,19 @@
+import type { Server } from 'node:http';
 import { afterEach, describe, expect, it } from '@jest/globals';
 import {
   type BeforeApplicationShutdown,
-  Global,
+  Controller,
+  type DynamicModule,
+  Get,
   Inject,
   Injectable,
   type INestApplication,
   Module,
+  type ModuleMetadata,
   type OnApplicationShutdown,
   type OnModuleDestroy,
   Scope,
+  type Type,
 } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import {
@@ -31,6 +36,7 @@ import {
   getQueueCounts,
   CriticalSection,
   startApp,
+  startHttpApp,
   until,
 } from '../support/apps.js';
 
@@ -345,7 +351,30 @@ describe('shutdown', () => {
     expect(await running).toMatchObject({ code: 'LOCK_BACKEND' });
   });
 
-  it('closes the backend before a global module that may provide its connections', async () => {
+  /** The places of a provider in an application, relative to LockModule. */
+  const places: [string, (provider: Type, locks: DynamicModule) => ModuleMetadata][] = [
+    ['the root module', (provider, locks) => ({ imports: [locks], providers: [provider] })],
+    ['an ordinary module', (provider, locks) => ({ imports: [locks, createModule(provider, false)] })],
+    ['an earlier global module', (provider, locks) => ({ imports: [createModule(provider, true), locks] })],
+    ['a later global module', (provider, locks) => ({ imports: [locks, createModule(provider, true)] })],
+  ];
+
+  function createModule(provider: Type, global: boolean): DynamicModule {
+    @Module({})
+    class OtherModule {}
+    return { module: OtherModule, global, providers: [provider] };
+  }
+
+  @Controller()
+  class HomeController {
+    @Get()
+    @Locked('home')
+    async index(): Promise<string> {
+      return 'served';
+    }
+  }
+
+  it.each(places)('closes the backend before %s that may provide its connections', async (_place, place) => {
     const ended: string[] = [];
 
     @Injectable()
@@ -355,14 +384,54 @@ describe('shutdown', () => {
       }
     }
 
-    @Global()
-    @Module({ providers: [Connections] })
-    class DatabaseModule {}
-
     const backend = Object.assign(new MemoryBackend(), { close: async () => void ended.push('backend') });
-    const app = await startApp({ imports: [LockModule.forRoot({ backend }), DatabaseModule] });
+    const app = await startApp(place(Connections, LockModule.forRoot({ backend })));
     await app.close();
     expect(ended).toEqual(['backend', 'connections']);
+  });
+
+  it.each(places)('keeps its port and its locks while a hook of %s pauses', async (_place, place) => {
+    const pause = new CriticalSection();
+
+    @Injectable()
+    class Pause implements BeforeApplicationShutdown {
+      beforeApplicationShutdown(): Promise<void> {
+        return pause.run();
+      }
+    }
+
+    const client = await startHttpApp({ ...place(Pause, LockModule.forRoot()), controllers: [HomeController] });
+    const closing = client.app.close();
+    try {
+      await until(() => pause.activeCount === 1);
+      expect(client.app.get(LockService).isClosing).toBe(false);
+      expect(await (await client('/')).text()).toBe('served');
+    } finally {
+      pause.open();
+      await closing;
+    }
+  });
+
+  it('leaves the server to Nest if one LockModule has drainOnShutdown: false, and still waits for calls', async () => {
+    room.current = new CriticalSection();
+    const { app } = await startHttpApp({
+      imports: [
+        LockModule.forRoot({ drainMs: 600_000 }),
+        LockModule.forRoot({ name: 'other', drainOnShutdown: false }),
+      ],
+      providers: [Work],
+    });
+    const [server, locks] = [app.getHttpServer() as Server, app.get(LockService)];
+    expect(server.listenerCount('request')).toBe(1);
+    const running = app.get(Work).run();
+    await until(() => room.current.activeCount === 1);
+    const serverClosed = new Promise((resolve) => server.once('close', () => resolve(locks.isClosing)));
+    const closing = app.close();
+    const wasDrainingBeforeServerClosed = await serverClosed;
+    await until(() => locks.isClosing);
+    room.current.open();
+    expect([wasDrainingBeforeServerClosed, await running]).toEqual([false, 'done']);
+    await closing;
   });
 
   it('lets the shutdown hooks of other modules acquire locks', async () => {

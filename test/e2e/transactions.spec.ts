@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream';
 import { beforeEach, describe, expect, it } from '@jest/globals';
-import { Controller, Get, Injectable, type Type, UseInterceptors } from '@nestjs/common';
+import { Controller, Get, Injectable, type Provider, UseInterceptors } from '@nestjs/common';
+import { Timeout } from '@nestjs/schedule';
 import { Observable, of } from 'rxjs';
 import {
   LockConfigError,
@@ -8,7 +9,9 @@ import {
   LockInterceptor,
   LockModule,
   LockService,
+  OnOneInstance,
   type TransactionRunner,
+  WithoutOverlapping,
 } from 'nestjs-locked';
 import { LogCollector, getStartupProblems, startHttpApp, startApp } from '../support/apps.js';
 
@@ -78,46 +81,28 @@ describe('a decorator above @Locked', () => {
     (_target, _name, descriptor: PropertyDescriptor) => {
       descriptor.value = wrap(descriptor.value as Method);
     };
-  /** A decorator whose wrapper has the call in its source text. */
-  const Calling = (call: string): MethodDecorator =>
-    replace((method) => new Function('method', `return async function (...args) { ${call}; }`)(method) as Method);
+  const Wrapped = replace(
+    (method) =>
+      function (...args) {
+        return method.apply(this, args);
+      },
+  );
+  const Proxied = replace((method) => new Proxy(method, {}));
 
-  const Transactional = Calling('database.transaction(method)');
-  const Measured = Calling('apm.startTransaction(); method()');
+  // The integration tests of the ORMs use the real packages.
+  class TransactionHost {
+    withoutTransaction(): void {}
+  }
+  const dataSource = { provide: 'DataSource', useFactory: async () => ({ '@transactional/data-source': 'default' }) };
 
-  /** Starts an application with the class, and returns the methods for which the start-up check has warned. */
-  async function warnedFor(type: Type): Promise<string[]> {
-    // As in an application with @nestjs-cls/transactional.
-    class TransactionHost {
-      withoutTransaction(): void {}
-    }
+  /** Starts an application with the providers, and returns the methods for which the start-up check has warned. */
+  async function warnedFor(...providers: Provider[]): Promise<string[]> {
     const log = new LogCollector();
-    await startApp({ imports: [LockModule.forRoot()], providers: [type, TransactionHost] }, log);
+    await startApp({ imports: [LockModule.forRoot()], providers }, log);
     return log.warnings.flatMap((warning) => warning.match(/(?<=\w\.)\w+(?=: a decorator above)/g) ?? []);
   }
 
-  it.each([
-    ['this.db.runTransaction(method)', true],
-    ['transaction(method)', true],
-    ['(0, orm.withTransaction)(method)', true],
-    ['prisma.$transaction(method)', true],
-    ['pool.executeTransaction(method)', true],
-    ['session.startTransaction(); await method(); await session.commitTransaction()', true],
-    ['const transaction = apm.startTransaction(); await method(); transaction.end()', false],
-    ['newrelic.startBackgroundTransaction(method)', false],
-    ['apm.setTransactionName(method.name); sentry.getTransaction()', false],
-  ])('seems to open a transaction if it calls %s: %j', async (call, expected) => {
-    @Injectable()
-    class Wallet {
-      @Calling(call)
-      @Locked('a')
-      async pay(): Promise<void> {}
-    }
-    expect(await warnedFor(Wallet)).toEqual(expected ? ['pay'] : []);
-  });
-
-  it('may be a Proxy, which counts as a transaction unless one stands below the lock decorator', async () => {
-    const Proxied = replace((method) => new Proxy(method, {}));
+  it('counts as a transaction of nestjs-cls if it is a Proxy, unless one stands below the lock decorator', async () => {
     @Injectable()
     class Wallet {
       @Proxied
@@ -128,33 +113,48 @@ describe('a decorator above @Locked', () => {
       @Locked('a')
       @Proxied
       async right(): Promise<void> {}
+
+      @Wrapped
+      @Locked('a')
+      async measured(): Promise<void> {}
     }
-    expect(await warnedFor(Wallet)).toEqual(['wrong']);
+    expect(await warnedFor(Wallet, TransactionHost)).toEqual(['wrong']);
+    expect(await warnedFor(Wallet)).toEqual([]);
   });
 
-  it('is a warning at start-up if it seems to open a transaction, also above another decorator', async () => {
+  it('may be a transaction if the application has a DataSource of typeorm-transactional', async () => {
+    class Account {
+      @Wrapped
+      @Locked('a')
+      async inherited(): Promise<void> {}
+    }
+
     @Injectable()
-    class Wallet {
-      @Transactional
-      @Locked('a')
-      async next(): Promise<void> {}
-
-      @Transactional
-      @Measured
-      @Locked('a')
-      async over(): Promise<void> {}
-
-      @Transactional
+    class Wallet extends Account {
+      @Wrapped
       @Locked('b')
       @Locked('a')
       async twice(): Promise<void> {}
 
-      @Measured
+      @Locked('b')
+      @Wrapped
       @Locked('a')
-      @Transactional
+      async between(): Promise<void> {}
+
+      @Locked('b')
+      @Locked('a')
+      @Wrapped
       async right(): Promise<void> {}
+
+      @Timeout(600_000)
+      @OnOneInstance()
+      @WithoutOverlapping()
+      @Locked('a')
+      @Wrapped
+      async job(): Promise<void> {}
     }
-    expect(await warnedFor(Wallet)).toEqual(['next', 'over', 'twice']);
+    expect(await warnedFor(Wallet, dataSource)).toEqual(['twice', 'between', 'inherited']);
+    expect(await warnedFor(Wallet)).toEqual([]);
   });
 });
 

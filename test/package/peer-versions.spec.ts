@@ -64,8 +64,34 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
     });
   });
 
-  it('drains the locks after the hooks of the application, and closes them before global modules', () => {
-    expect(run('shutdown')).toEqual({ isDrainingBeforeHooks: false, isClosedBeforeConnections: true });
+  it('drains after the hooks of every module, and closes the locks before their connections', () => {
+    const seen = { isServingInPause: true, isClosedBeforeConnections: true };
+    expect(run('shutdown')).toEqual({
+      root: seen,
+      ordinary: seen,
+      globalBefore: seen,
+      globalAfter: seen,
+      globalNested: seen,
+    });
+  });
+
+  it('starts a leader, or warns once that it can never run', () => {
+    expect(run('leaders', 'singleton,subclass,requestScoped')).toEqual({
+      singleton: { leads: true, warnings: 0 },
+      subclass: { leads: true, warnings: 0 },
+      requestScoped: { leads: false, warnings: 1 },
+    });
+  });
+
+  // Nest 10.0 injects nothing from global modules into a lazy module, so nothing can notice its leader.
+  if (nest !== '10.0.0') {
+    it('warns once about a leader in a lazy module', () => {
+      expect(run('leaders', 'lazy')).toEqual({ lazy: { leads: false, warnings: 1 } });
+    });
+  }
+
+  it('keeps its one backend if a lazy module imports LockModule again', () => {
+    expect(run('lazyModule')).toEqual({ created: 1, closed: 1, hasSameService: true, isServingInPause: true });
   });
 
   it('keeps two LockModules apart', () => {

@@ -138,6 +138,9 @@ it('a warning at start-up names a lock inside of @Transactional if LockModule ha
     async pay(): Promise<void> {}
   }
   const log = new LogCollector();
-  await startApp({ imports: [LockModule.forRoot()], providers: [Mistakes] }, log);
-  expect(log.warnings).toEqual([expect.stringMatching(/Mistakes\.pay: .* seems to open a transaction/)]);
+  await startApp(
+    { imports: [LockModule.forRoot()], providers: [Mistakes, { provide: DataSource, useValue: database }] },
+    log,
+  );
+  expect(log.warnings).toEqual([expect.stringMatching(/Mistakes\.pay: .* may open a transaction/)]);
 });

@@ -1,9 +1,11 @@
 import { execFileSync } from 'node:child_process';
+import type { AddressInfo, Server } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { Controller, Get, type NestInterceptor, UseInterceptors } from '@nestjs/common';
+import { ClientTCP, MessagePattern, Transport } from '@nestjs/microservices';
 import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { last, map } from 'rxjs';
+import { lastValueFrom, map, type Observable, of, toArray } from 'rxjs';
 import { type HttpClient, startHttpApp } from '../../support/apps.js';
 import { CommandRecorder } from '../../support/command-recorder.js';
 import { prepareConcurrentRequests } from '../../support/concurrent-requests.js';
@@ -26,13 +28,9 @@ function isLocked(key: string): boolean {
   return execFileSync('redis-cli', ['-u', server.url, 'KEYS', `*:queue:${key}`], { encoding: 'utf8' }).trim() !== '';
 }
 
-/** Checks the key when the Observable of the handler completes, which is when Nest sends the HTTP response. */
+/** Checks the key when LockInterceptor emits a value, which is when a gateway or a microservice sends it. */
 const checkAfterHandler: NestInterceptor = {
-  intercept: (_context, next) =>
-    next.handle().pipe(
-      last(),
-      map((during: boolean) => ({ during, after: isLocked('route') })),
-    ),
+  intercept: (_context, next) => next.handle().pipe(map((during: boolean) => ({ during, after: isLocked('route') }))),
 };
 
 @Controller()
@@ -49,9 +47,28 @@ class LockedController {
   }
 }
 
+@Controller()
+@UseInterceptors(checkAfterHandler, LockInterceptor('route', OPTIONS))
+class MessageController {
+  @MessagePattern('value')
+  value(): boolean {
+    return isLocked('route');
+  }
+
+  @MessagePattern('promise')
+  async promise(): Promise<boolean> {
+    return isLocked('route');
+  }
+
+  @MessagePattern('observable')
+  async observable(): Promise<Observable<boolean>> {
+    return of(isLocked('route'));
+  }
+}
+
 function startLockedApp(): Promise<HttpClient> {
   const locks = LockModule.forRoot({ backend: createBackend(), leaseMs: 600_000, waitMs: 600_000 });
-  return startHttpApp({ imports: [locks], controllers: [LockedController] });
+  return startHttpApp({ imports: [locks], controllers: [LockedController, MessageController] });
 }
 
 describe('a key on Redis', () => {
@@ -71,6 +88,22 @@ describe('a key on Redis', () => {
   it('is free for other processes when a route with LockInterceptor responds', async () => {
     const request = await startLockedApp();
     expect(await (await request('/')).json()).toEqual({ during: true, after: false });
+  });
+
+  it('is free for other processes when a microservice sends a result that is not an Observable', async () => {
+    const host = '127.0.0.1';
+    const { app } = await startLockedApp();
+    const microservice = app.connectMicroservice({ transport: Transport.TCP, options: { host, port: 0 } });
+    await microservice.listen();
+    const client = new ClientTCP({ host, port: (microservice.unwrap<Server>().address() as AddressInfo).port });
+    const send = (pattern: string) => lastValueFrom(client.send(pattern, {}).pipe(toArray()));
+    try {
+      expect(await send('value')).toEqual([{ during: true, after: false }]);
+      expect(await send('promise')).toEqual([{ during: true, after: false }]);
+      expect(await send('observable')).toEqual([{ during: true, after: true }]);
+    } finally {
+      client.close();
+    }
   });
 });
 

@@ -3,11 +3,19 @@
 import 'reflect-metadata';
 import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Controller, Get, Module } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
+import { Controller, Get, Inject, Injectable, Module } from '@nestjs/common';
+import { LazyModuleLoader, NestFactory, REQUEST } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
-import { currentTick, getLockServiceToken, Locked, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
+import {
+  currentTick,
+  getLockServiceToken,
+  LeaderElection,
+  Locked,
+  LockModule,
+  LockService,
+  OnOneInstance,
+} from 'nestjs-locked';
 import { MysqlBackend } from 'nestjs-locked/mysql';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { SqliteBackend } from 'nestjs-locked/sqlite';
@@ -30,12 +38,16 @@ function decorate(type, name, ...decorators) {
   Object.defineProperty(type.prototype, name, Reflect.decorate(decorators, type.prototype, name, descriptor));
 }
 
-async function start(metadata) {
+function createModule(metadata) {
   class AppModule {
     name = 'app';
   }
   Module(metadata)(AppModule);
-  const app = await NestFactory.create(AppModule, { logger: false, abortOnError: false });
+  return AppModule;
+}
+
+async function start(metadata, logger = false) {
+  const app = await NestFactory.create(createModule(metadata), { logger, abortOnError: false });
   return app.init();
 }
 
@@ -85,27 +97,94 @@ async function http() {
   return { free, locked, pages, healthy, closing };
 }
 
-/**
- * Returns the state of the locks in the shutdown hooks of the application, and of a global module deep in its imports.
- */
+/** Returns the state of the port and the locks in the shutdown hooks of a provider, for each place of that provider. */
 async function shutdown() {
-  const seen = {};
-  class Connections {
-    onApplicationShutdown() {
-      seen.isClosedBeforeConnections = locks.isClosed;
+  const observe = async (place) => {
+    const seen = {};
+    class Hooks {
+      beforeApplicationShutdown() {
+        seen.isServingInPause = app.getHttpServer().listening && !locks.isClosing;
+      }
+
+      onApplicationShutdown() {
+        seen.isClosedBeforeConnections = locks.isClosed;
+      }
     }
-  }
+    const app = await start(place([Hooks]));
+    const locks = app.get(LockService);
+    await app.listen(0, '127.0.0.1');
+    await app.close();
+    return seen;
+  };
+  const inGlobalModule = (providers) => ({ module: createModule({ providers }), global: true });
+  return {
+    root: await observe((providers) => ({ imports: [LockModule.forRoot()], providers })),
+    ordinary: await observe((providers) => ({ imports: [LockModule.forRoot(), createModule({ providers })] })),
+    globalBefore: await observe((providers) => ({ imports: [inGlobalModule(providers), LockModule.forRoot()] })),
+    globalAfter: await observe((providers) => ({ imports: [LockModule.forRoot(), inGlobalModule(providers)] })),
+    globalNested: await observe((providers) => ({
+      imports: [createModule({ imports: [inGlobalModule(providers)] }), LockModule.forRoot()],
+    })),
+  };
+}
+
+/** Returns for each of the comma-separated kinds of leaders whether they lead, and how many warnings name their class. */
+async function leaders(kinds) {
+  const observe = async (kind) => {
+    const warnings = [];
+    let leads = false;
+    class AuditLog {
+      name = 'audit';
+    }
+    class Sender {
+      onLeadershipAcquired() {
+        leads = true;
+      }
+    }
+    class SpecialSender extends Sender {
+      onApplicationBootstrap() {}
+    }
+    if (kind === 'requestScoped') Inject(REQUEST)(AuditLog, undefined, 0);
+    Inject(AuditLog)(Sender, undefined, 0);
+    LeaderElection('sender')(Sender);
+    const providers = [AuditLog, kind === 'subclass' ? SpecialSender : Sender];
+    for (const provider of providers) Injectable()(provider);
+    const logger = { log() {}, error() {}, warn: (text) => text.includes('Sender') && warnings.push(text) };
+    const app = await start({ imports: [LockModule.forRoot()], providers: kind === 'lazy' ? [] : providers }, logger);
+    if (kind === 'lazy') await app.get(LazyModuleLoader).load(() => createModule({ providers }));
+    await until(() => leads || warnings.length > 0);
+    await app.close();
+    return { leads, warnings: warnings.length };
+  };
+  const results = {};
+  for (const kind of kinds.split(',')) results[kind] = await observe(kind);
+  return results;
+}
+
+/** Loads a lazy module that imports the module with LockModule again, and returns what became of the backends. */
+async function lazyModule() {
+  const seen = { created: 0, closed: 0 };
+  const useFactory = () => {
+    seen.created += 1;
+    return { backend: Object.assign(new MemoryBackend(), { close: async () => void (seen.closed += 1) }) };
+  };
   class Reports {
-    beforeApplicationShutdown() {
-      seen.isDrainingBeforeHooks = locks.isClosing;
+    constructor(locks) {
+      this.locks = locks;
     }
   }
-  class Database {
-    name = 'database';
+  Inject(LockService)(Reports, undefined, 0);
+  class Pause {
+    beforeApplicationShutdown() {
+      seen.isServingInPause = app.getHttpServer().listening && !locks.isClosing;
+    }
   }
-  const database = { module: Database, imports: [{ module: Connections, global: true }] };
-  const app = await start({ imports: [database, LockModule.forRoot()], providers: [Reports] });
+  const shared = createModule({ imports: [LockModule.forRootAsync({ useFactory })], exports: [LockModule] });
+  const app = await start({ imports: [shared], providers: [Pause] });
   const locks = app.get(LockService);
+  await app.listen(0, '127.0.0.1');
+  const lazy = await app.get(LazyModuleLoader).load(() => createModule({ imports: [shared], providers: [Reports] }));
+  seen.hasSameService = lazy.get(Reports).locks === locks;
   await app.close();
   return seen;
 }
@@ -252,6 +331,7 @@ function sqlite() {
 }
 
 const [scenario, argument] = process.argv.slice(2);
-const result = await { http, shutdown, twoModules, jobs, startJob, clients, sqlite }[scenario](argument);
+const scenarios = { http, shutdown, leaders, lazyModule, twoModules, jobs, startJob, clients, sqlite };
+const result = await scenarios[scenario](argument);
 // The process exits by itself only if its start has succeeded: a failed start leaves the timers of its jobs.
 process.stdout.write(JSON.stringify(result), () => scenario === 'startJob' && process.exit());

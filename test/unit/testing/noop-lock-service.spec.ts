@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { afterEach, describe, expect, it } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { getLockServiceToken, type Lock, LockConfigError, Locked, LockModule, LockService } from 'nestjs-locked';
@@ -88,17 +88,6 @@ describe('NoopLockService', () => {
     await both(visits);
     expect(visits.room.maxConcurrent).toBe(2);
     await module.close();
-  });
-});
-
-describe('a mock in the place of LockService', () => {
-  it('makes the call fail if it does not run the method', async () => {
-    const module = await Test.createTestingModule({ providers: [Visits, CriticalSection] })
-      .useMocker(() => ({ run: jest.fn() }))
-      .compile();
-    const error = await captureError(module.get(Visits).of('a'));
-    expect(error).toBeInstanceOf(LockConfigError);
-    expect((error as Error).message).toContain('nestjs-locked/testing');
   });
 });
 

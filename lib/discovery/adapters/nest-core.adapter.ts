@@ -1,0 +1,193 @@
+/*
+ * The private names of `@nestjs/core` and `@nestjs/common` that this package relies on. Tested with Nest 10, 11 and 12.
+ *
+ * | Name                                                      | Used for                                         |
+ * | --------------------------------------------------------- | ------------------------------------------------ |
+ * | `STATIC_CONTEXT`, `getInstanceByContextId`, `isResolved`  | wrapping an instance before Nest reads it        |
+ * | `getStaticTransientInstances`                             | finding the instances of a transient provider    |
+ * | `distance` of a module                                    | ordering the lifecycle hooks                     |
+ * | `imports` of a module, and the order of the modules       | recognizing a lazy module                        |
+ * | `__interceptors__`                                        | finding the handlers that LockInterceptor covers |
+ * | `__sse__`                                                 | ending the wait of a disconnected `@Sse` client  |
+ * | `path`                                                    | keeping the order of the routes                  |
+ * | `self:paramtypes`, `optional:paramtypes`,                 | finding the classes that inject a lock service   |
+ * | `self:properties_metadata`                                |                                                  |
+ */
+import 'reflect-metadata';
+import { Inject, Sse, type Type, UseInterceptors } from '@nestjs/common';
+import type { DiscoveryService, ModulesContainer } from '@nestjs/core';
+import { STATIC_CONTEXT } from '@nestjs/core/injector/constants.js';
+import { warnProtectionOff } from './warn-protection-off.js';
+
+/** Nest's record of a provider, a controller, an enhancer or a middleware in one application. */
+export type InstanceWrapper = ReturnType<DiscoveryService['getProviders']>[number];
+
+const INTERCEPTORS_METADATA = '__interceptors__';
+const SSE_METADATA = '__sse__';
+const PATH_METADATA = 'path';
+const PARAMETER_TOKENS_METADATA = 'self:paramtypes';
+const OPTIONAL_PARAMETERS_METADATA = 'optional:paramtypes';
+const PROPERTY_TOKENS_METADATA = 'self:properties_metadata';
+
+/** The applications whose lifecycle hooks have been ordered. */
+const orderedApplications = new WeakSet<ModulesContainer>();
+
+/**
+ * Calls `callback` as soon as Nest has created the singleton of a class. No lifecycle hook is early enough, because
+ * Nest reads routes, gateways and message handlers before `onModuleInit`.
+ *
+ * For a request-scoped class, Nest 10 and 11 call `callback` although they create no instance, and Nest 12 does not.
+ * Do not call `wrapper.isDependencyTreeStatic()` earlier, because Nest would cache a premature result.
+ */
+export function whenInstantiated(wrapper: InstanceWrapper, callback: () => void): void {
+  if (typeof wrapper.getInstanceByContextId !== 'function') return;
+  const host = wrapper.getInstanceByContextId(STATIC_CONTEXT);
+  if (host.isResolved === true) return callback();
+  Object.defineProperty(host, 'isResolved', {
+    configurable: true,
+    enumerable: true,
+    get: () => false,
+    set(value: boolean) {
+      if (!value) return;
+      Object.defineProperty(host, 'isResolved', { value, writable: true });
+      callback();
+    },
+  });
+}
+
+/** Logs the warning for a singleton that exists, although `whenInstantiated` has not reported it. */
+export function warnInstantiationMissed(modules: ModulesContainer): void {
+  warnProtectionOff(modules, {
+    packageName: '@nestjs/core',
+    missingName: 'isResolved',
+    protection: 'running listeners outside the locks of their callers, and holding the lock of an abandoned handler',
+  });
+}
+
+/**
+ * Returns the instances that Nest has created at startup, including those of a transient provider. An alias and a
+ * request-scoped class have none. Call this function after Nest has created the providers.
+ */
+export function getStaticInstances(wrapper: InstanceWrapper): object[] {
+  if (wrapper.isAlias || !wrapper.isDependencyTreeStatic()) return [];
+  const hosts = wrapper.isTransient ? wrapper.getStaticTransientInstances() : [wrapper];
+  return hosts
+    .map((host): unknown => host?.instance)
+    .filter((instance): instance is object => typeof instance === 'object' && instance !== null);
+}
+
+/**
+ * Returns the modules that are not lazy: the root module and all that it imports. Nest registers its own core module
+ * first, and the root module second.
+ */
+export function getEagerModules(modules: ModulesContainer) {
+  const eager = new Set([...modules.values()].slice(0, 2));
+  for (const { imports } of eager) for (const imported of imports) eager.add(imported);
+  return [...eager];
+}
+
+/** Returns the tokens that Nest injects into a class or a factory, including the optional ones. */
+export function getInjectionTokens(wrapper: InstanceWrapper): unknown[] {
+  const { inject } = wrapper;
+  return inject?.map((token) => (typeof token === 'object' ? token.token : token)) ?? getClassTokens(wrapper, []);
+}
+
+/**
+ * Returns the tokens that a class or a factory needs in order to work. A dependency with both `@Inject` and `@Optional`
+ * counts as needed, because the lock decorators declare their lock service that way.
+ */
+export function getNeededTokens(wrapper: InstanceWrapper): unknown[] {
+  return (
+    wrapper.inject?.filter((token) => typeof token !== 'object') ??
+    getClassTokens(wrapper, getMetadataList<number>(wrapper, OPTIONAL_PARAMETERS_METADATA))
+  );
+}
+
+/** Returns the tokens of all `@Inject` decorators, and the types of the other parameters that are not skipped. */
+function getClassTokens(wrapper: InstanceWrapper, skippedIndexes: readonly number[]): unknown[] {
+  const parameters = [...getMetadataList(wrapper, 'design:paramtypes')];
+  for (const index of skippedIndexes) parameters[index] = undefined;
+  for (const { index, param } of getMetadataList<{ index: number; param: unknown }>(wrapper, PARAMETER_TOKENS_METADATA))
+    parameters[index] = param;
+  const properties = getMetadataList<{ type: unknown }>(wrapper, PROPERTY_TOKENS_METADATA).map(({ type }) => type);
+  return [...parameters, ...properties].map(resolveForwardReference);
+}
+
+function getMetadataList<Item>({ metatype }: InstanceWrapper, key: string): readonly Item[] {
+  return typeof metatype === 'function' ? ((Reflect.getMetadata(key, metatype) as Item[] | undefined) ?? []) : [];
+}
+
+function resolveForwardReference(token: unknown): unknown {
+  const isReference = typeof token === 'object' && token !== null && 'forwardRef' in token;
+  return isReference && typeof token.forwardRef === 'function' ? token.forwardRef() : token;
+}
+
+/** Returns the classes and instances in the `@UseInterceptors` decorators of a class or a method. */
+export function getInterceptors(target: object): readonly object[] {
+  return (Reflect.getMetadata(INTERCEPTORS_METADATA, target) as object[] | undefined) ?? [];
+}
+
+export function isRoute(method: object): boolean {
+  return Reflect.hasMetadata(PATH_METADATA, method);
+}
+
+export function isSseHandler(method: object): boolean {
+  return Reflect.hasMetadata(SSE_METADATA, method);
+}
+
+/** Applies Nest's decorators to a class of its own, and logs a warning for each metadata key that they did not set. */
+export function checkNestMetadata(modules: ModulesContainer): void {
+  class Probe {
+    handle(): void {}
+  }
+  const { prototype } = Probe;
+  const descriptor = { value: prototype.handle };
+  UseInterceptors({ intercept: (_context, next) => next.handle() })(Probe);
+  Sse()(prototype, 'handle', descriptor);
+  Inject(Probe)(Probe, undefined, 0);
+  Inject(Probe)(prototype, 'property');
+  const detachingListeners = 'running listeners outside the locks of their callers';
+  for (const [missingName, target, protection] of [
+    [INTERCEPTORS_METADATA, Probe, 'holding the lock of LockInterceptor until an abandoned handler has finished'],
+    [SSE_METADATA, descriptor.value, 'ending the wait of a locked @Sse method when its client disconnects'],
+    [PARAMETER_TOKENS_METADATA, Probe, detachingListeners],
+    [PROPERTY_TOKENS_METADATA, Probe, detachingListeners],
+  ] as const) {
+    if (!Reflect.hasMetadata(missingName, target))
+      warnProtectionOff(modules, { packageName: '@nestjs/common', missingName, protection });
+  }
+}
+
+/**
+ * Makes the order of this package's lifecycle hooks independent of the order of the imports. Nest calls startup hooks
+ * from the module with the greatest `distance` to the one with the smallest. Nest 10 calls the shutdown hooks in the
+ * same order, and later versions in the reverse order.
+ *
+ * | Module   | Its hook must be                      | Nest 10     | Nest 11 and later |
+ * | -------- | ------------------------------------- | ----------- | ----------------- |
+ * | explorer | the last `onApplicationBootstrap`     | -2          | -2                |
+ * | drain    | the last `beforeApplicationShutdown`  | -1          | `Infinity`        |
+ * | core     | the first `onApplicationShutdown`     | `MAX_VALUE` | -1                |
+ *
+ * Call this function from a constructor, because Nest caches the order before the first hook. `drain` must be global.
+ */
+export function orderLifecycleHooks(
+  modules: ModulesContainer,
+  types: { readonly explorer: Type; readonly core: Type; readonly drain: Type },
+): void {
+  // Nest 10 and 11 call the constructor again for a lazy module. By then, the distances no longer show the version.
+  if (orderedApplications.has(modules)) return;
+  orderedApplications.add(modules);
+  const [explorer, core, drain] = [types.explorer, types.core, types.drain].map((type) =>
+    [...modules.values()].find(({ metatype }) => metatype === type),
+  );
+  if (explorer === undefined || core === undefined || typeof drain?.distance !== 'number') {
+    const protection = 'keeping the locks available for the shutdown hooks of all other modules';
+    return warnProtectionOff(modules, { packageName: '@nestjs/core', missingName: 'distance', protection });
+  }
+  // Nest 11 and later give a global module a greater distance than any import chain has.
+  const isNest10 = drain.distance <= modules.size;
+  explorer.distance = -2;
+  drain.distance = isNest10 ? -1 : Infinity;
+  core.distance = isNest10 ? Number.MAX_VALUE : -1;
+}

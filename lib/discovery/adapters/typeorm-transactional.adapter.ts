@@ -1,0 +1,31 @@
+/*
+ * Adapts to `typeorm-transactional`. Tested with version 0.5.
+ *
+ * | Private name                   | Used for                                                                  |
+ * | ------------------------------ | ------------------------------------------------------------------------- |
+ * | `'@transactional/data-source'` | the mark of the package: `addTransactionalDataSource` sets this property  |
+ */
+import { types } from 'node:util';
+import type { ModulesContainer } from '@nestjs/core';
+import { getInstanceWrappers } from '../providers.util.js';
+
+const DATA_SOURCE_NAME_PROPERTY = '@transactional/data-source';
+
+/** Returns whether a provider is a DataSource of this package. Call it after Nest has created the providers. */
+export function hasTransactionalDataSource(modules: ModulesContainer): boolean {
+  return getInstanceWrappers(modules).some(({ wrapper }) => isTransactionalDataSource(wrapper.instance));
+}
+
+/**
+ * Returns whether the wrapper of a method may be that of `@Transactional()`. That wrapper is an ordinary function
+ * without a mark, so it cannot be told from the wrapper of another decorator.
+ */
+export function mayBeTypeOrmTransaction(wrapper: unknown): boolean {
+  return !types.isProxy(wrapper);
+}
+
+function isTransactionalDataSource(instance: unknown): boolean {
+  // Skip proxies, because their traps may throw outside of a request.
+  if (typeof instance !== 'object' || instance === null || types.isProxy(instance)) return false;
+  return Object.hasOwn(instance, DATA_SOURCE_NAME_PROPERTY);
+}

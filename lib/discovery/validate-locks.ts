@@ -1,0 +1,139 @@
+import { Logger } from '@nestjs/common';
+import type { ModulesContainer } from '@nestjs/core';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { describeMissingService, hasLockService } from '../invocation/inject-lock-service.util.js';
+import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
+import { ScheduledJob } from '../scheduling/scheduled-job.js';
+import { describeLockInTransaction, findLocksInTransactions } from './find-locks-in-transactions.js';
+import { getLockModules, type ImportedLockModule } from './lock-modules.util.js';
+
+/** One lock decorator of a provider or controller. A method with two lock decorators has two usages. */
+export interface DecoratorUsage {
+  readonly declaration: LockDeclaration;
+  /** The name of the module that contains the provider or controller. */
+  readonly module: string;
+  /** The class of the provider or controller. */
+  readonly type: Function;
+  /** The instance, or undefined if Nest creates none at startup, as for a request-scoped class. */
+  readonly instance: object | undefined;
+  /** The instance or prototype that overrides the decorated method, or undefined if the method is not overridden. */
+  readonly overriddenIn: object | undefined;
+}
+
+const logger = new Logger('LockModule');
+
+/**
+ * Validates the LockModules and the lock decorators of an application. Logs one warning that lists the methods whose
+ * lock may be ineffective. The locks themselves do not depend on this validation.
+ *
+ * @throws LockConfigError that lists everything that would fail at the first call.
+ */
+export function validateLocks(modules: ModulesContainer, usages: readonly DecoratorUsage[]): void {
+  const lockModules = getLockModules(modules);
+  const warnings = new Set([
+    ...usages.flatMap(getOverrideWarnings),
+    ...usages.flatMap(getJobNameWarnings),
+    // A LockModule with the `transactions` option needs no warning, because it rejects such calls at run time.
+    ...findLocksInTransactions(modules)
+      .filter(({ service }) => !hasTransactions(lockModules, service))
+      .map(describeLockInTransaction),
+  ]);
+  if (warnings.size > 0) logger.warn([...warnings].join('\n'));
+  const errors = new Set([
+    ...getModuleErrors(lockModules),
+    ...usages.flatMap((usage) => getMethodError(usage, lockModules) ?? []),
+    ...getDuplicateJobErrors(usages),
+  ]);
+  if (errors.size > 0) throw new LockConfigError([...errors].join('\n'));
+}
+
+/** Yields a message for each configuration error of the LockModules themselves. */
+function* getModuleErrors(lockModules: readonly ImportedLockModule[]): Iterable<string> {
+  for (const module of lockModules) {
+    const { name, isRequestScoped } = module;
+    if (isRequestScoped)
+      yield `LockModule '${name}' depends on a request-scoped provider, so each request would get its own locks. Inject only singletons into its options.`;
+    const { backend } = module.options;
+    const others = lockModules.filter((other) => other !== module && other.name === name);
+    if (others.some(({ options }) => backend === undefined || options.backend !== backend))
+      yield `LockModule '${name}' is imported twice with different backends, so their locks do not exclude each other. Import it once in the root module, or give the second one another name.`;
+  }
+  const responseFactories = new Set(lockModules.flatMap(({ options }) => options.errorResponseFactory ?? []));
+  if (responseFactories.size > 1)
+    yield 'Several LockModules set errorResponseFactory. Set it in one of them, because it applies to the whole application.';
+}
+
+/** Returns the reason why every call of a method would fail, or undefined if the method is configured correctly. */
+function getMethodError(
+  { declaration, module, instance, overriddenIn }: DecoratorUsage,
+  lockModules: readonly ImportedLockModule[],
+): string | undefined {
+  const { service, transaction, configError } = declaration;
+  if (configError !== undefined) return configError.message;
+  // An overridden method may never be called, but LockExplorer starts a job or a leader in any case.
+  if (overriddenIn !== undefined && declaration.start === undefined) return undefined;
+  const hasService =
+    instance === undefined ? lockModules.some(({ name }) => name === service) : hasLockService(instance, service);
+  const operation = `${declaration.operation} in ${module}`;
+  if (!hasService) return describeMissingService(operation, service);
+  if (!transaction || hasTransactions(lockModules, service)) return undefined;
+  return (
+    `${operation} has transaction: true, but its LockModule has no option transactions. Add new FencedTransactions({ … }) ` +
+    'of nestjs-locked/transactions.'
+  );
+}
+
+/** Returns a warning if a subclass overrides a locked method without repeating the lock decorator. */
+function getOverrideWarnings({ declaration, overriddenIn }: DecoratorUsage): string[] {
+  // A subclass may override the hook of a leader, because the hook does not acquire the lock.
+  if (declaration.kind === 'leader') return [];
+  // Ignore an override on the instance, which is usually a test stub. Only a prototype has its own `constructor`.
+  if (overriddenIn === undefined || !Object.hasOwn(overriddenIn, 'constructor')) return [];
+  if (getLockDeclarations(overriddenIn).some(({ name }) => name === declaration.name)) return [];
+  return [
+    `${overriddenIn.constructor.name}.${String(declaration.name)} overrides ${declaration.operation}, but does not repeat its lock decorator. ` +
+      'It runs without the lock, except where it calls super. Repeat the decorator, or rename the method.',
+  ];
+}
+
+/**
+ * Returns the `Class.method` name of a job that has no `key` option, or undefined for all other methods. An inherited
+ * job is named after the subclass.
+ */
+function getDefaultJobName({ declaration, instance }: DecoratorUsage): string | undefined {
+  return declaration.isNamedByClass && instance
+    ? `${instance.constructor.name}.${String(declaration.name)}`
+    : undefined;
+}
+
+/** Returns an error for each job name that two classes use, because one of those jobs would never run. */
+function getDuplicateJobErrors(usages: readonly DecoratorUsage[]): string[] {
+  const classesByJobName = new Map<string, unknown>();
+  return usages.flatMap((usage) => {
+    const name = getDefaultJobName(usage);
+    const type = usage.instance?.constructor;
+    if (name === undefined) return [];
+    const isUnique = (classesByJobName.get(name) ?? type) === type;
+    classesByJobName.set(name, type);
+    return isUnique ? [] : `Two classes have a job with the name ${name}. Set another key in one of them.`;
+  });
+}
+
+/** Returns a warning if a job is named after a class whose name seems to be minified. */
+function getJobNameWarnings(usage: DecoratorUsage): string[] {
+  const name = getDefaultJobName(usage);
+  // A class name counts as minified if it has fewer than three characters, or if the bundler has renamed this package's
+  // own ScheduledJob class. The name _ScheduledJob does not count as renamed, because esbuild may produce it without
+  // minifying. The length check is needed because ScheduledJob keeps its name if the bundle excludes this package.
+  const isMinified = name !== undefined && (name.indexOf('.') < 3 || !ScheduledJob.name.endsWith('ScheduledJob'));
+  if (!isMinified) return [];
+  return [
+    `${name} has the name of a minified class, which may change with each build. Then old and new replicas both run its ` +
+      'ticks. Set key in its decorator, or let the bundler keep the names of classes.',
+  ];
+}
+
+/** Returns whether the LockModule with this name can open transactions. */
+function hasTransactions(lockModules: readonly ImportedLockModule[], service: string): boolean {
+  return lockModules.some(({ name, options }) => name === service && options.transactions !== undefined);
+}

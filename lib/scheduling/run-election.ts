@@ -1,0 +1,65 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Logger } from '@nestjs/common';
+import type { LockManager } from '../core/lock-manager.js';
+import type { LeaderOptions } from '../core/lock-options.interface.js';
+import type { Lock } from '../core/lock.interface.js';
+import { onAbort } from '../core/utils/abort.js';
+import { quote } from '../errors/messages.js';
+import type { OnLeadershipAcquired, OnLeadershipLost } from './leader-election.interface.js';
+
+/** The delay before a replica competes again after its `onLeadershipAcquired` failed, in milliseconds. */
+const RETRY_DELAY_MS = 1_000;
+
+export type Leader = OnLeadershipAcquired & Partial<OnLeadershipLost>;
+
+/** The elections in which each provider instance competes. */
+const electionsByLeader = new WeakMap<Leader, { readonly locks: LockManager; readonly key: string }[]>();
+
+/**
+ * Competes for leadership until the application shuts down. If an error occurs, logs it and competes again. Does
+ * nothing if the instance already competes for the key, which happens if a subclass repeats `@LeaderElection`.
+ */
+export async function runElection(
+  locks: LockManager,
+  key: string,
+  leader: Leader,
+  options: LeaderOptions,
+): Promise<void> {
+  // A mock of the lock service may lack the method. It then elects no leader, like a mock whose method does nothing.
+  if (typeof locks.runAsLeader !== 'function') return;
+  const elections = electionsByLeader.get(leader) ?? [];
+  if (elections.some((election) => election.locks === locks && election.key === key)) return;
+  electionsByLeader.set(leader, [...elections, { locks, key }]);
+  const logger = new Logger(leader.constructor.name);
+  for (let isFinished = false; !isFinished;) {
+    try {
+      await locks.runAsLeader(key, (lock) => runLeadershipHooks(leader, lock, logger), options);
+      isFinished = true;
+    } catch (error) {
+      logger.error(error);
+      await sleep(RETRY_DELAY_MS, undefined, { ref: false });
+    }
+  }
+}
+
+/**
+ * Calls `onLeadershipAcquired`, and waits until `lock.signal` aborts or the hook fails. Then calls `onLeadershipLost`.
+ * The two hooks never overlap, so the second one can stop everything that the first one started.
+ */
+async function runLeadershipHooks(leader: Leader, lock: Lock, logger: Logger): Promise<void> {
+  const quotedKey = quote(lock.key);
+  const aborted = new Promise<void>((resolve) => onAbort(lock.signal, () => resolve()));
+  logger.log(`Leads ${quotedKey}`);
+  try {
+    await leader.onLeadershipAcquired(lock);
+    await aborted;
+  } finally {
+    try {
+      await leader.onLeadershipLost?.(lock);
+    } catch (error) {
+      // Log the error instead of throwing it, because it would replace an error from `onLeadershipAcquired`.
+      logger.error(error);
+    }
+    logger.log(`No longer leads ${quotedKey}`);
+  }
+}

@@ -1,0 +1,164 @@
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
+import { Controller, Get, Injectable, Module, type Type, UseInterceptors } from '@nestjs/common';
+import { LazyModuleLoader } from '@nestjs/core';
+import { Cron } from '@nestjs/schedule';
+import { Test, type TestingModule } from '@nestjs/testing';
+import {
+  LeaderElection,
+  LockConfigError,
+  Locked,
+  LockInterceptor,
+  LockModule,
+  LockService,
+  OnOneInstance,
+  WithoutOverlapping,
+} from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { captureError, closeApp, CriticalSection, LogCollector, startApp } from '../support/apps.js';
+
+describe('a module with LockModule whose providers Nest creates again', () => {
+  it('keeps one backend and one lock service for each application, and closes the backend', async () => {
+    const events: string[] = [];
+    const useFactory = async () => {
+      events.push('create');
+      return { backend: Object.assign(new MemoryBackend(), { close: async () => void events.push('close') }) };
+    };
+    const lockModule = LockModule.forRootAsync({ useFactory });
+    // The providers in a second module stand for those that Nest 10 and 11.1 create again for a lazy module.
+    @Module({ providers: lockModule.providers ?? [] })
+    class LazyModule {}
+
+    const services = new Set<LockService>();
+    for (let count = 0; count < 2; count += 1) {
+      const app = await startApp({ imports: [lockModule] });
+      services.add(app.get(LockService));
+      services.add((await app.get(LazyModuleLoader).load(() => LazyModule, { logger: false })).get(LockService));
+      await app.close();
+    }
+    expect(events).toEqual(['create', 'close', 'create', 'close']);
+    expect(services.size).toBe(2);
+  });
+});
+
+@Injectable()
+class Orders {
+  readonly section = new CriticalSection();
+
+  @Locked('order', { waitMs: 0 })
+  async ship(): Promise<string | undefined> {
+    await this.section.run();
+    return LockService.current()?.key;
+  }
+
+  @Locked('order', { transaction: true })
+  async pay(): Promise<string> {
+    return 'paid';
+  }
+}
+
+@Controller()
+class OrderController {
+  @Get()
+  @UseInterceptors(LockInterceptor('order'))
+  ship(): string | undefined {
+    return LockService.current()?.key;
+  }
+}
+
+@Injectable()
+class Reports {
+  readonly section = new CriticalSection();
+
+  @Cron('0 6 * * *')
+  @OnOneInstance()
+  @WithoutOverlapping()
+  async send(): Promise<void> {
+    await this.section.run();
+  }
+}
+
+@Injectable()
+@LeaderElection('relay')
+class Relay {
+  onLeadershipAcquired(): void {}
+}
+
+/** Returns a mock whose properties and results are such mocks too, as the libraries for deep mocks create it. */
+function createDeepMock(): object {
+  return new Proxy(() => undefined, {
+    get: (_, name) => (name === 'then' ? undefined : createDeepMock()),
+    apply: createDeepMock,
+  });
+}
+
+function compileWithMock(type: Type, createMock: () => object, log = new LogCollector()): Promise<TestingModule> {
+  const metadata = type === OrderController ? { controllers: [type] } : { providers: [type] };
+  return Test.createTestingModule(metadata).useMocker(createMock).setLogger(log).compile();
+}
+
+describe.each<[string, () => object]>([
+  ['an empty object', () => ({})],
+  ['methods that return nothing', () => ({ run: jest.fn(), runAsLeader: jest.fn() })],
+  ['a deep mock', createDeepMock],
+])('useMocker with %s', (_name, createMock) => {
+  it('runs a locked method under a lock', async () => {
+    const orders = (await compileWithMock(Orders, createMock)).get(Orders);
+    const shipping = orders.ship();
+    expect(await captureError(orders.ship())).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
+    orders.section.open();
+    expect([await shipping, await orders.pay()]).toEqual(['order', 'paid']);
+  });
+
+  it('runs a handler with a LockInterceptor', async () => {
+    const app = (await compileWithMock(OrderController, createMock)).createNestApplication();
+    try {
+      await app.listen(0, '127.0.0.1');
+      expect(await (await fetch(await app.getUrl())).text()).toBe('order');
+    } finally {
+      await closeApp(app);
+    }
+  });
+
+  it('runs a job, and skips a run that overlaps', async () => {
+    const module = await (await compileWithMock(Reports, createMock)).init();
+    const reports = module.get(Reports);
+    const sending = reports.send();
+    await reports.send();
+    reports.section.open();
+    await sending;
+    expect(reports.section.entryCount).toBe(1);
+    await module.close();
+  });
+
+  it('starts a module with a leader, and logs no error', async () => {
+    const log = new LogCollector();
+    const module = await (await compileWithMock(Relay, createMock, log)).init();
+    await module.close();
+    expect(log.errors).toEqual([]);
+  });
+});
+
+describe('useMocker', () => {
+  afterEach(() => void (process.env['NODE_ENV'] = 'test'));
+
+  it('does not run the method if the mock rejects', async () => {
+    const error = new Error('busy');
+    const orders = (await compileWithMock(Orders, () => ({ run: () => Promise.reject(error) }))).get(Orders);
+    expect(await captureError(orders.ship())).toBe(error);
+    expect(orders.section.entryCount).toBe(0);
+  });
+
+  it('runs the method once if the mock calls it and returns nothing', async () => {
+    const run = (_keys: unknown, _options: unknown, body: () => unknown): void => void body();
+    const orders = (await compileWithMock(Orders, () => ({ run }))).get(Orders);
+    orders.section.open();
+    await orders.ship();
+    expect(orders.section.entryCount).toBe(1);
+  });
+
+  it('does not run the method in production', async () => {
+    const orders = (await compileWithMock(Orders, () => ({}))).get(Orders);
+    process.env['NODE_ENV'] = 'production';
+    expect(await captureError(orders.pay())).toBeInstanceOf(LockConfigError);
+  });
+});
