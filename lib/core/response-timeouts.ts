@@ -3,15 +3,18 @@ import { type Timer, type TimerClock, TimerHeap } from './utils/timer-heap.js';
 
 /** How often an ActiveTimeClock checks that the event loop is running, in milliseconds. */
 const CHECK_INTERVAL_MS = 100;
-/** If a check is at least this late, the event loop was blocked, and a response may be unread in a socket. */
-const BLOCKED_THRESHOLD_MS = 10;
+/**
+ * A check may be this late without the event loop counting as blocked. Every timer is a little late. If that time did
+ * not count, the clock would hardly advance while timeouts are due in quick succession.
+ */
+const TIMER_TOLERANCE_MS = 10;
 
 /**
  * A clock that stops while the event loop is blocked or the process is paused. It notices this by a system timer that
  * fires late, so it supports one pending timer at a time, which is all that a TimerHeap needs.
  */
 class ActiveTimeClock implements TimerClock {
-  /** The total time by which the checks were late, in milliseconds. */
+  /** The total time for which the event loop was blocked, in milliseconds. */
   private blockedMs = 0;
   /** The monotonic time at which the pending check is due, or Infinity if no check is pending. */
   private checkDueAt = Infinity;
@@ -19,26 +22,28 @@ class ActiveTimeClock implements TimerClock {
   constructor(private readonly clock: Clock) {}
 
   now(): number {
-    return Math.min(this.clock.now(), this.checkDueAt) - this.blockedMs;
+    return Math.min(this.clock.now(), this.checkDueAt + TIMER_TOLERANCE_MS) - this.blockedMs;
   }
 
   setTimeout(callback: () => void, delayMs: number): TimerHandle {
     const { clock } = this;
     let keepsProcessAlive = true;
     let systemTimer: TimerHandle;
-    const scheduleCheck = (remainingMs: number, isExtraCheck: boolean): void => {
+    const dueAt = this.now() + delayMs;
+    const scheduleCheck = (isExtraCheck: boolean): void => {
+      const remainingMs = Math.max(isExtraCheck ? 1 : 0, dueAt - this.now());
       const intervalMs = Math.min(remainingMs, CHECK_INTERVAL_MS);
       this.checkDueAt = clock.now() + intervalMs;
       systemTimer = clock.setTimeout(() => {
-        const wasBlocked = this.finishCheck() >= BLOCKED_THRESHOLD_MS;
-        if (remainingMs > intervalMs) scheduleCheck(remainingMs - intervalMs, false);
+        const wasBlocked = this.finishCheck() > 0;
+        if (remainingMs > intervalMs) scheduleCheck(false);
         // Node.js runs timers before it reads sockets. One extra check lets it read the responses that have arrived.
-        else if (wasBlocked && !isExtraCheck) scheduleCheck(1, true);
+        else if (wasBlocked && !isExtraCheck) scheduleCheck(true);
         else callback();
       }, intervalMs);
       if (!keepsProcessAlive) systemTimer.unref();
     };
-    scheduleCheck(Math.max(0, delayMs), false);
+    scheduleCheck(false);
     return {
       cancel: () => {
         systemTimer.cancel();
@@ -55,12 +60,12 @@ class ActiveTimeClock implements TimerClock {
     };
   }
 
-  /** Ends the pending check, and returns by how many milliseconds it was late. */
+  /** Ends the pending check, and returns for how many milliseconds the event loop was blocked during it. */
   private finishCheck(): number {
-    const lateMs = Math.max(0, this.clock.now() - this.checkDueAt);
-    this.blockedMs += lateMs;
+    const blockedMs = Math.max(0, this.clock.now() - this.checkDueAt - TIMER_TOLERANCE_MS);
+    this.blockedMs += blockedMs;
     this.checkDueAt = Infinity;
-    return lateMs;
+    return blockedMs;
   }
 }
 

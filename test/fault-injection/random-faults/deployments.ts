@@ -34,7 +34,8 @@ const LEASE_MS = 1_500;
 export const DEPLOYMENTS = {
   /** A server that keeps everything it has confirmed, even if it is killed. */
   async redis() {
-    const server = await startRedisServer({ config: { appendonly: 'yes', appendfsync: 'always' } });
+    // Only the process is killed, so a write to the file is enough. Waiting for a busy disk could outlast a lease.
+    const server = await startRedisServer({ config: { appendonly: 'yes', appendfsync: 'no' } });
     return {
       exclusion: true,
       leaseMs: LEASE_MS,

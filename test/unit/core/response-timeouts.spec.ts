@@ -37,11 +37,11 @@ it('does not count the time in which the event loop was blocked', async () => {
   await clock.advance(300);
   clock.stall(60_000);
   start('during', 1_000);
-  await clock.advance(599);
+  await clock.advance(589);
   expect(fired).toEqual([]);
   await clock.advance(1);
   expect(fired).toEqual(['before']);
-  await clock.advance(400);
+  await clock.advance(410);
   expect(fired).toEqual(['before', 'during']);
 });
 
@@ -54,6 +54,17 @@ it('still fires if the event loop is blocked in every turn', async () => {
     await clock.advance(0);
   }
   expect(fired).toEqual(['timeout']);
+});
+
+it('fires timeouts that are due in quick succession on time, although every timer is a little late', async () => {
+  const clock = new VirtualClock();
+  const setTimeout = clock.setTimeout.bind(clock);
+  clock.setTimeout = (callback, delayMs) => setTimeout(callback, delayMs + 1);
+  const timeouts = new ResponseTimeouts(clock);
+  let firedCount = 0;
+  for (let index = 0; index < 1_000; index += 1) timeouts.start(500 + index / 100, true, () => (firedCount += 1));
+  await clock.advance(520);
+  expect(firedCount).toBe(1_000);
 });
 
 it('reads a response that arrived while the event loop was blocked before it fires', async () => {

@@ -128,7 +128,7 @@ it('a session whose driver has stopped responding keeps its nodes until their le
   let isGrantedToOther = false;
   for (let tries = 0; tries < 200 && !isGrantedToOther; tries += 1) {
     const sentAt = zooKeeper.now;
-    const result = await Promise.resolve(holder.renew(leaseMs)).catch(() => undefined);
+    const result = await Promise.resolve(holder.renew(request.leaseMs)).catch(() => undefined);
     if (result === 'renewed') heldUntil = sentAt + leaseMs;
     await zooKeeper.sleep(100);
     isGrantedToOther = (await other.claim({ ...request, id: `try${tries}` }).attempt({ enqueue: false })).held;
