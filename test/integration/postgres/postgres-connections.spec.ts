@@ -89,7 +89,8 @@ describe('a pool of PostgreSQL', () => {
     await store.write('key', A, null);
     await notified;
     await store.close();
-    expect(borrowed.idleCount).toBe(borrowed.totalCount);
+    // The pool may still be opening a connection for a statement that has used another one in the meantime.
+    await until('all connections are idle', () => borrowed.idleCount === borrowed.totalCount);
     expect(listeners()).toEqual(before);
     expect((await borrowed.query('SELECT 1 AS one')).rows).toEqual([{ one: 1 }]);
   });
@@ -157,8 +158,7 @@ describe('a pool of PostgreSQL', () => {
     expect(ended.length).toBeGreaterThan(0);
     const ending = 'SELECT FROM pg_stat_activity WHERE pid = ANY ($1)';
     await until('the connections have ended', async () => (await server.admin.query(ending, [ended])).rowCount === 0);
-    await flushPromises();
-    expect([shared.waitingCount, shared.totalCount - shared.idleCount]).toEqual([0, 0]);
+    await until('all connections are idle', () => shared.waitingCount === 0 && shared.idleCount === shared.totalCount);
     expect(await store.read('never written')).toBeNull();
   });
 
