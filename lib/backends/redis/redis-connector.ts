@@ -76,7 +76,7 @@ export class RedisConnector {
 
   /**
    * Lets a request wait for the result of `connect`. The request gives up before its timeout, so that it is not sent
-   * after its caller has timed out, and so that its retry can go to another server. Connecting goes on in any case.
+   * after its caller has timed out, and so that its retry can go to another server. The connection attempt continues.
    * Until the first connection, no lease is at stake, and a request waits for almost as long as the core does.
    *
    * @throws NotSentError if connecting fails or takes too long. A `LockError` is thrown unchanged.

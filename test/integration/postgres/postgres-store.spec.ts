@@ -330,7 +330,7 @@ describe('the versions of a key', () => {
     }
   });
 
-  it('rise over a table that is dropped and made anew, and over a restart of the server', async () => {
+  it('rise over a table that is dropped and recreated, and over a restart of the server', async () => {
     const table = createTableName();
     const versions: bigint[] = [];
     const write = async (): Promise<unknown> =>
