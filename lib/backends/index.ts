@@ -10,10 +10,16 @@ export type {
   LockBackend,
   QueueEntry,
   RenewResult,
-  StoredReport,
   WaitingStatus,
 } from '../core/lock-backend.interface.js';
 export { countHolders } from '../core/lock-mode.js';
+export {
+  MAX_RECORD_BYTES,
+  type RecordContent,
+  type RecordStore,
+  type RecordWriteResult,
+  type StoredRecord,
+} from '../core/record-store.interface.js';
 export { ResponseTimeouts } from '../core/response-timeouts.js';
 export { NotSentError } from '../errors/not-sent.error.js';
 export { CasBackend, type CasBackendOptions } from './cas/cas.backend.js';

@@ -5,6 +5,12 @@ import type { LockKeys } from './lock-options.interface.js';
 export const MAX_KEY_BYTES = 1024;
 
 /**
+ * The start of the keys that the library uses for itself, such as the keys of a job's ticks. The public methods of a
+ * lock manager refuse these keys, and `LockManager.list` leaves them out.
+ */
+export const RESERVED_KEY_PREFIX = 'nestjs-locked:';
+
+/**
  * Validates the keys of one call, removes duplicates and sorts them. All calls acquire their keys in this order, which
  * prevents deadlocks between them.
  *
@@ -32,5 +38,11 @@ function validateKey(key: unknown): string {
   // UTF-8 encodes all lone surrogates as the same bytes, so two different keys would share one lock.
   if (!key.isWellFormed())
     throw new LockConfigError(`key ${quote(key)} is not well-formed Unicode: it has a lone surrogate`, key);
+  if (key.startsWith(RESERVED_KEY_PREFIX)) {
+    throw new LockConfigError(
+      `key ${quote(key)} starts with ${quote(RESERVED_KEY_PREFIX)}, which is reserved. Use another prefix.`,
+      key,
+    );
+  }
   return key;
 }

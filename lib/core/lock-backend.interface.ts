@@ -1,3 +1,5 @@
+import type { RecordStore } from './record-store.interface.js';
+
 /**
  * A backend's response: a plain value if it is available synchronously, as with `MemoryBackend`, and otherwise a
  * promise.
@@ -50,6 +52,9 @@ export interface LockBackend {
    */
   readonly maxConcurrentAttempts?: number;
 
+  /** The records of the backend. All processes that share its locks also share its records. */
+  readonly records: RecordStore;
+
   /** Creates a claim. This method sends no request and never throws. */
   claim(request: ClaimRequest): BackendClaim;
 
@@ -74,19 +79,6 @@ export interface LockBackend {
   evict(key: string, id: string): Promise<boolean>;
 
   /**
-   * Stores the process report of a lock manager for 30 seconds (`REPORT_LIFETIME_MS`), and replaces its previous
-   * report. Calls with the same ID do not overlap. If a backend does not implement this method, processes share no
-   * diagnostics, and the dashboard shows only the queues.
-   *
-   * @param id A random ID that identifies the lock manager.
-   * @param report The text to store, or undefined to delete the report.
-   */
-  writeReport?(id: string, report: string | undefined): Promise<void>;
-
-  /** Returns the process reports of all lock managers that use the same locks. `list` must not include reports. */
-  readReports?(): Promise<readonly StoredReport[]>;
-
-  /**
    * Closes the resources that the backend opened. The last lock manager that uses the backend calls this method, after
    * the last claim was withdrawn or abandoned.
    */
@@ -98,27 +90,6 @@ export interface LockBackend {
    * close what is opened afterwards. Without this method, a backend with `close` serves only one application.
    */
   reopen?(): void;
-}
-
-/**
- * How long a report is kept after its process has written it, in milliseconds.
- *
- * @internal
- */
-export const REPORT_LIFETIME_MS = 30_000;
-
-/** A process report, as `readReports` returns it. */
-export interface StoredReport {
-  /** The text that was passed to `writeReport`. It has at most 4,000 bytes. */
-  readonly report: string;
-  /** The age of the report in milliseconds, on the store's clock. A high age shows an unresponsive process. */
-  readonly ageMs: number;
-  /**
-   * The namespace of the reporting process, such as a key prefix. It is set only if it differs from the reader's
-   * namespace, in which case the two processes do not exclude each other. A backend may return reports from other
-   * namespaces if they are cheap to find.
-   */
-  readonly namespace?: string;
 }
 
 /** The parameters of a claim, as the core passes them to `LockBackend.claim`. */

@@ -47,8 +47,7 @@ export type LockEventPayload =
  * - `'crashed'`: the replica that ran the tick has sent no heartbeat for 30 seconds. If that replica was only paused,
  *   it still reports the result of the run later.
  * - `'missed'`: no replica ran the tick.
- * - `'unknown'`: this replica was paused, or could not reach the backend, for longer than the history of a tick is
- *   kept. The outcomes of the earlier ticks in that period are unknown too.
+ * - `'unknown'`: the backend has lost the job's record, so the tick may or may not have run. It is not repeated.
  */
 export type TickOutcome = 'completed' | 'failed' | 'skipped' | 'crashed' | 'missed' | 'unknown';
 
@@ -57,7 +56,13 @@ interface TickDetails {
   readonly job: string;
   /** The time for which the tick was scheduled, or undefined if the job has no `@OnOneInstance`. */
   readonly plannedAt: Date | undefined;
+  /** How many ticks the event stands for. It is above 1 only for a gap: consecutive ticks that did not run. */
+  readonly count: number;
+  /** The time of the first tick of a gap. `plannedAt` is the time of its last tick. */
+  readonly firstPlannedAt: Date | undefined;
   readonly outcome: TickOutcome;
+  /** For `'skipped'`, whether the same earlier run has now caused at least three skips, and may be hung. */
+  readonly isRepeatedSkip: boolean;
   /**
    * How long the run lasted, in milliseconds, if that is known. For `'skipped'`, it is how long the earlier run has
    * been in progress.

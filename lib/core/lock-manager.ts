@@ -8,7 +8,7 @@ import { type Clock, type Random, systemClock, systemRandom } from './clock.js';
 import { confirmHeld } from './confirm-held.js';
 import { type LockInfo, toLockInfo } from './lock-info.js';
 import { INTERNALS } from './internals.js';
-import { normalizeKeys } from './keys.js';
+import { normalizeKeys, RESERVED_KEY_PREFIX } from './keys.js';
 import { createClosedError, Lifecycle } from './lifecycle.js';
 import { LocalQueue } from './local-queue.js';
 import type { Lock } from './lock.interface.js';
@@ -48,6 +48,10 @@ export interface LockManagerInternals {
   readonly queues: Pick<TransientMap<string, LocalQueue>, 'size' | 'get' | 'values'>;
   /** The description of this process, or undefined with the option `owner: false`. */
   readonly owner: LockOwner | undefined;
+  /** Works like `run`, for a key that starts with `RESERVED_KEY_PREFIX`. The caller must make sure that it is valid. */
+  runReserved<T>(key: string, options: RunOptions, body: Body<T>): Promise<T>;
+  /** Makes a shutdown wait as it does for a call of `run`, and keep granting locks, until `done` is called. */
+  addPendingCall(): { done(): void };
 }
 
 /**
@@ -80,7 +84,13 @@ export class LockManager {
     this.runtime = new Runtime(backend, clock, random, this.origin);
     this.lifecycle = new Lifecycle(this.runtime, this.options.drainMs, this.queues);
     const owner = parseOwner(this.defaultAcquireRequest.owner);
-    this[INTERNALS] = { runtime: this.runtime, queues: this.queues, owner };
+    this[INTERNALS] = {
+      runtime: this.runtime,
+      queues: this.queues,
+      owner,
+      addPendingCall: () => this.lifecycle.calls.add(),
+      runReserved: (key, runOptions, body) => this.runWithKeys(key, () => [key], runOptions, body),
+    };
   }
 
   /**
@@ -156,27 +166,12 @@ export class LockManager {
    * @throws LockLostError if the lock was lost while `body` ran, unless `onLost` is `'ignore'`.
    * @throws all errors that `acquire` throws.
    */
-  async run<T>(keys: LockKeys, body: Body<T>): Promise<T>;
-  async run<T>(keys: LockKeys, options: RunOptions, body: Body<T>): Promise<T>;
-  async run<T>(keys: LockKeys, optionsOrBody: RunOptions | Body<T> | undefined, maybeBody?: Body<T>): Promise<T> {
+  run<T>(keys: LockKeys, body: Body<T>): Promise<T>;
+  run<T>(keys: LockKeys, options: RunOptions, body: Body<T>): Promise<T>;
+  run<T>(keys: LockKeys, optionsOrBody: RunOptions | Body<T> | undefined, maybeBody?: Body<T>): Promise<T> {
     const body = typeof optionsOrBody === 'function' ? optionsOrBody : maybeBody;
     const options = typeof optionsOrBody === 'function' || optionsOrBody === undefined ? NO_OPTIONS : optionsOrBody;
-    if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
-    const request = this.runRequestCache.get(options) ?? this.resolveRunOptions(options);
-    const normalizedKeys = normalizeKeys(keys);
-    const { lifecycle } = this;
-    // A shutdown waits for this call. Exception: with `waitMs: Infinity`, the shutdown waits only if the call already
-    // has its lock.
-    let pendingCall = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
-    try {
-      const lock = this.activate(await this.acquireWithTracing(normalizedKeys, request), request);
-      pendingCall ??= lifecycle.calls.add();
-      if (!holdChannel.hasSubscribers) return await this.runAndRelease(lock, request, body);
-      const trace = this.createTrace(normalizedKeys, request, lock);
-      return await traceCall(holdChannel, trace, () => this.runAndRelease(lock, request, body));
-    } finally {
-      pendingCall?.done();
-    }
+    return this.runWithKeys(keys, normalizeKeys, options, body);
   }
 
   /**
@@ -227,7 +222,7 @@ export class LockManager {
     const { prefix = '' } = options;
     if (typeof prefix !== 'string') throw new LockConfigError('prefix must be a string');
     try {
-      yield* this.backend.list({ prefix });
+      for await (const key of this.backend.list({ prefix })) if (!key.startsWith(RESERVED_KEY_PREFIX)) yield key;
     } catch (error) {
       throw wrapBackendError(error, { key: undefined, backend: this.backend.name });
     }
@@ -301,6 +296,31 @@ export class LockManager {
    */
   close(): Promise<void> {
     return this.lifecycle.close();
+  }
+
+  /** Implements `run`. It calls `normalize` itself, so that an invalid key rejects instead of throwing. */
+  private async runWithKeys<Keys, T>(
+    keys: Keys,
+    normalize: (keys: Keys) => readonly string[],
+    options: RunOptions,
+    body: Body<T> | undefined,
+  ): Promise<T> {
+    if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
+    const request = this.runRequestCache.get(options) ?? this.resolveRunOptions(options);
+    const normalizedKeys = normalize(keys);
+    const { lifecycle } = this;
+    // A shutdown waits for this call. Exception: with `waitMs: Infinity`, the shutdown waits only if the call already
+    // has its lock.
+    let pendingCall = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
+    try {
+      const lock = this.activate(await this.acquireWithTracing(normalizedKeys, request), request);
+      pendingCall ??= lifecycle.calls.add();
+      if (!holdChannel.hasSubscribers) return await this.runAndRelease(lock, request, body);
+      const trace = this.createTrace(normalizedKeys, request, lock);
+      return await traceCall(holdChannel, trace, () => this.runAndRelease(lock, request, body));
+    } finally {
+      pendingCall?.done();
+    }
   }
 
   private resolveRunOptions(options: RunOptions): LockRequest {

@@ -4,7 +4,6 @@ import { quote } from '../errors/messages.js';
 import type { Lock } from '../core/lock.interface.js';
 import { LockManager } from '../core/lock-manager.js';
 import type { AcquireOptions } from '../core/lock-options.interface.js';
-import { getJobNameFromRecordKey } from '../scheduling/job-history.js';
 import { MemoryBackend } from '../backends/memory/memory.backend.js';
 
 /** A claim of the application under test. */
@@ -75,13 +74,10 @@ export class TestingBackend extends MemoryBackend {
     for (const { claim } of await this.getHeldClaims(key)) await claim.withdraw();
   }
 
-  /**
-   * Returns the keys that are currently locked, sorted. Includes the keys locked with `hold`, but not the keys in which
-   * scheduled jobs store their history.
-   */
+  /** Returns the keys that are currently locked, sorted. Includes the keys locked with `hold`. */
   async heldKeys(): Promise<string[]> {
     const keys: string[] = [];
-    for await (const key of this.list()) if (getJobNameFromRecordKey(key) === undefined) keys.push(key);
+    for await (const key of this.otherReplica.list()) keys.push(key);
     return keys.toSorted();
   }
 
@@ -123,6 +119,7 @@ export class TestingBackend extends MemoryBackend {
   private createOtherReplica(): LockManager {
     const backend: LockBackend = {
       name: this.name,
+      records: this.records,
       claim: (request) => super.claim(request),
       inspect: (key) => this.inspect(key),
       list: (options) => this.list(options),

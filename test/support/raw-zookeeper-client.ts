@@ -3,17 +3,12 @@ import { type DriverHandle, createDriverHandle } from '../../lib/backends/zookee
 
 type Callback = (code: number, text: string, ...values: unknown[]) => void;
 
-/** The driver with a method that the backend does not use. */
-interface FullDriver extends DriverHandle {
-  a_set(path: string, data: string, version: number, done: Callback): number;
-}
-
 /** Another client of the same server, which changes nodes without regard to locks. */
 export class RawZooKeeperClient {
-  private constructor(private readonly driver: FullDriver) {}
+  private constructor(private readonly driver: DriverHandle) {}
 
   static async connect(connect: string): Promise<RawZooKeeperClient> {
-    const driver = (await createDriverHandle()) as FullDriver;
+    const driver = await createDriverHandle();
     const connected = once(driver as unknown as NodeJS.EventEmitter, 'connect');
     driver.init({
       connect,
@@ -29,6 +24,11 @@ export class RawZooKeeperClient {
   async children(path: string): Promise<readonly string[]> {
     const [names] = await this.request<[string[]]>((done) => this.driver.a_get_children2(path, false, done as never));
     return names;
+  }
+
+  async read(path: string): Promise<string> {
+    const [, data] = await this.request<[unknown, Buffer | null]>((done) => this.driver.a_get(path, false, done));
+    return String(data ?? '');
   }
 
   async create(path: string): Promise<void> {

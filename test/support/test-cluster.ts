@@ -29,6 +29,11 @@ export class FaultyNetwork implements LockBackend {
 
   constructor(private readonly delegate: LockBackend) {}
 
+  /** The calls of records get no faults. */
+  get records(): LockBackend['records'] {
+    return this.delegate.records;
+  }
+
   claim(request: ClaimRequest): BackendClaim {
     const claim = this.delegate.claim(request);
     return {

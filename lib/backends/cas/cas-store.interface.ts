@@ -1,6 +1,8 @@
+import { RESERVED_KEY_PREFIX } from '../../core/keys.js';
+
 /**
  * The storage that `CasBackend` needs: compare-and-swap on single keys. The backend implements everything else, such as
- * queues, leases and the expiry of claims, in the same way for every store.
+ * queues, leases, records and their expiry, in the same way for every store.
  *
  * A store must guarantee the following:
  * - `read` and `write` are linearizable for each key. A read never comes from a database replica that may lag behind.
@@ -9,6 +11,7 @@
  *   within 250 ms.
  * - A request that has timed out must not keep using a connection or a thread of the server. Cancel it there.
  * - The store accepts any key of 1 to 1024 bytes of well-formed UTF-8, and never treats two different keys as equal.
+ * - The store accepts values of at least 16 KiB.
  */
 export interface CasStore {
   /** The name of the backend in messages, events and metrics, such as `'postgres'`. */
@@ -35,8 +38,8 @@ export interface CasStore {
    * @param expected The version that the key must have, or null if the key must not exist.
    * @param notify Whether watchers need to be notified. It is false for the many writes that do not affect other
    * processes, such as heartbeats and the writes for uncontended locks. Default: true.
-   * @param claimLifetimeMs If the key is not written again for this many milliseconds, all its claims have expired. A
-   * store that cannot report `ageMs` may then delete the value. By default, the value never expires.
+   * @param claimLifetimeMs If the key is not written again for this many milliseconds, all its claims have expired, or
+   * its record has. A store that cannot report `ageMs` may then delete the value. By default, the value never expires.
    */
   write(
     key: string,
@@ -69,7 +72,7 @@ export interface CasStore {
 
   /**
    * Returns the existing keys that start with `prefix`. If a store does not implement this method, the lock dashboard
-   * shows no keys, and processes write no reports.
+   * shows no keys, processes or jobs, and an expired value stays until its key is used again.
    */
   list?(prefix: string): AsyncIterable<string>;
 
@@ -78,11 +81,11 @@ export interface CasStore {
 }
 
 /**
- * The prefix of the keys that contain the reports of processes for the lock dashboard. All other keys contain queues.
+ * The prefix of the keys that contain records. All other keys contain queues.
  *
  * @internal
  */
-export const REPORT_PREFIX = '\0report:';
+export const RECORD_KEY_PREFIX = `${RESERVED_KEY_PREFIX}record:`;
 
 /**
  * The version of a value. It increases with every write of a key, even across a deletion or a restart, and stays below

@@ -1,18 +1,19 @@
 import type { BackendClaim, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../../core/clock.js';
+import type { RecordStore } from '../../core/record-store.interface.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import { CasClaim, type CasContext } from './cas-claim.js';
-import { type CasStore, REPORT_PREFIX } from './cas-store.interface.js';
+import { CasRecords } from './cas-records.js';
+import { type CasStore, RECORD_KEY_PREFIX } from './cas-store.interface.js';
 import { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
 import { QueueWriter } from './queue-writer.js';
 import { RequestScheduler } from './request-scheduler.js';
-import { CasReports } from './cas-reports.js';
 
 /**
- * The delay before the first `sweep`, which deletes expired queues. Later sweeps follow every `SWEEP_INTERVAL_MS`. Only
- * a process that writes reports runs sweeps.
+ * The delay before the first `sweep`, which deletes expired queues and records. Later sweeps follow every
+ * `SWEEP_INTERVAL_MS`. Only a write of a record starts a sweep, so an idle process sends nothing.
  */
 const FIRST_SWEEP_DELAY_MS = 60_000;
 const SWEEP_INTERVAL_MS = 3_600_000;
@@ -38,7 +39,6 @@ export interface CasBackendOptions extends ClockDriftOptions {
 /** The parts of a CasBackend that last until it is closed. `reopen` replaces them. */
 interface BackendContext extends CasContext {
   readonly scheduler: RequestScheduler;
-  readonly reports: CasReports;
   isClosed: boolean;
 }
 
@@ -59,8 +59,7 @@ interface BackendContext extends CasContext {
  */
 export class CasBackend implements LockBackend {
   readonly name: string;
-  readonly writeReport?: NonNullable<LockBackend['writeReport']>;
-  readonly readReports?: NonNullable<LockBackend['readReports']>;
+  readonly records: RecordStore;
   private readonly createContext: () => BackendContext;
   private readonly canReopen: boolean;
   private context: BackendContext;
@@ -78,17 +77,13 @@ export class CasBackend implements LockBackend {
     this.context = this.createContext();
     this.canReopen = typeof store === 'function' || store.close === undefined;
     this.name = this.context.store.name;
-    // Reports need `store.list`. Without that method, no process could find the reports or delete outdated ones.
-    if (this.context.store.list === undefined) return;
     let nextSweepAt = clock.now() + FIRST_SWEEP_DELAY_MS;
-    this.writeReport = (id, report) => {
-      if (report !== undefined && clock.now() >= nextSweepAt) {
-        nextSweepAt = clock.now() + SWEEP_INTERVAL_MS;
-        this.sweep().catch(() => undefined);
-      }
-      return this.context.reports.write(id, report);
+    const sweepIfDue = (): void => {
+      if (clock.now() < nextSweepAt) return;
+      nextSweepAt = clock.now() + SWEEP_INTERVAL_MS;
+      this.sweep().catch(() => undefined);
     };
-    this.readReports = () => this.context.reports.read();
+    this.records = new CasRecords({ clock, getContext: () => this.context, onStore: sweepIfDue });
   }
 
   claim(request: ClaimRequest): BackendClaim {
@@ -111,7 +106,7 @@ export class CasBackend implements LockBackend {
   }
 
   async *list({ prefix = '' }: { readonly prefix?: string } = {}): AsyncIterable<string> {
-    for await (const key of this.context.store.list?.(prefix) ?? []) if (!key.startsWith(REPORT_PREFIX)) yield key;
+    for await (const key of this.context.store.list?.(prefix) ?? []) if (!key.startsWith(RECORD_KEY_PREFIX)) yield key;
   }
 
   /**
@@ -141,9 +136,9 @@ export class CasBackend implements LockBackend {
   }
 
   /**
-   * Deletes the queues in which all claims have expired. Some keys are never used again, such as the key that a
-   * scheduled job uses for a single run, so no other write would remove their queues. The keys are processed
-   * sequentially, so that lock requests do not have to wait for a connection.
+   * Deletes the expired records, and the queues in which all claims have expired. Some keys are never used again, such
+   * as the key that a scheduled job uses for a single run, so no other request would remove their values. The keys are
+   * processed sequentially, so that lock requests do not have to wait for a connection.
    */
   private async sweep(): Promise<void> {
     const { context } = this;
@@ -152,8 +147,13 @@ export class CasBackend implements LockBackend {
       draft.forceWriteIfAnyExpired();
       return () => undefined;
     };
-    for await (const key of this.list()) {
+    for await (const key of context.store.list?.('') ?? []) {
       if (context.isClosed) return;
+      if (key.startsWith(RECORD_KEY_PREFIX)) {
+        // Reading a record deletes it if it has expired.
+        await this.records.read(key.slice(RECORD_KEY_PREFIX.length));
+        continue;
+      }
       const { entries } = new QueueDraft(await writer.read(key), leaseExpiry);
       if (entries.length === 0) await writer.submit(key, { kind: 'remove', decide });
     }
@@ -164,6 +164,5 @@ function createContext(store: CasStore, driftRatio: number, clock: Clock, random
   const leaseExpiry = new LeaseExpiry(clock, driftRatio);
   const scheduler = new RequestScheduler(store, clock);
   const writer = new QueueWriter(scheduler, leaseExpiry, clock);
-  const reports = new CasReports(store, scheduler, clock);
-  return { store, writer, leaseExpiry, clock, random, scheduler, reports, isClosed: false };
+  return { store, writer, leaseExpiry, clock, random, scheduler, isClosed: false };
 }

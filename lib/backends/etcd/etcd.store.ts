@@ -1,7 +1,14 @@
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import {
+  type CasStore,
+  type CasWrite,
+  RECORD_KEY_PREFIX,
+  type Version,
+  type VersionedValue,
+  type WriteResult,
+} from '../cas/cas-store.interface.js';
 import type { EtcdBackendOptions } from './etcd.options.js';
 import { EtcdGateway } from './etcd-gateway.js';
 import { PREFIX_END, listInPages } from '../cas/utils/paginate.js';
@@ -183,8 +190,9 @@ export class EtcdStore implements CasStore {
   private async commit(transaction: TxnRequest, writes: readonly CasWrite[]): Promise<TxnResponse> {
     // The transaction starts first, so that it gets the open connection.
     const response = this.gateway.call<TxnResponse>('/v3/kv/txn', transaction);
-    for (const { next, claimLifetimeMs } of writes) {
-      if (next === null || claimLifetimeMs === undefined) continue;
+    for (const { key, next, claimLifetimeMs } of writes) {
+      // A record has no renewals, and its lifetime of many days must not keep the connections open.
+      if (next === null || claimLifetimeMs === undefined || key.startsWith(RECORD_KEY_PREFIX)) continue;
       this.gateway.keepConnectionsOpenFor(claimLifetimeMs);
       this.leases.refreshIfOld(claimLifetimeMs);
     }

@@ -1,16 +1,16 @@
-import {
-  type BackendClaim,
-  type ClaimRequest,
-  type ClaimStatus,
-  type LockBackend,
-  type QueueEntry,
-  type RenewResult,
-  REPORT_LIFETIME_MS,
-  type StoredReport,
+import type {
+  BackendClaim,
+  ClaimRequest,
+  ClaimStatus,
+  LockBackend,
+  QueueEntry,
+  RenewResult,
 } from '../../core/lock-backend.interface.js';
 import { type Clock, systemClock } from '../../core/clock.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
+import type { RecordStore } from '../../core/record-store.interface.js';
 import { SharingSet } from '../../core/sharing-set.js';
+import { MemoryRecords } from './memory-records.js';
 
 /** A claim in a queue. */
 interface Entry {
@@ -43,13 +43,12 @@ interface Queue {
  */
 export class MemoryBackend implements LockBackend {
   readonly name: string = 'memory';
+  readonly records: RecordStore;
   private readonly queues = new Map<string, Queue>();
   private readonly clock: Clock;
   private readonly shouldExpire: boolean;
   /** The IDs of evicted claims that have not been withdrawn yet. */
   private readonly evictedIds = new Set<string>();
-  /** The stored reports, keyed by the ID of the lock manager that wrote them. */
-  private readonly reports = new Map<string, { readonly report: string; readonly writtenAt: number }>();
   private lastSequence = 0;
 
   /**
@@ -59,6 +58,7 @@ export class MemoryBackend implements LockBackend {
   constructor(dependencies: { readonly clock?: Clock; readonly expires?: boolean } = {}) {
     this.clock = dependencies.clock ?? systemClock;
     this.shouldExpire = dependencies.expires ?? false;
+    this.records = new MemoryRecords(this.clock);
   }
 
   claim(request: ClaimRequest): BackendClaim {
@@ -102,17 +102,6 @@ export class MemoryBackend implements LockBackend {
     this.removeEntry(queue, entry);
     entry.notify?.();
     return true;
-  }
-
-  async writeReport(id: string, report: string | undefined): Promise<void> {
-    if (report === undefined) this.reports.delete(id);
-    else this.reports.set(id, { report, writtenAt: this.clock.now() });
-  }
-
-  async readReports(): Promise<readonly StoredReport[]> {
-    const now = this.clock.now();
-    const all = [...this.reports.values()].map(({ report, writtenAt }) => ({ report, ageMs: now - writtenAt }));
-    return all.filter(({ ageMs }) => ageMs < REPORT_LIFETIME_MS);
   }
 
   private attempt(request: ClaimRequest, enqueue: boolean, notify: Entry['notify']): ClaimStatus {

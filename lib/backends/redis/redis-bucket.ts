@@ -27,8 +27,10 @@ const VERB_CODES = {
   withdraw: 'w',
   evict: 'e',
   inspect: 'i',
-  writeReport: 'p',
-  readReports: 's',
+  getRecord: 'g',
+  putRecord: 'p',
+  listRecordNames: 'n',
+  listOtherRecords: 'o',
 } as const;
 /** An operation of the Lua script. */
 export type CallVerb = keyof typeof VERB_CODES;
@@ -85,9 +87,9 @@ export class RedisBucket {
     return `${this.keyPrefix}queue:${key}`;
   }
 
-  /** The Redis key of the sorted set that indexes the reports of all processes. */
-  get reportIndexKey(): string {
-    return `${this.keyPrefix}reports`;
+  /** Returns the Redis key of a record for its name, or the key of the index of a group for the name of that group. */
+  getRecordKey(name: string): string {
+    return `${this.keyPrefix}records:${name}`;
   }
 
   /**

@@ -1,10 +1,5 @@
-import {
-  type BackendClaim,
-  type ClaimRequest,
-  type LockBackend,
-  type QueueEntry,
-  type StoredReport,
-} from '../../core/lock-backend.interface.js';
+import type { BackendClaim, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
+import type { RecordStore } from '../../core/record-store.interface.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../../core/clock.js';
 import { ResponseTimeouts } from '../../core/response-timeouts.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
@@ -13,6 +8,7 @@ import { CLUSTER_BUCKET_COUNT, getClusterBucketIndex } from './cluster-buckets.j
 import type { RedisDriver } from './drivers/redis-driver.interface.js';
 import { RedisChannel } from './redis-channel.js';
 import { RedisClaim } from './redis-claim.js';
+import { RedisRecords } from './redis-records.js';
 import { createIoredisDriver } from './drivers/ioredis.driver.js';
 import { createNodeRedisDriver } from './drivers/node-redis.driver.js';
 import { isIoredis, resolveOptions, type RedisBackendOptions, type RedisConnection } from './redis.options.js';
@@ -47,6 +43,7 @@ interface RedisContext {
  */
 export class RedisBackend implements LockBackend {
   readonly name = 'redis';
+  readonly records: RecordStore;
   /** The prefix of all keys and channels. */
   private readonly prefix: string;
   private readonly onWarning: (warning: string) => void;
@@ -91,6 +88,7 @@ export class RedisBackend implements LockBackend {
       return context;
     };
     this.context = this.createContext();
+    this.records = new RedisRecords(() => this.context.buckets[0]!, random);
   }
 
   get warnings(): readonly string[] {
@@ -125,31 +123,15 @@ export class RedisBackend implements LockBackend {
   async *list({ prefix = '' }: { readonly prefix?: string } = {}): AsyncIterable<string> {
     const pattern = `${escapeGlob(this.prefix)}:{*}:queue:${escapeGlob(prefix)}*`;
     for await (const queueKey of this.context.transport.scan(pattern)) {
-      yield queueKey.slice(queueKey.indexOf('}:queue:') + '}:queue:'.length);
+      // The pattern also matches a record whose name contains `}:queue:`.
+      const key = /^\d+\}:queue:(.*)$/s.exec(queueKey.slice(`${this.prefix}:{`.length))?.[1];
+      if (key !== undefined) yield key;
     }
   }
 
   evict(key: string, id: string): Promise<boolean> {
     const bucket = this.getBucket(key);
     return bucket.call('evict', bucket.getQueueKey(key), id, (reply) => reply === 1);
-  }
-
-  /** Stores a process report. All reports are in the first bucket, even in a Cluster. */
-  async writeReport(id: string, report = ''): Promise<void> {
-    const bucket = this.context.buckets[0]!;
-    await bucket.call('writeReport', bucket.reportIndexKey, `${id} ${report}`, () => undefined);
-  }
-
-  async readReports(): Promise<readonly StoredReport[]> {
-    const bucket = this.context.buckets[0]!;
-    const fields = await bucket.call('readReports', bucket.reportIndexKey, '', (reply) => reply as (string | number)[]);
-    const reports: StoredReport[] = [];
-    for (let index = 0; index < fields.length; index += 3) {
-      const [key, ageMs, report] = fields.slice(index, index + 3) as [string, number, string];
-      const prefix = key.slice(0, key.lastIndexOf(':{0}:'));
-      reports.push({ report, ageMs, ...(prefix !== this.prefix && { namespace: `prefix ${prefix}` }) });
-    }
-    return reports;
   }
 
   async close(): Promise<void> {

@@ -1,5 +1,4 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { REPORT_PREFIX } from '../cas/cas-store.interface.js';
 
 /** The options of `SharedMemoryBackend.allocate`. */
 export interface SharedMemorySize {
@@ -42,8 +41,16 @@ export interface BucketSnapshot {
   readonly entries: readonly BucketEntry[];
 }
 
+/** The size of a table. There are more blocks than buckets, so that a withdrawal always finds a free block. */
+interface TableSize {
+  readonly bucketCount: number;
+  readonly blockCount: number;
+  readonly blockBytes: number;
+}
+
 /**
- * The indexes of the header fields, in 8-byte words. The buffer consists of four sections:
+ * The indexes of the header fields, in 8-byte words. The buffer contains two tables, one for queues and one
+ * for records, so that a record never takes space from a queue. Each table consists of four sections:
  *
  * - The header.
  * - The heads, one word per bucket. A head contains a change counter and the number of the block that stores the
@@ -54,31 +61,28 @@ export interface BucketSnapshot {
 enum Header {
   magic,
   buckets,
+  blocks,
   blockBytes,
   /** The base of all versions. The version of a write is this value plus the new change counter of its bucket. */
   firstVersion,
   /** The index of the first head, which follows the header. */
   heads,
 }
-/** Identifies a buffer that `allocateBuffer` has created: "nlock2" in ASCII. */
-const MAGIC = 0x6e6c_6f63_6b32n;
+/** Identifies a buffer that `allocateBuffer` has created: "nlock3" in ASCII. */
+const MAGIC = 0x6e6c_6f63_6b33n;
 const WORD_BYTES = 8;
 /** The number of low bits of a head that contain the block number. The remaining bits are the change counter. */
 const BLOCK_BITS = 16n;
 const BLOCK_MASK = (1n << BLOCK_BITS) - 1n;
 /** Extra blocks for writes in progress. A worker that is terminated during a write leaks one block permanently. */
 const SPARE_BLOCKS = 1_024;
-/**
- * The number of buckets for process reports, which are stored under keys that start with `REPORT_PREFIX`. These buckets
- * follow the buckets for queues, and are separate so that a report never takes space from a queue.
- */
-const REPORT_BUCKETS = 64;
-const REPORT_PREFIX_BYTES = Buffer.from(REPORT_PREFIX);
+/** The table for records has room for about 2,000 jobs. A bucket can contain three records of the maximum size. */
+const RECORD_TABLE_SIZE: TableSize = { bucketCount: 128, blockCount: 128 + 64, blockBytes: 65_536 };
 /** The size of an entry's header: version (8 bytes), write time (8), key length (4) and value length (4). */
 const ENTRY_HEADER_BYTES = 24;
 
 /**
- * Creates the shared buffer for a `Buckets` table, with all buckets empty.
+ * Creates the shared buffer for the two `Buckets` tables, with all buckets empty.
  *
  * @throws LockConfigError if a size is out of range.
  * @internal
@@ -91,25 +95,41 @@ export function allocateBuffer({ keys = 1_024, bytesPerBucket = 8_192 }: SharedM
   }
   const bucketCount = 2 ** Math.ceil(Math.log2(keys));
   const blockBytes = Math.ceil(bytesPerBucket / WORD_BYTES) * WORD_BYTES;
-  const { freeListIndex, blockCount, blocksOffset } = computeLayout(bucketCount);
-  const words = new BigInt64Array(new SharedArrayBuffer(blocksOffset + blockCount * blockBytes));
-  // Versions start at the current time in microseconds, so that they keep increasing across restarts of the process.
-  words.set([MAGIC, BigInt(bucketCount), BigInt(blockBytes), BigInt(Date.now()) * 1_000n]);
-  for (let block = 1; block <= blockCount; block += 1) words[freeListIndex + block - 1] = BigInt(block);
-  return words.buffer as SharedArrayBuffer;
+  const queueTableSize = { bucketCount, blockCount: bucketCount + SPARE_BLOCKS, blockBytes };
+  const recordsOffset = computeLayout(queueTableSize).tableBytes;
+  const buffer = new SharedArrayBuffer(recordsOffset + computeLayout(RECORD_TABLE_SIZE).tableBytes);
+  initializeTable(new BigInt64Array(buffer), queueTableSize);
+  initializeTable(new BigInt64Array(buffer, recordsOffset), RECORD_TABLE_SIZE);
+  return buffer;
 }
 
-/** Computes the layout of a buffer. `freeListIndex` is in words, and `blocksOffset` is in bytes. */
-function computeLayout(bucketCount: number): {
+function initializeTable(words: BigInt64Array, size: TableSize): void {
+  const { bucketCount, blockCount, blockBytes } = size;
+  const { freeListIndex } = computeLayout(size);
+  // Versions start at the current time in microseconds, so that they keep increasing across restarts of the process.
+  words.set([MAGIC, BigInt(bucketCount), BigInt(blockCount), BigInt(blockBytes), BigInt(Date.now()) * 1_000n]);
+  for (let block = 1; block <= blockCount; block += 1) words[freeListIndex + block - 1] = BigInt(block);
+}
+
+/** The layout of a table. `freeListIndex` is in words, and the other fields are in bytes. */
+interface TableLayout {
   readonly freeListIndex: number;
-  readonly blockCount: number;
   readonly blocksOffset: number;
-} {
-  const headCount = bucketCount + REPORT_BUCKETS;
-  // There is a block for every bucket, so that a withdrawal always finds a free block.
-  const blockCount = headCount + SPARE_BLOCKS;
-  const freeListIndex = Header.heads + headCount;
-  return { freeListIndex, blockCount, blocksOffset: (freeListIndex + blockCount) * WORD_BYTES };
+  readonly tableBytes: number;
+}
+
+function computeLayout({ bucketCount, blockCount, blockBytes }: TableSize): TableLayout {
+  const freeListIndex = Header.heads + bucketCount;
+  const blocksOffset = (freeListIndex + blockCount) * WORD_BYTES;
+  return { freeListIndex, blocksOffset, tableBytes: blocksOffset + blockCount * blockBytes };
+}
+
+function readTableSize(words: BigInt64Array): TableSize {
+  return {
+    bucketCount: Number(words[Header.buckets]),
+    blockCount: Number(words[Header.blocks]),
+    blockBytes: Number(words[Header.blockBytes]),
+  };
 }
 
 /**
@@ -125,8 +145,8 @@ function computeLayout(bucketCount: number): {
 export class Buckets {
   readonly words: BigInt64Array;
   private readonly bytes: Buffer;
-  private readonly bucketCount: number;
-  private readonly blockBytes: number;
+  private readonly size: TableSize;
+  private readonly layout: TableLayout;
   /**
    * The slot of the free list that this thread used last. The next search starts there, which keeps threads from
    * competing for the same slots.
@@ -134,30 +154,31 @@ export class Buckets {
   private freeListCursor = 0;
 
   /** @throws LockConfigError if the buffer was not created by `SharedMemoryBackend.allocate`. */
-  constructor(buffer: SharedArrayBuffer) {
+  constructor(
+    buffer: SharedArrayBuffer,
+    private readonly table: 'queues' | 'records',
+  ) {
     const isShared = Object.prototype.toString.call(buffer) === '[object SharedArrayBuffer]';
-    this.words = new BigInt64Array(
+    const allWords = new BigInt64Array(
       isShared && buffer.byteLength % WORD_BYTES === 0 ? buffer : new SharedArrayBuffer(WORD_BYTES),
     );
-    if (this.words[Header.magic] !== MAGIC) {
+    if (allWords[Header.magic] !== MAGIC) {
       throw new LockConfigError(
         'SharedMemoryBackend: buffer must be created with SharedMemoryBackend.allocate(), and passed to other threads unchanged',
       );
     }
-    this.bytes = Buffer.from(buffer);
-    this.bucketCount = Number(this.words[Header.buckets]);
-    this.blockBytes = Number(this.words[Header.blockBytes]);
+    const offset = table === 'queues' ? 0 : computeLayout(readTableSize(allWords)).tableBytes;
+    this.words = new BigInt64Array(buffer, offset);
+    this.bytes = Buffer.from(buffer, offset);
+    this.size = readTableSize(this.words);
+    this.layout = computeLayout(this.size);
   }
 
   /** Hashes a key with FNV-1a, and returns the index of its bucket's head in `words`. */
   getHeadIndex(key: Uint8Array): number {
     let hash = 0x811c9dc5;
     for (const byte of key) hash = Math.imul(hash ^ byte, 0x01000193);
-    const mixed = hash ^ (hash >>> 15);
-    const isReport = REPORT_PREFIX_BYTES.equals(key.subarray(0, REPORT_PREFIX_BYTES.length));
-    return (
-      Header.heads + (isReport ? this.bucketCount + (mixed & (REPORT_BUCKETS - 1)) : mixed & (this.bucketCount - 1))
-    );
+    return Header.heads + ((hash ^ (hash >>> 15)) & (this.size.bucketCount - 1));
   }
 
   /** Returns a snapshot of the bucket whose head is at `index`. */
@@ -174,8 +195,7 @@ export class Buckets {
   }
 
   *readAll(): Iterable<BucketEntry> {
-    for (let bucket = 0; bucket < this.bucketCount + REPORT_BUCKETS; bucket += 1)
-      yield* this.read(Header.heads + bucket).entries;
+    for (let bucket = 0; bucket < this.size.bucketCount; bucket += 1) yield* this.read(Header.heads + bucket).entries;
   }
 
   /** Returns the version that a write gets if it replaces the given head. */
@@ -192,9 +212,13 @@ export class Buckets {
     const { words } = this;
     const packed = packEntries(entries);
     const neededBytes = WORD_BYTES + packed.length;
-    if (neededBytes > this.blockBytes) {
+    if (neededBytes > this.size.blockBytes) {
+      if (this.table === 'records') {
+        throw new LockConfigError('no room is left for the records of jobs. Use fewer jobs, or another backend');
+      }
       throw new LockConfigError(
-        `the queues in one bucket (keys: ${entries.length}) need ${neededBytes} bytes, but it has room for ${this.blockBytes}. ` +
+        `the queues in one bucket (keys: ${entries.length}) need ${neededBytes} bytes, ` +
+          `but it has room for ${this.size.blockBytes}. ` +
           `Use SharedMemoryBackend.allocate({ bytesPerBucket: ${2 ** Math.ceil(Math.log2(neededBytes))} })` +
           (entries.length > 1 ? ', or more keys' : ''),
       );
@@ -214,16 +238,17 @@ export class Buckets {
   private copyBlock(block: number): Buffer {
     if (block === 0) return Buffer.alloc(0);
     const start = this.getBlockOffset(block) + WORD_BYTES;
-    const length = Math.min(this.bytes.readUInt32LE(start - WORD_BYTES), this.blockBytes - WORD_BYTES);
+    const length = Math.min(this.bytes.readUInt32LE(start - WORD_BYTES), this.size.blockBytes - WORD_BYTES);
     return Buffer.from(this.bytes.subarray(start, start + length));
   }
 
   private getBlockOffset(block: number): number {
-    return computeLayout(this.bucketCount).blocksOffset + (block - 1) * this.blockBytes;
+    return this.layout.blocksOffset + (block - 1) * this.size.blockBytes;
   }
 
   private allocateBlock(): number {
-    const { freeListIndex, blockCount } = computeLayout(this.bucketCount);
+    const { freeListIndex } = this.layout;
+    const { blockCount } = this.size;
     for (let scanned = 0; scanned < blockCount; scanned += 1) {
       const block = Number(Atomics.exchange(this.words, freeListIndex + this.freeListCursor, 0n));
       if (block !== 0) return block;
@@ -235,7 +260,8 @@ export class Buckets {
   }
 
   private freeBlock(block: number): void {
-    const { freeListIndex, blockCount } = computeLayout(this.bucketCount);
+    const { freeListIndex } = this.layout;
+    const { blockCount } = this.size;
     while (Atomics.compareExchange(this.words, freeListIndex + this.freeListCursor, 0n, BigInt(block)) !== 0n) {
       this.freeListCursor = (this.freeListCursor + 1) % blockCount;
     }

@@ -1,7 +1,13 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
-import type { CasStore, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import {
+  type CasStore,
+  RECORD_KEY_PREFIX,
+  type Version,
+  type VersionedValue,
+  type WriteResult,
+} from '../cas/cas-store.interface.js';
 import { Buckets, type BucketEntry, type BucketSnapshot } from './buckets.js';
 
 /** The options of a `SharedMemoryBackend`. Use the same options in all threads. */
@@ -28,25 +34,29 @@ const YIELD_INTERVAL_MS = 20;
  */
 export class SharedMemoryStore implements CasStore {
   readonly name = 'shared-memory';
-  private readonly buckets: Buckets;
+  private readonly queues: Buckets;
+  private readonly records: Buckets;
   private nextYieldAt = 0;
 
   /** @throws LockConfigError if the buffer was not created by `SharedMemoryBackend.allocate`. */
   constructor(options: SharedMemoryBackendOptions) {
     assertKnownOptions(options, { buffer: true, driftRatio: true });
-    this.buckets = new Buckets(options.buffer);
+    this.queues = new Buckets(options.buffer, 'queues');
+    this.records = new Buckets(options.buffer, 'records');
   }
 
   async read(key: string): Promise<VersionedValue | null> {
+    const buckets = this.getTable(key);
     const keyBytes = Buffer.from(key);
-    return toVersionedValue(findEntry(this.buckets.read(this.buckets.getHeadIndex(keyBytes)), keyBytes));
+    return toVersionedValue(findEntry(buckets.read(buckets.getHeadIndex(keyBytes)), keyBytes));
   }
 
   async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
+    const buckets = this.getTable(key);
     const keyBytes = Buffer.from(key);
-    const index = this.buckets.getHeadIndex(keyBytes);
+    const index = buckets.getHeadIndex(keyBytes);
     for (;;) {
-      const snapshot = this.buckets.read(index);
+      const snapshot = buckets.read(index);
       const current = findEntry(snapshot, keyBytes);
       if ((current?.version ?? null) !== expected) return { ok: false, current: toVersionedValue(current) };
       // Yield regularly, or a loop of lock operations would keep the timers of renewals from firing. Renewals and
@@ -57,21 +67,21 @@ export class SharedMemoryStore implements CasStore {
         this.nextYieldAt = performance.now() + YIELD_INTERVAL_MS;
         continue;
       }
-      const version = this.buckets.getNextVersion(snapshot.head);
+      const version = buckets.getNextVersion(snapshot.head);
       const others = snapshot.entries.filter((entry) => entry !== current);
       const writtenAt = process.hrtime.bigint();
       const entries =
         next === null ? others : [...others, { key: keyBytes, version, writtenAt, value: Buffer.from(next) }];
       // Retry if another thread has changed the bucket. That thread may have written a different key, so this write may
       // still succeed.
-      if (!this.buckets.compareAndSwap(index, snapshot, entries)) continue;
-      Atomics.notify(this.buckets.words, index);
+      if (!buckets.compareAndSwap(index, snapshot, entries)) continue;
+      Atomics.notify(buckets.words, index);
       return { ok: true, version };
     }
   }
 
   watch(key: string, onChange: () => void): () => void {
-    const { buckets } = this;
+    const buckets = this.getTable(key);
     const index = buckets.getHeadIndex(Buffer.from(key));
     const watch = { isStopped: false };
     const watchLoop = async (): Promise<void> => {
@@ -90,7 +100,13 @@ export class SharedMemoryStore implements CasStore {
   }
 
   async *list(prefix: string): AsyncIterable<string> {
-    for (const { key } of this.buckets.readAll()) if (key.toString().startsWith(prefix)) yield key.toString();
+    for (const buckets of [this.queues, this.records]) {
+      for (const { key } of buckets.readAll()) if (key.toString().startsWith(prefix)) yield key.toString();
+    }
+  }
+
+  private getTable(key: string): Buckets {
+    return key.startsWith(RECORD_KEY_PREFIX) ? this.records : this.queues;
   }
 }
 

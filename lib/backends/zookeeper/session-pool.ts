@@ -1,5 +1,4 @@
 import type { TimerHandle } from '../../core/clock.js';
-import { REPORT_LIFETIME_MS } from '../../core/lock-backend.interface.js';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import type { ZooKeeperSettings } from './zookeeper.options.js';
 import type { SessionDependencies } from './session-dependencies.js';
@@ -32,8 +31,6 @@ export class SessionPool {
   closeReason: Error | undefined;
   /** The monotonic time at which a session was last reserved, or a node was last freed. */
   private lastUsedAt = -Infinity;
-  /** The monotonic times at which the stored process reports expire, by ID. */
-  private readonly reportExpiries = new Map<string, number>();
   private idleTimer: TimerHandle | undefined;
 
   /** @param cleanUp Sends the last requests before idle sessions are ended. It must not reject. */
@@ -82,12 +79,6 @@ export class SessionPool {
       session.end(new Error('the ZooKeeper session was no longer needed'));
   }
 
-  /** Records that a process report is stored or deleted. A report is an ephemeral node, so it needs an open session. */
-  recordReport(id: string, isStored: boolean): void {
-    if (isStored) this.reportExpiries.set(id, this.dependencies.clock.now() + REPORT_LIFETIME_MS);
-    else this.reportExpiries.delete(id);
-  }
-
   async close(): Promise<void> {
     const reason = (this.closeReason = createBackendClosedError('zookeeper'));
     this.idleTimer?.cancel();
@@ -97,11 +88,7 @@ export class SessionPool {
 
   private get isIdle(): boolean {
     const now = this.dependencies.clock.now();
-    return (
-      now >= this.lastUsedAt + IDLE_TIMEOUT_MS &&
-      [...this.reportExpiries.values()].every((expiresAt) => expiresAt <= now) &&
-      [...this.sessions].every((session) => session.isIdle)
-    );
+    return now >= this.lastUsedAt + IDLE_TIMEOUT_MS && [...this.sessions].every((session) => session.isIdle);
   }
 
   private recordUse(): void {

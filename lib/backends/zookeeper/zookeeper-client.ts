@@ -10,6 +10,7 @@ const OK = 0;
 const UNIMPLEMENTED = -6;
 const NO_NODE = -101;
 const NO_AUTH = -102;
+const BAD_VERSION = -103;
 const NODE_EXISTS = -110;
 const NOT_EMPTY = -111;
 const AUTH_FAILED_STATE = -113;
@@ -173,19 +174,35 @@ export class ZooKeeperClient {
   }
 
   /**
-   * Creates the root node and its missing ancestors. Tries the deepest node first, because the client may lack the
-   * permission to create nodes higher up.
+   * Creates a node, by default the root node, and its missing ancestors. Tries the deepest node first, because the
+   * client may lack the permission to create nodes higher up.
    */
-  async createRoot(path = this.settings.root): Promise<void> {
+  async createWithAncestors(path = this.settings.root): Promise<void> {
     if (path === '' || (await this.create(path))) return;
-    await this.createRoot(path.slice(0, path.lastIndexOf('/')));
+    await this.createWithAncestors(path.slice(0, path.lastIndexOf('/')));
     await this.create(path);
   }
 
-  /** Deletes a node. Returns false if it does not exist, or has children. */
-  async delete(path: string): Promise<boolean> {
-    // oxlint-disable-next-line no-underscore-dangle -- the driver's name
-    const [code] = await this.send([NO_NODE, NOT_EMPTY], (done) => this.handle.a_delete_(path, ANY_VERSION, done));
+  /**
+   * Writes the data of a node. Returns its new metadata, or undefined if the node does not exist, or if `version` is
+   * given and differs from `Stat.version`.
+   */
+  async write(path: string, data: string, version = ANY_VERSION): Promise<Stat | undefined> {
+    const [, stat] = await this.send<[Stat | null]>([NO_NODE, BAD_VERSION], (done) =>
+      this.handle.a_set(path, data, version, done),
+    );
+    return stat ?? undefined;
+  }
+
+  /**
+   * Deletes a node. Returns false if it does not exist, if it has children, or if `version` is given and differs from
+   * `Stat.version`.
+   */
+  async delete(path: string, version = ANY_VERSION): Promise<boolean> {
+    const [code] = await this.send([NO_NODE, NOT_EMPTY, BAD_VERSION], (done) =>
+      // oxlint-disable-next-line no-underscore-dangle -- the driver's name
+      this.handle.a_delete_(path, version, done),
+    );
     return code === OK;
   }
 

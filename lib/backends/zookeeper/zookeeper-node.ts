@@ -142,7 +142,7 @@ export class ZooKeeperNode {
       this.creationZxid = after && inferSequence(before, after);
       return parseQueue(after?.names ?? []);
     }
-    if (!hasRoot) await session.request((client) => client.createRoot());
+    if (!hasRoot) await session.request((client) => client.createWithAncestors());
     return this.createAndReadQueue(false);
   }
 

@@ -1,20 +1,14 @@
-import type {
-  BackendClaim,
-  ClaimRequest,
-  LockBackend,
-  QueueEntry,
-  StoredReport,
-} from '../../core/lock-backend.interface.js';
-import type { Clock } from '../../core/clock.js';
+import type { BackendClaim, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
 import { countHolders } from '../../core/lock-mode.js';
 import { ResponseTimeouts } from '../../core/response-timeouts.js';
-import { ReportAges } from '../../diagnostics/report-ages.js';
+import type { RecordStore } from '../../core/record-store.interface.js';
 import { ZooKeeperClaim, type ZooKeeperContext } from './zookeeper-claim.js';
 import { type NodeContent, splitIntoBatches } from './zookeeper-client.js';
 import { createDriverHandle } from './zookeeper.driver.js';
 import { resolveOptions, type ZooKeeperBackendOptions } from './zookeeper.options.js';
 import { type SessionDependencies, systemDependencies } from './session-dependencies.js';
-import { formatClaimPrefix, decodeNodeName, encodeNodeName, parseClaimData, parseQueue } from './node-names.js';
+import { decodeNodeName, encodeNodeName, parseClaimData, parseQueue } from './node-names.js';
+import { ZooKeeperRecords } from './zookeeper-records.js';
 import { ZooKeeperRelay } from './zookeeper-relay.js';
 import { SessionPool } from './session-pool.js';
 import type { ZooKeeperSession } from './zookeeper-session.js';
@@ -22,8 +16,6 @@ import { QueueReaper } from './queue-reaper.js';
 
 /** The maximum number of nodes that are requested together. */
 const NODES_PER_BATCH = 500;
-/** The name of the parent node of the process reports. No key has this name, because encoded keys contain no comma. */
-const REPORTS_NODE = ',reports';
 
 /**
  * Stores locks on a ZooKeeper server or ensemble, version 3.5.3 or newer. The queue of a key is a container node, and
@@ -42,10 +34,9 @@ export class ZooKeeperBackend implements LockBackend {
    * process they would wait so long that all grants arrive too late.
    */
   readonly maxConcurrentAttempts = 32;
+  readonly records: RecordStore;
   private readonly createContext: () => ZooKeeperContext;
   private context: ZooKeeperContext;
-  private readonly clock: Clock;
-  private readonly reportAges = new ReportAges();
   private isClosed = false;
 
   /**
@@ -63,13 +54,13 @@ export class ZooKeeperBackend implements LockBackend {
       createRelay: (...args) => new ZooKeeperRelay(...args),
       ...dependencies,
     };
-    this.clock = resolvedDependencies.clock;
     this.createContext = () => {
       const sessions = new SessionPool(settings, resolvedDependencies, () => queueReaper.flush());
       const queueReaper: QueueReaper = new QueueReaper(sessions, resolvedDependencies);
       return { root: settings.root, sessions, queueReaper, claims: new Map() };
     };
     this.context = this.createContext();
+    this.records = new ZooKeeperRecords(settings.root, () => this.context.sessions, resolvedDependencies.clock);
   }
 
   claim(request: ClaimRequest): BackendClaim {
@@ -124,48 +115,6 @@ export class ZooKeeperBackend implements LockBackend {
       Promise.all(claims.map(({ name }) => client.delete(`${queuePath}/${name}`))),
     );
     return deleted.includes(true);
-  }
-
-  /**
-   * Stores a process report as a new ephemeral node. The node is deleted when the session ends. Deletes the older
-   * reports of the process except for the previous one, which another process may be about to read. If `report` is
-   * undefined, deletes all reports of the process.
-   */
-  async writeReport(id: string, report: string | undefined): Promise<void> {
-    const { root, sessions } = this.context;
-    const path = `${root}/${REPORTS_NODE}`;
-    const session = await sessions.reserve();
-    sessions.recordReport(id, report !== undefined);
-    // `create` returns false if the root node does not exist. Report nodes reuse the name format of claims, in which
-    // `maxHolders` is only a placeholder.
-    const [hasRoot, , , children] = await session.request((client) =>
-      Promise.all([
-        report === undefined || client.create(path, { container: true }),
-        report === undefined || client.createEphemeral(`${path}/${formatClaimPrefix(id, Infinity)}`, report),
-        client.sync(),
-        client.getChildren(path),
-      ]),
-    );
-    if (!hasRoot) {
-      await session.request((client) => client.createRoot());
-      return this.writeReport(id, report);
-    }
-    const processReports = parseQueue(children?.names ?? []).filter((node) => node.id === id);
-    const outdated = report === undefined ? processReports : processReports.slice(0, -2);
-    await session.request((client) => Promise.all(outdated.map(({ name }) => client.delete(`${path}/${name}`))));
-    // Try to delete the parent node, too. The server refuses the deletion while other processes have reports.
-    if (report === undefined) await session.request((client) => client.delete(path));
-  }
-
-  async readReports(): Promise<readonly StoredReport[]> {
-    const { root, sessions } = this.context;
-    const path = `${root}/${REPORTS_NODE}`;
-    const session = await sessions.reserve();
-    const latestNameById = new Map(parseQueue(await listChildren(session, path)).map(({ id, name }) => [id, name]));
-    const names = [...latestNameById.values()];
-    const nodes = await readNodes(session, path, names);
-    const ages = this.reportAges.measure(names, this.clock.now());
-    return nodes.flatMap((node, index) => (node === undefined ? [] : [{ report: node.data, ageMs: ages[index]! }]));
   }
 
   async close(): Promise<void> {

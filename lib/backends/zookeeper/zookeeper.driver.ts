@@ -5,12 +5,18 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 export interface Stat {
   /** The id of the transaction that created the node. */
   readonly czxid: number;
+  /** The id of the last transaction that wrote the data of the node. */
+  readonly mzxid: number;
+  /** How many times the data was written since the node was created. */
+  readonly version: number;
   /** The id of the last transaction that created or deleted a child. */
   readonly pzxid: number;
   /** How many times a child was created or deleted. */
   readonly cversion: number;
   readonly numChildren: number;
   readonly ctime: Date;
+  /** When the data was last written, by the clock of the leader. */
+  readonly mtime: Date;
   /** The id of the session that owns an ephemeral node, in hexadecimal. */
   readonly ephemeralOwner: string;
 }
@@ -38,6 +44,7 @@ export interface DriverHandle {
     watch: boolean,
     done: DriverCallback<[names: string[] | null, stat: Stat | null]>,
   ): number;
+  a_set(path: string, data: string, version: number, done: DriverCallback<[stat: Stat | null]>): number;
   a_set_acl(path: string, version: number, acl: readonly object[], done: DriverCallback): number;
   a_sync(path: string, done: DriverCallback<[path: string]>): number;
   close(): void;

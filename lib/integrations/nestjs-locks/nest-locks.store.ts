@@ -6,7 +6,7 @@ import { wrapBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { createOwnerEncoder } from '../../core/lock-owner.js';
 import { LockManager } from '../../core/lock-manager.js';
-import { MAX_KEY_BYTES } from '../../core/keys.js';
+import { MAX_KEY_BYTES, RESERVED_KEY_PREFIX } from '../../core/keys.js';
 import { withTimeout } from '../../core/backend-call.js';
 import { getRetryDelayMs } from '../../core/utils/backoff.js';
 import { sleep } from '../../core/utils/sleep.js';
@@ -167,11 +167,15 @@ function getLockId(key: string, owner: string): string {
 }
 
 /**
- * Returns the key under which a lock is stored. `@nestjs/locks` allows keys that the backends cannot store, so those
- * keys are replaced by their hash.
+ * Returns the key under which a lock is stored. `@nestjs/locks` allows keys that the backends cannot store or that
+ * are reserved, so those keys are replaced by their hash.
  */
 function toStorableKey(key: string): string {
   const isStorable =
-    key !== '' && !key.startsWith('\0') && key.isWellFormed() && Buffer.byteLength(key) <= MAX_KEY_BYTES;
+    key !== '' &&
+    !key.startsWith('\0') &&
+    !key.startsWith(RESERVED_KEY_PREFIX) &&
+    key.isWellFormed() &&
+    Buffer.byteLength(key) <= MAX_KEY_BYTES;
   return isStorable ? key : `\0sha256:${createHash('sha256').update(key, 'utf16le').digest('base64url')}`;
 }

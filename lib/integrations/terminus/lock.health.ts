@@ -22,7 +22,7 @@ export interface LockPingCheckSettings {
 type HealthResult<Key extends string> = Record<Key, { status: 'up' | 'down'; [detail: string]: unknown }>;
 
 /** All processes probe the same key, so that crashed processes do not each leave a key behind. */
-const PROBE_KEY = 'nestjs-locked:health';
+const PROBE_KEY = 'nestjs-locked.health';
 /** The holder limit of the probe key. It is high enough that probes never wait for each other. */
 const MAX_CONCURRENT_PROBES = 2 ** 31 - 1;
 
@@ -34,7 +34,7 @@ const MAX_CONCURRENT_PROBES = 2 ** 31 - 1;
  * health.check([() => locks.pingCheck('locks')])
  * ```
  *
- * The check acquires and releases a real lock on the key `nestjs-locked:health`, because a server can respond to reads
+ * The check acquires and releases a real lock on the key `nestjs-locked.health`, because a server can respond to reads
  * and still refuse locks, for example when it is out of memory. Replicas that check at the same time do not wait for
  * each other.
  *

@@ -44,8 +44,8 @@ export interface BackendFixture {
 
   /**
    * Returns the number of records, nodes, queues and subscriptions that are left in the store. The number must be 0
-   * when no claim is left. Do not count data whose purpose is to keep fencing tokens increasing. Without this method,
-   * the suite only checks that each key used by a case has an empty queue.
+   * when no claim and no record is left. Do not count data whose purpose is to keep fencing tokens increasing. Without
+   * this method, the suite only checks that each key used by a case has an empty queue.
    */
   countLeftovers?(): number | Promise<number>;
 

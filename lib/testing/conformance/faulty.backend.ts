@@ -7,6 +7,7 @@ import type {
   QueueEntry,
 } from '../../core/lock-backend.interface.js';
 import { type Clock, systemClock } from '../../core/clock.js';
+import type { RecordStore } from '../../core/record-store.interface.js';
 import type { DelayMeter } from './delay-meter.js';
 import { type FaultPlan, type FaultyCall, noFaults } from './fault-plan.js';
 
@@ -33,6 +34,8 @@ interface FaultyBackendOptions {
  */
 export class FaultyBackend implements LockBackend {
   readonly name: string;
+  /** The records of the wrapped backend. Their calls get no faults. */
+  readonly records: RecordStore;
   /** Selects the fault for each call. A test may replace the plan at any time. Default: `noFaults`. */
   plan: FaultPlan;
   /** The log of all calls and notifications, including those without a fault. */
@@ -45,6 +48,7 @@ export class FaultyBackend implements LockBackend {
     { plan = noFaults, clock = systemClock, delayMeter }: FaultyBackendOptions = {},
   ) {
     this.name = backend.name;
+    this.records = backend.records;
     this.plan = plan;
     this.clock = clock;
     this.delayMeter = delayMeter;

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { MaybePromise, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
 import { type Clock, systemClock } from '../../core/clock.js';
+import { overwriteRecord } from '../../core/overwrite-record.js';
 import { isForcedRelease } from '../../errors/lock-lost.error.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
 import { type Timeouts, getTimeouts } from './timeouts.js';
@@ -12,6 +13,8 @@ import { DelayMeter } from './delay-meter.js';
 
 /** A random prefix for keys and IDs, so that they differ from those of other processes that use the same store. */
 const PROCESS_PREFIX = randomUUID().slice(0, 8);
+/** The group of all records that the cases write. */
+export const RECORD_GROUP = 'conformance/';
 let contextCount = 0;
 /**
  * A call that rejects after at least this time may have timed out, which the contract of `LockBackend` allows. The
@@ -39,6 +42,7 @@ export class TestContext implements Timeouts {
   private isTornDown = false;
   /** Maps each key of the case to the IDs of its background holders (see `MutexMode`). */
   private readonly keys = new Map<string, ReadonlySet<string>>();
+  private readonly recordNames = new Set<string>();
   private readonly clients = new Set<LockBackend>();
   /**
    * The clients whose session is shorter than `stableLeaseMs`. Their calls may reject, because a pause of the process
@@ -48,7 +52,7 @@ export class TestContext implements Timeouts {
   private readonly claims: CheckedClaim[] = [];
   /** One function for each disconnected client, which restores its connection. */
   private readonly pendingReconnects = new Set<() => Promise<void>>();
-  /** The client that `readQueue` uses. It has no claims, and is connected on first use. */
+  /** The client that `readQueue` and `cleanUp` use. It has no claims, and is connected on first use. */
   private observer: Promise<LockBackend> | undefined;
 
   constructor(
@@ -165,6 +169,19 @@ export class TestContext implements Timeouts {
   /** Returns the number of background holders of the key. These claims hold the key during the whole case. */
   countBackgroundHolders(key: string): number {
     return this.keys.get(key)?.size ?? 0;
+  }
+
+  // Records
+
+  /** Returns a new record name that no other context uses. */
+  createRecordName(): string {
+    return this.registerRecordName(RECORD_GROUP + this.createUniqueName('record'));
+  }
+
+  /** Registers the name of a record, so that `tearDown` deletes the record. Returns the name unchanged. */
+  registerRecordName(name: string): string {
+    this.recordNames.add(name);
+    return name;
   }
 
   // Clients and claims
@@ -303,7 +320,7 @@ export class TestContext implements Timeouts {
 
   // Teardown
 
-  /** Withdraws all claims and closes all clients. Asserts that nothing is left in the store. */
+  /** Withdraws all claims, deletes all records and closes all clients. Asserts that nothing is left in the store. */
   async tearDown(): Promise<void> {
     try {
       await this.cleanUp();
@@ -315,19 +332,19 @@ export class TestContext implements Timeouts {
     }
   }
 
-  /** Waits until the keys of this case have empty queues, and the store has no records left. */
+  /** Waits until the keys of this case have empty queues, and the store has no entries left. */
   async waitForEmptyStore(timeoutMs?: number): Promise<void> {
     for (const key of this.keys.keys()) {
       this.keys.set(key, new Set());
       await this.waitForQueueCounts(key, { holders: 0, waiters: 0 }, timeoutMs);
     }
     this.activeContexts.delete(this);
-    await this.waitForValue(0, () => this.countLeftovers(), 'number of records left in the store', timeoutMs);
+    await this.waitForValue(0, () => this.countLeftovers(), 'number of entries left in the store', timeoutMs);
   }
 
   /**
-   * Returns the number of records that are left in the store. Returns 0 while other contexts are active, because their
-   * records are still in use. The last context to finish checks the store on behalf of all contexts.
+   * Returns the number of entries that are left in the store. Returns 0 while other contexts are active, because their
+   * entries are still in use. The last context to finish checks the store on behalf of all contexts.
    */
   private async countLeftovers(): Promise<number> {
     return this.activeContexts.size === 0 ? ((await this.fixture.countLeftovers?.()) ?? 0) : 0;
@@ -336,6 +353,10 @@ export class TestContext implements Timeouts {
   protected async cleanUp(): Promise<void> {
     for (const reconnect of [...this.pendingReconnects]) await reconnect();
     for (const claim of this.claims) await claim.cleanUp();
+    for (const name of this.recordNames) {
+      const { records } = await (this.observer ??= this.connect());
+      await this.callWithRetry(() => overwriteRecord(records, name, undefined, undefined));
+    }
   }
 
   /** Connects a new client that `tearDown` does not track, so the caller must close it. */

@@ -117,6 +117,17 @@ describe('the buffer', () => {
     await locks.close();
   });
 
+  it('has separate room for the records of 2,000 jobs, and causes an error when that is full', async () => {
+    const backend = new SharedMemoryBackend({ buffer: SharedMemoryBackend.allocate({ keys: 1, bytesPerBucket: 256 }) });
+    const writeRecords = async (group: string, bytes: number): Promise<void> => {
+      const content = { value: 'v'.repeat(bytes), ttlMs: 600_000 };
+      for (let n = 0; n < 2_000; n += 1) await backend.records.write(`${group}/${n}`, content, undefined);
+    };
+    await writeRecords('job', 2_000);
+    await expect(writeRecords('run', 16_000)).rejects.toThrow('no room is left for the records');
+    expect(await new LockManager({ backend }).run('a', () => 'served')).toBe('served');
+  });
+
   it('has room to renew and withdraw every claim that it had room for', async () => {
     const refused = new Set<boolean>();
     for (let length = 1; length < 256; length += 1) {

@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { LockConfigError } from '../../../lib/core/index.js';
 import type { LockHandle } from '../../../lib/core/lock-handle.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
@@ -69,6 +70,23 @@ describe('another client on the same ZooKeeper', () => {
     expect(await manager.inspect('foreign')).toMatchObject({ holders: [{}], waiters: [] });
     expect(await manager.tryAcquire('foreign', PATIENT)).toBeNull();
     expect(await lock.release()).toBe(true);
+  });
+
+  it('can neither read nor change the records of a backend with auth', async () => {
+    const options = { connect: zooKeeper.server.connect, root: '/guarded' };
+    const owner = new ZooKeeperBackend({ ...options, auth: { user: 'locks', password: 'secret' } });
+    const anonymous = new ZooKeeperBackend(options);
+    try {
+      expect(await owner.records.write('job/a', { value: 'x', ttlMs: 600_000 }, undefined)).toMatchObject({ ok: true });
+      const path = '/guarded/,records/job/job%2Fa';
+      await expect(stranger.read(path)).rejects.toThrow('(-102)');
+      await expect(stranger.write(path, '1 y')).rejects.toThrow('(-102)');
+      await expect(stranger.remove(path)).rejects.toThrow('(-102)');
+      await expect(anonymous.records.read('job/a')).rejects.toThrow(LockConfigError);
+      expect(await owner.records.read('job/a')).toMatchObject({ value: 'x' });
+    } finally {
+      await Promise.all([owner.close(), anonymous.close()]);
+    }
   });
 
   it('forbids new nodes at the top: the root is still created below a permitted path, and protected by auth', async () => {

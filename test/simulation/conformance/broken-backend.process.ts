@@ -11,6 +11,7 @@ const backend: LockBackend = {
     // The core keeps the process alive during a call, so the backend has to end the process itself.
     return process.argv[2] === 'exits' ? { ...claim, withdraw: () => process.exit(0) } : claim;
   },
+  records: store.records,
   inspect: (key) => store.inspect(key),
   list: (options) => store.list(options),
   evict: (key, id) => store.evict(key, id),

@@ -1,6 +1,11 @@
 import { posix } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
-import { type BackendClaim, type HeldStatus } from '../../../lib/backends/index.js';
+import {
+  type BackendClaim,
+  type HeldStatus,
+  type RecordContent,
+  type RecordStore,
+} from '../../../lib/backends/index.js';
 import { createBrokenFixture, type BackendOverrides, type BackendBug } from './broken-backend.js';
 import { collectCases } from '../../support/suites/collect-cases.js';
 
@@ -195,8 +200,48 @@ const MISTAKES: Readonly<Record<string, BackendBug>> = {
     inspect: (queue) => queue.map(({ owner, ...entry }) => (owner ? { ...entry, owner: owner.trim() } : entry)),
   }),
   'list ignores the prefix': (store) => ({ list: () => store.list() }),
-  'a report takes the place of that of another process': (store) => ({
-    writeReport: (_id, report) => store.writeReport('one', report),
+
+  // Records
+  'a record is written whatever its version is': ({ records }) =>
+    withRecords(records, {
+      write: async (name, next) => records.write(name, next, (await records.read(name))?.version),
+    }),
+  'a record is compared and written in two steps': ({ records }) =>
+    withRecords(records, {
+      write: async (name, next, version) => {
+        const current = await records.read(name);
+        if (current?.version !== version) return { ok: false, current };
+        const result = await records.write(name, next, version);
+        return result.ok ? result : { ok: true, version: result.current?.version };
+      },
+    }),
+  'a record is not deleted': ({ records }) =>
+    withRecords(records, {
+      write: async (name, next, version) =>
+        next ? records.write(name, next, version) : { ok: true, version: undefined },
+    }),
+  'a record never expires': ({ records }) => withContent(records, ({ value }) => ({ value, ttlMs: Infinity })),
+  'a record expires early': ({ records }) => withContent(records, ({ value, ttlMs }) => ({ value, ttlMs: ttlMs / 2 })),
+  'the value of a record is cut': ({ records }) =>
+    withContent(records, ({ value, ttlMs }) => ({ value: value.slice(0, 4_000), ttlMs })),
+  'the age of a record is too high': ({ records }) =>
+    withRecords(records, { read: (name) => records.read(name).then((found) => found && { ...found, ageMs: 1_000 }) }),
+  'the names of records are compared without their case': ({ records }) =>
+    withRecords(records, {
+      read: (name) => records.read(name.toLowerCase()),
+      write: (name, next, version) => records.write(name.toLowerCase(), next, version),
+    }),
+  'records.list ignores the prefix': ({ records }) => withRecords(records, { list: () => records.list('') }),
+  'records end with the client': ({ records }) => ({
+    close: async () => {
+      for await (const { name, version } of records.list('')) await records.write(name, undefined, version);
+    },
+  }),
+  'list shows records': (store) => ({
+    async *list(options) {
+      yield* store.list(options);
+      for await (const { name } of store.records.list(options?.prefix ?? '')) yield name;
+    },
   }),
 
   // Different keys that are taken for the same
@@ -238,6 +283,15 @@ function withLease(change: (leaseMs: number) => number): BackendOverrides {
   };
 }
 
+function withRecords(records: RecordStore, overrides: Partial<RecordStore>): BackendOverrides {
+  const { read, write, list } = records;
+  return { records: { read: read.bind(records), write: write.bind(records), list: list.bind(records), ...overrides } };
+}
+
+function withContent(records: RecordStore, change: (content: RecordContent) => RecordContent): BackendOverrides {
+  return withRecords(records, { write: (name, next, version) => records.write(name, next && change(next), version) });
+}
+
 function withKeys(change: (key: string) => string): BackendOverrides {
   return { request: (request) => ({ ...request, key: `key:${change(request.key)}` }) };
 }
@@ -262,8 +316,8 @@ describe('the cases of claims in the conformance suite', () => {
 
   it('can each fail', () => expect([...unfailed]).toEqual([]));
 
-  it('notice a record that is left behind', async () => {
+  it('notice an entry that is left behind', async () => {
     const [first] = collectCases({ ...createBrokenFixture('correct', () => ({})), countLeftovers: () => 1 }, { only });
-    await expect(first!.run()).rejects.toThrow('records left in the store');
+    await expect(first!.run()).rejects.toThrow('entries left in the store');
   });
 });

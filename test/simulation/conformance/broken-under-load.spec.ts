@@ -79,7 +79,7 @@ describe('the cases of load in the conformance suite', () => {
         },
       };
     };
-    await expect(runBroken(bug, OVERLOAD)).rejects.toThrow('records left in the store');
+    await expect(runBroken(bug, OVERLOAD)).rejects.toThrow('entries left in the store');
   });
 
   it('notice that renewals are too slow for many locks', async () => {
@@ -122,6 +122,7 @@ describe('the cases of load in the conformance suite', () => {
           },
         };
       },
+      records: store.records,
       inspect: (key) => store.inspect(key),
       list: (options) => store.list(options),
       evict: (key, id) => store.evict(key, id),

@@ -24,7 +24,7 @@ export const zooKeeperBugs: readonly PlantedBug[] = [
   {
     name: 'ZooKeeper: a claim uses its node of a session that has ended',
     caughtBy: 'mutual exclusion',
-    firstSeed: 2_127,
+    firstSeed: 2_631,
     family,
     plant: () =>
       replaceMethod(ZooKeeperNode.prototype, 'resolveExistence', (original) => {

@@ -42,11 +42,12 @@ export class Keyspace {
       return Table.of(values.map((value) => value !== undefined && isText(value) && value));
     },
     SET: (key, value, ...options) => {
-      const [option, unit, ms] = options;
-      if (!['', 'GET', 'NX PX'].includes(options.slice(0, 2).join(' '))) throw new Error('ERR syntax error');
+      const [option] = options;
+      if (!/^(GET|(NX )?PX \d+)?$/.test(options.join(' '))) throw new Error('ERR syntax error');
       if (option === 'NX' && this.getEntry(key!) !== undefined) return false;
       const before = option === 'GET' && (this.value(key!, isText) ?? false);
-      this.keys.set(key!, { value: value!, expiresAt: unit === 'PX' ? this.clock() + Number(ms) : Infinity });
+      const ttlMs = options.includes('PX') ? Number(options.at(-1)) : Infinity;
+      this.keys.set(key!, { value: value!, expiresAt: this.clock() + ttlMs });
       return option === 'GET' ? before : 'OK';
     },
     RENAME: (from, to) => {

@@ -1,5 +1,6 @@
 import { type SeededRandom } from '../kernel/seeded-random.js';
 import {
+  BAD_VERSION,
   type Response,
   type LeaderRequest,
   type Connection,
@@ -49,6 +50,7 @@ interface Proposal {
 }
 
 const SERVERS = 3;
+const ANY_VERSION = -1;
 const EPHEMERAL = 1;
 const SEQUENTIAL = 2;
 const CONTAINER = 4;
@@ -217,16 +219,23 @@ export class Ensemble {
     if (request.kind === 'sync') return this.afterProposals(() => this.toMember(member, () => settle({ code: OK })));
     if (request.kind === 'close session') return this.endSession(session, tracked!);
     const { code, change, path } = this.toChange(request, session);
-    this.propose(change, member, () => settle({ code, ...(path !== undefined && { path }) }));
+    const response = { code, ...(path !== undefined && { path }) };
+    this.propose(change, member, () =>
+      settle(change.kind === 'write' ? { ...response, stat: member.tree.stat(change.path) } : response),
+    );
   }
 
   private toChange(request: LeaderRequest, session: string): { code: number; change: Change; path?: string } {
     const { proposedTree } = this;
     const change: Change = { kind: 'nothing' };
-    if (request.kind === 'delete') {
-      const { path } = request;
-      if (!proposedTree.has(path)) return { code: NO_NODE, change };
-      if (proposedTree.stat(path)!.numChildren > 0) return { code: NOT_EMPTY, change };
+    if (request.kind === 'set' || request.kind === 'delete') {
+      const { path, version } = request;
+      const stat = proposedTree.stat(path);
+      if (stat === null) return { code: NO_NODE, change };
+      if (version !== ANY_VERSION && version !== stat.version) return { code: BAD_VERSION, change };
+      if (request.kind === 'set')
+        return { code: OK, change: { kind: 'write', path, data: request.data, at: this.options.timeline.time } };
+      if (stat.numChildren > 0) return { code: NOT_EMPTY, change };
       return { code: OK, change: { kind: 'remove', path } };
     }
     const { path: asGiven, flags, data } = request as LeaderRequest & { readonly kind: 'create' };

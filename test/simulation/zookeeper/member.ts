@@ -4,6 +4,7 @@ import { type Transaction, Tree } from './tree.js';
 
 export const OK = 0;
 export const NO_NODE = -101;
+export const BAD_VERSION = -103;
 export const NODE_EXISTS = -110;
 export const NOT_EMPTY = -111;
 export const EXPIRED = -112;
@@ -20,7 +21,8 @@ export type Request =
 /** A request that only the leader can answer. */
 export type LeaderRequest =
   | { readonly kind: 'create'; readonly path: string; readonly data: string; readonly flags: number }
-  | { readonly kind: 'delete'; readonly path: string }
+  | { readonly kind: 'set'; readonly path: string; readonly data: string; readonly version: number }
+  | { readonly kind: 'delete'; readonly path: string; readonly version: number }
   | { readonly kind: 'sync' | 'close session' };
 
 export interface Response {
@@ -172,6 +174,7 @@ export class Connection {
     this.member.recordHeartbeat(this.session);
     switch (request.kind) {
       case 'create':
+      case 'set':
       case 'delete':
       case 'sync':
       case 'close session':

@@ -54,8 +54,12 @@ export class SimulatedDriver implements DriverHandle {
     return this.send({ kind: 'create', path, data, flags }, ({ code, path: made = '' }) => done(code, '', made));
   }
 
-  a_delete_(path: string, _version: number, done: DriverCallback): number {
-    return this.send({ kind: 'delete', path }, ({ code }) => done(code, ''));
+  a_set(path: string, data: string, version: number, done: DriverCallback<[stat: Stat | null]>): number {
+    return this.send({ kind: 'set', path, data, version }, ({ code, stat = null }) => done(code, '', stat));
+  }
+
+  a_delete_(path: string, version: number, done: DriverCallback): number {
+    return this.send({ kind: 'delete', path, version }, ({ code }) => done(code, ''));
   }
 
   a_get(path: string, _watch: boolean, done: DriverCallback<[stat: Stat | null, data: Buffer | null]>): number {

@@ -11,6 +11,7 @@ export type Change =
       readonly container: boolean;
       readonly at: number;
     }
+  | { readonly kind: 'write'; readonly path: string; readonly data: string; readonly at: number }
   | { readonly kind: 'remove'; readonly path: string }
   | { readonly kind: 'begin'; readonly session: string; readonly timeoutMs: number }
   | { readonly kind: 'end'; readonly session: string }
@@ -24,7 +25,10 @@ export interface Transaction {
 interface Node {
   readonly czxid: number;
   readonly ctime: Date;
-  readonly data: string;
+  mzxid: number;
+  mtime: Date;
+  version: number;
+  data: string;
   readonly owner: string;
   readonly container: boolean;
   readonly children: Set<string>;
@@ -45,6 +49,7 @@ export class Tree {
   apply({ zxid, change }: Transaction): readonly string[] {
     this.zxid = zxid;
     if (change.kind === 'make') this.create(zxid, change);
+    if (change.kind === 'write') this.write(zxid, change);
     if (change.kind === 'begin') this.sessions.set(change.session, change.timeoutMs);
     if (change.kind === 'remove') return this.remove(zxid, change.path);
     if (change.kind !== 'end') return [];
@@ -59,9 +64,10 @@ export class Tree {
   stat(path: string): Stat | null {
     const node = this.nodes.get(path);
     if (node === undefined) return null;
-    const { czxid, pzxid, ctime, owner, createdChildren, children } = node;
+    const { czxid, mzxid, pzxid, ctime, mtime, version, owner, createdChildren, children } = node;
     const numChildren = children.size;
-    return { czxid, pzxid, ctime, ephemeralOwner: owner, numChildren, cversion: 2 * createdChildren - numChildren };
+    const cversion = 2 * createdChildren - numChildren;
+    return { czxid, mzxid, pzxid, ctime, mtime, version, ephemeralOwner: owner, numChildren, cversion };
   }
 
   data(path: string): string {
@@ -101,6 +107,14 @@ export class Tree {
     this.nodes.set(path, createNode(zxid, data, owner, container, at));
   }
 
+  private write(zxid: number, { path, data, at }: Change & { readonly kind: 'write' }): void {
+    const node = this.nodes.get(path)!;
+    node.data = data;
+    node.mzxid = zxid;
+    node.mtime = new Date(at);
+    node.version += 1;
+  }
+
   private remove(zxid: number, path: string): string[] {
     const parent = this.nodes.get(getParentPath(path))!;
     this.nodes.delete(path);
@@ -118,6 +132,9 @@ function createNode(zxid: number, data: string, owner: string, container: boolea
     czxid: zxid,
     pzxid: zxid,
     ctime: new Date(at),
+    mzxid: zxid,
+    mtime: new Date(at),
+    version: 0,
     data,
     owner,
     container,

@@ -3,7 +3,7 @@ import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
 import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { getConformanceProcessArgs } from '../conformance-process-args.js';
-import { until } from '../until.js';
+import { RawZooKeeperClient } from '../raw-zookeeper-client.js';
 import { ZooKeeperProxies } from '../zookeeper-proxies.js';
 import { startZooKeeperServer, type ZooKeeperServer, type ZooKeeperServerOptions } from '../zookeeper-server.js';
 
@@ -34,6 +34,17 @@ export async function startSingleServer(): Promise<ZooKeeperTopology> {
   return { servers: [server], stop: () => server.stop() };
 }
 
+/** Counts the queues below the root node. Each claim is in a queue. */
+async function countQueues(server: ZooKeeperServer): Promise<number> {
+  const client = await RawZooKeeperClient.connect(server.connect);
+  try {
+    const hasRoot = (await client.children('/')).includes('nestjs-locked');
+    return hasRoot ? (await client.children('/nestjs-locked')).filter((name) => name !== ',records').length : 0;
+  } finally {
+    await client.close();
+  }
+}
+
 /** Runs the cases of the conformance suite that `only` selects on the servers that `start` starts. */
 export function describeZooKeeperConformance(
   name: string,
@@ -44,13 +55,9 @@ export function describeZooKeeperConformance(
     const ports = new Map<LockBackend, readonly number[]>();
     let proxies: ZooKeeperProxies;
     let started: ZooKeeperTopology;
-    let empty: number;
-    const countNodes = (): Promise<number> =>
-      until('the server answers', () => started.servers[0]!.readMetric('zk_znode_count'));
     beforeAll(async () => {
       proxies = new ZooKeeperProxies();
       started = await start();
-      empty = await countNodes();
     });
     afterAll(async () => {
       // A lock manager stops waiting for its backend after a while, so a session may still be closing.
@@ -86,8 +93,7 @@ export function describeZooKeeperConformance(
           await Promise.all(own.map((port) => proxies.setMode(port, 'blackHole')));
           return async () => void (await Promise.all(own.map((port) => proxies.setMode(port, 'forward'))));
         },
-        // The root node is created once and stays.
-        countLeftovers: async () => Math.max(0, (await countNodes()) - empty - 1),
+        countLeftovers: () => countQueues(started.servers[0]!),
       },
       { it: it.concurrent, only },
     );

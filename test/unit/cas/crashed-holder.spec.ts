@@ -148,18 +148,6 @@ describe('a lock that is held', () => {
   });
 });
 
-it('the report of a process that has crashed is deleted by the first one that reads it 30 s later', async () => {
-  let now = 0;
-  const store = new MemoryStore(() => now);
-  const [crashed, reader] = [new CasBackend({ store }), new CasBackend({ store })];
-  await crashed.writeReport!('crashed', 'its report');
-  now = 29_000;
-  expect(await reader.readReports!()).toEqual([{ report: 'its report', ageMs: 29_000 }]);
-  now = 31_000;
-  expect(await reader.readReports!()).toEqual([]);
-  expect(await countKeys({ list: () => store.list('') })).toBe(0);
-});
-
 it('the queue of a key that no process asks for again is deleted by a process that has locks', async () => {
   const { clock, store } = new World();
   const [crashed, living] = [
@@ -169,7 +157,7 @@ it('the queue of a key that no process asks for again is deleted by a process th
   await crashed.claim({ key: 'dead', id: '1', maxHolders: 1, leaseMs: LEASE }).attempt({ enqueue: false });
   await crashed.claim({ key: 'kept', id: '2', maxHolders: 1, leaseMs: 600 * LEASE }).attempt({ enqueue: false });
   await clock.advance(60_000);
-  await living.writeReport!('living', 'its report');
+  await living.records.write('report/living', { value: 'its report', ttlMs: 30_000 }, undefined);
   await clock.advance(0);
   expect([await countKeys(living), await living.inspect('kept')]).toEqual([1, [expect.anything()]]);
 });

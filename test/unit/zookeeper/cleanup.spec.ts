@@ -49,8 +49,7 @@ describe('an idle ZooKeeper backend', () => {
   it('sends nothing after its cleanup, and connects again for the next lock', async () => {
     const backend = zooKeeper.connect();
     await lockOnce(backend, 'a');
-    await backend.writeReport('process', 'report');
-    await backend.writeReport('process', undefined);
+    await backend.records.write('job/a', { value: 'x', ttlMs: 3_600_000 }, undefined);
     await zooKeeper.sleep(6_000);
     const { sentCount } = zooKeeper;
     await zooKeeper.sleep(20_000);
@@ -60,17 +59,13 @@ describe('an idle ZooKeeper backend', () => {
     expect(idleCount).toBe(0);
   });
 
-  it('keeps its session while it has a claim, or a report that has not expired', async () => {
-    const [holder, reporter] = [zooKeeper.connect(), zooKeeper.connect()];
+  it('keeps its session while it has a claim', async () => {
+    const holder = zooKeeper.connect();
     const claim = holder.claim({ key: 'a', id: 'x', maxHolders: 1, leaseMs: 1_000 });
     await claim.attempt({ enqueue: true });
-    await reporter.writeReport('process', 'report');
-    await zooKeeper.sleep(29_000);
-    expect(await holder.readReports()).toHaveLength(1);
-    await zooKeeper.sleep(7_000);
-    expect(await holder.readReports()).toHaveLength(0);
+    await zooKeeper.sleep(36_000);
     expect(await claim.withdraw()).toBe(true);
-    await Promise.all([holder.close(), reporter.close()]);
+    await holder.close();
   });
 });
 

@@ -58,7 +58,7 @@ describe('a queue on ZooKeeper', () => {
   });
 
   it('does not tell the sequence of a new claim if it had another change meanwhile', () => {
-    const stat = { czxid: 1, ctime: new Date(0), ephemeralOwner: '0' };
+    const stat = { czxid: 1, mzxid: 1, version: 0, ctime: new Date(0), mtime: new Date(0), ephemeralOwner: '0' };
     const before = { ...stat, pzxid: 10, cversion: 9, numChildren: 1 };
     const after = { ...stat, pzxid: 20, cversion: 10, numChildren: 2 };
     expect(inferSequence(before, after)).toBe(20n);

@@ -13,7 +13,7 @@ export class VirtualZooKeeper {
   isCut = false;
   /** The number of messages that the clients have sent. */
   sentCount = 0;
-  private readonly clock = new IdleClock();
+  readonly clock = new IdleClock();
   private readonly random = createRepeatableRandom();
   private readonly timeline = createTimeline(this.clock);
   private readonly ensemble = new Ensemble({
@@ -35,6 +35,11 @@ export class VirtualZooKeeper {
     const { tree } = this.ensemble.members[0]!;
     const root = '/nestjs-locked';
     return new Map(tree.children(root).map((name) => [name, tree.stat(`${root}/${name}`)!.czxid]));
+  }
+
+  /** Returns the names of the nodes of a group of records, including those that have expired. */
+  getRecordNodes(group: string): readonly string[] {
+    return this.ensemble.members[0]!.tree.children(`/nestjs-locked/,records/${group}`);
   }
 
   /** Returns a client with a session of its own, as another process has. */

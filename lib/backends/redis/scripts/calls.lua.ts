@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
 import { QUEUE_LUA } from './queue.lua.js';
-import { REPORTS_LUA } from './reports.lua.js';
+import { RECORDS_LUA } from './records.lua.js';
 
 /**
  * The Lua script that does all work on the server. It runs a batch of calls for one bucket, in order. The calls are
  * independent: an error in one call does not affect the others.
  *
  * ```text
- * KEYS[i]      the queue of the i-th call, or the index of the process reports
+ * KEYS[i]      the queue of the i-th call, or its record (g p), or the index of a group of records (n o)
  * KEYS[#KEYS]  the key with the last sequence issued in this bucket; passed only if the batch has an attempt (j t J T)
  * ARGV[1]      the server time in µs after which attempts are rejected, because the client has timed out; or 0
  * ARGV[2]      the verbs of all calls, one letter each
@@ -27,8 +27,7 @@ import { REPORTS_LUA } from './reports.lua.js';
  *                                             The sequence may be outdated, or 0
  * e  evict        <id>                        like withdraw, for a claim of any process, and notifies that process
  * i  inspect                                  returns the claims of the queue, in order
- * p  writeReport  <id> <report>               stores a process report with a TTL, or deletes it if <report> is empty
- * s  readReports                              returns the reports of all processes
+ * g p n o                                     read, write and list records. records.lua.ts documents these verbs
  *
  * The script returns { server time in µs or 0 if no call read the clock, reply to call 1, reply to call 2, … }
  *
@@ -46,8 +45,6 @@ import { REPORTS_LUA } from './reports.lua.js';
  * r        1 | 0 | { 'evicted' }                               0: the claim was no longer in the queue
  * w e      1 | 0                                               0: the claim was no longer in the queue
  * i        { number of holders, claim, sequence, left, … }     left: ms until the lease of this claim expires
- * p        1
- * s        { key, age, report, … }                             key: Redis key of the report index; age: in ms
  * any      { 'failed', reason }                                this call failed and its outcome is unknown, for
  *                                                              example because its queue is damaged
  * ```
@@ -270,11 +267,13 @@ local function createSlowPath()
     return result
   end
 
-  ${REPORTS_LUA}
+  ${RECORDS_LUA}
   local function dispatch(queue, verb, payload, thinLock)
     if verb == 'i' then return inspect(queue) end
-    if verb == 'p' then return writeReport(queue, payload) end
-    if verb == 's' then return readReports(queue) end
+    if verb == 'g' then return getRecord(queue) end
+    if verb == 'p' then return putRecord(queue, payload) end
+    if verb == 'n' then return listRecordNames(queue, payload) end
+    if verb == 'o' then return listOtherRecords(queue, payload) end
     if thinLock ~= false then convertThinLock(queue) end
     if verb == 'r' then return renew(queue, payload) end
     if verb == 'w' then return withdraw(queue, payload) end

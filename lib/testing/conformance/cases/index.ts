@@ -11,6 +11,7 @@ import { loadCases } from './load.cases.js';
 import { notificationsCases } from './notifications.cases.js';
 import { orderCases } from './order.cases.js';
 import { processExitCases } from './process-exit.cases.js';
+import { recordsCases } from './records.cases.js';
 import { runCases } from './run.cases.js';
 import { sequencesCases } from './sequences.cases.js';
 import { waitingCases } from './waiting.cases.js';
@@ -43,6 +44,7 @@ const claimCases: readonly ConformanceCase[] = [
   ...notificationsCases,
   ...inspectionCases,
   ...keysCases,
+  ...recordsCases,
 ];
 
 const lockCases: readonly ConformanceCase[] = [

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { randomUUID } from 'node:crypto';
 import type { LockBackend } from '../../../core/lock-backend.interface.js';
 import { defineMutexCase, defineSingleCase } from '../conformance-case.js';
 import type { TestContext } from '../test-context.js';
@@ -21,7 +20,7 @@ const edgeCaseOwners = [
   'x'.repeat(200),
 ];
 
-/** Tests `inspect` and `list`, which return queues and keys, and the methods that write and read process reports. */
+/** Tests `inspect` and `list`, which return queues and keys. */
 export const inspectionCases = [
   defineMutexCase('inspect returns holders and waiters in order, with the maxHolders of each', async (context) => {
     const key = await context.createMutexKey();
@@ -116,38 +115,6 @@ export const inspectionCases = [
       await waitForListedKeys(context, client, `${prefix}:a*`, [longerStarKey!]);
     },
   ),
-
-  defineSingleCase('reports returns the latest report of each process, if the backend keeps any', async (context) => {
-    const [client, other] = await context.connectTwo();
-    if (client.writeReport === undefined) return;
-    const [firstId, secondId] = [randomUUID(), randomUUID()];
-    const writeReport = (writer: LockBackend, id: string, report: string | undefined): Promise<unknown> =>
-      context.callWithRetry(() => writer.writeReport!(id, report));
-    const waitForReports = async (expected: readonly string[]): Promise<void> => {
-      const read = async (): Promise<readonly string[]> => {
-        const { response } = await context.callWithRetry(() => client.readReports!());
-        const ownReports = response.filter(
-          ({ report, ageMs }) => report.includes(firstId) && ageMs >= 0 && ageMs < 30_000,
-        );
-        return ownReports.map(({ report }) => report).toSorted();
-      };
-      await context.waitForValue(expected, read, 'the reports');
-    };
-    const longReport = `2 ${firstId} ${'"\\\0\n🔒'.repeat(400)}`;
-    await writeReport(client, firstId, `1 ${firstId}`);
-    await writeReport(other, secondId, `3 ${firstId}`);
-    await waitForReports([`1 ${firstId}`, `3 ${firstId}`]);
-    await writeReport(client, firstId, longReport);
-    await waitForReports([longReport, `3 ${firstId}`]);
-    assert.deepEqual(
-      [...(await context.listKeys(client))].filter((key) => key.includes(firstId) || key.includes(secondId)),
-      [],
-    );
-    await writeReport(client, firstId, undefined);
-    await waitForReports([`3 ${firstId}`]);
-    await writeReport(other, secondId, undefined);
-    await waitForReports([]);
-  }),
 ];
 
 /** Waits until `list` returns exactly these keys for the prefix. */

@@ -1,0 +1,71 @@
+import type { Clock } from '../../core/clock.js';
+import type { RecordContent, RecordStore, RecordWriteResult, StoredRecord } from '../../core/record-store.interface.js';
+
+/** How many records each write checks for expiry. A write adds at most one, so expired records cannot pile up. */
+const CHECKS_PER_WRITE = 2;
+
+interface Entry extends RecordContent {
+  readonly version: string;
+  readonly writtenAt: number;
+}
+
+/**
+ * The records of a MemoryBackend.
+ *
+ * @internal
+ */
+export class MemoryRecords implements RecordStore {
+  private readonly entries = new Map<string, Entry>();
+  /** The names that the cleanup has not checked yet in its current round. */
+  private uncheckedNames = this.entries.keys();
+  private lastVersion = 0;
+
+  constructor(private readonly clock: Clock) {}
+
+  async read(name: string): Promise<StoredRecord | undefined> {
+    return this.prune(name);
+  }
+
+  async write(
+    name: string,
+    next: RecordContent | undefined,
+    expectedVersion: string | undefined,
+  ): Promise<RecordWriteResult> {
+    this.pruneNext();
+    const current = this.prune(name);
+    if (current?.version !== expectedVersion) return { ok: false, current };
+    if (next === undefined) {
+      this.entries.delete(name);
+      return { ok: true, version: undefined };
+    }
+    const version = String(++this.lastVersion);
+    this.entries.set(name, { value: next.value, ttlMs: next.ttlMs, version, writtenAt: this.clock.now() });
+    return { ok: true, version };
+  }
+
+  async *list(prefix: string): AsyncIterable<StoredRecord> {
+    for (const name of [...this.entries.keys()]) {
+      const record = name.startsWith(prefix) ? this.prune(name) : undefined;
+      if (record !== undefined) yield record;
+    }
+  }
+
+  /** Returns the record, or deletes it if it has expired. */
+  private prune(name: string): StoredRecord | undefined {
+    const entry = this.entries.get(name);
+    if (entry === undefined) return undefined;
+    const ageMs = this.clock.now() - entry.writtenAt;
+    if (ageMs < entry.ttlMs) return { name, value: entry.value, version: entry.version, ageMs };
+    this.entries.delete(name);
+    return undefined;
+  }
+
+  /** Checks the next few records for expiry, because some records are never read again. */
+  private pruneNext(): void {
+    for (let checks = 0; checks < CHECKS_PER_WRITE; checks++) {
+      const { done, value: name } = this.uncheckedNames.next();
+      if (done) this.uncheckedNames = this.entries.keys();
+      else this.prune(name);
+    }
+  }
+}
