@@ -17,7 +17,13 @@ export type { LockModuleExtras, LockModuleOptions, LockOptionsFactory } from './
 export { LOCK_MODULE_OPTIONS } from './lock.constants.js';
 export { LockModule } from './lock.module.js';
 export { LockService } from './lock.service.js';
-export type { JobOptions, OnOneInstanceOptions } from './scheduling/job-options.interface.js';
+export type {
+  InstanceKey,
+  JobOptions,
+  OnOneInstanceOptions,
+  ScheduledJobOptions,
+} from './scheduling/job-options.interface.js';
+export { JobScheduler } from './scheduling/job-scheduler.js';
 export type {
   LeaderElectionOptions,
   OnLeadershipAcquired,

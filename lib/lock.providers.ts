@@ -1,4 +1,5 @@
 import type { Provider } from '@nestjs/common';
+import { ModulesContainer } from '@nestjs/core';
 import { MemoryBackend } from './backends/memory/memory.backend.js';
 import type { LockBackend } from './core/lock-backend.interface.js';
 import type { LockManagerOptions } from './core/lock-options.interface.js';
@@ -8,8 +9,9 @@ import type { LockModuleOptions } from './lock-module-options.interface.js';
 import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
 import { LockService } from './lock.service.js';
 import { provideOnce } from './provide-once.util.js';
+import { JobScheduler } from './scheduling/job-scheduler.js';
 
-/** Creates the providers of the LockModule with this name: the name itself, and the LockService. */
+/** Creates the providers of the LockModule with this name: the name itself, the LockService and JobScheduler. */
 export function createLockProviders(name: string): Provider[] {
   return [
     { provide: LOCK_MODULE_NAME, useValue: name },
@@ -18,6 +20,7 @@ export function createLockProviders(name: string): Provider[] {
       inject: [LOCK_MODULE_OPTIONS],
       useFactory: (options: LockModuleOptions) => new LockService(createManagerOptions(options, name)),
     }),
+    { provide: JobScheduler, inject: [ModulesContainer], useFactory: JobScheduler.of },
   ];
 }
 

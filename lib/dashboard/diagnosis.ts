@@ -1,9 +1,10 @@
 import { formatDuration, quote } from '../errors/messages.js';
 import type { LockOwner } from '../core/lock-event.interface.js';
-import { describeOutcome } from '../scheduling/job.messages.js';
-import type { HoldingCaller, ProcessReport, WaitingCaller } from '../diagnostics/process-report.js';
+import { describeOutcome, SHARED_NAME_REMEDY } from '../scheduling/job.messages.js';
+import { HANGING_RUN_REMEDY } from '../scheduling/skip-monitor.js';
+import type { HoldingCaller, ProcessReport, ProcessSnapshot, WaitingCaller } from '../diagnostics/process-report.js';
 import { SLOW_BACKEND_MS } from '../diagnostics/process-reporter.js';
-import { type RunSnapshot, formatTickTime } from './job-runs.js';
+import { formatTickTime, type JobsSnapshot } from './job-runs.js';
 
 /** A problem that the dashboard shows to an operator. Also published on the channel `nestjs-locked:finding`. */
 export interface Finding {
@@ -22,16 +23,6 @@ export interface Finding {
   readonly job?: string;
 }
 
-/** The latest report of one process. */
-export interface ProcessSnapshot extends ProcessReport {
-  /**
-   * The age of the report in milliseconds. The durations in the report are relative to the time when it was written.
-   */
-  readonly ageMs: number;
-  /** The namespace in which the reporting process stores its locks, or undefined if the dashboard uses the same one. */
-  readonly namespace: string | undefined;
-}
-
 /** The queue of a key that has waiting claims. */
 export interface QueueSnapshot {
   readonly key: string;
@@ -46,7 +37,7 @@ export interface QueueSnapshot {
 }
 
 /** The known state of one lock service at one point in time. */
-export interface Snapshot {
+export interface Snapshot extends JobsSnapshot {
   /** When the snapshot was taken, in milliseconds. Only the difference between two snapshots is meaningful. */
   readonly at: number;
   readonly backend: string;
@@ -54,8 +45,6 @@ export interface Snapshot {
   readonly backendError: string | undefined;
   readonly processes: readonly ProcessSnapshot[];
   readonly queues: readonly QueueSnapshot[];
-  /** The most recent runs of each job, newest first. */
-  readonly runs: readonly RunSnapshot[];
 }
 
 /**
@@ -93,7 +82,9 @@ const RULES: readonly Rule[] = [
   detectSlowBackend,
   detectHangingHolders,
   detectLongQueues,
+  detectRepeatedSkips,
   detectUnsuccessfulRuns,
+  detectSharedJobs,
   detectNamespaceMismatch,
   detectVersionMismatch,
 ];
@@ -390,6 +381,16 @@ export function countWaiters(key: string, { processes, queues }: Pick<Snapshot, 
   return Math.max(reportedCount, queues.find((queue) => queue.key === key)?.waiters ?? 0);
 }
 
+/** Finds runs that may hang, because they keep making their job skip its ticks. */
+function detectRepeatedSkips({ processes, skips }: Snapshot): readonly Finding[] {
+  return skips.map(({ count, job, owner, since }) => {
+    const startText = since === undefined ? 'an earlier run' : `the run of ${formatTickTime(since - (since % 1_000))}`;
+    const locationText = owner === undefined ? '' : ` at ${formatProcessName(owner, processes)}`;
+    const sentence = `\`${job}\` was skipped ${count} times, because ${startText} is still going on${locationText}.`;
+    return { ...createFinding(sentence, HANGING_RUN_REMEDY), job };
+  });
+}
+
 /**
  * Finds the latest unsuccessful run of each job. A run is ignored if it was retried. It is also ignored if it ended
  * more than `RECENT_FAILURE_MS` ago and a later tick has completed.
@@ -398,8 +399,8 @@ function detectUnsuccessfulRuns({ processes, runs }: Snapshot): readonly Finding
   return [...new Set(runs.map(({ job }) => job))].flatMap((job) => {
     const jobRuns = runs.filter((run) => run.job === job);
     const latestCompleted = jobRuns.find(({ outcome }) => outcome === 'completed');
-    const run = jobRuns.find(({ startedAt = 0, attemptNumber, outcome, ranMs = 0, tick }) => {
-      const wasRetried = jobRuns.some((other) => other.tick === tick && other.attemptNumber > attemptNumber);
+    const run = jobRuns.find(({ startedAt, attempt, outcome, ranMs = 0, tick }) => {
+      const wasRetried = jobRuns.some((other) => other.tick === tick && other.attempt > attempt);
       const isOutdated =
         latestCompleted !== undefined &&
         latestCompleted.tick > tick &&
@@ -408,12 +409,27 @@ function detectUnsuccessfulRuns({ processes, runs }: Snapshot): readonly Finding
     });
     if (run === undefined || run.outcome === 'running') return [];
     const replica = run.owner && formatProcessName(run.owner, processes);
-    return {
-      ...createFinding(
-        ...describeOutcome({ job, tick: formatTickTime(run), outcome: run.outcome, ranMs: run.ranMs, replica }),
-      ),
-      job,
-    };
+    const { outcome, ranMs } = run;
+    const gap = run.gap && { firstTick: formatTickTime(run.gap.firstTick), count: run.gap.count };
+    const texts = describeOutcome({ job, tick: formatTickTime(run.tick), outcome, ranMs, replica, gap });
+    return { ...createFinding(...texts), job };
+  });
+}
+
+/**
+ * Finds jobs whose runs alternate between applications, so that each of them gets only some ticks. A single change is
+ * no problem, because an application may have been renamed.
+ */
+function detectSharedJobs({ runs }: Snapshot): readonly Finding[] {
+  return [...new Set(runs.map(({ job }) => job))].flatMap((job) => {
+    const turns = runs
+      .flatMap((run) => (run.job === job ? (run.owner?.application ?? []) : []))
+      .filter((application, index, all) => application !== all[index - 1]);
+    const applications = [...new Set(turns)].toSorted();
+    if (applications.length === turns.length) return [];
+    const sentence = `The applications ${applications.join(' and ')} share the ticks of \`${job}\`.`;
+    const remedy = `Each tick runs in only one of them. ${SHARED_NAME_REMEDY}`;
+    return { ...createFinding(sentence, remedy), job };
   });
 }
 

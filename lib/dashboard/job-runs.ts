@@ -1,108 +1,105 @@
+import { getClaimName, type LockBackend } from '../core/lock-backend.interface.js';
 import type { LockOwner, TickOutcome } from '../core/lock-event.interface.js';
-import type { Runtime } from '../core/runtime.js';
+import { parseOwner } from '../core/lock-owner.js';
 import {
-  readHeartbeatAgeMs,
-  getJobNameFromRecordKey,
-  getRunKey,
-  readRunResult,
-  readFirstClaim,
-  type RunId,
-  parseRunKey,
+  getRunRecordName,
   HEARTBEAT_TIMEOUT_MS,
-} from '../scheduling/job-history.js';
+  JOB_PREFIX,
+  type OutcomeEntry,
+  parseJobRecord,
+  parseSkipRecord,
+  RUN_PREFIX,
+  type RunEntry,
+  type SkipRecord,
+  SKIPS_PREFIX,
+} from '../scheduling/job-record.js';
+import { REPEATED_SKIP_COUNT } from '../scheduling/skip-monitor.js';
 
-/** The status of one run of a job at the time of a scan. */
-export interface RunSnapshot extends RunId {
+/** The status of one run of a job, or of consecutive ticks that did not run, at the time of a scan. */
+export interface RunSnapshot extends Omit<OutcomeEntry, 'outcome' | 'owner'> {
+  readonly job: string;
   readonly outcome: TickOutcome | 'running';
-  /** The duration of the run in milliseconds, if it is known. */
-  readonly ranMs: number | undefined;
-  /** The process that started the run. Known only while the key of the run is still locked. */
+  /** The process that started the run. */
   readonly owner: LockOwner | undefined;
-  /** When the run started, by the clock of the backend. Known only while the key of the run is still locked. */
-  readonly startedAt: number | undefined;
 }
 
-/** The number of most recent runs that are read for each job. */
-const MAX_RECENT_RUNS = 5;
-/**
- * The maximum number of notable runs (those with an `'unfinished'` or `'running'` record) that are read for each job,
- * even if these runs are not among the most recent.
- */
-const MAX_NOTABLE_RUNS = 3;
+/** A run that is still in progress, and has made its job skip repeatedly. */
+export interface SkipSnapshot extends SkipRecord {
+  readonly job: string;
+}
+
+/** What the records say about the jobs of a lock service. */
+export interface JobsSnapshot {
+  /** The most recent runs of each job, newest first. */
+  readonly runs: readonly RunSnapshot[];
+  readonly skips: readonly SkipSnapshot[];
+}
+
 const MAX_JOBS = 100;
+/** Older runs are left out, so that the last failure of a job that no longer exists is not reported for months. */
+const MAX_RUN_AGE_MS = 12 * 86_400_000;
 
-/**
- * Separates the keys of job histories from all other keys. An application key may have the format of a run key by
- * chance, so a key counts as a run key only if its job also has records.
- */
-export function partitionKeys(keys: readonly string[]): { readonly jobKeys: string[]; readonly otherKeys: string[] } {
-  const jobsWithRecords = new Set(keys.map(getJobNameFromRecordKey));
-  const partitions = { jobKeys: [] as string[], otherKeys: [] as string[] };
-  for (const key of keys) {
-    const job = getJobNameFromRecordKey(key) ?? parseRunKey(key)?.job;
-    partitions[job !== undefined && jobsWithRecords.has(job) ? 'jobKeys' : 'otherKeys'].push(key);
+/** Reads the most recent runs of the first `MAX_JOBS` jobs by name, and the repeated skips. */
+export async function readJobRuns(backend: LockBackend): Promise<JobsSnapshot> {
+  const now = Date.now();
+  // Read the heartbeats before the jobs. A run records its outcome before it deletes its heartbeat, so in this order,
+  // a run that has just ended is not taken for crashed.
+  const heartbeats = new Set<string>();
+  for await (const { name, ageMs } of backend.records.list(RUN_PREFIX))
+    if (ageMs < HEARTBEAT_TIMEOUT_MS) heartbeats.add(name);
+  const runsByJob = new Map<string, readonly RunSnapshot[]>();
+  for await (const { name, value } of backend.records.list(JOB_PREFIX)) {
+    const job = name.slice(JOB_PREFIX.length);
+    const { running = [], recent = [] } = parseJobRecord(value) ?? {};
+    const runs = [
+      ...running.map((entry) => describeUnfinishedRun(job, entry, heartbeats.has(getRunRecordName(entry)), now)),
+      ...recent.map((entry) => describeFinishedRun(job, entry)),
+    ]
+      .filter(({ outcome, startedAt }) => outcome === 'running' || now - startedAt < MAX_RUN_AGE_MS)
+      .toSorted((a, b) => b.tick - a.tick || b.attempt - a.attempt);
+    if (runs.length > 0) runsByJob.set(job, runs);
   }
-  return partitions;
+  const jobs = [...runsByJob.keys()].toSorted().slice(0, MAX_JOBS);
+  return { runs: jobs.flatMap((job) => runsByJob.get(job) ?? []), skips: await readSkips(backend, runsByJob) };
 }
 
-/**
- * Reads the most recent runs of each job, newest first.
- *
- * @param keys The keys of the job histories, in ascending order.
- * @param previousRuns The result of the previous call. Its runs are not read again, unless their outcome was
- * `'running'` or `'crashed'`, which can still change.
- */
-export async function readJobRuns(
-  runtime: Runtime,
-  keys: readonly string[],
-  previousRuns: readonly RunSnapshot[],
-): Promise<RunSnapshot[]> {
-  const finishedRuns = new Map(
-    previousRuns
-      .filter(({ outcome }) => outcome !== 'running' && outcome !== 'crashed')
-      .map((run) => [getRunKey(run), run]),
-  );
-  const selectionsByJob = new Map<string, { readonly runs: Map<string, RunId>; notableCount: number }>();
-  for (const { recordType, ...run } of keys.toReversed().flatMap((key) => parseRunKey(key) ?? [])) {
-    const selection = selectionsByJob.get(run.job) ?? { runs: new Map(), notableCount: 0 };
-    const isNotable =
-      (recordType === 'unfinished' || recordType === 'running') && (selection.notableCount += 1) <= MAX_NOTABLE_RUNS;
-    if (isNotable || selection.runs.size < MAX_RECENT_RUNS) selection.runs.set(getRunKey(run), run);
-    selectionsByJob.set(run.job, selection);
-  }
-  const snapshots: RunSnapshot[] = [];
-  for (const { runs } of [...selectionsByJob.values()].toReversed().slice(0, MAX_JOBS)) {
-    const jobRuns = await Promise.all([...runs].map(([key, run]) => finishedRuns.get(key) ?? readRun(runtime, run)));
-    snapshots.push(
-      ...jobRuns.flat().toSorted((a, b) => b.tick.localeCompare(a.tick) || b.attemptNumber - a.attemptNumber),
-    );
-  }
-  return snapshots;
+/** Detects a crash here as well, because there may be no replica left to record it. */
+function describeUnfinishedRun(job: string, entry: RunEntry, hasHeartbeat: boolean, now: number): RunSnapshot {
+  const run = { ...entry, job, owner: parseOwner(entry.owner) };
+  const ranMs = Math.max(0, now - entry.startedAt);
+  const hasCrashed = !hasHeartbeat && ranMs > HEARTBEAT_TIMEOUT_MS;
+  return hasCrashed ? { ...run, outcome: 'crashed' } : { ...run, outcome: 'running', ranMs };
 }
 
-/** Reads the status of one run. Returns an empty array if the keys of the run have expired since they were listed. */
-async function readRun(runtime: Runtime, run: RunId): Promise<RunSnapshot | []> {
-  const runClaim = await readFirstClaim(runtime, getRunKey(run));
-  const heartbeatAgeMs = await readHeartbeatAgeMs(runtime, getRunKey(run));
-  const result = await readRunResult(runtime, getRunKey(run));
-  if (runClaim === undefined && result === undefined) return [];
-  const elapsedMs = runClaim?.since && Math.max(0, Date.now() - runClaim.since);
-  // Detect a crash here as well, because there may be no replica left to record it.
-  const hasCrashed = heartbeatAgeMs === undefined && elapsedMs !== undefined && elapsedMs > HEARTBEAT_TIMEOUT_MS;
-  const { outcome, ranMs } = result ?? (hasCrashed ? { outcome: 'crashed' } : { outcome: 'running', ranMs: elapsedMs });
-  // A missed tick has no owner, because the holder of its key only acquired the key to report the miss.
-  return {
-    ...run,
-    outcome,
-    ranMs,
-    owner: outcome === 'missed' ? undefined : runClaim?.owner,
-    startedAt: runClaim?.since,
-  };
+function describeFinishedRun(job: string, entry: OutcomeEntry): RunSnapshot {
+  // For these outcomes, the stored owner has only noticed the tick, and has not run it.
+  const hasOwner = entry.outcome !== 'missed' && entry.outcome !== 'unknown';
+  return { ...entry, job, owner: hasOwner ? parseOwner(entry.owner) : undefined };
+}
+
+/** A skip record outlasts the run that it is about, so it counts only while that run is still in progress. */
+async function readSkips(
+  backend: LockBackend,
+  runsByJob: ReadonlyMap<string, readonly RunSnapshot[]>,
+): Promise<SkipSnapshot[]> {
+  const skips: SkipSnapshot[] = [];
+  for await (const { name, value } of backend.records.list(SKIPS_PREFIX)) {
+    const job = name.slice(SKIPS_PREFIX.length);
+    const record = parseSkipRecord(value);
+    if (record === undefined || record.count < REPEATED_SKIP_COUNT) continue;
+    const isCause = ({ id }: { readonly id: string }): boolean => getClaimName(id) === record.claim;
+    const isInProgress =
+      runsByJob.get(job)?.some((run) => run.outcome === 'running' && isCause(run)) ||
+      (await backend.inspect(job)).some(isCause);
+    if (isInProgress) skips.push({ ...record, job });
+  }
+  return skips.toSorted((a, b) => (a.job < b.job ? -1 : 1));
 }
 
 /** Formats the planned time of a run, such as `06:00 UTC`. Includes the date unless it is today. */
-export function formatTickTime({ tick }: RunId): string {
-  const [date, time] = tick.split('T');
-  if (time === undefined) return tick;
-  return `${new Date().toISOString().startsWith(date!) ? '' : `${date} `}${time.replace(/(:00)?Z$/, '')} UTC`;
+export function formatTickTime(tick: number): string {
+  const text = new Date(tick).toISOString();
+  const date = text.slice(0, 10);
+  const time = text.slice(11).replace(/(:00)?\.000Z$|Z$/, '');
+  return `${new Date().toISOString().startsWith(date) ? '' : `${date} `}${time} UTC`;
 }

@@ -1,10 +1,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { INTERNALS } from '../core/internals.js';
 import type { LockInfo } from '../core/lock-info.js';
 import type { LockManager } from '../core/lock-manager.js';
-import { parseReport } from '../diagnostics/process-report.js';
-import { diagnose, type Finding, isInSameNamespace, type ProcessSnapshot, type Snapshot } from './diagnosis.js';
-import { readJobRuns, type RunSnapshot, partitionKeys } from './job-runs.js';
+import { type ProcessSnapshot, readReports } from '../diagnostics/process-report.js';
+import { diagnose, type Finding, isInSameNamespace, type Snapshot } from './diagnosis.js';
+import { type JobsSnapshot, readJobRuns } from './job-runs.js';
 
 /** The queue of a key as the scanner last read it. Times are in milliseconds by the monotonic clock. */
 export interface CachedQueue extends LockInfo {
@@ -55,9 +54,7 @@ export class LockScanner {
   findings: readonly Finding[] = [];
   /** Called after each scan, when `findings` has been updated. */
   onScanCompleted = (): void => undefined;
-  /**
-   * The locked keys, except the keys of job histories. The list is sorted, so a prefix filter can use binary search.
-   */
+  /** The locked keys. The list is sorted, so a prefix filter can use binary search. */
   keys: readonly string[] = [];
   /** Whether the backend has more than `MAX_KEYS` keys, so that `keys` is incomplete. */
   isTruncated = false;
@@ -67,7 +64,7 @@ export class LockScanner {
   private readonly history: Snapshot[] = [];
   private readonly visibleKeys = new Set<string>();
   private processes: readonly ProcessSnapshot[] = [];
-  private runs: readonly RunSnapshot[] = [];
+  private jobs: JobsSnapshot = { runs: [], skips: [] };
   private scanInProgress: Promise<void> | undefined;
   private lastScanEndedAt = -Infinity;
   /**
@@ -151,7 +148,7 @@ export class LockScanner {
       backend: this.locks.backend.name,
       backendError: this.lastError ?? (hasTimedOut ? `no response within ${BACKEND_TIMEOUT_MS} ms` : undefined),
       processes: this.processes,
-      runs: this.runs,
+      ...this.jobs,
       // Calculate the durations as of the time when each queue was read. If the backend is unavailable, the cached
       // queue is outdated, and the holder may have changed.
       queues: contended.map(({ key, holders, waiters, heldSince, readAt }) => ({
@@ -165,12 +162,12 @@ export class LockScanner {
   }
 
   private async readAll(): Promise<void> {
-    const storedReports = (await this.locks.backend.readReports?.()) ?? [];
-    this.lastResponseAt = performance.now();
-    const processes = storedReports.flatMap(({ report, ageMs, namespace }) => {
-      const parsed = parseReport(report);
-      return parsed === undefined ? [] : [{ ...parsed, ageMs, namespace }];
+    const processes = await readReports(this.locks.backend.records, {
+      includeOtherNamespaces: true,
+      // A slow backend must not count as unavailable only because the whole listing takes longer than the timeout.
+      onProgress: () => (this.lastResponseAt = performance.now()),
     });
+    this.lastResponseAt = performance.now();
     const getSortKey = ({ owner }: ProcessSnapshot): string => `${owner.host} ${owner.pid}`;
     // Sort the processes, so that the text of a finding does not change with the order of the reports.
     this.processes = processes.toSorted((a, b) => (getSortKey(a) < getSortKey(b) ? -1 : 1));
@@ -204,15 +201,14 @@ export class LockScanner {
       await nextTurn();
     }
     this.lastResponseAt = performance.now();
-    const { jobKeys, otherKeys } = partitionKeys(sorted.toSorted());
-    this.keys = otherKeys;
+    this.keys = sorted.toSorted();
     // Drop the cached queues of keys that are no longer listed. Keep contended queues, because every scan reads them,
     // even if their keys are beyond the `MAX_KEYS` limit.
     for (const [key, { waiters }] of this.queues)
       if (waiters.length === 0 && !foundKeys.has(key)) this.queues.delete(key);
     const durationMs = this.lastResponseAt - startedAt;
     this.nextListingAt = this.lastResponseAt + Math.max(MIN_LIST_INTERVAL_MS, LIST_INTERVAL_FACTOR * durationMs);
-    this.runs = await readJobRuns(this.locks[INTERNALS].runtime, jobKeys, this.runs);
+    this.jobs = await readJobRuns(this.locks.backend);
   }
 
   /** Returns the keys to read in this scan: the contended keys, the visible keys, and the next round-robin batch. */

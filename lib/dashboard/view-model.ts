@@ -102,12 +102,13 @@ function buildProcessRows({ name: service, snapshot: { processes } }: LockScanne
 
 function buildRunRows({ name: service, snapshot: { processes, runs } }: LockScanner): readonly object[] {
   return runs.map((run) => {
-    const { job, attemptNumber, outcome, owner, ranMs } = run;
+    const { job, attempt, gap, outcome, owner, ranMs } = run;
+    const tick = formatTickTime(run.tick);
     return {
       service,
       job,
-      tick: formatTickTime(run),
-      attemptNumber,
+      tick: gap === undefined ? tick : `${formatTickTime(gap.firstTick)} to ${tick} (${gap.count} ticks)`,
+      attemptNumber: attempt,
       outcome,
       ranMs,
       process: owner && formatProcessName(owner, processes),

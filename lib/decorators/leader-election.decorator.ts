@@ -5,6 +5,8 @@ import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
 import { captureConfigError, resolveLockedOptions } from '../invocation/resolve-invocation.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
+import { createKeyResolver } from '../scheduling/create-key-resolver.js';
+import type { InstanceKey } from '../scheduling/job-options.interface.js';
 import type { LeaderElectionOptions, OnLeadershipAcquired } from '../scheduling/leader-election.interface.js';
 import { type Leader, runElection } from '../scheduling/run-election.js';
 
@@ -28,18 +30,21 @@ const KNOWN_OPTIONS: Record<keyof LeaderElectionOptions, true> = { leaseMs: true
  * A provider that is request-scoped or belongs to a lazy module never becomes the leader, and neither does a provider
  * in an application without LockModule. In these cases, a warning is logged.
  *
- * @param key The key of the lock. At most one provider with this key is the leader at a time.
- * @throws LockConfigError at startup if no LockModule has the name in `service`, or if the key or an option is invalid.
+ * @param key The key of the lock. At most one provider with this key is the leader at a time. If the class is provided
+ * several times, pass a function of the instance.
+ * @throws LockConfigError at startup if no LockModule has the name in `service`, if the key or an option is invalid, or
+ * if two instances of the class have the same key.
  */
-export function LeaderElection(
-  key: string,
+export function LeaderElection<Instance>(
+  key: InstanceKey<Instance>,
   options: LeaderElectionOptions = {},
-): (target: Type<OnLeadershipAcquired>) => void {
+): (target: Type<Instance & OnLeadershipAcquired>) => void {
   return (target) => {
     const operation = target.name;
     const prototype = target.prototype as Partial<Leader>;
     const { service = DEFAULT_MODULE_NAME, ...leaderOptions } = options;
     const getLockService = injectLockService(prototype, service, operation);
+    const getKey = createKeyResolver(key);
     addLockDeclaration(prototype, {
       kind: 'leader',
       name: 'onLeadershipAcquired',
@@ -50,8 +55,9 @@ export function LeaderElection(
       configError:
         captureConfigError(operation, () => assertKnownOptions(options, KNOWN_OPTIONS)) ??
         resolveLockedOptions(operation, key, options).configError,
+      getKey,
       start: (leader) =>
-        void runElection(getLockService(leader), key, leader as Leader, { operation, ...leaderOptions }),
+        void runElection(getLockService(leader), getKey(leader), leader as Leader, { operation, ...leaderOptions }),
     });
     watchInstances(prototype);
   };

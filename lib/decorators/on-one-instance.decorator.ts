@@ -18,14 +18,17 @@ import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-j
  *
  * Without a schedule decorator, every call runs the method. Runs may overlap, unless you add `@WithoutOverlapping()`.
  *
- * A tick may run twice if the clocks of the replicas differ by more than 30 seconds, or if the backend loses its data.
+ * If your code calls a `@Cron` method or `fireOnTick()` of its cron job, the method runs, and the call is not a tick.
+ * For a schedule that is known only at run time, use JobScheduler.
+ *
+ * A tick may run twice only if the backend loses its newest data.
  *
  * A job never runs if its class is request-scoped or belongs to a lazy module, or if the application has no LockModule.
  * In these cases, a warning is logged.
  *
  * @throws LockConfigError at startup if no LockModule has the name in `service`, if an option is invalid, or if two
- * classes have a job with the same name and no `key`.
+ * jobs have the same name. If a class is provided several times, make `key` a function of the instance.
  */
-export function OnOneInstance(options: OnOneInstanceOptions = {}): JobDecorator {
+export function OnOneInstance<Instance>(options: OnOneInstanceOptions<Instance> = {}): JobDecorator {
   return createJobDecorator('oneInstance', options);
 }

@@ -11,8 +11,9 @@ import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-j
  * After a crash, ticks are skipped until the lease of the crashed replica has expired, because the other replicas
  * cannot know whether that replica is still running the job.
  *
- * @throws LockConfigError at startup, in the same cases as `@OnOneInstance`.
+ * @throws LockConfigError at startup if no LockModule has the name in `service`, if an option is invalid, or if two
+ * instances of a class have the same key. Different methods may share a `key`.
  */
-export function WithoutOverlapping(options: JobOptions = {}): JobDecorator {
+export function WithoutOverlapping<Instance>(options: JobOptions<Instance> = {}): JobDecorator {
   return createJobDecorator('withoutOverlapping', options);
 }

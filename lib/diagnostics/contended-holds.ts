@@ -1,6 +1,6 @@
 import type { LockBackend } from '../core/lock-backend.interface.js';
 import { createOwnerEncoder, parseOwner } from '../core/lock-owner.js';
-import { parseReport } from './process-report.js';
+import { readReports } from './process-report.js';
 
 const thisProcess = parseOwner(createOwnerEncoder()(undefined))!;
 
@@ -16,11 +16,7 @@ export interface ContendedHold {
  * is a few seconds old. Leader candidates do not count as waiters, because they expect to wait.
  */
 export async function findContendedHolds(backend: LockBackend): Promise<readonly ContendedHold[]> {
-  const storedReports = (await backend.readReports?.()) ?? [];
-  const reports = storedReports.flatMap(({ ageMs, namespace, report }) => {
-    const parsed = namespace === undefined ? parseReport(report) : undefined;
-    return parsed === undefined ? [] : [{ ...parsed, ageMs }];
-  });
+  const reports = await readReports(backend.records);
   const waiting = reports.flatMap((report) => report.waiting).filter(({ isLeaderCandidate }) => !isLeaderCandidate);
   const contendedKeys = new Set(waiting.map(({ key }) => key));
   return reports.flatMap(({ ageMs, holding, owner }) => {

@@ -1,10 +1,16 @@
 import type { LockOwner } from '../core/lock-event.interface.js';
+import type { RecordStore } from '../core/record-store.interface.js';
 import type { Loss } from '../core/runtime.js';
 
 /** The version of this package. Reports include it for display only. */
 export const VERSION = '0.1.0';
 
-/** The size limit of `LockBackend.writeReport`. */
+/** Each lock service stores its report in the record `report/<random ID>`. */
+export const REPORT_PREFIX = 'report/';
+/** A report that has not been written for this long is ignored, although its record may last longer. */
+export const REPORT_LIFETIME_MS = 30_000;
+
+/** The size limit of a report. It is small, because each process writes its report every three seconds. */
 const MAX_REPORT_BYTES = 4_000;
 /** Versions of the package can read each other's reports if they have the same format version. */
 const FORMAT_VERSION = 1;
@@ -44,6 +50,16 @@ export interface ProcessReport {
   readonly latencyMs?: number | undefined;
   /** The time since the last successful renewal of any lock. */
   readonly lastRenewalAgoMs?: number | undefined;
+}
+
+/** The latest report of one process. */
+export interface ProcessSnapshot extends ProcessReport {
+  /**
+   * The age of the report in milliseconds. The durations in the report are relative to the time when it was written.
+   */
+  readonly ageMs: number;
+  /** The namespace in which the reporting process stores its locks, or undefined if the reader uses the same one. */
+  readonly namespace: string | undefined;
 }
 
 /** A caller that has been waiting for a key for `waitingMs` milliseconds. */
@@ -107,6 +123,24 @@ export function serializeReport(report: ProcessReport): string {
     }
   }
   return serialize();
+}
+
+/**
+ * Reads the current reports of all processes, in any order. Leaves out the reports that have an unknown format.
+ *
+ * @param options.onProgress Called for each record, because a listing may take several requests.
+ */
+export async function readReports(
+  records: RecordStore,
+  { onProgress, ...options }: { readonly includeOtherNamespaces?: boolean; readonly onProgress?: () => void } = {},
+): Promise<ProcessSnapshot[]> {
+  const reports: ProcessSnapshot[] = [];
+  for await (const { value, ageMs, namespace } of records.list(REPORT_PREFIX, options)) {
+    onProgress?.();
+    const report = ageMs < REPORT_LIFETIME_MS ? parseReport(value) : undefined;
+    if (report !== undefined) reports.push({ ...report, ageMs, namespace });
+  }
+  return reports;
 }
 
 /**

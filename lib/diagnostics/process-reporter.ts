@@ -5,10 +5,13 @@ import { describeLeaseExpiry, LockLostError, wasPaused } from '../errors/lock-lo
 import type { LockOwner } from '../core/lock-event.interface.js';
 import type { LocalQueue } from '../core/local-queue.js';
 import type { LockManagerInternals } from '../core/lock-manager.js';
+import { overwriteRecord } from '../core/overwrite-record.js';
 import type { Loss, RecordedLoss } from '../core/runtime.js';
 import {
   type HoldingCaller,
   type ProcessReport,
+  REPORT_LIFETIME_MS,
+  REPORT_PREFIX,
   VERSION,
   type WaitingCaller,
   serializeReport,
@@ -53,6 +56,8 @@ export class ProcessReporter {
   private pollsUntilReport = POLLS_PER_REPORT;
   /** The ID of the stored report, or undefined if no report is stored. */
   private reportId: string | undefined = undefined;
+  /** The version of the report's record after the last successful write. */
+  private recordVersion: string | undefined = undefined;
   /** The value of `runtime.responseCount` at the time of the last report. */
   private lastResponseCount = 0;
   /** How long the backend took to store each of the last two reports. */
@@ -122,7 +127,7 @@ export class ProcessReporter {
   private updateReport(now: number): void {
     const { owner, queues, runtime } = this.source;
     this.pollsUntilReport = POLLS_PER_REPORT;
-    if (owner === undefined || runtime.backend.writeReport === undefined) return;
+    if (owner === undefined) return;
     const report = this.createReport(now, owner);
     const { losses, pauses } = report;
     const isActive = queues.size > 0 || runtime.responseCount !== this.lastResponseCount;
@@ -138,10 +143,11 @@ export class ProcessReporter {
   private sendReport(report: string | undefined): Promise<void> {
     const { backend, clock, random } = this.source.runtime;
     const id = (this.reportId ??= random.id());
+    const content = report === undefined ? undefined : { value: report, ttlMs: REPORT_LIFETIME_MS };
     const sentAt = clock.now();
     const send = async (): Promise<void> => {
       try {
-        await backend.writeReport?.(id, report);
+        this.recordVersion = await overwriteRecord(backend.records, REPORT_PREFIX + id, content, this.recordVersion);
         if (report === undefined) this.reportId = undefined;
         const { latencyMs: previousLatencyMs = 0 } = this;
         this.latenciesMs = [...this.latenciesMs.slice(-1), clock.now() - sentAt];

@@ -4,14 +4,15 @@ import { hasLockService } from '../invocation/inject-lock-service.util.js';
 import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import { type Method, unwrapMethod, walkPrototypeChain } from '../invocation/wrap-method.util.js';
 import type { LockService } from '../lock.service.js';
+import { JobScheduler } from '../scheduling/job-scheduler.js';
 import { checkScheduleVersion } from '../scheduling/schedule.adapter.js';
 import { getEagerModules, getStaticInstances } from './adapters/nest-core.adapter.js';
 import { getLockModules } from './lock-modules.util.js';
-import { type DecoratorUsage, validateLocks } from './validate-locks.js';
+import { type DecoratorUsage, getEffectiveUsages, validateLocks } from './validate-locks.js';
 import { setExploredClasses, warnNeverRuns } from './watch-instances.js';
 
 /** The key that is inspected at startup to check whether a backend responds. No caller locks it. */
-const STARTUP_KEY = 'nestjs-locked:startup';
+const STARTUP_KEY = 'nestjs-locked.startup';
 /** How long the bootstrap hooks may delay the leader elections before a warning is logged. */
 const BOOTSTRAP_WARNING_MS = 30_000;
 
@@ -45,17 +46,13 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
   /** Starts the jobs first, because a job can fail the startup, and a failed application must not keep a leader. */
   onApplicationBootstrap(): void {
     clearTimeout(this.bootstrapTimer);
-    const jobs = this.usages.filter(({ declaration }) => declaration.kind === 'job' && declaration.start !== undefined);
-    for (const [index, { declaration, instance }] of jobs.entries()) {
-      const { name, operation, needsScheduledTimes } = declaration;
-      // The usages of a subclass come first. If it repeats the decorator on an override, that job replaces this one.
-      const isReplacedBySubclass = jobs
-        .slice(0, index)
-        .some((job) => job.instance === instance && job.declaration.name === name);
-      if (instance === undefined || isReplacedBySubclass) continue;
-      if (needsScheduledTimes) checkScheduleVersion(operation, Reflect.get(instance, name) as object, this.modules);
+    const jobs = getEffectiveUsages(this.usages).filter(({ declaration }) => declaration.needsScheduledTimes);
+    for (const { declaration, instance } of jobs) {
+      checkScheduleVersion(declaration.operation, Reflect.get(instance, declaration.name) as object, this.modules);
       declaration.start?.(instance);
     }
+    const names = jobs.flatMap(({ declaration, instance }) => declaration.getKey?.(instance) ?? []);
+    JobScheduler.of(this.modules).start(new Set(names));
     for (const { declaration, instance } of this.usages)
       if (declaration.kind === 'leader' && instance !== undefined) declaration.start?.(instance);
   }

@@ -1,8 +1,10 @@
 import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
+import { quote } from '../errors/messages.js';
 import { describeMissingService, hasLockService } from '../invocation/inject-lock-service.util.js';
 import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
+import { captureConfigError } from '../invocation/resolve-invocation.js';
 import { ScheduledJob } from '../scheduling/scheduled-job.js';
 import { describeLockInTransaction, findLocksInTransactions } from './find-locks-in-transactions.js';
 import { getLockModules, type ImportedLockModule } from './lock-modules.util.js';
@@ -18,6 +20,11 @@ export interface DecoratorUsage {
   readonly instance: object | undefined;
   /** The instance or prototype that overrides the decorated method, or undefined if the method is not overridden. */
   readonly overriddenIn: object | undefined;
+}
+
+/** The usage of a job or a leader in an instance. */
+interface InstanceUsage extends DecoratorUsage {
+  readonly instance: object;
 }
 
 const logger = new Logger('LockModule');
@@ -42,7 +49,7 @@ export function validateLocks(modules: ModulesContainer, usages: readonly Decora
   const errors = new Set([
     ...getModuleErrors(lockModules),
     ...usages.flatMap((usage) => getMethodError(usage, lockModules) ?? []),
-    ...getDuplicateJobErrors(usages),
+    ...getKeyErrors(getEffectiveUsages(usages)),
   ]);
   if (errors.size > 0) throw new LockConfigError([...errors].join('\n'));
 }
@@ -106,17 +113,70 @@ function getDefaultJobName({ declaration, instance }: DecoratorUsage): string | 
     : undefined;
 }
 
-/** Returns an error for each job name that two classes use, because one of those jobs would never run. */
-function getDuplicateJobErrors(usages: readonly DecoratorUsage[]): string[] {
-  const classesByJobName = new Map<string, unknown>();
-  return usages.flatMap((usage) => {
-    const name = getDefaultJobName(usage);
-    const type = usage.instance?.constructor;
-    if (name === undefined) return [];
-    const isUnique = (classesByJobName.get(name) ?? type) === type;
-    classesByJobName.set(name, type);
-    return isUnique ? [] : `Two classes have a job with the name ${name}. Set another key in one of them.`;
-  });
+/**
+ * Returns the usages of the jobs and leaders that have an instance. The usages of a subclass come first. If it repeats
+ * a job decorator on an override, that decorator replaces the one of the base class.
+ */
+export function getEffectiveUsages(usages: readonly DecoratorUsage[]): InstanceUsage[] {
+  const effective: InstanceUsage[] = [];
+  for (const usage of usages) {
+    const { instance, declaration } = usage;
+    const { kind, name, needsScheduledTimes } = declaration;
+    if (instance === undefined || (kind !== 'job' && kind !== 'leader')) continue;
+    const replacesUsage = (other: InstanceUsage): boolean =>
+      other.instance === instance &&
+      other.declaration.name === name &&
+      other.declaration.needsScheduledTimes === needsScheduledTimes;
+    if (kind === 'leader' || !effective.some(replacesUsage)) effective.push({ ...usage, instance });
+  }
+  return effective;
+}
+
+/** Yields a message for each key of a job or a leader that is invalid, or that two of them must not share. */
+function* getKeyErrors(usages: readonly InstanceUsage[]): Iterable<string> {
+  const usagesByKey = new Map<string, InstanceUsage[]>();
+  for (const usage of usages) {
+    const { getKey, configError, operation, kind, needsScheduledTimes, service } = usage.declaration;
+    if (getKey === undefined || configError !== undefined) continue;
+    const keyError = captureConfigError(operation, () => getKey(usage.instance));
+    if (keyError !== undefined) {
+      yield keyError.message;
+      continue;
+    }
+    const key = getKey(usage.instance);
+    const group = JSON.stringify([kind, needsScheduledTimes, service, key]);
+    const others = usagesByKey.get(group) ?? [];
+    yield* others.flatMap((other) => describeSharedKey(key, other, usage) ?? []);
+    usagesByKey.set(group, [...others, usage]);
+  }
+}
+
+/**
+ * Returns why two usages of one decorator must not have the same key, or undefined if they may. Different methods may
+ * exclude each other with `@WithoutOverlapping`, and different classes may compete for one leadership.
+ */
+function describeSharedKey(key: string, first: InstanceUsage, second: InstanceUsage): string | undefined {
+  const { name } = first.type;
+  const { kind, needsScheduledTimes, isNamedByClass } = first.declaration;
+  if (first.type === second.type && first.instance !== second.instance) {
+    const keyFunction = `(self: ${name}) => \`${key}:\${self.target}\``;
+    const [effect, example] =
+      kind === 'leader'
+        ? ['only one of them would lead', `@LeaderElection(${keyFunction})`]
+        : ['each would run only a part of its ticks', `key: ${keyFunction}`];
+    return (
+      `Several instances of ${name} have the key ${quote(key)}, so ${effect}. Provide the class in one module only, ` +
+      `or make the key depend on the instance, as in ${example}.`
+    );
+  }
+  if (isNamedByClass && second.declaration.isNamedByClass)
+    return `Two classes have a job with the name ${key}. Set another key in one of them.`;
+  if (!needsScheduledTimes) return undefined;
+  const methods = [first, second].map(({ type, declaration }) => `${type.name}.${String(declaration.name)}`);
+  return (
+    `${methods.join(' and ')} have the key ${quote(key)}, so each would run only a part of its ticks. Set another ` +
+    'key in one of them.'
+  );
 }
 
 /** Returns a warning if a job is named after a class whose name seems to be minified. */

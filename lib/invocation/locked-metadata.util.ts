@@ -43,6 +43,8 @@ export interface LockDeclaration {
   readonly service: string;
   /** Whether the decorator has the option `transaction: true`. */
   readonly transaction?: boolean;
+  /** Returns the key of a job or a leader for an instance. It throws LockConfigError if the key is invalid. */
+  readonly getKey?: (instance: object) => string;
   /** Whether the method is a job without a `key` option. In that case, the job is named after its class and method. */
   readonly isNamedByClass?: boolean;
   /** Whether the decorator is `@OnOneInstance`, which reads each job's scheduled run times from `@nestjs/schedule`. */

@@ -133,7 +133,7 @@ export function captureConfigError(operation: string, check: () => void): LockCo
  *
  * @throws LockConfigError if a key is invalid.
  */
-function normalizeComputedKeys(computedKeys: unknown, input: readonly unknown[]): readonly string[] {
+export function normalizeComputedKeys(computedKeys: unknown, input: readonly unknown[]): readonly string[] {
   const keys = normalizeKeys(computedKeys as string);
   const suspectKey = keys.find((item) => /^([a-z]+[^a-z\d])?undefined$/i.test(item));
   if (suspectKey === undefined || hasUndefinedText(input)) return keys;

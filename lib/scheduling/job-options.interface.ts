@@ -1,20 +1,26 @@
+/**
+ * A key, or a function that returns the key of a provider instance. Use a function if a class is provided several
+ * times, for example once for each target: `(self: Sync) => 'sync:' + self.target`. The function is called once for
+ * each instance, after the `onModuleInit` hooks, and must return the same key in all replicas.
+ */
+export type InstanceKey<Instance> = string | ((instance: Instance) => string);
+
 /** Options of `@OnOneInstance` and `@WithoutOverlapping`. */
-export interface JobOptions {
+export interface JobOptions<Instance = unknown> {
   /**
-   * The name of the job, which must be the same in all replicas. Methods with the same name count as one job. Default:
-   * the names of the class and the method, such as `'Reports.send'`.
+   * The name of the job, which must be the same in all replicas. Default: the names of the class and the method, such
+   * as `'Reports.send'`.
    */
-  readonly key?: string | undefined;
+  readonly key?: InstanceKey<Instance> | undefined;
   /** The name of the LockModule that provides the locks. Default: `'default'`. */
   readonly service?: string | undefined;
 }
 
 /** Options of `@OnOneInstance`. */
-export interface OnOneInstanceOptions extends JobOptions {
+export interface OnOneInstanceOptions<Instance = unknown> extends JobOptions<Instance> {
   /**
-   * How late the latest missed tick of a `@Cron` job may still start, in milliseconds, up to 7 days. Ticks can be
-   * missed during a deployment, a crash of all replicas or a backend outage. Catching up after a restart does not work
-   * with the memory backend or the ZooKeeper backend.
+   * How late the latest missed tick of a cron expression may still start, in milliseconds, up to 7 days. Ticks can be
+   * missed during a deployment, a crash of all replicas or a backend outage.
    *
    * A delay of up to 30 seconds is always allowed. Set this option to allow a longer delay. Default: 30,000.
    */
@@ -25,4 +31,16 @@ export interface OnOneInstanceOptions extends JobOptions {
    * resume later. Default: 0.
    */
   readonly crashRetries?: number | undefined;
+}
+
+/** Options of `JobScheduler.set`. */
+export interface ScheduledJobOptions extends Omit<OnOneInstanceOptions, 'key'> {
+  /** A cron expression as for `@Cron`, such as `'0 3 * * *'`, or the date of a job that runs once. */
+  readonly cron: string | Date;
+  /** The time zone of the expression, such as `'Europe/Berlin'`. Default: the time zone of the process. */
+  readonly timeZone?: string | undefined;
+  /** The offset of the expression from UTC in minutes, as an alternative to `timeZone`. */
+  readonly utcOffset?: number | undefined;
+  /** Whether to skip a tick while an earlier run is in progress, as `@WithoutOverlapping` does. Default: false. */
+  readonly withoutOverlapping?: boolean | undefined;
 }

@@ -1,6 +1,10 @@
 import { formatDuration } from '../errors/messages.js';
 import type { TickOutcome } from '../core/lock-event.interface.js';
 
+/** What to do about two jobs that have the same name by accident. */
+export const SHARED_NAME_REMEDY =
+  'If these are different jobs, give one of them another key, or give each application its own prefix in the backend.';
+
 interface OutcomeDetails {
   readonly job: string;
   /** The planned time, formatted for display. */
@@ -9,6 +13,8 @@ interface OutcomeDetails {
   readonly ranMs: number | undefined;
   /** The name of the replica that ran the tick. */
   readonly replica: string | undefined;
+  /** Set if the outcome is that of several consecutive ticks. `tick` is then the last of them. */
+  readonly gap?: { readonly firstTick: string; readonly count: number } | undefined;
 }
 
 /** Returns two texts: what went wrong with a tick, and what to do about it. Used by the log and the lock dashboard. */
@@ -18,9 +24,11 @@ export function describeOutcome({
   outcome,
   ranMs,
   replica,
+  gap,
 }: OutcomeDetails): readonly [message: string, remedy: string] {
   const run = formatRunName(job, tick);
   const durationText = ranMs === undefined ? '' : ` after ${formatDuration(ranMs)}`;
+  const gapText = gap && `from ${gap.firstTick} to ${tick} (${gap.count} ticks)`;
   switch (outcome) {
     case 'crashed':
       return [
@@ -30,7 +38,7 @@ export function describeOutcome({
       ];
     case 'missed':
       return [
-        `${run} ran on no replica.`,
+        gapText ? `\`${job}\` ran on no replica ${gapText}.` : `${run} ran on no replica.`,
         'No replica was running, or the backend did not answer in time. Do its work by hand. Only the latest missed ' +
           'tick is run late, and only within catchUpMs.',
       ];
@@ -41,8 +49,9 @@ export function describeOutcome({
       ];
     default:
       return [
-        `It is not known whether ${run} ran, and the same may hold for earlier ticks.`,
-        'The replica could not ask the backend while the keys of the tick were kept. Check whether the work is done.',
+        `It is not known whether ${gapText ? `\`${job}\` ran ${gapText}` : `${run} ran`}.`,
+        "The backend has lost the job's record, for example in a restart or a failover. Nothing is repeated, so " +
+          'check whether the work is done.',
       ];
   }
 }
@@ -52,6 +61,30 @@ export function describeOverdueTick(job: string, tick: string): string {
   return (
     `${formatRunName(job, tick)} is overdue, because the backend does not answer. This replica keeps ` +
     'asking, and reports the tick as missed unless another one has run it.'
+  );
+}
+
+/** Returns the warning for a job whose record is also written by another application. */
+export function describeOtherApplication(job: string, own: string, other: string): string {
+  return (
+    `\`${job}\` of ${own} shares its ticks with a job of ${other}, so each tick runs in only one of the two ` +
+    `applications. ${SHARED_NAME_REMEDY}`
+  );
+}
+
+/** Returns the warning for a job that other replicas keep running with another schedule. */
+export function describeOtherSchedule(job: string, own: string, other: string): string {
+  return (
+    `\`${job}\` has the schedule "${own}" here, but "${other}" on another replica, so ticks may be left out. ` +
+    SHARED_NAME_REMEDY
+  );
+}
+
+/** Returns the warning for a job whose cursor is far in the future. */
+export function describeFutureCursor(job: string, cursor: string): string {
+  return (
+    `\`${job}\` does not run until ${cursor}, because a replica has accounted for its ticks up to that time. ` +
+    'Check the clocks of the replicas. To run the job earlier, give it another key.'
   );
 }
 

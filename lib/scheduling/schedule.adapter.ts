@@ -6,17 +6,21 @@
  * getCronJobs, addCronJob, getTimeouts           SchedulerRegistry   recognizing the package, and finding its jobs
  * SCHEDULER_TYPE                                 method metadata     the kind of schedule
  * SCHEDULE_{CRON,INTERVAL,TIMEOUT}_OPTIONS       method metadata     the expression or the delay
- * cronTime, lastDate, fireOnTick                 CronJob             the tick that a call belongs to
+ * cronTime, lastDate, fireOnTick                 CronJob             whether a call is a planned tick
  * isCallbackRunning, waitForCompletion           CronJob, optional   whether the scheduler is the caller
  * isActive, or running in cron 3                 CronJob             whether missed ticks count
  * source, realDate, getNextDateFrom              CronTime            the planned times
+ * second, minute, hour, dayOfMonth, month, …     CronTime, optional  calculating the planned times quickly
+ * second, minute, … dayOfWeek                    CronTime, private   the planned times
  * timeZone, utcOffset                            CronTime, optional  the planned times
  * _getNextDateFrom                               CronTime of cron 2  rejecting `@nestjs/schedule` 3 and older
  */
 import type { ModulesContainer } from '@nestjs/core';
-import type { MissedTickDetector } from './missed-tick-detector.js';
-import { GRACE_PERIOD_MS, type Tick } from './job-runner.js';
-import { type CronTime, formatTickName, type CronSchedule, createCronSchedule, getTimeZone } from './cron-schedule.js';
+import { GRACE_PERIOD_MS } from './job-record.js';
+import type { JobTiming } from './job.js';
+import { type CronTime, type CronSchedule, createCronSchedule, getTimeZone } from './cron-schedule.js';
+import { onAbort } from '../core/utils/abort.js';
+import type { InstanceWrapper } from '../discovery/adapters/nest-core.adapter.js';
 import { warnProtectionOff } from '../discovery/adapters/warn-protection-off.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { findProvidersWithMethods } from '../discovery/providers.util.js';
@@ -42,6 +46,12 @@ interface CronJob {
   lastDate(): Date | null;
 }
 
+/** A cron job, and when it last fired. */
+interface FiredJob {
+  readonly job: CronJob;
+  readonly firedAt: Date;
+}
+
 /** The options that `@Cron`, `@Interval` and `@Timeout` store in the metadata of a method. */
 interface ScheduleMetadata {
   readonly cron?: {
@@ -60,70 +70,114 @@ interface ScheduleMetadata {
 const SCHEDULER_TYPES = [undefined, 'CRON', 'TIMEOUT', 'INTERVAL'] as const;
 
 const SECOND_MS = 1_000;
-/**
- * The longest time for which the key of a tick stays locked. Longer intervals are rare, and backends do not accept
- * longer leases.
- */
-const MAX_RETENTION_MS = 2 ** 30;
+
+/** The providers of the `SchedulerRegistry` in each application. Cached, because every call of a job needs them. */
+const registryProviders = new WeakMap<ModulesContainer, readonly InstanceWrapper[]>();
+
+/** A call that the scheduler has made. */
+export interface ScheduledCall {
+  readonly timing: JobTiming;
+  /** The planned time of the tick. It is undefined for a cron expression, whose ticks the job calculates itself. */
+  readonly plannedAt?: number;
+}
 
 /**
- * Determines which tick a call from `@nestjs/schedule` belongs to, because the scheduler does not pass that
- * information. There is one adapter for each scheduled method of each provider instance.
+ * Determines whether a call comes from `@nestjs/schedule`, and which tick it belongs to, because the scheduler does not
+ * pass that information. There is one adapter for each scheduled method of each provider instance.
  */
 export class ScheduleAdapter {
-  /** When the application started the job. Cleared by the first call of a `@Timeout` method. */
-  startedAt: number | undefined;
-  /** The planned time of the last `@Cron` tick, and when the cron job called the method for it. */
-  private lastCronCall: { readonly dueAt: number; readonly calledAt: number } | undefined;
+  /** When the `@Timeout` is due. It is undefined until the application has started the job. */
+  private timeoutDueAt: number | undefined;
+  private isTimeoutOver = false;
+  /**
+   * The values of `lastDate()` that have led to a call. A cron job creates a new Date for each planned call, but not
+   * when the application calls `fireOnTick()`.
+   */
+  private readonly handledDates = new WeakSet<Date>();
+  private lastHandledDate: Date | undefined;
   /** The offset of the first `@Interval` call within its interval, as a fraction from 0 to 1. */
   private intervalPhase: number | undefined;
   /** The index of the last `@Interval` tick, counted in intervals since the Unix epoch. */
   private lastIntervalIndex = Number.NaN;
   private lastIntervalCallAt = 0;
 
-  constructor(private readonly missedTickDetector: MissedTickDetector) {}
+  constructor(
+    private readonly method: object,
+    private readonly modules: ModulesContainer,
+  ) {}
+
+  /** Returns the kind of schedule that the decorator of the method has, or undefined if the method has no schedule. */
+  getTiming(): JobTiming | undefined {
+    const { cron, interval, timeout } = getScheduleMetadata(this.method);
+    if (timeout !== undefined) return { kind: 'once', isTimeout: true };
+    if (interval !== undefined) return { kind: 'interval', intervalMs: interval.timeout };
+    return cron && this.getCronTiming(typeof cron.cronTime !== 'string');
+  }
 
   /**
-   * Returns the tick that the current call belongs to, even if the call is late. Returns undefined if the method has no
-   * schedule, or if the application itself is calling a `@Cron` method.
+   * Starts to measure the delay of a `@Timeout`. Call it after the scheduler has started its timers. A method may be
+   * registered several times, so all calls count as the scheduler's until 30 seconds after these timers have fired.
+   */
+  watchTimeout(closingSignal: AbortSignal): void {
+    const delayMs = getScheduleMetadata(this.method).timeout?.timeout;
+    if (delayMs === undefined) return;
+    this.timeoutDueAt = Date.now() + delayMs;
+    // Timers with the same delay fire in the order of their creation, even after a pause of the process.
+    let timer = setTimeout(() => {
+      timer = setTimeout(() => (this.isTimeoutOver = true), GRACE_PERIOD_MS).unref();
+    }, delayMs).unref();
+    onAbort(closingSignal, () => clearTimeout(timer));
+  }
+
+  /**
+   * Describes the current call if the scheduler makes it, even if the call is late. Returns undefined if the method has
+   * no schedule, or if the application itself is calling it. Every call of an `@Interval` counts as the scheduler's.
    *
    * @param now The current time by the wall clock.
    */
-  resolveTick(method: object, modules: ModulesContainer | undefined, now: number): Tick | undefined {
-    const { cron, interval, timeout } = getScheduleMetadata(method);
-    if (timeout !== undefined) {
-      const { startedAt } = this;
-      // The scheduler calls the method only once, so later calls come from the application and are due at once.
-      this.startedAt = undefined;
-      return createStandaloneTick('start', startedAt === undefined ? now : startedAt + timeout.timeout);
-    }
-    if (interval !== undefined) {
-      // On other replicas, the call for this tick may come up to two intervals later: their timers start at any point
-      // within an interval, and a late call is rounded to the nearest tick.
-      return createStandaloneTick(
-        formatTickName(this.getIntervalTickTime(interval.timeout, now)),
-        now,
-        2 * interval.timeout,
-      );
-    }
-    const job = cron && modules && findCallingJob(cron, modules, now);
-    if (job === undefined) return undefined;
-    const schedule = job.cronTime.realDate ? undefined : createCronSchedule(job.cronTime);
-    const calledAt = Number(job.lastDate());
-    const referenceTime = job.isCallbackRunning ? now : calledAt;
-    const dueAt =
-      schedule === undefined
-        ? Number(job.cronTime.source)
-        : this.missedTickDetector.getLatestDueTime(schedule, referenceTime);
-    // The cron job calls the method once per tick, so a further call for the same tick comes from the application. The
-    // exception is a call during the callback of the cron job, because the cron job repeats a tick if the system clock
-    // was set back.
-    if (!job.isCallbackRunning && (this.lastCronCall?.dueAt === dueAt || this.lastCronCall?.calledAt === calledAt))
-      return undefined;
-    this.lastCronCall = { dueAt, calledAt };
-    return schedule === undefined
-      ? createStandaloneTick(formatTickName(dueAt), dueAt)
-      : this.missedTickDetector.handleScheduledCall(schedule, dueAt);
+  resolveCall(now: number): ScheduledCall | undefined {
+    const { cron } = getScheduleMetadata(this.method);
+    if (cron !== undefined) return this.resolveCronCall(findRecentJobs(cron, this.modules, now));
+    const timing = this.getTiming();
+    if (timing === undefined || this.isTimeoutOver) return undefined;
+    if (timing.kind === 'interval') return { timing, plannedAt: this.getIntervalTickTime(timing.intervalMs, now) };
+    return { timing, plannedAt: Math.min(now, this.timeoutDueAt ?? now) };
+  }
+
+  private resolveCronCall(recentJobs: readonly FiredJob[]): ScheduledCall | undefined {
+    const [latest] = recentJobs;
+    const isNew = ({ firedAt }: FiredJob): boolean => !this.handledDates.has(firedAt);
+    // A job that is in its callback counts even if it repeats a tick, which happens if the method is registered twice
+    // or the system clock was set back. Otherwise, another decorator may have delayed the call of the latest job.
+    const caller =
+      recentJobs.find((fired) => fired.job.isCallbackRunning && isNew(fired)) ??
+      (latest !== undefined && isNew(latest) && !this.isTickHandled(latest) ? latest : undefined);
+    if (caller === undefined) return undefined;
+    this.handledDates.add(caller.firedAt);
+    this.lastHandledDate = caller.firedAt;
+    // The kind of schedule is taken from the cron job, because the application may have changed it with `setTime`.
+    const { realDate, source } = caller.job.cronTime;
+    return { timing: this.getCronTiming(realDate), ...(realDate && { plannedAt: Number(source) }) };
+  }
+
+  /**
+   * Returns whether the method has been called for the tick of a cron job. That job may belong to another method with
+   * the same expression, so its date alone does not tell.
+   */
+  private isTickHandled({ job: { cronTime }, firedAt }: FiredJob): boolean {
+    if (this.lastHandledDate === undefined) return false;
+    if (cronTime.realDate) return Number(this.lastHandledDate) >= Number(cronTime.source);
+    const schedule = createCronSchedule(cronTime);
+    return schedule.getLatestTick(Number(firedAt)) === schedule.getLatestTick(Number(this.lastHandledDate));
+  }
+
+  private getCronTiming(hasDate: boolean): JobTiming {
+    if (hasDate) return { kind: 'once', isTimeout: false };
+    return {
+      kind: 'cron',
+      getSchedule: () => findActiveSchedule(this.method, this.modules),
+      isCalledByScheduler: true,
+    };
   }
 
   /**
@@ -144,16 +198,6 @@ export class ScheduleAdapter {
   }
 }
 
-/**
- * Creates a tick that has no cron schedule: that of a `@Timeout`, an `@Interval`, or a `@Cron` with a date. On another
- * replica, the tick may become due up to `GRACE_PERIOD_MS + spreadMs` later, and may then start up to `GRACE_PERIOD_MS`
- * late. The key of the tick stays locked long enough to cover both delays.
- */
-function createStandaloneTick(name: string, dueAt: number, spreadMs = 0): Tick {
-  const retentionMs = Math.min(2 * GRACE_PERIOD_MS + spreadMs, MAX_RETENTION_MS);
-  return { name, dueAt, startDeadline: dueAt + GRACE_PERIOD_MS, historyWindowMs: GRACE_PERIOD_MS, retentionMs };
-}
-
 /** Returns whether a method has `@Cron` with a cron expression rather than a date. */
 export function hasCronExpression(method: object): boolean {
   return typeof getScheduleMetadata(method).cron?.cronTime === 'string';
@@ -168,7 +212,7 @@ export function waitsForCompletion(method: object): boolean {
  * Returns the current schedule of a method with a cron expression. Returns undefined if its cron job is not registered
  * yet, or is stopped.
  */
-export function findActiveSchedule(method: object, modules: ModulesContainer): CronSchedule | undefined {
+function findActiveSchedule(method: object, modules: ModulesContainer): CronSchedule | undefined {
   const { cron } = getScheduleMetadata(method);
   // A disabled job without a name counts as stopped, because it cannot be distinguished from an active job with the
   // same schedule.
@@ -182,7 +226,9 @@ export function findActiveSchedule(method: object, modules: ModulesContainer): C
  * contains all jobs.
  */
 export function findSchedulerRegistries(modules: ModulesContainer): readonly SchedulerRegistry[] {
-  const providers = findProvidersWithMethods(modules, 'getCronJobs', 'addCronJob', 'getTimeouts');
+  const providers =
+    registryProviders.get(modules) ?? findProvidersWithMethods(modules, 'getCronJobs', 'addCronJob', 'getTimeouts');
+  registryProviders.set(modules, providers);
   // A test may have replaced the registry with a mock.
   return providers.flatMap(({ instance }) => {
     const registry = instance as Partial<SchedulerRegistry> | undefined;
@@ -209,27 +255,27 @@ function getSchedulerType(method: object): (typeof SCHEDULER_TYPES)[number] {
 }
 
 /**
- * Returns the cron job that is making the current call, or that fired within the last 30 seconds. If there is no such
- * job, returns undefined, which means that the application itself is calling the method.
+ * Returns the cron jobs that may be making the current call, the latest first: those that are in their callback, and
+ * those that fired within the last 30 seconds.
  *
  * For a job with `waitForCompletion`, the limit is one second instead of 30, because its `lastDate()` may be the time
  * of a skipped tick.
  */
-function findCallingJob(
+function findRecentJobs(
   cron: NonNullable<ScheduleMetadata['cron']>,
   modules: ModulesContainer,
   now: number,
-): CronJob | undefined {
-  // A job that is known to be the caller counts however long ago it fired, because this process may have been paused.
-  const recentJobs = findAndPatchCronJobs(cron, modules)
-    .filter(
-      (job) =>
-        isKnownToBeCaller(job) || now - Number(job.lastDate()) < (job.waitForCompletion ? SECOND_MS : GRACE_PERIOD_MS),
-    )
-    .toSorted((a, b) => Number(b.lastDate()) - Number(a.lastDate()));
-  // Fall back to the job that fired last, because its callback may already have returned if another decorator delays
-  // the call.
-  return recentJobs.find((job) => job.isCallbackRunning) ?? recentJobs[0];
+): FiredJob[] {
+  return findAndPatchCronJobs(cron, modules)
+    .flatMap((job) => {
+      const firedAt = job.lastDate();
+      if (!firedAt) return [];
+      const maxAgeMs = job.waitForCompletion ? SECOND_MS : GRACE_PERIOD_MS;
+      // A job that is known to be the caller counts however long ago it fired, because this process may have been
+      // paused.
+      return isKnownToBeCaller(job) || now - Number(firedAt) < maxAgeMs ? { job, firedAt } : [];
+    })
+    .toSorted((a, b) => Number(b.firedAt) - Number(a.firedAt));
 }
 
 /**
@@ -254,9 +300,12 @@ function findAndPatchCronJobs(
     (other.source === cronTime || Number(other.source) === Number(cronTime)) &&
     (isCronV2(other) || getTimeZone(other) === getTimeZone(cron));
   return findSchedulerRegistries(modules)
-    .flatMap((registry) => [...registry.getCronJobs()])
-    .filter(([jobName, job]) => (name === undefined ? hasSameSchedule(job.cronTime) : jobName === name))
-    .map(([, job]) => patchCallbackRunning(job));
+    .flatMap((registry) => {
+      const jobs = registry.getCronJobs();
+      if (name !== undefined) return jobs.get(name) ?? [];
+      return [...jobs.values()].filter((job) => hasSameSchedule(job.cronTime));
+    })
+    .map(patchCallbackRunning);
 }
 
 /**
@@ -327,6 +376,7 @@ function findMissingCronJobMember(modules: ModulesContainer): string | undefined
   );
 }
 
-function isCronV2(cronTime: CronTime): boolean {
+/** Returns whether a `CronTime` or its prototype comes from `cron` 2, which stores time zones differently. */
+export function isCronV2(cronTime: object): boolean {
   return '_getNextDateFrom' in cronTime;
 }

@@ -1,26 +1,22 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/internals.js';
-import { normalizeKeys } from '../core/keys.js';
-import { LockManager } from '../core/lock-manager.js';
-import { sleep } from '../core/utils/sleep.js';
-import { assertKnownOptions } from '../core/utils/validate-options.js';
+import type { LockManager } from '../core/lock-manager.js';
+import { validateOptions } from '../core/utils/validate-options.js';
 import { getModules, watchInstances } from '../discovery/watch-instances.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { formatDuration, formatValue } from '../errors/messages.js';
 import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { captureConfigError } from '../invocation/resolve-invocation.js';
-import { runLocked } from '../invocation/run-locked.js';
 import { copyMethodMetadata } from '../invocation/wrap-method.util.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
-import { MAX_CATCH_UP_MS, MissedTickDetector } from './missed-tick-detector.js';
-import { readFirstClaim } from './job-history.js';
-import type { JobOptions, OnOneInstanceOptions } from './job-options.interface.js';
-import { getCurrentRun, GRACE_PERIOD_MS, type Tick, JobRunner } from './job-runner.js';
+import { createKeyResolver } from './create-key-resolver.js';
+import type { OnOneInstanceOptions } from './job-options.interface.js';
+import { ON_ONE_INSTANCE_RULES, validateJobName, WITHOUT_OVERLAPPING_RULES } from './job-options.js';
+import { JobScheduler } from './job-scheduler.js';
+import { getCurrentRun, type Job, type JobTiming, type Run } from './job.js';
+import { isMock, OverlapGuard } from './overlap-guard.js';
 import {
-  findActiveSchedule,
   hasSchedule,
   hasCronExpression,
   findSchedulerRegistries,
@@ -32,42 +28,25 @@ import {
 type ScheduledInstance = Readonly<Record<string | symbol, unknown>>;
 type Method = (this: object, ...args: unknown[]) => unknown;
 
-const JOB_OPTIONS: Record<keyof JobOptions, true> = { key: true, service: true };
-const KNOWN_OPTIONS = {
-  withoutOverlapping: JOB_OPTIONS,
-  oneInstance: { ...JOB_OPTIONS, catchUpMs: true, crashRetries: true } satisfies Record<
-    keyof OnOneInstanceOptions,
-    true
-  >,
-};
-type DecoratorName = keyof typeof KNOWN_OPTIONS;
+const OPTION_RULES = { withoutOverlapping: WITHOUT_OVERLAPPING_RULES, oneInstance: ON_ONE_INSTANCE_RULES };
+type DecoratorName = keyof typeof OPTION_RULES;
 
-/** The options of one `@OnOneInstance` or `@WithoutOverlapping` decorator, and the accessor for its lock service. */
-interface DecoratorConfig extends OnOneInstanceOptions {
+/** The options of one `@OnOneInstance` or `@WithoutOverlapping` decorator, and how it reads an instance. */
+interface DecoratorConfig extends OnOneInstanceOptions<never> {
   readonly getLockManager: (instance: unknown) => LockManager;
+  readonly getKey: (instance: object) => string;
 }
 
-/** The state of one scheduled method on one provider instance. */
+/** The state of one method with `@OnOneInstance` on one provider instance. */
 interface JobState {
-  readonly runner: JobRunner;
-  readonly missedTickDetector: MissedTickDetector;
   readonly adapter: ScheduleAdapter;
+  /** Returns the job that JobScheduler runs for the method, and starts it if necessary. */
+  readonly register: (timing: JobTiming) => Job;
+  /** The last result of `register`. */
+  job?: Job;
 }
-
-/**
- * How long a replica that is shutting down waits before it competes for a tick, so that another replica gets the tick.
- */
-const SHUTDOWN_DELAY_MS = 1_000;
 
 const logger = new Logger('LockModule');
-
-/**
- * The operation names of the scheduled methods that use a lock, such as `'Reports.send'`. The metrics use this set to
- * distinguish a skipped job from lock contention.
- *
- * @internal
- */
-export const jobOperations = new Set<string>();
 
 /** The job of each wrapped method, keyed by the wrapper, so that both decorators on one method share the job. */
 const jobsByMethod = new WeakMap<object, ScheduledJob>();
@@ -80,8 +59,8 @@ export type JobDecorator = <Method extends (...args: never[]) => PromiseLike<unk
 ) => void;
 
 /**
- * Returns the planned time of the current tick, inside a method with `@OnOneInstance` and in any code that it calls. A
- * tick may run late, so use this time instead of `new Date()` to decide which work to do.
+ * Returns the planned time of the current tick, inside a method with `@OnOneInstance` or a handler of JobScheduler, and
+ * in any code that they call. A tick may run late, so use this time instead of `new Date()` to choose the work.
  *
  * Returns undefined outside of a tick, for example when your own code calls a `@Cron` method.
  */
@@ -94,27 +73,15 @@ export function currentTick(): Date | undefined {
  *
  * @internal
  */
-export function createJobDecorator(decorator: DecoratorName, options: OnOneInstanceOptions): JobDecorator {
+export function createJobDecorator(decorator: DecoratorName, options: OnOneInstanceOptions<never>): JobDecorator {
   return (target, name, descriptor) => {
     ScheduledJob.getOrCreate(target, name, descriptor).addDecorator(decorator, target, descriptor.value!, options);
   };
 }
 
-/** @throws LockConfigError if an option is unknown or invalid. */
-function validateOptions(decorator: DecoratorName, options: OnOneInstanceOptions): void {
-  const { key, catchUpMs = 0, crashRetries = 0 } = options;
-  assertKnownOptions(options, KNOWN_OPTIONS[decorator]);
-  if (key !== undefined) normalizeKeys(key);
-  if (typeof catchUpMs !== 'number' || !(catchUpMs >= 0 && catchUpMs <= MAX_CATCH_UP_MS))
-    throw new LockConfigError(
-      `catchUpMs must be from 0 to ${MAX_CATCH_UP_MS} milliseconds (7 days), not ${formatValue(catchUpMs)}`,
-    );
-  if (!Number.isSafeInteger(crashRetries) || crashRetries < 0)
-    throw new LockConfigError(`crashRetries must be a whole number from 0, not ${formatValue(crashRetries)}`);
-}
-
 /**
- * A scheduled method with `@OnOneInstance`, `@WithoutOverlapping` or both.
+ * A scheduled method with `@OnOneInstance`, `@WithoutOverlapping` or both. JobScheduler runs its ticks, and this
+ * class passes the calls of `@nestjs/schedule` on to it.
  *
  * @internal
  */
@@ -122,6 +89,7 @@ export class ScheduledJob {
   private oneInstance: DecoratorConfig | undefined;
   private withoutOverlapping: DecoratorConfig | undefined;
   private readonly stateByInstance = new WeakMap<object, JobState>();
+  private readonly guardByInstance = new WeakMap<object, OverlapGuard>();
   private readonly startedInstances = new WeakSet<object>();
 
   /**
@@ -148,11 +116,17 @@ export class ScheduledJob {
   ) {}
 
   /** Applies one of the two decorators to the job. Invalid options are reported when the application starts. */
-  addDecorator(decorator: DecoratorName, target: object, method: object, options: OnOneInstanceOptions): void {
+  addDecorator(decorator: DecoratorName, target: object, method: object, options: OnOneInstanceOptions<never>): void {
     const { key, service = DEFAULT_MODULE_NAME } = options;
     const operation = this.getOperation(target);
-    const configError = captureConfigError(operation, () => validateOptions(decorator, options));
-    const config = { ...options, getLockManager: injectLockService(target, service, operation) };
+    const configError = captureConfigError(operation, () => validateOptions(options, OPTION_RULES[decorator]));
+    const resolveKey = key === undefined ? (instance: object) => this.getOperation(instance) : createKeyResolver(key);
+    const getKey = (instance: object): string => {
+      const name = resolveKey(instance);
+      validateJobName(name);
+      return name;
+    };
+    const config = { ...options, getKey, getLockManager: injectLockService(target, service, operation) };
     this[decorator] = config;
     const start = (instance: object): void => {
       if (this.startedInstances.has(instance)) return;
@@ -166,14 +140,17 @@ export class ScheduledJob {
       operation,
       method,
       service,
-      configError,
+      configError:
+        configError ??
+        (typeof key === 'string' ? captureConfigError(operation, () => validateJobName(key)) : undefined),
+      getKey,
       isNamedByClass: key === undefined,
       ...(decorator === 'oneInstance' && { needsScheduledTimes: true, start }),
     });
   }
 
   /**
-   * Starts the detection of missed ticks as soon as the scheduler has started the cron job.
+   * Registers the job with JobScheduler, so that it catches up on missed ticks and notices crashed runs.
    *
    * @throws LockConfigError if `catchUpMs` is set on a method without a cron expression.
    */
@@ -184,24 +161,12 @@ export class ScheduledJob {
       throw new LockConfigError(
         `${this.getOperation(instance)}: catchUpMs needs @Cron with an expression, such as '0 3 * * *'`,
       );
-    if (isMock(config.getLockManager(instance))) return;
-    // The scheduler starts its timers earlier, so a `@Timeout` may have fired during a slow bootstrap hook.
-    const hasBeenCalled = this.stateByInstance.has(instance);
-    const { missedTickDetector, runner, adapter } = this.getState(instance, config);
-    const { runtime } = runner;
-    if (!hasBeenCalled) adapter.startedAt = Date.now();
-    if (modules === undefined || !hasCronExpression(method)) return;
-    const startWhenActive = async (): Promise<void> => {
-      for (
-        let waitMs = 100;
-        await sleep(runtime, waitMs, runtime.closingSignal);
-        waitMs = Math.min(2 * waitMs, GRACE_PERIOD_MS)
-      ) {
-        const schedule = findActiveSchedule(method, modules);
-        if (schedule !== undefined) return missedTickDetector.start(schedule);
-      }
-    };
-    runtime.runDetached(startWhenActive).catch(runner.job.log);
+    const locks = config.getLockManager(instance);
+    if (modules === undefined || isMock(locks)) return;
+    const state = this.getState(instance, config, modules);
+    state.adapter.watchTimeout(locks[INTERNALS].runtime.closingSignal);
+    const timing = state.adapter.getTiming();
+    if (timing !== undefined) state.job ??= state.register(timing);
   }
 
   /**
@@ -229,92 +194,70 @@ export class ScheduledJob {
    * replica that does not get the tick cannot block the replica that does.
    */
   private async run(instance: ScheduledInstance, args: unknown[]): Promise<unknown> {
-    const { oneInstance, withoutOverlapping } = this;
-    const body = (): unknown => this.method.apply(instance, args);
-    const guardedBody = withoutOverlapping ? () => this.runWithoutOverlap(instance, withoutOverlapping, body) : body;
-    if (oneInstance === undefined || isMock(oneInstance.getLockManager(instance))) return guardedBody();
-    const { runner, adapter } = this.getState(instance, oneInstance);
-    const run = getCurrentRun();
-    // The runner itself is calling the method for a catch-up or a retry, and already holds the lock of the tick.
-    if (run?.runner === runner && run.state === 'calling') {
+    const config = this.oneInstance;
+    const modules = getModules(instance);
+    const body = (): Promise<unknown> => this.callMethod(instance, args);
+    if (config === undefined || !this.isScheduled(instance, modules) || isMock(config.getLockManager(instance)))
+      return body();
+    const run = this.getOwnRun(instance);
+    // The job itself is calling the method for a catch-up or a retry, and already holds the lock of the tick.
+    if (run?.state === 'calling') {
       run.state = 'running';
-      return guardedBody();
+      return body();
     }
-    const resolveTick = (): Tick | undefined =>
-      adapter.resolveTick(instance[this.name] as object, getModules(instance), Date.now());
+    const state = this.getState(instance, config, modules);
+    const resolveCall = () => state.adapter.resolveCall(Date.now());
     // If a job is due during startup, the scheduler calls the method just before it registers the job. So try again one
     // microtask later.
-    const tick = resolveTick() ?? (await Promise.resolve().then(resolveTick));
-    if (tick === undefined) return guardedBody();
-    return (await shouldCompete(oneInstance.getLockManager(instance))) ? runner.run(tick, guardedBody) : undefined;
+    const call = resolveCall() ?? (await Promise.resolve().then(resolveCall));
+    if (call === undefined) return body();
+    state.job = state.register(call.timing);
+    return state.job.handleScheduledCall(body, call.plannedAt);
   }
 
-  private getState(
-    instance: ScheduledInstance,
-    { catchUpMs, crashRetries = 0, key, getLockManager }: DecoratorConfig,
-  ): JobState {
+  /** Returns false for an instance of a unit test, which has neither been started nor has a scheduler. */
+  private isScheduled(instance: object, modules: ModulesContainer | undefined): modules is ModulesContainer {
+    return (
+      modules !== undefined && (this.startedInstances.has(instance) || findSchedulerRegistries(modules).length > 0)
+    );
+  }
+
+  /** Calls the method, unless `@WithoutOverlapping` skips the call. */
+  private async callMethod(instance: ScheduledInstance, args: unknown[]): Promise<unknown> {
+    const config = this.withoutOverlapping;
+    const body = (): unknown => this.method.apply(instance, args);
+    if (config === undefined) return body();
+    const guard =
+      this.guardByInstance.get(instance) ??
+      new OverlapGuard(config.getLockManager(instance), config.getKey(instance), this.getOperation(instance));
+    this.guardByInstance.set(instance, guard);
+    return guard.run(body, this.getOwnRun(instance));
+  }
+
+  /** Returns the current run, unless it is that of another job which calls this method. */
+  private getOwnRun(instance: object): Run | undefined {
+    const run = getCurrentRun();
+    return run?.job === this.stateByInstance.get(instance)?.job ? run : undefined;
+  }
+
+  private getState(instance: ScheduledInstance, config: DecoratorConfig, modules: ModulesContainer): JobState {
     const existing = this.stateByInstance.get(instance);
     if (existing !== undefined) return existing;
-    const operation = this.getOperation(instance);
-    // Call the method through the instance, as the scheduler does, so that the decorators above this one also apply.
-    const call = (): unknown => (instance[this.name] as Method).call(instance);
-    const log = (error: unknown): void => logger.error(error);
-    const [method, modules] = [instance[this.name] as object, getModules(instance)];
-    const isActive = (scheduleName?: string): boolean => {
-      const schedule = modules && findActiveSchedule(method, modules);
-      return (
-        !hasCronExpression(method) || (schedule !== undefined && schedule.name === (scheduleName ?? schedule.name))
-      );
-    };
-    const job = { name: key ?? operation, operation, crashRetries, waitsForCompletion: waitsForCompletion(method) };
-    const runner = new JobRunner(getLockManager(instance), { ...job, isActive, call, log });
-    const missedTickDetector = new MissedTickDetector(runner, catchUpMs, (message) => logger.warn(message));
-    const state = { runner, missedTickDetector, adapter: new ScheduleAdapter(missedTickDetector) };
-    jobOperations.add(operation);
+    const method = instance[this.name] as Method;
+    const register = (timing: JobTiming): Job =>
+      JobScheduler.of(modules).register(config.getLockManager(instance), {
+        name: config.getKey(instance),
+        operation: this.getOperation(instance),
+        timing,
+        catchUpMs: config.catchUpMs,
+        crashRetries: config.crashRetries ?? 0,
+        waitsForCompletion: waitsForCompletion(method),
+        // Call the method through the instance, as the scheduler does, so that the decorators above this one apply.
+        call: () => (instance[this.name] as Method).call(instance),
+      });
+    const state = { adapter: new ScheduleAdapter(method, modules), register };
     this.stateByInstance.set(instance, state);
     return state;
-  }
-
-  /**
-   * Runs `body` unless an earlier run is still in progress. In that case, reports the start time and the host of the
-   * earlier run, in the log and in a `'tick'` event.
-   */
-  private async runWithoutOverlap(
-    instance: ScheduledInstance,
-    { key, getLockManager }: DecoratorConfig,
-    body: () => unknown,
-  ): Promise<unknown> {
-    const locks = getLockManager(instance);
-    const operation = this.getOperation(instance);
-    const job = key ?? operation;
-    // A mock has no events, and does not know whether the application is shutting down.
-    if (isMock(locks))
-      return runLocked({ locks, keys: [job], options: { operation, waitMs: 0 }, onBusy: 'skip' }, body);
-    const currentRun = getCurrentRun();
-    const run = currentRun?.runner === this.stateByInstance.get(instance)?.runner ? currentRun : undefined;
-    const reportSkip = async (): Promise<void> => {
-      const runtime = locks[INTERNALS].runtime;
-      if (run !== undefined) run.state = 'skipped';
-      const { owner, since } = (await readFirstClaim(runtime, job).catch(() => undefined)) ?? {};
-      const ranMs = since && Math.max(0, Date.now() - since);
-      const plannedAt = run?.plannedAt;
-      runtime.events.emit({ type: 'tick', key: job, operation, job, plannedAt, outcome: 'skipped', ranMs, owner });
-      const tickText = plannedAt === undefined ? '' : ` of ${plannedAt.toISOString()}`;
-      const earlierRunText = since === undefined ? 'an earlier run' : `the run of ${new Date(since).toISOString()}`;
-      const locationText = owner === undefined ? '' : ` at ${owner.host} (pid ${owner.pid})`;
-      const durationText = ranMs ? `, for ${formatDuration(ranMs)} now` : '';
-      logger.log(
-        `Skipped \`${job}\`${tickText}, because ${earlierRunText} is still going on${locationText}${durationText}.`,
-      );
-    };
-    if (!(await shouldCompete(locks))) return undefined;
-    jobOperations.add(operation);
-    // A retry waits for the lock, because the crashed run may hold it until its lease expires.
-    const waitMs = run?.isRetry ? Infinity : 0;
-    return runLocked(
-      { locks, keys: [job], options: { operation, waitMs, backendTimeoutMs: GRACE_PERIOD_MS }, onBusy: reportSkip },
-      body,
-    );
   }
 
   /**
@@ -324,20 +267,4 @@ export class ScheduledJob {
   private getOperation(instance: object): string {
     return `${instance.constructor.name}.${String(this.name)}`;
   }
-}
-
-/**
- * Returns whether this replica should try to acquire the lock of a job. During shutdown, first waits one second so that
- * another replica gets the tick, and returns false if the lock service has closed meanwhile. As an exception, does not
- * wait if the call already holds a lock, because a tick that this replica has won must run.
- */
-async function shouldCompete(locks: LockManager): Promise<boolean> {
-  if (!locks.isClosing || LockManager.current() !== undefined) return true;
-  await delay(SHUTDOWN_DELAY_MS);
-  return !locks.isClosed;
-}
-
-/** Returns whether a test has replaced the lock service with a mock. */
-function isMock(locks: LockManager): boolean {
-  return typeof locks[INTERNALS]?.runtime?.stage !== 'string';
 }

@@ -45,6 +45,11 @@ groups:
           sum by (lock_job, lock_job_outcome) (lock_job_ticks_total{lock_job_outcome=~"failed|crashed|missed|unknown"})
           > (sum by (lock_job, lock_job_outcome) (last_over_time(lock_job_ticks_total[2m] offset 5m))
           or 0 * sum by (lock_job, lock_job_outcome) (lock_job_ticks_total))
+          or label_replace(sum by (lock_job) (lock_job_repeated_skips_total)
+          > (sum by (lock_job) (last_over_time(lock_job_repeated_skips_total[2m] offset 5m))
+          or 0 * sum by (lock_job) (lock_job_repeated_skips_total)), "lock_job_outcome", "skipped", "", "")
         annotations:
           summary: 'A tick of {{ $labels.lock_job }} did not run to its end ({{ $labels.lock_job_outcome }}).'
-          action: The log and the lock dashboard name the tick. Check whether its work is done.
+          action: >-
+            The log and the lock dashboard name the tick. Check whether its work is done. Outcome skipped: an earlier run
+            has caused three skips or more, so check whether it hangs.

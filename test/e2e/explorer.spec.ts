@@ -275,8 +275,8 @@ describe('a job', () => {
     expect([steps, log.warnings]).toEqual([['runs'], []]);
   });
 
-  it('treats a later call as due at once if its @Timeout has fired during a bootstrap hook', async () => {
-    const delays: number[] = [];
+  it('runs a later call without a tick if its @Timeout has fired during a bootstrap hook', async () => {
+    const delays: (number | undefined)[] = [];
     @Injectable()
     class WarmUp {
       async onApplicationBootstrap(): Promise<void> {
@@ -286,13 +286,13 @@ describe('a job', () => {
       @Timeout(10)
       @OnOneInstance()
       async run(): Promise<void> {
-        delays.push(Date.now() - Number(currentTick()));
+        delays.push(currentTick() && Date.now() - Number(currentTick()));
       }
     }
     const app = await startApp(withLocks([WarmUp]), log);
     await pass(120_000);
     await app.get(WarmUp).run();
-    expect(delays).toEqual([0, 0]);
+    expect(delays).toEqual([0, undefined]);
   });
 });
 

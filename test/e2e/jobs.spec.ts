@@ -1,12 +1,20 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { Injectable, Module, type ModuleMetadata, type Provider, type Type } from '@nestjs/common';
-import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
+import {
+  type DynamicModule,
+  Inject,
+  Injectable,
+  Module,
+  type ModuleMetadata,
+  type Provider,
+  type Type,
+} from '@nestjs/common';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
 import { CronTime } from 'cron';
 import { type BackendClaim, type ClaimRequest } from 'nestjs-locked/backend';
-import { LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
+import { currentTick, LeaderElection, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService, NoopLockService } from 'nestjs-locked/testing';
-import { LogCollector, CriticalSection, startApp } from '../support/apps.js';
+import { LogCollector, CriticalSection, getStartupProblems, startApp } from '../support/apps.js';
 import { cacheCronDates } from '../support/cron-cache.js';
 
 const DAY_MS = 86_400_000;
@@ -20,7 +28,7 @@ beforeEach(() => {
 cacheCronDates();
 
 const pass = (ms: number): Promise<void> => jest.advanceTimersByTimeAsync(ms);
-const key = (): string => LockService.current()!.key;
+const key = (): string => LockService.current()?.key.replace('nestjs-locked:tick:', '') ?? 'no tick';
 
 /** Starts replicas of an application with these jobs, on one backend. */
 async function startReplicas(
@@ -78,7 +86,7 @@ describe('@OnOneInstance', () => {
       }
 
       @Cron('* * * * * *', { timeZone: 'Asia/Kolkata' })
-      @OnOneInstance({ key: 'in another time zone' })
+      @OnOneInstance({ key: (self: Jobs) => `${self.constructor.name} elsewhere` })
       async elsewhere(): Promise<void> {
         runs.push(key());
       }
@@ -93,7 +101,7 @@ describe('@OnOneInstance', () => {
     // A job that a class inherits is its own.
     @Injectable()
     class Letters extends Jobs {}
-    // Jobs with one key are one, so that a method can be renamed.
+    // Jobs with one key in different replicas are one, so that a method can be renamed.
     @Injectable()
     class Old {
       @Cron('* * * * * *')
@@ -110,8 +118,11 @@ describe('@OnOneInstance', () => {
         runs.push(key());
       }
     }
-    await startReplicas(3, [JobAdmin, Jobs, Letters, Old, Renamed]);
-    const jobs = ['Jobs.above', 'Jobs.below', 'Letters.above', 'Letters.below', 'in another time zone', 'report'];
+    const backend = new MemoryBackend();
+    await startReplicas(2, [JobAdmin, Jobs, Letters, Old], new LogCollector(), { backend });
+    await startReplicas(1, [JobAdmin, Jobs, Letters, Renamed], new LogCollector(), { backend });
+    const methods = ['.above', '.below', ' elsewhere'];
+    const jobs = [...methods.flatMap((method) => [`Jobs${method}`, `Letters${method}`]), 'report'];
     await pass(2_500);
     const ticks = jobs.flatMap((job) => [`${job}@2026-12-24T06:00:01Z`, `${job}@2026-12-24T06:00:02Z`]);
     expect(runs.toSorted()).toEqual(ticks.toSorted());
@@ -213,6 +224,57 @@ describe('@OnOneInstance', () => {
     expect(runs.filter((run) => run === 'yearly')).toHaveLength(calls);
   });
 
+  it.each([
+    { when: 'right after its tick', expression: '1 0 6 * * *', tickCount: 1 },
+    { when: 'before its first tick', expression: '0 3 * * *', tickCount: 0 },
+    { when: 'months before its first tick', expression: '0 3 1 6 *', tickCount: 0 },
+    { when: 'beside a job with the same expression', expression: '1 0 6 * * *', tickCount: 1, isNamed: false },
+    { when: 'with waitForCompletion', expression: '1 0 6 * * *', tickCount: 1, waitForCompletion: true },
+  ])('runs each fireOnTick(), and reports no tick for it: $when', async (row) => {
+    const { expression, tickCount, isNamed = true, waitForCompletion = false } = row;
+    @Injectable()
+    class Jobs {
+      @Cron(expression, { timeZone: 'UTC', waitForCompletion, ...(isNamed && { name: 'report' }) })
+      @OnOneInstance()
+      async report(): Promise<void> {
+        runs.push(currentTick() === undefined ? 'no tick' : 'tick');
+      }
+
+      @Cron(expression, { timeZone: 'UTC' })
+      other(): void {}
+    }
+    const app = await startApp({ imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] });
+    const outcomes: string[] = [];
+    app.get(LockService).subscribe((event) => event.type === 'tick' && outcomes.push(event.outcome));
+    await pass(1_500);
+    const [job] = app.get(SchedulerRegistry).getCronJobs().values();
+    for (let presses = 0; presses < 3; presses += 1) await Promise.all([job!.fireOnTick(), pass(100)]);
+    expect(runs).toEqual([...Array(tickCount).fill('tick'), 'no tick', 'no tick', 'no tick']);
+    expect(outcomes).toEqual(Array(tickCount).fill('completed'));
+  });
+
+  it('runs once at the date that setTime gives to a job with an expression', async () => {
+    @Injectable()
+    class Jobs {
+      @Cron('0 3 * * *', { name: 'report' })
+      @OnOneInstance()
+      async report(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    const backend = new MemoryBackend();
+    for (let replicas = 0; replicas < 2; replicas += 1) {
+      const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend })];
+      const app = await startApp({ imports, providers: [Jobs] });
+      app
+        .get(SchedulerRegistry)
+        .getCronJob('report')
+        .setTime(new CronTime(new Date('2026-12-24T06:00:05Z')));
+    }
+    await pass(10_000);
+    expect(runs).toEqual(['Jobs.report@2026-12-24T06:00:05Z']);
+  });
+
   describe('at six in the morning', () => {
     @Injectable()
     class Jobs {
@@ -246,6 +308,7 @@ describe('@OnOneInstance', () => {
       const getTimeout = jest.spyOn(CronTime.prototype, 'getTimeout').mockImplementation(() => timeouts.shift()!);
       const warn = jest.spyOn(console, 'warn').mockReturnValue();
       await startReplicas(2, [Jobs]);
+      await pass(2_000);
       for (const spy of [getTimeout, warn]) spy.mockRestore();
       expect([runs, timeouts]).toEqual([[tick], []]);
     });
@@ -255,7 +318,7 @@ describe('@OnOneInstance', () => {
     ['@Cron', () => Cron('* * * * *')],
     ['@Interval', () => Interval(60_000)],
     ['@Timeout', () => Timeout(60_000)],
-  ])('does not run a tick of %s if the replica was paused before its request', async (_name, schedule) => {
+  ])('runs a tick of %s that it has won, although the replica was paused before its lock', async (_name, schedule) => {
     class Jobs {
       async report(): Promise<void> {
         runs.push(key());
@@ -263,14 +326,11 @@ describe('@OnOneInstance', () => {
     }
     decorate(Jobs, 'report', [OnOneInstance(), schedule()]);
     const log = new LogCollector();
-    // Another replica may have run the tick, and its key is free again.
+    // The record still shows that the tick belongs to this replica.
     const backend = new WatchedBackend(() => jest.setSystemTime(Date.now() + 900_000));
     await startReplicas(1, [Jobs], log, { backend });
     await pass(60_000);
-    expect([runs, log.errors]).toEqual([
-      [],
-      expect.arrayContaining([expect.stringContaining('It is not known whether `Jobs.report` of')]),
-    ]);
+    expect([runs.length, log.errors]).toEqual([1, []]);
   });
 
   it('does not run a @Timeout if the replica was paused before its timer rang, but runs later calls', async () => {
@@ -285,12 +345,12 @@ describe('@OnOneInstance', () => {
       { imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] },
       log,
     );
-    // Another replica has run the job meanwhile, and its key is free again.
     jest.setSystemTime(Date.now() + 68_000);
     await pass(2_000);
-    expect([runs, log.errors]).toEqual([[], [expect.stringContaining('not known whether `Jobs.report` of the start')]]);
-    await replica.get(Jobs).report();
-    expect(runs).toEqual(['Jobs.report@start']);
+    expect([runs, log.errors]).toEqual([[], [expect.stringContaining('`Jobs.report` of the start ran on no')]]);
+    await pass(30_000);
+    await Promise.all([replica.get(Jobs).report(), replica.get(Jobs).report()]);
+    expect(runs).toEqual(['no tick', 'no tick']);
   });
 
   describe('if a job is registered twice', () => {
@@ -328,7 +388,6 @@ describe('@OnOneInstance', () => {
         how: 'because two modules import ScheduleModule.forRoot()',
         more: inAnotherModule(() => ({ imports: [ScheduleModule.forRoot()] })),
       },
-      { how: 'because two modules provide its class', more: inAnotherModule(() => ({ providers: [Orders, Users] })) },
       { how: 'because its class has an alias', aliases: [Orders, Users] },
     ])('runs each tick once for each class: $how', async ({ more, aliases = [] }) => {
       jest.setSystemTime(new Date('2026-12-24T05:59:10Z'));
@@ -368,12 +427,13 @@ describe('@OnOneInstance', () => {
     void leaving.get(LockService).drain();
     await closed.get(LockService).close();
     const jobs = leaving.get(Jobs);
-    // The replicas that shut down wait for a real second. The other one needs no timer, so it is always first.
+    // The replicas that shut down wait for a second.
     await Promise.all([
       closed.get(Jobs).alone('has closed'),
       jobs.shared('leaves'),
       jobs.alone('leaves'),
       staying.get(Jobs).shared('stays'),
+      pass(2_000),
     ]);
     expect([runs, log.errors]).toEqual([
       ['Jobs.shared@start on the replica that stays', 'Jobs.alone@start on the replica that leaves'],
@@ -426,6 +486,94 @@ describe('@OnOneInstance', () => {
     await expect(startApp({ imports, providers: [jobs(), jobs()] })).rejects.toThrow(
       'Two classes have a job with the name Tasks.handleCron. Set another key in one of them.',
     );
+  });
+});
+
+describe('a class that is provided for several targets', () => {
+  const TARGETS = ['eu', 'us', 'asia'];
+  class Target {
+    @Inject('TARGET') readonly target!: string;
+  }
+  type Key = string | ((self: Target) => string);
+
+  const createJob = (decorator: AnyDecorator): Type => {
+    class Sync extends Target {
+      async push(): Promise<void> {
+        runs.push(this.target);
+        await new Promise((resolve) => setTimeout(resolve, 100));
+      }
+    }
+    decorate(Sync, 'push', [decorator, Cron('* * * * * *')]);
+    return Sync;
+  };
+  const createLeader = (leaderKey: Key = 'sync'): Type => {
+    @Injectable()
+    @LeaderElection(leaderKey)
+    class Sync extends Target {
+      onLeadershipAcquired(): void {
+        runs.push(this.target);
+      }
+    }
+    return Sync;
+  };
+  const forTargets = (type: Type): DynamicModule[] => {
+    @Module({})
+    class SyncModule {}
+    return TARGETS.map((useValue) => ({ module: SyncModule, providers: [type, { provide: 'TARGET', useValue }] }));
+  };
+  const getProblems = (type: Type): Promise<string[]> =>
+    getStartupProblems({ imports: [ScheduleModule.forRoot(), LockModule.forRoot(), ...forTargets(type)] });
+
+  describe.each<[string, (key?: Key) => Type]>([
+    ['@OnOneInstance', (key) => createJob(OnOneInstance({ key }))],
+    ['@WithoutOverlapping', (key) => createJob(WithoutOverlapping({ key }))],
+    ['@LeaderElection', createLeader],
+  ])('with %s', (_name, createClass) => {
+    it('runs once for each target if the key depends on the instance', async () => {
+      const type = createClass((self) => `sync:${self.target}`);
+      await startReplicas(2, [], new LogCollector(), { more: () => forTargets(type) });
+      await pass(1_500);
+      expect(runs.toSorted()).toEqual(TARGETS.toSorted());
+    });
+
+    it.each<[string, Key | undefined]>([
+      ['by default', undefined],
+      ['as a string', 'sync'],
+      ['from a function', () => 'sync'],
+    ])('fails the start if the instances have the same key %s', async (_how, sharedKey) => {
+      expect(await getProblems(createClass(sharedKey))).toEqual([
+        expect.stringMatching(/^Several instances of Sync have the key .*\(self: Sync\) => /),
+      ]);
+    });
+
+    it.each<[string, Key]>([
+      ['was made of a value that is undefined', () => `sync:${undefined}`],
+      ['must be a string', () => 7 as never],
+      ['the key function has failed (SyntaxError', () => JSON.parse('{') as string],
+    ])('fails the start if the key function is wrong: %s', async (message, getKey) => {
+      expect(await getProblems(createClass(getKey))).toEqual([expect.stringContaining(message)]);
+    });
+  });
+});
+
+describe('two methods with one key', () => {
+  const createApplication = (decorator: () => AnyDecorator): ModuleMetadata => {
+    class Jobs {
+      async send(): Promise<void> {}
+      async clean(): Promise<void> {}
+    }
+    for (const name of ['send', 'clean']) decorate(Jobs, name, [decorator(), Interval(DAY_MS)]);
+    return { imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers: [Jobs] };
+  };
+
+  it('fail the start with @OnOneInstance, because they would split the ticks', async () => {
+    expect(await getStartupProblems(createApplication(() => OnOneInstance({ key: 'mail' })))).toEqual([
+      expect.stringContaining('Jobs.send and Jobs.clean have the key "mail"'),
+    ]);
+  });
+
+  it('may exclude each other with @WithoutOverlapping', async () => {
+    await expect(startApp(createApplication(() => WithoutOverlapping({ key: 'mail' })))).resolves.toBeDefined();
   });
 });
 

@@ -12,6 +12,7 @@ import {
   type OnOneInstanceOptions,
   WithoutOverlapping,
 } from 'nestjs-locked';
+import type { RecordStore } from 'nestjs-locked/backend';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService } from 'nestjs-locked/testing';
 import { NightlyImport } from '../../docs/snippets/nightly-import.js';
@@ -23,6 +24,22 @@ import { cacheCronDates } from '../support/cron-cache.js';
 const SECOND = 1_000;
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
+
+/** A network on which the requests for records fail whenever attempts are not sent. */
+class Network extends FaultyNetwork {
+  override get records(): RecordStore {
+    const records = super.records;
+    const send = async <T>(request: () => Promise<T>): Promise<T> => {
+      if (this.fault('attempt') === 'not sent') throw new Error('connection refused');
+      return request();
+    };
+    return {
+      read: (name) => send(() => records.read(name)),
+      write: (name, next, version) => send(() => records.write(name, next, version)),
+      list: (prefix) => records.list(prefix),
+    };
+  }
+}
 
 /** Replicas of an application on a backend that keeps its data, with the timers of jest. */
 class Shop {
@@ -77,7 +94,7 @@ class Shop {
 
   /** Starts a replica while the time stands still. */
   async add(...providers: readonly Provider[]): Promise<INestApplication> {
-    const network = new FaultyNetwork(this.memory);
+    const network = new Network(this.memory);
     const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: network, leaseMs: this.leaseMs })];
     const app = await createApp({ imports, providers: [...providers] }, this.log);
     this.replicas.push({ app, network });
@@ -94,7 +111,9 @@ class Shop {
   }
 
   get outcomes(): readonly string[] {
-    return this.events.map(({ outcome, plannedAt }) => `${timeOf(plannedAt)} ${outcome}`);
+    return this.events.map(
+      ({ outcome, plannedAt, count }) => `${timeOf(plannedAt)} ${outcome}${count > 1 ? ` (${count} ticks)` : ''}`,
+    );
   }
 }
 
@@ -132,10 +151,7 @@ describe('a job with @OnOneInstance', () => {
     block(65 * SECOND);
     await pass(20 * SECOND);
     expect(shop.runs.toSorted()).toEqual(['24 06:00:00', '24 06:00:20']);
-    expect(shop.outcomes.filter((each) => each.endsWith('missed')).toSorted()).toEqual([
-      '24 05:59:20 missed',
-      '24 05:59:40 missed',
-    ]);
+    expect(shop.outcomes.filter((each) => each.includes('missed'))).toEqual(['24 05:59:40 missed (2 ticks)']);
   });
 
   it('does not make up for the time in which the application had stopped it', async () => {
@@ -231,13 +247,13 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.outcomes).toEqual(['24 06:00:00 completed']);
   });
 
-  it('does not catch up on a backend that forgets the keys of a process, and says so', async () => {
+  it('catches up on a backend that forgets the keys of a process', async () => {
     shop = new Shop(new MemoryBackend());
     await shop.start(shop.job({ catchUpMs: HOUR }));
-    await passUntil('24 06:10:00');
     await shop.stop();
+    await passUntil('24 06:10:00');
     await shop.start(shop.job({ catchUpMs: HOUR }));
-    expect([shop.runs.length, shop.log.warnings[0]]).toEqual([1, expect.stringContaining('catchUpMs cannot catch up')]);
+    expect([shop.outcomes, shop.log.warnings]).toEqual([['24 06:00:00 completed'], []]);
   });
 
   it.each([
@@ -293,13 +309,13 @@ describe('a job with @OnOneInstance', () => {
     expect([shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00 failed'], [new Error('out of paper')]]);
   });
 
-  it('runs a tick whose key another replica had for a moment, without knowing it', async () => {
+  it('runs a tick although the first responses for its lock are lost', async () => {
     await shop.start(shop.job());
     await shop.start(shop.job());
     const { network } = shop.replicas[0]!;
     network.fault = (call) => (call === 'attempt' ? 'reply lost' : 'none');
     await passUntil('24 06:00:01');
-    await shop.stop();
+    network.fault = () => 'none';
     await pass(MINUTE);
     expect(shop.outcomes).toEqual(['24 06:00:00 completed']);
   });
@@ -322,20 +338,16 @@ describe('a job with @OnOneInstance', () => {
     app.get(SchedulerRegistry).getCronJob('send').setTime(new CronTime('5 6 * * *', 'UTC'));
     await passUntil('24 06:10:00');
     await shop.start(shop.job({ catchUpMs: HOUR }));
-    expect([shop.outcomes, shop.log.warnings]).toEqual([
-      ['24 06:05:00 completed'],
-      [expect.stringContaining('setTime')],
-    ]);
+    expect([shop.outcomes, shop.log.warnings]).toEqual([['24 06:05:00 completed'], []]);
   });
 
-  it('catches up on one tick after a restart, also if several are younger than 30 s', async () => {
+  it('catches up on all ticks that are younger than 30 s after a restart', async () => {
     await shop.start(shop.job({}, '*/10 * * * * *'));
     await shop.stop();
     await passUntil('24 05:59:32');
     await shop.start(shop.job({}, '*/10 * * * * *'));
     await passUntil('24 05:59:55');
-    expect(shop.runs).toEqual(['24 05:59:30', '24 05:59:40', '24 05:59:50']);
-    expect(shop.outcomes).toContain('24 05:59:20 missed');
+    expect(shop.runs).toEqual(['24 05:59:10', '24 05:59:20', '24 05:59:30', '24 05:59:40', '24 05:59:50']);
   });
 
   describe('and waitForCompletion', () => {
@@ -354,7 +366,7 @@ describe('a job with @OnOneInstance', () => {
       await passUntil('24 06:02:10');
       network.fault = () => 'none';
       await passUntil('24 06:02:50');
-      expect(shop.outcomes.toSorted()).toEqual(['24 06:00:00 missed', '24 06:01:00 missed', '24 06:02:00 completed']);
+      expect(shop.outcomes.toSorted()).toEqual(['24 06:01:00 missed (2 ticks)', '24 06:02:00 completed']);
     });
 
     it('reports the ticks during a long run as skipped', async () => {

@@ -31,7 +31,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   'backends/shared-memory': CAS,
   'backends/sqlite': [...CAS, 'better-sqlite3'],
   // The memory backend is the default of LockModule.
-  nest: [...CORE, 'backends/memory', 'diagnostics', ...NEST_PACKAGES],
+  nest: [...CORE, 'backends/memory', 'diagnostics', 'cron', ...NEST_PACKAGES],
   // Transactions on SQLite are serialized with a lock in memory.
   transactions: [...CORE, 'backends/memory'],
   dashboard: [...NEST, 'diagnostics'],

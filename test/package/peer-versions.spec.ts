@@ -100,9 +100,10 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
 
   it(`runs each tick once and knows its time in Berlin, with @nestjs/schedule ${dependencies['@nestjs/schedule']}`, () => {
     expect(run('jobs', redis.url)).toEqual({
-      local: ['2030-01-15T06:00:00.000Z'],
-      offset: ['2030-01-15T05:30:00.000Z'],
-      skippedHour: ['2030-03-31T01:00:00.000Z'],
+      set: ['2030-01-15T01:30:00.000Z'],
+      local: ['2030-01-15T06:00:00.000Z', 'no tick'],
+      offset: ['2030-01-15T05:30:00.000Z', 'no tick'],
+      skippedHour: ['2030-03-31T01:00:00.000Z', 'no tick'],
       caughtUp: ['2030-07-15T05:00:00.000Z'],
       interval: ['2030-08-01T00:00:00.000Z'],
       timeout: ['2030-08-01T00:00:00.000Z'],

@@ -69,7 +69,16 @@ describe.each(BUILDS)('$name $version', ({ name, from, start, version }) => {
 describe('docs/versions.md', () => {
   const { devDependencies } = readPackageJson();
 
-  const peers = ['ioredis', 'redis', 'pg', 'mysql2', '@nestjs/schedule', '@nestjs/terminus', '@opentelemetry/api'];
+  const peers = [
+    'ioredis',
+    'redis',
+    'pg',
+    'mysql2',
+    'cron',
+    '@nestjs/schedule',
+    '@nestjs/terminus',
+    '@opentelemetry/api',
+  ];
 
   it.each([...peers, 'zookeeper'])('has the version of %s that the tests use', (name) => {
     expectVersion(devDependencies[name]!, versionsOf(name, 'all tests'));

@@ -5,7 +5,7 @@ import { wasPaused } from '../../errors/lock-lost.error.js';
 import type { LockEvent } from '../../core/lock-event.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { acquireChannel, type LockTrace } from '../../core/tracing.js';
-import { jobOperations } from '../../scheduling/scheduled-job.js';
+import { jobOperations } from '../../scheduling/job-operations.js';
 import { findContendedHolds } from '../../diagnostics/contended-holds.js';
 import { type AttributeFactory, createAttributeFactory, getErrorType, INSTRUMENTATION_NAME } from './attributes.js';
 import { safeSubscribe } from './safe-subscribe.js';
@@ -66,12 +66,11 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
         return instruments.renewalFailures.add(1, attributes());
       case 'release-failed':
         return instruments.releaseFailures.add(1, attributes());
-      case 'tick':
-        return instruments.ticks.add(1, {
-          ...getAttributes(event, []),
-          'lock.job': event.job,
-          'lock.job.outcome': event.outcome,
-        });
+      case 'tick': {
+        const jobAttributes = { ...getAttributes(event, []), 'lock.job': event.job };
+        if (event.isRepeatedSkip) instruments.repeatedSkips.add(1, jobAttributes);
+        return instruments.ticks.add(event.count, { ...jobAttributes, 'lock.job.outcome': event.outcome });
+      }
       default:
     }
   };
@@ -149,6 +148,11 @@ function createInstruments(meter: Meter) {
     notAcquired: createCounter('not_acquired', '{caller}', 'Calls that failed to acquire their lock'),
     losses: createCounter('losses', '{lock}', 'Locks that were lost while they were held'),
     ticks: createCounter('job.ticks', '{tick}', 'Ticks of jobs, by what became of them'),
+    repeatedSkips: createCounter(
+      'job.repeated_skips',
+      '{tick}',
+      'Skips of jobs from the third that one run has caused',
+    ),
     renewalFailures: createCounter(
       'renewal.failures',
       '{renewal}',

@@ -1,15 +1,15 @@
 // One replica of an application with jobs on one replica. Tells the parent of each run, and of each event of a tick.
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Injectable, Module } from '@nestjs/common';
+import { Injectable, Module, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule, Timeout } from '@nestjs/schedule';
-import { LockModule, LockService, OnOneInstance } from 'nestjs-locked';
+import { JobScheduler, LockModule, LockService, OnOneInstance } from 'nestjs-locked';
 import { type BackendAddress, openBackend } from '../../support/backend-address.js';
 
 export interface Settings {
   readonly address: BackendAddress;
-  /** How many jobs run each second. */
+  /** How many jobs run each second. The even ones are decorated, and the odd ones are added at run time. */
   readonly jobs: number;
   /** For how long this replica computes without a pause at its start, in milliseconds. */
   readonly busyMs: number;
@@ -18,6 +18,7 @@ export interface Settings {
 /** What happened to the run with this key: `began`, `ended`, or the outcome of an event. */
 export type Message = 'ready' | readonly [key: string, what: string];
 
+const EACH_SECOND = '* * * * * *';
 const { address, jobs, busyMs } = JSON.parse(process.argv[2]!) as Settings;
 const send = (message: Message): void => void process.send!(message);
 
@@ -27,23 +28,28 @@ function compute(ms: number): void {
 
 /** Each seventh run is long enough to have a heartbeat. */
 async function work(): Promise<void> {
-  const { key } = LockService.current()!;
+  const key = LockService.current()!.key.replace('nestjs-locked:tick:', '');
   send([key, 'began']);
   await sleep(Math.random() < 1 / 7 ? 3_000 : 100);
   send([key, 'ended']);
 }
 
-const eachSecond = Array.from({ length: jobs }, (_, number) => {
+/** The first decorated job and the first run-time job repeat a run that has crashed. */
+const getCrashRetries = (number: number): number => Number(number < 2);
+
+function createDecoratedJob(number: number): Type {
   @Injectable()
-  class Job {
-    @Cron('* * * * * *')
-    @OnOneInstance({ key: `job ${number}`, crashRetries: Number(number === 0) })
+  class DecoratedJob {
+    @Cron(EACH_SECOND)
+    @OnOneInstance({ key: `job ${number}`, crashRetries: getCrashRetries(number) })
     run(): Promise<void> {
       return work();
     }
   }
-  return Job;
-});
+  return DecoratedJob;
+}
+
+const numbers = Array.from({ length: jobs }, (_, number) => number);
 
 @Injectable()
 class Start {
@@ -61,12 +67,22 @@ class Start {
 
 @Module({
   imports: [ScheduleModule.forRoot(), LockModule.forRoot({ backend: await openBackend(address, 2_000) })],
-  providers: [Start, ...eachSecond],
+  providers: [Start, ...numbers.filter((number) => number % 2 === 0).map(createDecoratedJob)],
 })
 class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
-app.get(LockService).subscribe((event) => event.type === 'tick' && send([event.key, event.outcome]));
+app.get(LockService).subscribe((event) => {
+  if (event.type !== 'tick') return;
+  if (event.firstPlannedAt === undefined) return send([event.key, event.outcome]);
+  // One event stands for all ticks of a gap.
+  for (let n = 0; n < event.count; n += 1) {
+    const tick = new Date(event.firstPlannedAt.getTime() + n * 1_000).toISOString().replace('.000', '');
+    send([event.key.replace(/@.*/, `@${tick}`), event.outcome]);
+  }
+});
 process.on('message', (ms) => compute(ms as number));
 process.once('SIGTERM', () => void app.close().then(() => process.disconnect()));
+for (const number of numbers.filter((each) => each % 2 === 1))
+  await app.get(JobScheduler).set(`job ${number}`, { cron: EACH_SECOND, crashRetries: getCrashRetries(number) }, work);
 send('ready');

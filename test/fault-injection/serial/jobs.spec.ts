@@ -7,18 +7,22 @@ import { TestProcess } from '../../support/test-process.js';
 import { startPostgres } from '../../support/postgres-server.js';
 import { startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
+import { startZooKeeperServer } from '../../support/zookeeper-server.js';
 import type { Message, Settings } from './jobs.process.js';
 
-/** Together 1,000 ticks. `SECONDS_OF_TICKS=1000` makes a long run of it, with one job and ten times the faults. */
+/** Together 1,000 ticks. `SECONDS_OF_TICKS=1000` makes a long run of it, with two jobs and ten times the faults. */
 const SECONDS = Number(process.env['SECONDS_OF_TICKS'] ?? 100);
-const JOBS = Math.ceil(1_000 / SECONDS);
+const JOBS = Math.max(2, Math.ceil(1_000 / SECONDS));
 const SECOND = 1_000;
 /** The clock of each replica, in seconds. */
 const CLOCKS = [0, -2, 1];
 const FAULTS = ['crash', 'pause', 'all are busy', 'deploy', 'restart of the server', 'crash of all'] as const;
+/** The longer pauses end a session, and the shorter ones do not. */
+const SESSION_MS = 6_000;
 const servers = {
   redis: () => startRedisServer({ config: { appendonly: 'yes' } }),
   postgres: () => startPostgres(),
+  zookeeper: () => startZooKeeperServer({ config: { maxSessionTimeout: SESSION_MS } }),
 };
 
 /** Replicas of `jobs.process.ts`, and what they have told of each run. */
@@ -67,17 +71,19 @@ function keyOf(job: number, time: number): string {
   return `job ${job}@${new Date(time).toISOString().replace('.000', '')}`;
 }
 
-it.concurrent.each(['redis', 'postgres'] as const)(
-  'each of 1,000 ticks runs once on %s, or is reported, while replicas and the server crash, pause and restart',
+it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
+  'each of 1,000 ticks of decorated and run-time jobs runs once on %s, or is reported, while replicas and the server crash, pause and restart',
   async (kind) => {
     const seed = Number(process.env['SEED'] ?? 1);
     const dice = new SeededRandom(seed);
     const clocks = CLOCKS.map(() => new MovableClock());
     clocks.forEach((clock, at) => clock.move(CLOCKS[at]!));
     const server = await servers[kind]();
-    const replicas = new Replicas({ address: { kind, port: server.port }, jobs: JOBS, busyMs: 0 }, clocks);
+    const { port } = server;
+    const address = kind === 'zookeeper' ? { kind, ports: [port], sessionTimeoutMs: SESSION_MS } : { kind, port };
+    const replicas = new Replicas({ address, jobs: JOBS, busyMs: 0 }, clocks);
     /** Times in which no tick can run. */
-    const gaps: { readonly fault: string; readonly from: number; readonly until: number }[] = [];
+    const gaps: { readonly from: number; readonly until: number }[] = [];
     const disturb = async (fault: (typeof FAULTS)[number]): Promise<void> => {
       const [at, ms, from] = [dice.below(CLOCKS.length), 2_000 + dice.below(3_000), Date.now()];
       if (fault === 'crash') await replicas.start('SIGKILL', at);
@@ -99,7 +105,7 @@ it.concurrent.each(['redis', 'postgres'] as const)(
         await until('ticks run again', () =>
           [0, 1, 2].some((n) => replicas.told.has(keyOf(0, back - (back % SECOND) + n * SECOND))),
         );
-        gaps.push({ fault, from, until: Date.now() });
+        gaps.push({ from, until: Date.now() });
       }
     };
     try {
@@ -114,9 +120,9 @@ it.concurrent.each(['redis', 'postgres'] as const)(
       const keysOf = (times: readonly number[]) =>
         times.flatMap((time) => Array.from({ length: JOBS }, (_, job) => keyOf(job, time)));
       const has = (key: string, ...whats: string[]): boolean => whats.some((what) => replicas.count(key, what) > 0);
-      // The first job repeats a run that has died.
+      // The first two jobs repeat a run that has died.
       const runsOf = (key: string): string[] =>
-        key.startsWith('job 0@') && has(key, 'crashed') ? [key, `${key}#2`] : [key];
+        /^job [01]@/.test(key) && has(key, 'crashed') ? [key, `${key}#2`] : [key];
       const open = (): string[] =>
         keysOf(ticks)
           .flatMap(runsOf)
@@ -125,9 +131,8 @@ it.concurrent.each(['redis', 'postgres'] as const)(
         () => undefined,
       );
 
-      // Replicas that start catch up on one tick only. On a busy machine, a server may need more than 30 s to come
-      // back.
-      const long = gaps.filter((gap) => gap.fault === 'crash of all' || gap.until - gap.from > 20 * SECOND);
+      // Replicas catch up on the ticks of the last 30 s. On a busy machine, an outage may take longer than that.
+      const long = gaps.filter((gap) => gap.until - gap.from > 20 * SECOND);
       const hadReplica = ticks.filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until));
       const all = [...replicas.told.keys()].filter((key) => key.startsWith('job'));
       const died = all.filter((key) => has(key, 'crashed'));

@@ -3,11 +3,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type INestApplication, Injectable, Module } from '@nestjs/common';
-import { Timeout } from '@nestjs/schedule';
 import { metrics } from '@opentelemetry/api';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import { LockModule, LockService, OnOneInstance } from 'nestjs-locked';
+import { JobScheduler, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { startApp } from '../../support/apps.js';
@@ -25,9 +24,10 @@ const RULES = readFileSync(join(import.meta.dirname, '../../../sample/08-observa
 @Injectable()
 class Jobs {
   /** The test calls it, in place of the schedule. */
-  @Timeout(0)
-  @OnOneInstance()
-  async migrate(): Promise<void> {}
+  @WithoutOverlapping()
+  async importOrders(): Promise<void> {
+    await new Promise(() => undefined);
+  }
 }
 
 describe('the alert rules', () => {
@@ -76,9 +76,18 @@ describe('the alert rules', () => {
     await fires('LockHolderHangs');
     expect(await prometheus.alerts()).toEqual(['LockHolderHangs']);
 
-    // More than 30 s after it was due.
-    await app.get(Jobs).migrate();
+    const jobs = app.get(Jobs);
+    void jobs.importOrders().catch(() => undefined);
+    await until('the job hangs', async () => (await locks.inspect('Jobs.importOrders')).holders.length === 1);
+    for (let skips = 0; skips < 3; skips += 1) await jobs.importOrders();
     await fires('JobDidNotRun');
+
+    // The alert is listed once for each job and outcome.
+    await app.get(JobScheduler).set('fails', { cron: '* * * * * *' }, () => Promise.reject(new Error('no data')));
+    const countJobAlerts = async (): Promise<number> =>
+      (await prometheus.alerts()).filter((alert) => alert === 'JobDidNotRun').length;
+    await until('JobDidNotRun fires for a failed run', async () => (await countJobAlerts()) >= 2, 120_000);
+    await app.get(JobScheduler).remove('fails');
 
     const tries = async (): Promise<unknown> =>
       Promise.all(Array.from({ length: 20 }, () => locks.tryAcquire('hangs', { operation: 'Orders.look' })));

@@ -13,7 +13,7 @@ import { type RedisServer, startRedisServer } from '../../support/redis-server.j
 import { until } from '../../support/until.js';
 
 const TIMEOUT_MS = 500;
-const KEY = 'nestjs-locked:health';
+const KEY = 'nestjs-locked.health';
 
 @Controller('health')
 class HealthController {

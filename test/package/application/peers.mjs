@@ -10,6 +10,7 @@ import { HealthCheckService, TerminusModule } from '@nestjs/terminus';
 import {
   currentTick,
   getLockServiceToken,
+  JobScheduler,
   LeaderElection,
   Locked,
   LockModule,
@@ -223,8 +224,9 @@ async function jobs(url) {
     const app = await startReplica(schedule, { key }, connect(), ticks);
     mock.timers.setTime(Date.parse(due) + 5);
     await until(() => ticks.length > 0);
-    // A job calls its method again for the same tick if the system clock is set back.
+    // A call of the application runs, and is not a tick.
     for (const job of app.get(SchedulerRegistry).getCronJobs().values()) await job.fireOnTick();
+    await until(() => ticks.length > 1);
     await app.close();
     return ticks;
   };
@@ -236,8 +238,7 @@ async function jobs(url) {
       return startReplica(Cron('0 7 * * *'), { key, catchUpMs: 12 * HOUR }, connect(), ticks);
     };
     const before = await startAt(Date.parse(due) - HOUR);
-    const listSchedules = () => before.get(LockService).list({ prefix: `${key}@schedule` });
-    await until(async () => !(await listSchedules().next()).done);
+    await until(() => before.get(LockService).backend.records.read(`job/${key}`));
     await before.close();
     const after = await startAt(Date.parse(due) + HOUR);
     await until(() => ticks.length > 0);
@@ -254,7 +255,20 @@ async function jobs(url) {
     return ticks;
   };
 
+  const runSetJob = async (name, options, due) => {
+    const ticks = [];
+    mock.timers.setTime(Date.parse(due) - 1_000);
+    const app = await start({ imports: [LockModule.forRoot({ backend: connect() })] });
+    await app.get(JobScheduler).set(name, options, () => ticks.push(currentTick().toISOString()));
+    await until(() => app.get(LockService).backend.records.read(`job/${name}`));
+    mock.timers.setTime(Date.parse(due) + 5);
+    await until(() => ticks.length > 0);
+    await app.close();
+    return ticks;
+  };
+
   return {
+    set: await runSetJob('set', { cron: '0 7 * * *', timeZone: 'Asia/Kolkata' }, '2030-01-15T01:30:00Z'),
     local: await runTick('local', Cron('0 7 * * *'), '2030-01-15T06:00:00Z'),
     offset: await runTick('offset', Cron('0 7 * * *', { utcOffset: 90 }), '2030-01-15T05:30:00Z'),
     skippedHour: await runTick('skipped', Cron('30 2 * * *'), '2030-03-31T01:00:00Z'),

@@ -24,6 +24,7 @@ export function createMemoryFamily(through: (backend: LockBackend) => LockBacken
           claim: (request) => createRemoteClaim(backend, request, client),
           inspect: (key) => memory.inspect(key),
           list: (options) => memory.list(options),
+          records: memory.records,
           evict: (key, id) => client.network.request(() => memory.evict(key, id), { order: new OrderedChannel() }),
         }),
         countLeftovers: () => (memory as unknown as { readonly queues: ReadonlyMap<string, unknown> }).queues.size,

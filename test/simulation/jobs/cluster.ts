@@ -1,8 +1,8 @@
 import type { CronTime } from 'cron';
 import { type MaybePromise, type LockBackend } from '../../../lib/backends/index.js';
 import { type LockEvent, LockManager } from '../../../lib/core/index.js';
-import { MissedTickDetector } from '../../../lib/scheduling/missed-tick-detector.js';
-import { getCurrentRun, JobRunner } from '../../../lib/scheduling/job-runner.js';
+import { getCurrentRun, Job } from '../../../lib/scheduling/job.js';
+import { JOB_PREFIX } from '../../../lib/scheduling/job-record.js';
 import { createCronSchedule } from '../../../lib/scheduling/cron-schedule.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import type { SeededRandom } from '../kernel/seeded-random.js';
@@ -17,6 +17,12 @@ export interface JobSettings {
   readonly runMs: number;
 }
 
+/** What sets one replica apart from the others. */
+interface ReplicaSettings extends Partial<JobSettings> {
+  readonly clockErrorMs?: number;
+  readonly application?: string;
+}
+
 export interface RecordedRun {
   readonly key: string;
   readonly plannedAt: number;
@@ -27,15 +33,19 @@ export interface RecordedRun {
 /** The clocks of the replicas differ by up to twice as much. */
 export const CLOCK_ERROR_MS = 10_000;
 
-/** Three replicas with one job, and a backend that keeps its data, in virtual time. */
+/** Replicas with one job and their backend, in virtual time. */
 export class Cluster {
   readonly simulation = new Simulation();
   readonly runs: RecordedRun[] = [];
   readonly events: (LockEvent & { readonly type: 'tick' })[] = [];
-  readonly replicas: { readonly machine: Machine; readonly locks: LockManager }[] = [];
+  readonly replicas: { readonly machine: Machine; readonly locks: LockManager; readonly job: Job }[] = [];
+  readonly errors: string[] = [];
+  readonly warnings: string[] = [];
   isBackendUp = true;
+  /** How many of the next successful writes of a record lose their response. */
+  responsesToLose = 0;
   private readonly trueClock: Machine;
-  private readonly memory: MemoryBackend;
+  private memory: MemoryBackend;
   private ids = 0;
 
   constructor(
@@ -57,12 +67,29 @@ export class Cluster {
     await this.simulation.run(Math.max(this.simulation.time, time - this.startsAt), () => undefined);
   }
 
-  /** Starts a replica in this place, as `@OnOneInstance` and the package `cron` do. */
-  start(at: number): void {
-    const { rng, job } = this;
-    const machine = this.machine((2 * rng.fraction() - 1) * CLOCK_ERROR_MS);
+  /** Makes the backend lose all locks and records. */
+  flush(): void {
+    this.memory = new MemoryBackend({ clock: this.trueClock, expires: true });
+  }
+
+  /** Returns a function that sets the job's record back to its current value. */
+  async takeSnapshot(): Promise<() => Promise<unknown>> {
+    const name = `${JOB_PREFIX}job`;
+    const { value } = (await this.memory.records.read(name))!;
+    return async () => {
+      const { records } = this.memory;
+      return records.write(name, { value, ttlMs: 86_400_000 }, (await records.read(name))?.version);
+    };
+  }
+
+  /** Starts a replica in this place. The job of place 0 uses its own timer, and the others are called as by `cron`. */
+  start(at: number, settings: ReplicaSettings = {}): void {
+    const { rng } = this;
+    const job = { ...this.job, ...settings };
+    const machine = this.machine(settings.clockErrorMs ?? (2 * rng.fraction() - 1) * CLOCK_ERROR_MS);
     const random = { id: () => `claim-${(this.ids += 1)}`, fraction: () => rng.fraction() };
-    const locks = new LockManager({ backend: this.connect(machine) }, { clock: machine, random });
+    const owner = { application: settings.application ?? 'shop' };
+    const locks = new LockManager({ backend: this.connect(machine), owner }, { clock: machine, random });
     locks.subscribe((event) => event.type === 'tick' && this.events.push(event));
     const call = async (): Promise<void> => {
       const run = {
@@ -75,37 +102,36 @@ export class Cluster {
       await machine.after(rng.fraction() * job.runMs);
       run.hasEnded = true;
     };
-    const log = (error: unknown): void => {
-      if (typeof error !== 'string') throw error;
+    const error = (message: unknown): void => {
+      if (typeof message !== 'string') throw message;
+      this.errors.push(message);
     };
-    const runner = new JobRunner(locks, {
+    const cronSchedule = createCronSchedule(job.cronTime);
+    const isCalledByScheduler = at > 0;
+    const engine = new Job(locks, {
       name: 'job',
       operation: 'job',
+      timing: { kind: 'cron', getSchedule: () => cronSchedule, isCalledByScheduler },
+      catchUpMs: job.catchUpMs,
       crashRetries: job.crashRetries ?? 0,
       waitsForCompletion: false,
-      isActive: () => true,
       call,
-      log,
+      logger: { log: () => undefined, warn: (message) => void this.warnings.push(message), error },
     });
-    const missed = new MissedTickDetector(runner, job.catchUpMs, log);
-    const cronSchedule = createCronSchedule(job.cronTime);
     const schedule = (): void => {
-      const dueAt = job.cronTime.getNextDateFrom(new Date(machine.wall()), job.cronTime.timeZone).toMillis();
+      const now = Math.floor(machine.wall());
       machine.setTimeout(
         () => {
           if (locks.isClosing) return;
           schedule();
-          void runner.run(
-            missed.handleScheduledCall(cronSchedule, missed.getLatestDueTime(cronSchedule, Math.floor(machine.wall()))),
-            call,
-          );
+          void engine.handleScheduledCall(call);
         },
-        Math.max(1_000, dueAt - machine.wall()) + 1,
+        cronSchedule.getNextTick(now) - now + 1,
       );
     };
-    schedule();
-    machine.setTimeout(() => void missed.start(cronSchedule), 100);
-    this.replicas[at] = { machine, locks };
+    if (isCalledByScheduler) schedule();
+    engine.start();
+    this.replicas[at] = { machine, locks, job: engine };
   }
 
   private machine(errorMs: number): Machine {
@@ -116,12 +142,12 @@ export class Cluster {
 
   /** Returns the backend as one replica sees it. An outage may lose a request, or its answer. */
   private connect(machine: Machine): LockBackend {
-    const { rng, memory, simulation } = this;
+    const { rng, simulation } = this;
     const later = (step: () => void): void => void simulation.at(simulation.time + 1 + rng.fraction(), step);
     let arrivesAt = 0;
-    const send = <T>(execute: () => MaybePromise<T>): Promise<T> =>
+    const send = <T>(execute: () => MaybePromise<T>, isLost = (_value: T) => false): Promise<T> =>
       new Promise((resolve, reject) => {
-        const response = (value: T): void => (this.isBackendUp ? resolve(value) : fail());
+        const response = (value: T): void => (this.isBackendUp && !isLost(value) ? resolve(value) : fail());
         const fail = (): void => machine.whenAwake(() => reject(new Error('no connection')));
         arrivesAt = Math.max(arrivesAt, simulation.time + 1 + rng.fraction());
         simulation.at(arrivesAt, () => {
@@ -132,16 +158,25 @@ export class Cluster {
     return {
       name: 'simulated',
       claim: (request) => {
-        const claim = memory.claim(request);
+        const claim = this.memory.claim(request);
         return {
           attempt: (options) => send(() => claim.attempt(options)),
           renew: (leaseMs) => send(() => claim.renew(leaseMs)),
           withdraw: () => send(() => claim.withdraw()),
         };
       },
-      inspect: (key) => send(() => memory.inspect(key)),
-      list: (options) => memory.list(options),
-      evict: (key, id) => send(() => memory.evict(key, id)),
+      inspect: (key) => send(() => this.memory.inspect(key)),
+      list: (options) => this.memory.list(options),
+      evict: (key, id) => send(() => this.memory.evict(key, id)),
+      records: {
+        read: (name) => send(() => this.memory.records.read(name)),
+        write: (name, next, version) =>
+          send(
+            () => this.memory.records.write(name, next, version),
+            ({ ok }) => ok && this.responsesToLose > 0 && (this.responsesToLose -= 1) >= 0,
+          ),
+        list: (prefix) => this.memory.records.list(prefix),
+      },
     };
   }
 }

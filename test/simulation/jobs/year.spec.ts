@@ -1,5 +1,6 @@
 import { expect, it } from '@jest/globals';
 import { CronTime } from 'cron';
+import { createCronSchedule } from '../../../lib/scheduling/cron-schedule.js';
 import { SeededRandom } from '../kernel/seeded-random.js';
 import { CLOCK_ERROR_MS, Cluster, type JobSettings } from './cluster.js';
 
@@ -21,6 +22,8 @@ interface Scenario extends Omit<JobSettings, 'cronTime'> {
   readonly slots: number;
   /** The longest time without a replica. */
   readonly gapMs: number;
+  /** Whether the backend sometimes loses all its data. */
+  readonly losesData?: boolean;
 }
 
 const YEAR = { from: '2027-01-01T12:00:00Z', days: 365, runMs: 5 * MINUTE, gapMs: 3 * DAY };
@@ -31,7 +34,7 @@ const SCENARIOS: readonly Scenario[] = [
   { ...DAILY, cron: '30 1 * * *', zone: 'America/New_York' },
   { ...DAILY, cron: '30 2 * * *', zone: 'Australia/Sydney', catchUpMs: HOUR },
   { ...YEAR, cron: '0 0 1 * *', zone: 'Asia/Kolkata', catchUpMs: DAY, slotOf: (local) => local.slice(0, 7), slots: 12 },
-  // These gaps may be longer than the keys are kept.
+  { ...DAILY, cron: '0 6 * * *', zone: 'UTC', catchUpMs: HOUR, crashRetries: 1, losesData: true },
   {
     ...{
       cron: '*/5 * * * *',
@@ -44,29 +47,6 @@ const SCENARIOS: readonly Scenario[] = [
     ...{ slotOf: (_: string, time: number) => `${Math.floor(time / (5 * MINUTE))}`, slots: 288 },
   },
 ];
-
-/**
- * `cron` needs a millisecond for a date. Its answer holds for all times from the question until that date, unless
- * clocks change.
- */
-function remembering(cronTime: CronTime): CronTime {
-  const answers: {
-    readonly from: number;
-    readonly until: number;
-    readonly date: ReturnType<CronTime['getNextDateFrom']>;
-  }[] = [];
-  const next = cronTime.getNextDateFrom.bind(cronTime);
-  cronTime.getNextDateFrom = (start, zone) => {
-    const from = Number(start);
-    const known = answers.findLast((answer) => answer.from <= from && from < answer.until);
-    if (known !== undefined) return known.date;
-    const date = next(start, zone);
-    const isSteady = date.zone.offset(from - 3 * HOUR) === date.zone.offset(date.toMillis() + 3 * HOUR);
-    answers.push({ from, until: isSteady ? date.toMillis() : from - (from % MINUTE) + MINUTE, date });
-    return date;
-  };
-  return cronTime;
-}
 
 /** Lets a fault happen, and waits for its end. Returns whether no tick could run meanwhile. */
 async function disturb(cluster: Cluster, rng: SeededRandom, gapMs: number): Promise<boolean> {
@@ -97,15 +77,16 @@ async function disturb(cluster: Cluster, rng: SeededRandom, gapMs: number): Prom
 it.each(SCENARIOS)(
   'each tick of $cron in $zone runs once, or is reported, over $days days with faults',
   async (scenario) => {
-    const { catchUpMs = 0, crashRetries = 0, cron, days, from, gapMs, slotOf, zone } = scenario;
+    const { catchUpMs = 0, crashRetries = 0, cron, days, from, gapMs, losesData = false, slotOf, zone } = scenario;
     const rng = new SeededRandom(SEED);
-    const cronTime = remembering(new CronTime(cron, zone));
-    const after = (time: number): number => cronTime.getNextDateFrom(new Date(time), zone).toMillis();
+    const cronTime = new CronTime(cron, zone);
+    const after = (time: number): number => createCronSchedule(cronTime).getNextTick(time);
     const [start, end] = [Date.parse(from), Date.parse(from) + days * DAY];
     const ticks: number[] = [];
     for (let tick = after(start); tick < end; tick = after(tick)) ticks.push(tick);
     const cluster = new Cluster({ ...scenario, cronTime }, rng, start);
     const gaps: { readonly from: number; readonly until: number }[] = [];
+    const flushes: number[] = [];
     for (const at of [0, 1, 2]) cluster.start(at);
     await cluster.advanceTo(start + MINUTE);
     // Near a tick, where a fault does harm, and in the hour after it, which may be a repeated one.
@@ -115,11 +96,16 @@ it.each(SCENARIOS)(
         if (tick + offsetMs < cluster.now || tick + offsetMs > after(tick)) continue;
         await cluster.advanceTo(tick + offsetMs);
         const startedAt = cluster.now;
-        if (await disturb(cluster, rng, gapMs)) gaps.push({ from: startedAt, until: cluster.now });
+        // Only replicas that stay alive can notice a loss, so no other fault follows until the next tick has ended.
+        if (losesData && rng.chance(0.3)) {
+          cluster.flush();
+          flushes.push(startedAt);
+          await cluster.advanceTo(tick + DAY + 10 * MINUTE);
+        } else if (await disturb(cluster, rng, gapMs)) gaps.push({ from: startedAt, until: cluster.now });
         await cluster.advanceTo(cluster.now + MINUTE);
       }
     }
-    await cluster.advanceTo(end + 30 * MINUTE);
+    await cluster.advanceTo(Math.max(end, cluster.now) + 30 * MINUTE);
 
     const local = new Intl.DateTimeFormat('sv', { timeZone: zone, dateStyle: 'short', timeStyle: 'medium' });
     expect(new Set(ticks.map((tick) => slotOf(local.format(tick), tick))).size).toBe(scenario.slots);
@@ -130,26 +116,26 @@ it.each(SCENARIOS)(
 
     const wrong = ticks.flatMap((tick, index) => {
       const own = runs.filter(({ plannedAt }) => plannedAt === tick);
-      const outcomes = events.filter(({ plannedAt }) => Number(plannedAt) === tick).map(({ outcome }) => outcome);
+      const outcomes = events
+        .filter(
+          ({ plannedAt, firstPlannedAt = plannedAt }) => Number(firstPlannedAt) <= tick && tick <= Number(plannedAt),
+        )
+        .map(({ outcome }) => outcome);
+      const isUnknown = outcomes.includes('unknown');
+      const isNearFlush = flushes.some((time) => time > tick - 2 * MINUTE && time < tick + scenario.runMs + MINUTE);
       const deaths = outcomes.filter((outcome) => outcome === 'crashed').length;
       const worthUntil = tick + Math.max(30 * SECOND, Math.min(catchUpMs, (ticks[index + 1] ?? Infinity) - tick));
       const slackMs = CLOCK_ERROR_MS + 2 * SECOND;
-      const gap = gaps.find((each) => each.from < tick + slackMs + scenario.runMs + MINUTE && each.until > tick);
       const hadNoReplica = gaps.some((each) => each.from < tick + slackMs && each.until > worthUntil - slackMs);
-      const isInUnknownSpan = events.some(({ outcome, plannedAt }) => {
-        return (
-          outcome === 'unknown' && gap !== undefined && Number(plannedAt) >= tick && Number(plannedAt) <= gap.until
-        );
-      });
       const problems = {
         'ran twice':
           own.length > 1 + Math.min(deaths, crashRetries) || new Set(own.map(({ key }) => key)).size < own.length,
         'ran, and is reported as missed': own.length > 0 && outcomes.includes('missed'),
-        'is unknown although its keys are kept': days > 1 && outcomes.includes('unknown'),
+        'is unknown although no data was lost': isUnknown && !isNearFlush,
         'is reported as missed twice': outcomes.filter((outcome) => outcome === 'missed').length > 1,
-        'was missed although a replica could run it': own.length + deaths === 0 && !hadNoReplica,
+        'was missed although a replica could run it': own.length + deaths === 0 && !hadNoReplica && !isUnknown,
         'is missing without a report':
-          !own.some(({ hasEnded }) => hasEnded) && deaths === 0 && !outcomes.includes('missed') && !isInUnknownSpan,
+          !own.some(({ hasEnded }) => hasEnded) && deaths === 0 && !outcomes.includes('missed') && !isUnknown,
         'was not repeated': deaths > 0 && deaths <= crashRetries && !own.some(({ hasEnded }) => hasEnded),
         'ran too late': own[0]?.key.endsWith('Z') === true && own[0].startedAt > worthUntil + 3 * MINUTE,
       };
@@ -157,11 +143,12 @@ it.each(SCENARIOS)(
         holds ? `${new Date(tick).toISOString()} ${problem}: ${outcomes.join()}` : [],
       );
     });
-    const count = (outcome: string): number => events.filter((event) => event.outcome === outcome).length;
+    const count = (outcome: string): number =>
+      events.reduce((sum, event) => sum + (event.outcome === outcome ? event.count : 0), 0);
     console.log(
       `${cron} in ${zone}: ${ticks.length} ticks, ${['completed', 'crashed', 'missed', 'unknown'].map((each) => `${count(each)} ${each}`).join(', ')}`,
     );
-    expect(wrong).toEqual([]);
+    expect([wrong, cluster.warnings]).toEqual([[], []]);
     if (ticks.length > 100) expect(Math.min(count('crashed'), count('missed'))).toBeGreaterThan(0);
   },
 );

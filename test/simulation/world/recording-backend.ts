@@ -4,6 +4,7 @@ import {
   type ClaimRequest,
   type LockBackend,
   type QueueEntry,
+  type RecordStore,
   type RenewResult,
   type ClaimStatus,
 } from '../../../lib/backends/index.js';
@@ -13,6 +14,7 @@ import { type Machine } from '../kernel/machine.js';
 /** Stands between the core and a backend, and records each call and its answer. It changes neither. */
 export class RecordingBackend implements LockBackend {
   readonly name: string;
+  readonly records: RecordStore;
   readonly maxConcurrentAttempts?: number;
 
   constructor(
@@ -22,6 +24,7 @@ export class RecordingBackend implements LockBackend {
     private readonly history: History,
   ) {
     this.name = delegate.name;
+    this.records = delegate.records;
     if (delegate.maxConcurrentAttempts !== undefined) this.maxConcurrentAttempts = delegate.maxConcurrentAttempts;
   }
 

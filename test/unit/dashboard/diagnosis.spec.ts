@@ -1,9 +1,22 @@
 import { describe, expect, it } from '@jest/globals';
-import type { HoldingCaller, ReportedLoss, WaitingCaller } from '../../../lib/diagnostics/process-report.js';
+import type {
+  HoldingCaller,
+  ProcessSnapshot,
+  ReportedLoss,
+  WaitingCaller,
+} from '../../../lib/diagnostics/process-report.js';
 import type { RunSnapshot } from '../../../lib/dashboard/job-runs.js';
-import { diagnose, type ProcessSnapshot, type QueueSnapshot, type Snapshot } from '../../../lib/dashboard/diagnosis.js';
+import { diagnose, type QueueSnapshot, type Snapshot } from '../../../lib/dashboard/diagnosis.js';
 
-const calm: Snapshot = { at: 100_000, backend: 'redis', backendError: undefined, processes: [], queues: [], runs: [] };
+const calm: Snapshot = {
+  at: 100_000,
+  backend: 'redis',
+  backendError: undefined,
+  processes: [],
+  queues: [],
+  runs: [],
+  skips: [],
+};
 
 function process(host: string, facts: Partial<ProcessSnapshot> = {}): ProcessSnapshot {
   return {
@@ -53,8 +66,9 @@ function run(day: number, outcome: RunSnapshot['outcome'], facts: Partial<RunSna
   const owner = { application: 'shop', host: 'web-3', pid: 1, operation: undefined };
   return {
     job: 'Reports.sendDaily',
-    tick: `2020-12-${day}T06:00:00Z`,
-    attemptNumber: 1,
+    id: String(day),
+    tick: Date.UTC(2020, 11, day, 6),
+    attempt: 1,
     outcome,
     ranMs: 40_000,
     owner,
@@ -63,6 +77,7 @@ function run(day: number, outcome: RunSnapshot['outcome'], facts: Partial<RunSna
   };
 }
 
+const blog = { owner: { application: 'blog', host: 'web-4', pid: 1, operation: undefined } };
 const ship = waits('stock:3', 'Orders.ship', { heldKeys: ['order:7'] });
 const move = waits('order:7', 'Stock.move', { heldKeys: ['stock:3'] });
 
@@ -77,7 +92,23 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
     { runs: [run(25, 'completed'), run(24, 'missed', { startedAt: Date.now() })] },
     ['`Reports.sendDaily` of 2020-12-24 06:00 UTC ran on no replica.'],
   ],
-  ['a run that died and was repeated', { runs: [run(24, 'completed', { attemptNumber: 2 }), run(24, 'crashed')] }, []],
+  [
+    'a gap of missed ticks',
+    { runs: [run(24, 'missed', { gap: { firstTick: Date.UTC(2020, 11, 20, 6), count: 5 } })] },
+    ['ran on no replica from 2020-12-20 06:00 UTC to 2020-12-24 06:00 UTC (5 ticks).'],
+  ],
+  [
+    'a run that keeps causing skips',
+    { skips: [{ job: 'import', count: 4, since: Date.UTC(2020, 11, 24, 6, 0, 0, 17), ...blog }] },
+    ['`import` was skipped 4 times, because the run of 2020-12-24 06:00 UTC is still going on at web-4.'],
+  ],
+  [
+    'two applications that share a job',
+    { runs: [run(25, 'completed'), run(24, 'completed', blog), run(23, 'completed')] },
+    ['The applications blog and shop share the ticks of `Reports.sendDaily`.'],
+  ],
+  ['an application that was renamed', { runs: [run(25, 'completed', blog), run(24, 'completed')] }, []],
+  ['a run that died and was repeated', { runs: [run(24, 'completed', { attempt: 2 }), run(24, 'crashed')] }, []],
   ['a run that failed long before one that is done', { runs: [run(25, 'completed'), run(24, 'failed')] }, []],
   [
     'a holder that hangs',

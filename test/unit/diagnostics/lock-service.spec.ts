@@ -2,6 +2,7 @@ import { describe, expect, it, jest } from '@jest/globals';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { LockModule, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
+import { readReports } from '../../../lib/diagnostics/process-report.js';
 import { LogCollector, advanceSeconds, freezeTime } from '../../support/apps.js';
 import { until } from '../../support/until.js';
 import { trackPromise } from '../../support/test-cluster.js';
@@ -12,10 +13,14 @@ class WatchedBackend extends MemoryBackend {
   readonly calls: string[] = [];
   isSilent = false;
 
-  override async writeReport(id: string, report: string | undefined): Promise<void> {
-    if (this.isSilent) await new Promise(() => undefined);
-    this.calls.push(report === undefined ? 'delete' : 'publish');
-    return super.writeReport(id, report);
+  constructor() {
+    super();
+    const write = this.records.write.bind(this.records);
+    this.records.write = async (name, next, expectedVersion) => {
+      if (this.isSilent) await new Promise(() => undefined);
+      this.calls.push(next === undefined ? 'delete' : 'publish');
+      return write(name, next, expectedVersion);
+    };
   }
 
   async close(): Promise<void> {
@@ -38,9 +43,9 @@ describe('a lock service', () => {
     await app.get(LockService).acquire('a');
     // The last look before the report is left to the timer of the service.
     triggerReporter(app.get(LockService), 5);
-    await until('there is a report', async () => (await backend.readReports()).length === 1);
+    await until('there is a report', async () => (await readReports(backend.records)).length === 1);
     await app.close();
-    expect(await backend.readReports()).toEqual([]);
+    expect(await readReports(backend.records)).toEqual([]);
     expect(backend.calls.slice(-2)).toEqual(['delete', 'close']);
   });
 
@@ -50,7 +55,7 @@ describe('a lock service', () => {
     const app = await start({ backend, drainMs: 0 });
     await app.get(LockService).acquire('a');
     triggerReporter(app.get(LockService), 6);
-    expect(await backend.readReports()).toHaveLength(1);
+    expect(await readReports(backend.records)).toHaveLength(1);
     backend.isSilent = true;
     const closing = trackPromise(app.close());
     await advanceSeconds(4);

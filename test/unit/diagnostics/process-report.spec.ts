@@ -2,7 +2,13 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { INTERNALS } from '../../../lib/core/internals.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
-import { type ProcessReport, parseReport, VERSION, serializeReport } from '../../../lib/diagnostics/process-report.js';
+import {
+  type ProcessReport,
+  parseReport,
+  readReports,
+  VERSION,
+  serializeReport,
+} from '../../../lib/diagnostics/process-report.js';
 import { POLL_INTERVAL_MS, ProcessReporter } from '../../../lib/diagnostics/process-reporter.js';
 import { createRepeatableRandom } from '../../support/repeatable-random.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
@@ -56,7 +62,7 @@ async function close(...all: readonly LockManager[]): Promise<void> {
 }
 
 async function reports(): Promise<(ProcessReport | undefined)[]> {
-  return (await memory.readReports()).map(({ report }) => parseReport(report));
+  return readReports(memory.records);
 }
 
 describe('the report of a process', () => {

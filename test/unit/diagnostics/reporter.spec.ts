@@ -4,6 +4,7 @@ import { INTERNALS } from '../../../lib/core/internals.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { parseOwner } from '../../../lib/core/lock-owner.js';
 import { LockService } from '../../../lib/lock.service.js';
+import { readReports, REPORT_LIFETIME_MS } from '../../../lib/diagnostics/process-report.js';
 import { ProcessReporter } from '../../../lib/diagnostics/process-reporter.js';
 import { flushPromises } from '../../support/virtual-clock.js';
 import { trackPromise, TestCluster } from '../../support/test-cluster.js';
@@ -39,20 +40,48 @@ describe('the report of a process', () => {
   it('is one, even if its deletion has failed', async () => {
     const world = new TestCluster();
     const { locks, look } = await idle(world);
-    const publish = world.memory.writeReport.bind(world.memory);
-    world.memory.writeReport = () => Promise.reject(new Error('connection reset'));
+    jest.spyOn(world.memory.records, 'write').mockRejectedValueOnce(new Error('connection reset'));
     await look();
-    world.memory.writeReport = publish;
     await locks.acquire('k');
     await look();
-    expect(await world.memory.readReports()).toHaveLength(1);
+    expect(await readReports(world.memory.records)).toHaveLength(1);
+  });
+
+  it('is deleted, even if the response to its last write was lost', async () => {
+    const world = new TestCluster();
+    const { locks, look } = await idle(world);
+    const { records } = world.memory;
+    const write = records.write.bind(records);
+    jest.spyOn(records, 'write').mockImplementationOnce(async (...args) => {
+      await write(...args);
+      throw new Error('connection reset');
+    });
+    await locks.acquire('k');
+    await look();
+    expect(await readReports(records)).toMatchObject([{ holding: [{ key: 'k' }] }]);
+    locks.reporter.stop();
+    await flushPromises();
+    expect(await readReports(records)).toEqual([]);
+  });
+
+  it('is ignored after its lifetime, even if the backend keeps its record for longer', async () => {
+    const world = new TestCluster();
+    const { records } = world.memory;
+    await records.write('report/1', { value: '{"format":1}', ttlMs: 2 * REPORT_LIFETIME_MS }, undefined);
+    expect(await readReports(records)).toHaveLength(1);
+    await world.clock.advance(REPORT_LIFETIME_MS);
+    expect(await readReports(records)).toEqual([]);
   });
 
   it('is deleted before the backend is closed', async () => {
     const world = new TestCluster();
     const { locks, look } = await idle(world);
     const order: string[] = [];
-    world.memory.writeReport = () => world.after(20).then(() => void order.push('deleted'));
+    world.memory.records.write = async () => {
+      await world.after(20);
+      order.push('deleted');
+      return { ok: true, version: undefined };
+    };
     Object.assign(world.memory, { close: async () => void order.push('closed') });
     await look();
     locks.reporter.stop();

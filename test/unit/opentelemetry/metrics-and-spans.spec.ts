@@ -7,6 +7,8 @@ import { LockLostError, LockManager, LockReentrancyError, LockNotAcquiredError }
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { observeLocks } from 'nestjs-locked/opentelemetry';
 import { TestingBackend } from 'nestjs-locked/testing';
+import { INTERNALS } from '../../../lib/core/internals.js';
+import { SkipMonitor } from '../../../lib/scheduling/skip-monitor.js';
 import { injectAlways } from '../../../lib/testing/conformance/fault-plan.js';
 import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
 import { advanceSeconds, freezeTime } from '../../support/apps.js';
@@ -39,6 +41,29 @@ describe('the metrics of locks', () => {
     await locks.run('order:2', SITE, () => undefined);
     for (const name of ['lock.wait.duration', 'lock.hold.duration'])
       expect(await telemetry.points(name)).toEqual([{ attributes: SUBJECT, value: 2, sum: expect.any(Number) }]);
+  });
+
+  it('count each tick of a gap', async () => {
+    locks[INTERNALS].runtime.events.emit({
+      type: 'tick',
+      key: 'import',
+      job: 'import',
+      outcome: 'missed',
+      firstPlannedAt: new Date(0),
+      plannedAt: new Date(101_000),
+      count: 102,
+      isRepeatedSkip: false,
+      ranMs: undefined,
+      owner: undefined,
+    });
+    expect(await telemetry.total('lock.job.ticks', { 'lock.job.outcome': 'missed' })).toBe(102);
+  });
+
+  it('count the skips of a job as repeated from the third that one run causes', async () => {
+    const monitor = new SkipMonitor(locks, { name: 'import', ...SITE }, { log: jest.fn(), warn: jest.fn() });
+    for (let skips = 0; skips < 4; skips += 1) await monitor.reportSkip(undefined, { id: 'run' });
+    expect(await telemetry.total('lock.job.ticks', { 'lock.job.outcome': 'skipped' })).toBe(4);
+    expect(await telemetry.total('lock.job.repeated_skips', { 'lock.job': 'import' })).toBe(2);
   });
 
   it('count the present holders and waiters', async () => {

@@ -1,0 +1,32 @@
+import { createInvalidOptionError } from '../core/utils/validate-options.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { normalizeComputedKeys } from '../invocation/resolve-invocation.js';
+import type { InstanceKey } from './job-options.interface.js';
+
+/**
+ * Returns a function that returns the key of a provider instance. A key function is called once for each instance, so
+ * that the key that was validated at startup is the key that is used.
+ *
+ * The returned function throws LockConfigError if the key function throws, or if its result is invalid.
+ */
+export function createKeyResolver(key: InstanceKey<never>): (instance: object) => string {
+  if (typeof key !== 'function') return () => key;
+  const keys = new WeakMap<object, string>();
+  return (instance) => {
+    const resolved = keys.get(instance) ?? callKeyFunction(key, instance);
+    keys.set(instance, resolved);
+    return resolved;
+  };
+}
+
+function callKeyFunction(getKey: Function, instance: object): string {
+  let key: unknown;
+  try {
+    key = getKey(instance);
+  } catch (cause) {
+    throw new LockConfigError(`the key function has failed (${String(cause)})`, undefined, { cause });
+  }
+  if (typeof key !== 'string') throw createInvalidOptionError('the result of the key function', key, 'a string');
+  normalizeComputedKeys(key, []);
+  return key;
+}

@@ -1,0 +1,57 @@
+import { isDate } from 'node:util/types';
+import { normalizeKeys } from '../core/keys.js';
+import {
+  createInvalidOptionError,
+  isIntegerInRange,
+  isNumberInRange,
+  type OptionRule,
+} from '../core/utils/validate-options.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { quote } from '../errors/messages.js';
+import type { JobOptions, OnOneInstanceOptions, ScheduledJobOptions } from './job-options.interface.js';
+import { MAX_CATCH_UP_MS, MAX_JOB_NAME_BYTES } from './job-record.js';
+
+type Rules<Options> = Record<keyof Options, OptionRule>;
+
+const SERVICE: OptionRule = ['the name of a LockModule', (value) => typeof value === 'string' && value !== ''];
+const RECOVERY_RULES = {
+  catchUpMs: [
+    `from 0 to ${MAX_CATCH_UP_MS} milliseconds (7 days)`,
+    (value) => isNumberInRange(value, 0, MAX_CATCH_UP_MS),
+  ],
+  crashRetries: ['a whole number from 0', (value) => isIntegerInRange(value, 0)],
+} satisfies Record<string, OptionRule>;
+
+export const WITHOUT_OVERLAPPING_RULES: Rules<JobOptions> = {
+  key: ['a string or a function', (value) => typeof value === 'string' || typeof value === 'function'],
+  service: SERVICE,
+};
+
+export const ON_ONE_INSTANCE_RULES: Rules<OnOneInstanceOptions> = { ...WITHOUT_OVERLAPPING_RULES, ...RECOVERY_RULES };
+
+export const SCHEDULED_JOB_RULES: Rules<ScheduledJobOptions> = {
+  cron: [
+    'a cron expression or a valid Date',
+    (value) => typeof value === 'string' || (isDate(value) && !Number.isNaN(value.getTime())),
+  ],
+  timeZone: ['the name of a time zone', (value) => typeof value === 'string' && value !== ''],
+  utcOffset: ['a whole number of minutes', (value) => isIntegerInRange(value, -1_440, 1_440)],
+  ...RECOVERY_RULES,
+  withoutOverlapping: ['true or false', (value) => typeof value === 'boolean'],
+  service: SERVICE,
+};
+
+/**
+ * Checks the name of a job, which becomes a part of lock keys and record names.
+ *
+ * @throws LockConfigError if the name is not a valid key, or is too long.
+ */
+export function validateJobName(name: string): void {
+  if (typeof name !== 'string') throw createInvalidOptionError('the name of a job', name, 'a string');
+  normalizeKeys(name);
+  if (Buffer.byteLength(name) <= MAX_JOB_NAME_BYTES) return;
+  throw new LockConfigError(
+    `the name ${quote(name)} is longer than ${MAX_JOB_NAME_BYTES} bytes. Use a hash of its long part.`,
+    name,
+  );
+}

@@ -1,0 +1,144 @@
+/*
+ * This file defines what is stored for a job, and what the replicas do with it.
+ *
+ * A job is one record with a cursor. The replica that moves the cursor over a tick owns that tick: it runs the tick, or
+ * reports why it did not run. Every write is conditional, so it succeeds only if the record has not changed since it
+ * was read. After a conflict, the replica decides again. The decisions are in `job-transitions.ts`.
+ *
+ * WHAT IS STORED
+ *
+ * NAME                             KIND    CONTENT                                   KEPT FOR
+ * job/<job>                        record  `JobRecord`: cursor, runs and outcomes    35 days after the last write (*)
+ * run/<id>                         record  the heartbeat of a run, every 2.5 s       30 s, or until the run ends
+ * skips/<job>                      record  `SkipRecord`: a run that causes skips     8 days
+ * nestjs-locked:tick:<job>@<tick>  lock    none; the key of a retry ends with `#2`   60 s after the tick's deadline
+ *
+ * (*) 400 days if the next tick is more than 5 days away, and 1 day if the job was stopped or removed.
+ *
+ * WHAT A REPLICA DOES
+ *
+ * It reads the job's record at its start, a minute before a tick, at the tick, and every 5 s while other replicas have
+ * runs in progress. A tick has a deadline: it may start up to 30 s late. The latest tick may also start within
+ * `catchUpMs`, and within 30 s after a blocked event loop has let its timer fire.
+ *
+ * - A tick is due. One write moves the cursor to the tick and adds an entry to `running`. The writer takes the tick's
+ *   lock, calls the method and sends heartbeats. A second write moves the entry to `recent`. The other replicas find
+ *   that the cursor has reached the tick, and do not run it.
+ * - Ticks are missed: they are after the cursor, and their deadline has passed. One write moves the cursor over all of
+ *   them and adds one 'missed' entry to `recent`, which the writer reports. If the record names another schedule, the
+ *   ticks from before this replica had its own schedule do not count.
+ * - A run crashes: its entry stays in `running`, but it has no heartbeat. One write moves the entry to `recent` as
+ *   'crashed'. If `crashRetries` allows, the same write adds the next attempt, which the writer runs. If the first
+ *   replica was only paused, it corrects the outcome when its run ends.
+ * - The record is lost: it is missing, or older than one that this replica has seen. The replica writes a new epoch,
+ *   with a cursor beyond every tick that may have run. Those ticks and the runs of other replicas are 'unknown', and
+ *   are never repeated. Because of the read a minute before a tick, a loss between two ticks usually costs no tick.
+ *
+ * `@Interval`, `@Timeout` and `@Cron` with a date use the same record. Their ticks come only from the calls of the
+ * scheduler, so nobody counts the ticks for which there was no call.
+ *
+ * WHY NO TICK RUNS TWICE
+ *
+ * 1. Only one write takes the cursor over a tick, and the cursor never decreases, whatever the schedules and the clocks
+ *    are. Likewise, only one write replaces a crashed attempt with the next one.
+ * 2. A write without a response is never assumed to have succeeded. Its writer must find its own ID in the record.
+ * 3. A replica that notices a loss starts no tick that another replica may have run.
+ * 4. If a loss goes unnoticed, the tick's lock still refuses the second run.
+ *
+ * One case remains: the backend loses the newest writes of both the record and the lock, and the first replica to act
+ * has never seen those writes, for example because it has just started.
+ */
+import type { LockOwner, TickOutcome } from '../core/lock-event.interface.js';
+
+export const JOB_PREFIX = 'job/';
+export const RUN_PREFIX = 'run/';
+export const SKIPS_PREFIX = 'skips/';
+
+/** How late any tick may start. It is also the largest allowed difference between the clocks of two replicas. */
+export const GRACE_PERIOD_MS = 30_000;
+/** The lifetime of a heartbeat. It is long, because a job may block its event loop for a while. */
+export const HEARTBEAT_TIMEOUT_MS = 30_000;
+/** The largest allowed value of the `catchUpMs` option. */
+export const MAX_CATCH_UP_MS = 7 * 86_400_000;
+/** The longest name of a job, in bytes. The names of its records and the keys of its ticks contain that name. */
+export const MAX_JOB_NAME_BYTES = 800;
+
+/** The value of `job/<name>`. All times are in milliseconds since 1970. */
+export interface JobRecord {
+  /** A replica that finds another format neither writes the record nor runs the job. */
+  readonly format: 1;
+  /** A random ID, which changes whenever the record is created or repaired. */
+  readonly epoch: string;
+  /** Increases with each write. A lower revision in the same epoch shows that the backend has lost writes. */
+  readonly revision: number;
+  /** The name of a `CronSchedule`, `'every <ms>'` or `'once'`. It is null if the job was stopped or removed. */
+  readonly schedule: string | null;
+  /** When this epoch began. Nothing is known about earlier ticks. */
+  readonly knownSince: number;
+  /** Every tick up to this time is accounted for, and never starts again. The cursor never decreases. */
+  readonly cursor: number;
+  /** The runs in progress, at most 40. */
+  readonly running: readonly RunEntry[];
+  /** The last 5 outcomes, and up to 3 older ones that were not successful. The newest is first. */
+  readonly recent: readonly OutcomeEntry[];
+}
+
+/** One attempt to run a tick. */
+export interface RunEntry {
+  /** A random ID, by which a replica recognizes its own write after it has lost the response. */
+  readonly id: string;
+  /** The planned time. */
+  readonly tick: number;
+  /** 1 for the first run of a tick, and higher for a retry after a crash. */
+  readonly attempt: number;
+  readonly startedAt: number;
+  /** The process of the run, as text for `parseOwner`. */
+  readonly owner?: string | undefined;
+}
+
+/** The outcome of a run, or of ticks that did not run. In the second case, `owner` is the process that noticed it. */
+export interface OutcomeEntry extends RunEntry {
+  readonly outcome: TickOutcome;
+  readonly ranMs?: number | undefined;
+  /** Set if the entry stands for several consecutive ticks. `tick` is then the last of them. */
+  readonly gap?: { readonly firstTick: number; readonly count: number } | undefined;
+}
+
+/** The value of `skips/<name>`. It counts the ticks that were skipped because of one run. */
+export interface SkipRecord {
+  /** The name of that run's claim on the key of `@WithoutOverlapping`, or else of its `RunEntry` (`getClaimName`). */
+  readonly claim?: string | undefined;
+  readonly count: number;
+  /** When that run started. */
+  readonly since?: number | undefined;
+  readonly owner?: LockOwner | undefined;
+}
+
+/** Returns the name of the record that holds the heartbeat of a run. */
+export function getRunRecordName({ id }: RunEntry): string {
+  return `${RUN_PREFIX}${id}`;
+}
+
+/** Returns undefined if the value has an unknown format, for example because a newer version has written it. */
+export function parseJobRecord(value: string): JobRecord | undefined {
+  const record = parseObject<JobRecord>(value);
+  const isValid =
+    record?.format === 1 &&
+    [record.revision, record.cursor].every(Number.isFinite) &&
+    [record.running, record.recent].every(Array.isArray);
+  return isValid ? (record as JobRecord) : undefined;
+}
+
+/** Returns undefined if the value has an unknown format. */
+export function parseSkipRecord(value: string): SkipRecord | undefined {
+  const record = parseObject<SkipRecord>(value);
+  return typeof record?.count === 'number' ? { ...record, count: record.count } : undefined;
+}
+
+function parseObject<T>(json: string): Partial<T> | undefined {
+  try {
+    return (JSON.parse(json) as Partial<T> | null) ?? undefined;
+  } catch {
+    return undefined;
+  }
+}

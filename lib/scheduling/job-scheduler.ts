@@ -1,0 +1,265 @@
+import { Logger } from '@nestjs/common';
+import type { ModulesContainer } from '@nestjs/core';
+import { INTERNALS } from '../core/internals.js';
+import type { LockManager } from '../core/lock-manager.js';
+import { onAbort } from '../core/utils/abort.js';
+import { sleep } from '../core/utils/sleep.js';
+import { createInvalidOptionError, validateOptions } from '../core/utils/validate-options.js';
+import { getLockModules } from '../discovery/lock-modules.util.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { formatValue } from '../errors/messages.js';
+import { formatModuleImport } from '../invocation/inject-lock-service.util.js';
+import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
+import type { CronSchedule } from './cron-schedule.js';
+import type { ScheduledJobOptions } from './job-options.interface.js';
+import { SCHEDULED_JOB_RULES, validateJobName } from './job-options.js';
+import { jobOperations } from './job-operations.js';
+import { getCurrentRun, Job, type JobDefinition, type JobTiming } from './job.js';
+import { OverlapGuard } from './overlap-guard.js';
+import { parseCronExpression } from './parse-cron-expression.js';
+
+/** The operation of all jobs of `set`. It omits their names, because the operation is an attribute of metrics. */
+const OPERATION = 'JobScheduler.set';
+/** How often a job with a date compares the date with the wall clock, which may be adjusted meanwhile. */
+const DATE_CHECK_INTERVAL_MS = 60_000;
+
+const logger = new Logger('LockModule');
+const schedulers = new WeakMap<ModulesContainer, JobScheduler>();
+
+interface StartedJob {
+  readonly job: Job;
+  readonly kind: JobTiming['kind'];
+}
+
+/** A job that was added with `set`. */
+interface RuntimeJob {
+  readonly name: string;
+  /** The schedule of the cron expression, or the time of a job that runs once. */
+  readonly schedule: CronSchedule | number;
+  readonly settings: JobSettings;
+  handler: () => unknown;
+  /** Stops the job. It is undefined until the job has started. */
+  stop?: (reason: 'replaced' | 'removed') => Promise<void>;
+}
+
+/** The options of `set` other than the schedule, with their defaults. */
+interface JobSettings {
+  readonly service: string;
+  readonly catchUpMs: number | undefined;
+  readonly crashRetries: number;
+  readonly withoutOverlapping: boolean;
+}
+
+/**
+ * Adds, changes and removes jobs whose schedule is known only at run time. Each tick runs on one replica, with the same
+ * guarantees, `currentTick()` and history as a method with `@OnOneInstance`. LockModule provides this class:
+ *
+ * ```ts
+ * async onModuleInit(): Promise<void> {
+ *   await this.scheduler.set('report', { cron: this.config.getOrThrow('REPORT_CRON') }, () => this.send());
+ * }
+ * ```
+ *
+ * A call affects only this replica, so make the same calls on every replica. Calls for one name take effect in the
+ * order in which they were made. Cron expressions need the package `cron`, but not ScheduleModule.
+ */
+export class JobScheduler {
+  /** The started jobs of each lock service by name, including those of `@OnOneInstance`. */
+  private readonly jobsByService = new Map<LockManager, Map<string, StartedJob>>();
+  private readonly runtimeJobs = new Map<string, RuntimeJob>();
+  /** The last pending call of `set` or `remove` for each name. */
+  private readonly pendingCalls = new Map<string, Promise<unknown>>();
+  /** The names of the jobs with `@OnOneInstance`. It is undefined until the application has started. */
+  private decoratedNames: ReadonlySet<string> | undefined;
+
+  /**
+   * Returns the scheduler of an application. All of its LockModules and decorated jobs share it.
+   *
+   * @internal
+   */
+  static of(modules: ModulesContainer): JobScheduler {
+    const scheduler = schedulers.get(modules) ?? new JobScheduler(modules);
+    schedulers.set(modules, scheduler);
+    return scheduler;
+  }
+
+  /** @internal */
+  constructor(private readonly modules: ModulesContainer) {}
+
+  /**
+   * Adds a job, or replaces the job with this name. If the schedule is unchanged, no tick is lost or repeated. A job
+   * that is set during startup starts after all `onApplicationBootstrap` hooks. An error of the handler is logged.
+   * A date that is more than 30 seconds in the past does not run, and is reported as missed unless it has a record.
+   *
+   * @param name The name of the job, which must be the same in all replicas. At most 800 bytes.
+   * @throws LockConfigError if an argument is invalid, if `cron` is not installed, if no LockModule has the name in
+   * `service`, or if a method with `@OnOneInstance` has this name. An existing job is then left as it is.
+   */
+  async set(name: string, options: ScheduledJobOptions, handler: () => unknown): Promise<void> {
+    // The options are copied, because the caller may change them before this call has its turn.
+    const copiedOptions = { ...options };
+    return this.runInOrder('set', name, async () => {
+      const next = await createRuntimeJob(name, copiedOptions, handler);
+      this.assertNotDecorated(name);
+      this.findLockService(next.settings.service);
+      const previous = this.runtimeJobs.get(name);
+      // An unchanged job keeps running, so that it still notices a crash if the application sets it every few seconds.
+      if (previous !== undefined && getFingerprint(previous) === getFingerprint(next)) {
+        previous.handler = handler;
+        return;
+      }
+      if (previous?.stop !== undefined)
+        await previous.stop(previous.settings.service === next.settings.service ? 'replaced' : 'removed');
+      this.runtimeJobs.set(name, next);
+      if (this.decoratedNames !== undefined) this.startRuntimeJob(next);
+    });
+  }
+
+  /**
+   * Removes a job from this replica. A run that is in progress continues. Resolves to false if there is no such job.
+   *
+   * @throws LockConfigError if a method with `@OnOneInstance` has this name.
+   */
+  async remove(name: string): Promise<boolean> {
+    return this.runInOrder('remove', name, async () => {
+      this.assertNotDecorated(name);
+      const job = this.runtimeJobs.get(name);
+      this.runtimeJobs.delete(name);
+      await job?.stop?.('removed');
+      return job !== undefined;
+    });
+  }
+
+  /** Returns the names of the jobs that were added with `set` on this replica. */
+  list(): readonly string[] {
+    return [...this.runtimeJobs.keys()];
+  }
+
+  /**
+   * Starts the jobs that were set during startup.
+   *
+   * @throws LockConfigError if one of them has the name of a method with `@OnOneInstance`.
+   * @internal
+   */
+  start(decoratedNames: ReadonlySet<string>): void {
+    this.decoratedNames = decoratedNames;
+    for (const name of this.runtimeJobs.keys()) this.assertNotDecorated(name);
+    for (const job of this.runtimeJobs.values()) this.startRuntimeJob(job);
+  }
+
+  /**
+   * Starts a job, unless one with this name and this kind of schedule has been started, and returns the started job.
+   * Both `set` and `@OnOneInstance` start their jobs here.
+   *
+   * @internal
+   */
+  register(locks: LockManager, definition: Omit<JobDefinition, 'logger'>): Job {
+    const jobs = this.jobsByService.get(locks) ?? new Map<string, StartedJob>();
+    this.jobsByService.set(locks, jobs);
+    const existing = jobs.get(definition.name);
+    if (existing?.kind === definition.timing.kind) return existing.job;
+    void existing?.job.stop('replaced');
+    const job = new Job(locks, { ...definition, logger });
+    jobs.set(definition.name, { job, kind: definition.timing.kind });
+    jobOperations.add(definition.operation);
+    // The job must not inherit the locks or the tracing context of the request that has added it.
+    locks[INTERNALS].runtime.runDetached(() => job.start());
+    return job;
+  }
+
+  private startRuntimeJob(runtimeJob: RuntimeJob): void {
+    const { name, schedule, settings } = runtimeJob;
+    const { service, catchUpMs, crashRetries, withoutOverlapping } = settings;
+    const locks = this.findLockService(service);
+    if (locks === undefined) return;
+    const guard = withoutOverlapping ? new OverlapGuard(locks, name, OPERATION) : undefined;
+    const callHandler = (): unknown => runtimeJob.handler.call(undefined);
+    const call = (): unknown => (guard === undefined ? callHandler() : guard.run(callHandler, getCurrentRun()));
+    const timing: JobTiming =
+      typeof schedule === 'number'
+        ? { kind: 'once', isTimeout: false }
+        : { kind: 'cron', getSchedule: () => schedule, isCalledByScheduler: false };
+    const definition = { name, operation: OPERATION, timing, catchUpMs, crashRetries, waitsForCompletion: false, call };
+    const job = this.register(locks, definition);
+    const cancelTimer =
+      typeof schedule === 'number' ? callAt(locks, schedule, () => job.handleScheduledCall(call, schedule)) : undefined;
+    runtimeJob.stop = (reason) => {
+      cancelTimer?.();
+      this.jobsByService.get(locks)?.delete(name);
+      return job.stop(reason);
+    };
+  }
+
+  /**
+   * Returns the lock service with this name, or undefined if a test has replaced it with a mock.
+   *
+   * @throws LockConfigError if no LockModule has this name.
+   */
+  private findLockService(name: string): LockManager | undefined {
+    const module = getLockModules(this.modules).find((each) => each.name === name);
+    if (module !== undefined) return module.service;
+    throw new LockConfigError(`there is no lock service '${name}'. Import ${formatModuleImport(name)}.`);
+  }
+
+  private assertNotDecorated(name: string): void {
+    if (this.decoratedNames?.has(name) !== true) return;
+    throw new LockConfigError(
+      `${formatValue(name)} is the name of a method with @OnOneInstance, which JobScheduler cannot change. Choose ` +
+        'another name.',
+    );
+  }
+
+  /** Runs `call` after the earlier calls for the same name, and adds the name to its configuration errors. */
+  private async runInOrder<T>(method: string, name: string, call: () => Promise<T>): Promise<T> {
+    const result = (this.pendingCalls.get(name) ?? Promise.resolve()).then(call, call);
+    this.pendingCalls.set(name, result);
+    try {
+      return await result;
+    } catch (cause) {
+      if (!(cause instanceof LockConfigError)) throw cause;
+      throw new LockConfigError(`JobScheduler.${method}(${formatValue(name)}): ${cause.message}`, cause.key, { cause });
+    } finally {
+      if (this.pendingCalls.get(name) === result) this.pendingCalls.delete(name);
+    }
+  }
+}
+
+/** @throws LockConfigError if an argument of `set` is invalid. */
+async function createRuntimeJob(
+  name: string,
+  options: ScheduledJobOptions,
+  handler: () => unknown,
+): Promise<RuntimeJob> {
+  const { cron, service = DEFAULT_MODULE_NAME, catchUpMs, crashRetries = 0, withoutOverlapping = false } = options;
+  validateJobName(name);
+  validateOptions(options, SCHEDULED_JOB_RULES);
+  if (cron === undefined) throw createInvalidOptionError('cron', cron, SCHEDULED_JOB_RULES.cron[0]);
+  if (typeof handler !== 'function') throw createInvalidOptionError('the handler', handler, 'a function');
+  if (typeof cron !== 'string' && catchUpMs !== undefined)
+    throw new LockConfigError("catchUpMs needs a cron expression, such as '0 3 * * *'");
+  const schedule = typeof cron === 'string' ? await parseCronExpression(cron, options) : cron.getTime();
+  return { name, schedule, settings: { service, catchUpMs, crashRetries, withoutOverlapping }, handler };
+}
+
+/** Returns a text that is equal for two jobs if they have the same schedule and settings. */
+function getFingerprint({ schedule, settings }: RuntimeJob): string {
+  return JSON.stringify([typeof schedule === 'number' ? schedule : schedule.name, settings]);
+}
+
+/**
+ * Calls `callback` when the wall clock has reached `time`, unless the lock service begins to close before. Returns a
+ * function that cancels the call.
+ */
+function callAt(locks: LockManager, time: number, callback: () => Promise<unknown>): () => void {
+  const { runtime } = locks[INTERNALS];
+  const canceled = new AbortController();
+  const removeListener = onAbort(runtime.closingSignal, () => canceled.abort());
+  const waitAndCall = async (): Promise<void> => {
+    while (!canceled.signal.aborted && runtime.clock.wall() < time)
+      await sleep(runtime, Math.min(time - runtime.clock.wall(), DATE_CHECK_INTERVAL_MS), canceled.signal, true);
+    removeListener();
+    if (!canceled.signal.aborted) await callback();
+  };
+  runtime.runDetached(waitAndCall).catch((error: unknown) => logger.error(error));
+  return () => canceled.abort();
+}

@@ -1,0 +1,258 @@
+/*
+ * The decisions that `job-record.ts` describes, as pure functions. Each takes the current record and returns the next
+ * one, or undefined if there is nothing to write. `JobStore` does the writing.
+ */
+import type { TickOutcome } from '../core/lock-event.interface.js';
+import type { CronSchedule } from './cron-schedule.js';
+import { GRACE_PERIOD_MS, type JobRecord, type OutcomeEntry, type RunEntry } from './job-record.js';
+
+/** The limits of the two lists keep a record below `MAX_RECORD_BYTES`. */
+export const MAX_RUNNING = 40;
+const MAX_RECENT = { latest: 5, olderProblems: 3 };
+
+/** The replica that decides. */
+export interface Writer {
+  /** The time by its wall clock. */
+  readonly now: number;
+  readonly owner: string | undefined;
+  /** The IDs of its entries in `running`. */
+  readonly ownRunIds: ReadonlySet<string>;
+  createId(): string;
+}
+
+/** The next record, and what the writer must do if its write succeeds. */
+export interface Transition {
+  readonly record: JobRecord;
+  /** The new entries of `running`, which the writer runs. */
+  readonly started: readonly RunEntry[];
+  /** The new entries of `recent` that the writer reports. */
+  readonly reported: readonly OutcomeEntry[];
+}
+
+/** What a replica knows about the ticks of a job with a cron expression. */
+export interface CronPlan {
+  readonly schedule: CronSchedule;
+  /** Since when the replica has had this schedule. */
+  readonly since: number;
+  /** When a timer of the replica last fired for a tick. */
+  readonly firedAt: number;
+  readonly catchUpMs: number;
+}
+
+/** A tick of a job without a cron expression. */
+export interface SingleTick {
+  readonly scheduleName: string | null;
+  readonly time: number;
+  readonly deadline: number;
+  /** The calls of different replicas belong to one tick if their times differ by at most this much. */
+  readonly toleranceMs: number;
+}
+
+/** Creates the record of a job that has none, as far as this replica knows. */
+export function createRecord(schedule: string | null, cursor: number, writer: Writer): JobRecord {
+  const epoch = writer.createId();
+  return { format: 1, epoch, revision: 0, schedule, knownSince: writer.now, cursor, running: [], recent: [] };
+}
+
+/** Returns the time from which a tick may no longer start. Only the latest tick gets more than the grace period. */
+export function getDeadline({ schedule, firedAt, catchUpMs }: CronPlan, tick: number): number {
+  const extendedDeadline = Math.max(tick + catchUpMs, firedAt >= tick ? firedAt + GRACE_PERIOD_MS : tick);
+  return Math.max(tick + GRACE_PERIOD_MS, Math.min(extendedDeadline, schedule.getNextTick(tick)));
+}
+
+/**
+ * Moves the cursor over all ticks that are due. The oldest may be missed, and the latest start. Those in between are
+ * skipped if there is no room for them.
+ *
+ * @param maxNewRuns How many runs the writer can start now.
+ */
+export function startDueTicks(
+  record: JobRecord,
+  plan: CronPlan,
+  maxNewRuns: number,
+  writer: Writer,
+): Transition | undefined {
+  const { schedule } = plan;
+  const { now } = writer;
+  const from = getAccountedUntil(record, plan);
+  if (schedule.getNextTick(from) > now) return setSchedule({ ...record, cursor: from }, schedule.name);
+  const latest = schedule.getLatestTick(now);
+  const inTime = listTicks(schedule, Math.max(from, now - GRACE_PERIOD_MS), now);
+  if (inTime.length === 0 && now < getDeadline(plan, latest)) inTime.push(latest);
+  const starting = inTime.slice(Math.max(0, inTime.length - countFreeSlots(record, maxNewRuns)));
+  const missedUntil = (inTime[0] ?? latest + 1) - 1;
+  const skippedUntil = (starting[0] ?? latest + 1) - 1;
+  return addEntries(
+    { ...record, schedule: schedule.name, cursor: latest },
+    starting.map((tick) => createRun(tick, writer)),
+    [
+      ...summarizeTicks('missed', schedule, from, missedUntil, writer),
+      ...summarizeTicks('skipped', schedule, missedUntil, skippedUntil, writer),
+    ],
+  );
+}
+
+/** Moves the cursor to a tick of a job without a cron expression, unless another replica has done so. */
+export function startSingleTick(
+  record: JobRecord,
+  tick: SingleTick,
+  maxNewRuns: number,
+  writer: Writer,
+): Transition | undefined {
+  if (tick.time <= record.cursor + tick.toleranceMs) return undefined;
+  const next = { ...record, schedule: tick.scheduleName, cursor: tick.time };
+  const run = createRun(tick.time, writer);
+  if (writer.now >= tick.deadline) return addEntries(next, [], [{ ...run, outcome: 'missed' }]);
+  if (countFreeSlots(record, maxNewRuns) === 0) return addEntries(next, [], [{ ...run, outcome: 'skipped' }]);
+  return addEntries(next, [run], []);
+}
+
+/** Records the schedule of the job, or null if the application has stopped or removed the job. */
+export function setSchedule(record: JobRecord, schedule: string | null): Transition | undefined {
+  return record.schedule === schedule ? undefined : addEntries({ ...record, schedule }, [], []);
+}
+
+/**
+ * Records the outcome of a run whose method was called. It replaces an earlier outcome of that run, such as 'crashed'.
+ * The writer has already reported the outcome.
+ */
+export function finishRun(record: JobRecord, result: OutcomeEntry): Transition {
+  const running = record.running.filter(({ id }) => id !== result.id);
+  const recent = trimRecent([result, ...record.recent.filter((entry) => !isSameRun(entry, result))]);
+  return addEntries({ ...record, running, recent }, [], []);
+}
+
+/** Records that the writer has not called the method for its run, unless the run already has an outcome. */
+export function cancelRun(record: JobRecord, result: OutcomeEntry): Transition | undefined {
+  const running = record.running.filter(({ id }) => id !== result.id);
+  return running.length === record.running.length ? undefined : addEntries({ ...record, running }, [], [result]);
+}
+
+/** Records that a run of another replica has crashed, and starts the next attempt if `retries` allows it. */
+export function markCrashed(
+  record: JobRecord,
+  run: RunEntry,
+  ranMs: number | undefined,
+  retries: number,
+  writer: Writer,
+): Transition | undefined {
+  const running = record.running.filter(({ id }) => id !== run.id);
+  if (running.length === record.running.length) return undefined;
+  const started = run.attempt <= retries ? [createRun(run.tick, writer, run.attempt + 1)] : [];
+  return addEntries({ ...record, running }, started, [{ ...run, id: writer.createId(), outcome: 'crashed', ranMs }]);
+}
+
+/** Returns whether the record still has a run, and no later attempt has replaced that run. */
+export function isLatestAttempt({ running, recent }: JobRecord, run: RunEntry): boolean {
+  const attempts = [...running, ...recent].filter(({ tick }) => tick === run.tick);
+  return attempts.some((entry) => isSameRun(entry, run)) && attempts.every(({ attempt }) => attempt <= run.attempt);
+}
+
+/** Returns whether the backend has gone back to a state from before `lastSeen`. */
+export function isOlder(record: JobRecord, lastSeen: JobRecord): boolean {
+  if (record.cursor < lastSeen.cursor) return true;
+  return record.epoch === lastSeen.epoch
+    ? record.revision < lastSeen.revision
+    : record.knownSince < lastSeen.knownSince;
+}
+
+/** Returns whether another replica has started a tick that is still in the future by this replica's clock. */
+export function showsFasterClock({ running, recent }: JobRecord, now: number): boolean {
+  return [...running, ...recent.filter(({ outcome }) => outcome !== 'unknown')].some(({ tick }) => tick > now);
+}
+
+/**
+ * Returns the latest time for which another replica may have started a tick. Its clock is ahead by at most the grace
+ * period. If the writer has never seen a tick start early, that clock is also ahead by less than one tick.
+ */
+export function getLatestPossibleStart(now: number, nextTick: number, hasSeenFasterClock: boolean): number {
+  return nextTick > now + GRACE_PERIOD_MS ? now : hasSeenFasterClock ? now + GRACE_PERIOD_MS : nextTick;
+}
+
+/**
+ * Replaces a lost record. The ticks up to `unknownUntil` and the runs of other replicas get the outcome 'unknown'.
+ *
+ * @param plan Undefined if the job is stopped or has no cron expression. Then there are no ticks to report.
+ */
+export function repairRecord(
+  lastSeen: JobRecord,
+  unknownUntil: number,
+  plan: CronPlan | undefined,
+  writer: Writer,
+): Transition {
+  const cursor = Math.max(lastSeen.cursor, unknownUntil);
+  const isOwn = ({ id }: RunEntry): boolean => writer.ownRunIds.has(id);
+  const record = {
+    ...createRecord(plan?.schedule.name ?? lastSeen.schedule, cursor, writer),
+    // The new epoch must count as the later one, even if the clock of the writer is behind.
+    knownSince: Math.max(writer.now, lastSeen.knownSince + 1),
+    running: lastSeen.running.filter(isOwn),
+    recent: lastSeen.recent,
+  };
+  const runs = lastSeen.running.filter((run) => !isOwn(run)).map((run) => ({ ...run, outcome: 'unknown' as const }));
+  const ticks = plan ? summarizeTicks('unknown', plan.schedule, getAccountedUntil(lastSeen, plan), cursor, writer) : [];
+  return addEntries(record, [], [...runs, ...ticks]);
+}
+
+/** Returns the part of a transition that a record contains, or undefined if the transition was not written. */
+export function findWrittenPart({ started, reported }: Transition, record: JobRecord): Transition | undefined {
+  const isIn = (entries: readonly RunEntry[]) => (entry: RunEntry) => entries.some(({ id }) => id === entry.id);
+  const part = {
+    record,
+    started: started.filter(isIn(record.running)),
+    reported: reported.filter(isIn(record.recent)),
+  };
+  return part.started.length + part.reported.length > 0 ? part : undefined;
+}
+
+/** Returns the time after which the ticks of the plan count. A new or restarted schedule has no past. */
+function getAccountedUntil(record: JobRecord, { schedule, since }: CronPlan): number {
+  return record.schedule === schedule.name ? record.cursor : Math.max(record.cursor, since);
+}
+
+function countFreeSlots({ running }: JobRecord, maxNewRuns: number): number {
+  return Math.max(0, Math.min(MAX_RUNNING - running.length, maxNewRuns));
+}
+
+function listTicks(schedule: CronSchedule, after: number, until: number): number[] {
+  const ticks: number[] = [];
+  for (let tick = schedule.getNextTick(after); tick <= until; tick = schedule.getNextTick(tick)) ticks.push(tick);
+  return ticks;
+}
+
+/** Returns one entry for all ticks of a period, or none if the period has no tick. */
+function summarizeTicks(
+  outcome: TickOutcome,
+  schedule: CronSchedule,
+  after: number,
+  until: number,
+  writer: Writer,
+): OutcomeEntry[] {
+  const firstTick = schedule.getNextTick(after);
+  if (firstTick > until) return [];
+  const entry = { ...createRun(schedule.getLatestTick(until), writer), outcome };
+  return [entry.tick > firstTick ? { ...entry, gap: { firstTick, count: schedule.countTicks(after, until) } } : entry];
+}
+
+function createRun(tick: number, writer: Writer, attempt = 1): RunEntry {
+  return { id: writer.createId(), tick, attempt, startedAt: writer.now, owner: writer.owner };
+}
+
+/** Compares without the IDs, because a 'crashed' entry has an ID of the replica that noticed the crash. */
+function isSameRun(a: RunEntry, b: RunEntry): boolean {
+  return a.tick === b.tick && a.attempt === b.attempt && a.startedAt === b.startedAt && a.owner === b.owner;
+}
+
+function addEntries(record: JobRecord, started: readonly RunEntry[], reported: readonly OutcomeEntry[]): Transition {
+  const running = [...record.running, ...started];
+  const recent = trimRecent([...reported.toReversed(), ...record.recent]);
+  return { record: { ...record, revision: record.revision + 1, running, recent }, started, reported };
+}
+
+/** Keeps some older problems too, because a frequent job would displace them before anyone has seen them. */
+function trimRecent(entries: readonly OutcomeEntry[]): readonly OutcomeEntry[] {
+  const problems = entries
+    .slice(MAX_RECENT.latest)
+    .filter(({ outcome }) => !['completed', 'skipped'].includes(outcome));
+  return [...entries.slice(0, MAX_RECENT.latest), ...problems.slice(0, MAX_RECENT.olderProblems)];
+}

@@ -1,0 +1,346 @@
+import { CALL_TIMEOUT_MS } from '../core/backend-call.js';
+import { INTERNALS } from '../core/internals.js';
+import { lockContextStorage } from '../core/lock-context.js';
+import { LockManager } from '../core/lock-manager.js';
+import type { Lock } from '../core/lock.interface.js';
+import type { Runtime } from '../core/runtime.js';
+import { onAbort } from '../core/utils/abort.js';
+import { getRetryDelayMs } from '../core/utils/backoff.js';
+import { sleep } from '../core/utils/sleep.js';
+import { CrashDetector } from './crash-detector.js';
+import type { JobDefinition } from './job-definition.interface.js';
+import { GRACE_PERIOD_MS, type JobRecord, type RunEntry } from './job-record.js';
+import { isConfigError, JobReporter } from './job-reporter.js';
+import { type Decision, JobStore } from './job-store.js';
+import {
+  createRecord,
+  type CronPlan,
+  getDeadline,
+  getLatestPossibleStart,
+  markCrashed,
+  repairRecord,
+  setSchedule,
+  showsFasterClock,
+  startDueTicks,
+  startSingleTick,
+  type Transition,
+  type Writer,
+} from './job-transitions.js';
+import { TickRunner } from './tick-runner.js';
+
+export type { JobDefinition, JobTiming } from './job-definition.interface.js';
+
+const DAY_MS = 86_400_000;
+const RECORD_TTL_MS = { stopped: DAY_MS, normal: 35 * DAY_MS, rare: 400 * DAY_MS };
+/** A job is rare if its next tick is further away than this. */
+const RARE_JOB_MS = 5 * DAY_MS;
+/** How long before a tick the record is read, so that a lost record is repaired without losing that tick. */
+const READ_AHEAD_MS = 2 * GRACE_PERIOD_MS;
+/** How long after a tick the job's own timer fires if a scheduler is expected to call for the tick. */
+const SCHEDULER_DELAY_MS = 1_000;
+/** How long a closing replica waits before it competes for a tick, so that another replica gets the tick. */
+const SHUTDOWN_DELAY_MS = 1_000;
+/** The longest timer. A longer one would not notice that the clock was set, or that the schedule has changed. */
+const MAX_SLEEP_MS = 3_600_000;
+/** Replicas whose `@Timeout` fires within this time run it once. */
+const TIMEOUT_TOLERANCE_MS = 2 * GRACE_PERIOD_MS;
+
+/** A run in this process, as seen by the method and its decorators. */
+export interface Run {
+  readonly job: Job;
+  readonly plannedAt: Date;
+  /** Whether this run retries a run that has crashed. */
+  readonly isRetry: boolean;
+  /**
+   * | State   | Meaning                                                                          |
+   * | ------- | -------------------------------------------------------------------------------- |
+   * | calling | `JobDefinition.call` was called, and the call has not reached the method yet     |
+   * | running | the call has reached the method, or came from the scheduler                      |
+   * | skipped | `@WithoutOverlapping` skipped the method, because an earlier run is still active |
+   */
+  state: 'calling' | 'running' | 'skipped';
+}
+
+/** A tick for which a timer has fired. `body` continues the call of a scheduler. */
+interface DueTick {
+  readonly time: number;
+  readonly deadline: number;
+  readonly body?: (() => unknown) | undefined;
+}
+
+const runsByLock = new WeakMap<Lock, Run>();
+/** The turn of the job that was started last. Each job starts in its own turn of the event loop. */
+const lastStartTurns = new WeakMap<Runtime, Promise<unknown>>();
+
+/** Returns the run that the calling code belongs to, or undefined outside of a run. */
+export function getCurrentRun(): Run | undefined {
+  for (const { lock } of lockContextStorage.getStore()?.walkOutward() ?? [])
+    if (lock && runsByLock.has(lock)) return runsByLock.get(lock);
+  return undefined;
+}
+
+/**
+ * One job on one replica. It decides when to look at the job's record, and runs the ticks that it wins. Read
+ * `job-record.ts` first.
+ */
+export class Job {
+  private readonly runtime: Runtime;
+  private readonly reporter: JobReporter;
+  private readonly store: JobStore;
+  private readonly runner: TickRunner;
+  private readonly crashDetector: CrashDetector;
+  /** Aborts when the job is stopped or the lock service begins to close. */
+  private readonly timers = new AbortController();
+  private readonly createdAt: number;
+  /** Undefined while the job has no active cron expression. */
+  private plan: CronPlan | undefined;
+  /** When the latest competition for ticks began. */
+  private checkedAt = 0;
+  /** Counts the competitions. A newer one replaces an older one that is still waiting for the backend. */
+  private competitionCount = 0;
+  private hasSeenFasterClock = false;
+  private isStopped = false;
+
+  constructor(
+    private readonly locks: LockManager,
+    private readonly definition: JobDefinition,
+  ) {
+    const { runtime, owner } = locks[INTERNALS];
+    const ownerText = owner && JSON.stringify([owner.application, owner.host, owner.pid]);
+    this.runtime = runtime;
+    this.createdAt = this.now;
+    this.reporter = new JobReporter(locks, definition);
+    this.store = new JobStore(runtime, definition.name, ownerText, {
+      restore: (lastSeen, writer) => this.restoreRecord(lastSeen, writer),
+      getTtlMs: (record) => this.getTtlMs(record),
+      onRecord: (record) => this.observe(record),
+      onWritten: (transition) => this.reporter.reportTransition(transition),
+      onError: (error) => this.reporter.reportError(error),
+    });
+    this.runner = new TickRunner(locks, definition, this.store, this.reporter);
+    this.crashDetector = new CrashDetector(runtime, this.store, this.timers.signal, (run, ranMs) =>
+      this.handleCrash(run, ranMs),
+    );
+    const removeListener = onAbort(runtime.closingSignal, () => this.timers.abort());
+    onAbort(this.timers.signal, removeListener);
+  }
+
+  /** Starts the timers. The first read of the record follows in a later turn of the event loop. */
+  start(): void {
+    const { runtime } = this;
+    const { timing } = this.definition;
+    this.refreshPlan(this.now);
+    this.runInBackground(async () => {
+      const turn = Promise.resolve(lastStartTurns.get(runtime)).then(() => this.sleep(0));
+      lastStartTurns.set(runtime, turn);
+      if (!(await turn)) return;
+      if (timing.kind === 'cron') await this.followSchedule(timing.isCalledByScheduler ? SCHEDULER_DELAY_MS : 0);
+      // The record may show a run that has crashed. If the scheduler has already called, the record has been read.
+      else if (this.competitionCount === 0) await this.compete(() => undefined);
+    });
+  }
+
+  /**
+   * Handles a call of a scheduler. If this replica wins the tick, it calls `body`, and returns its result or rethrows
+   * its error. Otherwise it returns undefined.
+   *
+   * @param plannedAt The time of the tick. A job with a cron expression calculates that time itself.
+   */
+  async handleScheduledCall(body: () => unknown, plannedAt = this.now): Promise<unknown> {
+    const { locks, now } = this;
+    const { timing } = this.definition;
+    // A shutdown stops the scheduler, so ask for the schedule before the wait.
+    const plan = this.refreshPlan(now);
+    // The call proves that the latest tick belongs to the schedule.
+    if (plan) this.plan = { ...plan, since: Math.min(plan.since, plan.schedule.getLatestTick(now) - 1) };
+    // A call that already holds a lock does not wait, because it would delay the shutdown.
+    if (locks.isClosing && LockManager.current() === undefined)
+      await sleep(this.runtime, SHUTDOWN_DELAY_MS, undefined, true);
+    if (locks.isClosed || this.isStopped) return undefined;
+    if (timing.kind === 'cron') return plan && this.competeForDueTicks(now, body);
+    const time = Math.floor(plannedAt);
+    // The tick of an interval is the start of the period in which the timer fires, so its deadline counts from now.
+    const deadline = (timing.kind === 'interval' ? now : time) + GRACE_PERIOD_MS;
+    const toleranceMs = timing.kind === 'once' && timing.isTimeout ? TIMEOUT_TOLERANCE_MS : 0;
+    const tick = { scheduleName: this.scheduleName, time, deadline, toleranceMs };
+    return this.compete((record, writer) => startSingleTick(record, tick, this.maxNewRuns, writer), { ...tick, body });
+  }
+
+  /**
+   * Ends the timers. Runs in progress finish. With `'removed'`, the record also notes that the job has no schedule, so
+   * that the ticks until it returns do not count as missed.
+   */
+  async stop(reason: 'replaced' | 'removed'): Promise<void> {
+    this.isStopped = true;
+    this.timers.abort();
+    if (reason === 'replaced') return;
+    const timeout = new AbortController();
+    const write = this.store.update((record) => setSchedule(record, null)).catch(() => undefined);
+    await Promise.race([write, sleep(this.runtime, CALL_TIMEOUT_MS, timeout.signal, true)]);
+    timeout.abort();
+  }
+
+  private get now(): number {
+    return Math.floor(this.runtime.clock.wall());
+  }
+
+  private get maxNewRuns(): number {
+    return this.definition.waitsForCompletion ? Number(this.runner.isIdle) : Infinity;
+  }
+
+  /** The name of the schedule for the record, or null while the job is stopped. */
+  private get scheduleName(): string | null {
+    const { timing } = this.definition;
+    if (timing.kind === 'cron') return this.plan?.schedule.name ?? null;
+    return timing.kind === 'once' ? 'once' : `every ${timing.intervalMs}`;
+  }
+
+  /** Competes when the schedule changes, `READ_AHEAD_MS` before each tick, and `delayMs` after each tick. */
+  private async followSchedule(delayMs: number): Promise<void> {
+    let knownName: string | null = null;
+    let idleMs = 0;
+    let sleepMs: number;
+    do {
+      const { now } = this;
+      const plan = this.refreshPlan(now);
+      if (this.scheduleName !== knownName) this.runInBackground(() => this.competeForDueTicks());
+      knownName = this.scheduleName;
+      if (plan === undefined) {
+        sleepMs = idleMs = Math.min(Math.max(100, 2 * idleMs), GRACE_PERIOD_MS);
+        continue;
+      }
+      const getWakeTime = (tick: number): number =>
+        this.checkedAt < tick - READ_AHEAD_MS ? tick - READ_AHEAD_MS : tick + delayMs;
+      const tick = plan.schedule.getNextTick(this.checkedAt);
+      if (now >= getWakeTime(tick)) this.runInBackground(() => this.competeForDueTicks(now >= tick ? now : undefined));
+      sleepMs = Math.min(getWakeTime(plan.schedule.getNextTick(this.checkedAt)) - this.now, MAX_SLEEP_MS);
+    } while (await this.sleep(sleepMs));
+  }
+
+  /** Asks for the current schedule, and notes since when this replica has had it. */
+  private refreshPlan(now: number): CronPlan | undefined {
+    const { timing, catchUpMs = 0 } = this.definition;
+    const schedule = timing.kind === 'cron' ? timing.getSchedule() : undefined;
+    if (schedule === undefined) this.plan = undefined;
+    else if (schedule.name !== this.plan?.schedule.name) {
+      // The schedule may have been set a moment ago, with a tick since then for which the scheduler has yet to call.
+      const since = Math.max(this.createdAt, now - SCHEDULER_DELAY_MS);
+      this.plan = { schedule, since, firedAt: 0, catchUpMs };
+    }
+    return this.plan;
+  }
+
+  /** @param firedAt When the timer fired, if it fired for a tick. */
+  private competeForDueTicks(firedAt?: number, body?: () => unknown): Promise<unknown> {
+    this.checkedAt = firedAt ?? this.now;
+    const decide: Decision = (record, writer) =>
+      this.plan === undefined ? setSchedule(record, null) : startDueTicks(record, this.plan, this.maxNewRuns, writer);
+    if (firedAt === undefined || this.plan === undefined) return this.compete(decide);
+    this.plan = { ...this.plan, firedAt };
+    const time = this.plan.schedule.getLatestTick(firedAt);
+    return this.compete(decide, { time, deadline: getDeadline(this.plan, time), body });
+  }
+
+  /**
+   * Applies a decision to the record, and runs the ticks that this replica wins. Retries until the backend responds, or
+   * until a newer competition takes over. Returns the result of `due.body`, if that is called.
+   */
+  private async compete(decide: Decision, due?: DueTick): Promise<unknown> {
+    const { locks, runtime, reporter } = this;
+    const competition = (this.competitionCount += 1);
+    const isNeeded = (): boolean => competition === this.competitionCount && !this.isStopped && !locks.isClosed;
+    if (due !== undefined) reporter.expectTick(due.time, due.deadline);
+    for (let failures = 1; isNeeded(); failures += 1) {
+      let result: Promise<unknown> | undefined;
+      try {
+        await this.updateAndRun(decide, isNeeded, (entry) => {
+          const { plan } = this;
+          const deadline = plan ? getDeadline(plan, entry.tick) : (due?.deadline ?? entry.tick + GRACE_PERIOD_MS);
+          if (due?.body !== undefined && entry.tick === due.time) result = this.run(entry, deadline, due.body);
+          else this.runInBackground(() => this.run(entry, deadline));
+        });
+      } catch (error) {
+        if (isConfigError(error)) return void (due && reporter.reportUndecidedTick(due.time));
+        if (await this.sleep(getRetryDelayMs(runtime, failures))) continue;
+        return undefined;
+      }
+      if (competition === this.competitionCount) reporter.endOutage();
+      return result;
+    }
+    return undefined;
+  }
+
+  private handleCrash(run: RunEntry, ranMs: number | undefined): Promise<void> {
+    const { crashRetries, timing } = this.definition;
+    const isActive = timing.kind !== 'cron' || timing.getSchedule() !== undefined;
+    return this.updateAndRun(
+      (record, writer) =>
+        // If this replica has no room for the retry, it leaves the crash to another replica or to a later poll.
+        run.attempt <= crashRetries && this.maxNewRuns === 0
+          ? undefined
+          : markCrashed(record, run, ranMs, isActive ? crashRetries : 0, writer),
+      () => !this.timers.signal.aborted,
+      (retry) => this.runInBackground(() => this.run(retry, Infinity)),
+    );
+  }
+
+  /** Updates the record and starts the won runs. A shutdown waits meanwhile, so that a won run still gets its lock. */
+  private async updateAndRun(decide: Decision, isNeeded: () => boolean, run: (entry: RunEntry) => void): Promise<void> {
+    const pendingCall = this.locks[INTERNALS].addPendingCall();
+    try {
+      for (const entry of await this.store.update(decide, isNeeded)) run(entry);
+    } finally {
+      pendingCall.done();
+    }
+  }
+
+  private run(entry: RunEntry, deadline: number, body?: () => unknown): Promise<unknown> {
+    const plannedAt = new Date(entry.tick);
+    const run: Run = { job: this, plannedAt, isRetry: entry.attempt > 1, state: body ? 'running' : 'calling' };
+    const call = (lock: Lock): unknown => {
+      runsByLock.set(lock, run);
+      return body ? body() : this.definition.call();
+    };
+    return this.runner.run({ entry, deadline, call, wasSkipped: () => run.state === 'skipped' });
+  }
+
+  private restoreRecord(lastSeen: JobRecord | undefined, writer: Writer): Transition {
+    const { plan } = this;
+    const { timing } = this.definition;
+    const { now } = writer;
+    if (lastSeen === undefined) {
+      // If the backend has been down since this replica started, it may have lost ticks that others ran meanwhile.
+      const cursor = plan === undefined ? 0 : this.store.lastFailureAt === -Infinity ? plan.since : now;
+      return { record: createRecord(this.scheduleName, cursor, writer), started: [], reported: [] };
+    }
+    // The record of a job for a distant date may expire before that date, so a loss must not cost the only tick.
+    if (timing.kind === 'once') return repairRecord(lastSeen, lastSeen.cursor, undefined, writer);
+    const nextTick =
+      timing.kind === 'interval'
+        ? now - (now % timing.intervalMs) + timing.intervalMs
+        : plan?.schedule.getNextTick(now);
+    return repairRecord(lastSeen, getLatestPossibleStart(now, nextTick ?? now, this.hasSeenFasterClock), plan, writer);
+  }
+
+  private observe(record: JobRecord): void {
+    this.hasSeenFasterClock ||= showsFasterClock(record, this.now);
+    this.reporter.checkRecord(record, this.scheduleName);
+    this.crashDetector.watch();
+  }
+
+  private getTtlMs({ schedule }: JobRecord): number {
+    if (schedule === null) return RECORD_TTL_MS.stopped;
+    const { now } = this;
+    return RECORD_TTL_MS[(this.plan?.schedule.getNextTick(now) ?? now) - now > RARE_JOB_MS ? 'rare' : 'normal'];
+  }
+
+  /** Returns false if the timers have ended. Without a scheduler, the timer keeps the process alive. */
+  private sleep(delayMs: number): Promise<boolean> {
+    const { timing } = this.definition;
+    return sleep(this.runtime, delayMs, this.timers.signal, timing.kind === 'cron' && !timing.isCalledByScheduler);
+  }
+
+  private runInBackground(task: () => Promise<unknown>): void {
+    this.runtime.runDetached(task).catch((error: unknown) => this.definition.logger.error(error));
+  }
+}

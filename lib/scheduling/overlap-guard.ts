@@ -1,0 +1,61 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { Logger } from '@nestjs/common';
+import { withTimeout } from '../core/backend-call.js';
+import { INTERNALS } from '../core/internals.js';
+import { LockManager } from '../core/lock-manager.js';
+import { runLocked } from '../invocation/run-locked.js';
+import { jobOperations } from './job-operations.js';
+import { GRACE_PERIOD_MS } from './job-record.js';
+import type { Run } from './job.js';
+import { SkipMonitor } from './skip-monitor.js';
+
+/** How long a replica that is shutting down waits before it competes for a run, so that another replica gets it. */
+const SHUTDOWN_DELAY_MS = 1_000;
+
+const logger = new Logger('LockModule');
+
+/** Skips a run of a job while an earlier run is still in progress on any replica. */
+export class OverlapGuard {
+  private readonly skipMonitor: SkipMonitor;
+
+  constructor(
+    private readonly locks: LockManager,
+    private readonly key: string,
+    private readonly operation: string,
+  ) {
+    this.skipMonitor = new SkipMonitor(locks, { name: key, operation }, logger);
+    jobOperations.add(operation);
+  }
+
+  /**
+   * Runs `body` under the lock of the key, or reports a skip if the lock is busy.
+   *
+   * @param run The run of the tick that the call belongs to, or undefined if it belongs to no tick of this job.
+   */
+  async run(body: () => unknown, run: Run | undefined): Promise<unknown> {
+    const { locks, operation } = this;
+    const keys = [this.key];
+    // A mock has no events, and does not know whether the application is shutting down.
+    if (isMock(locks)) return runLocked({ locks, keys, options: { operation, waitMs: 0 }, onBusy: 'skip' }, body);
+    // A call that already holds a lock does not wait, because a tick that this replica has won must run.
+    if (locks.isClosing && LockManager.current() === undefined) {
+      await delay(SHUTDOWN_DELAY_MS);
+      if (locks.isClosed) return undefined;
+    }
+    // A retry waits for the lock, because the crashed run may hold it until its lease expires.
+    const options = { operation, waitMs: run?.isRetry ? Infinity : 0, backendTimeoutMs: GRACE_PERIOD_MS };
+    return runLocked({ locks, keys, options, onBusy: () => this.reportSkip(run) }, body);
+  }
+
+  private async reportSkip(run: Run | undefined): Promise<void> {
+    const { runtime } = this.locks[INTERNALS];
+    if (run !== undefined) run.state = 'skipped';
+    const [holder] = await withTimeout(runtime, () => runtime.backend.inspect(this.key)).catch(() => []);
+    await this.skipMonitor.reportSkip(run?.plannedAt, holder);
+  }
+}
+
+/** Returns whether a test has replaced the lock service with a mock. */
+export function isMock(locks: LockManager): boolean {
+  return typeof locks[INTERNALS]?.runtime?.stage !== 'string';
+}

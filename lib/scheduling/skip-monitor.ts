@@ -1,0 +1,118 @@
+import { withTimeout } from '../core/backend-call.js';
+import { INTERNALS } from '../core/internals.js';
+import { getClaimName, type QueueEntry } from '../core/lock-backend.interface.js';
+import type { LockOwner } from '../core/lock-event.interface.js';
+import type { LockManager } from '../core/lock-manager.js';
+import { parseOwner } from '../core/lock-owner.js';
+import { formatDuration } from '../errors/messages.js';
+import { parseSkipRecord, type SkipRecord, SKIPS_PREFIX } from './job-record.js';
+import { SHARED_NAME_REMEDY } from './job.messages.js';
+
+/** A run that has caused this many skips may hang. */
+export const REPEATED_SKIP_COUNT = 3;
+/** The skip record outlasts the time between two ticks of a weekly job. */
+const SKIP_RECORD_TTL_MS = 8 * 86_400_000;
+
+/**
+ * The run that causes a skip. For `@WithoutOverlapping`, it is the claim that holds the key. For `waitForCompletion`,
+ * it has the `id`, `startedAt` and `owner` of the run's entry in the job record.
+ */
+export type BlockingRun = Pick<QueueEntry, 'id' | 'since' | 'owner'>;
+
+/**
+ * Reports the skipped ticks of one job. A single skip is normal, but a run that hangs makes the job skip for ever. So
+ * the monitor counts the skips that each run causes, and warns at 3, 6, 12 and so on. The replicas share the count in
+ * the skip record, which the dashboard reads too.
+ */
+export class SkipMonitor {
+  /** The last run that caused a skip in this process, and its count. It is used if the record cannot be read. */
+  private lastSkips: SkipRecord | undefined;
+  private hasWarnedOfOtherApplication = false;
+
+  constructor(
+    private readonly locks: LockManager,
+    private readonly job: { readonly name: string; readonly operation: string },
+    private readonly logger: { log(message: string): void; warn(message: string): void },
+  ) {}
+
+  /**
+   * Counts a skip, emits its `'tick'` event and logs it. Backend errors do not cause a rejection.
+   *
+   * @param plannedAt The skipped tick, or undefined if the job has no `@OnOneInstance`.
+   * @param holder The run that is still in progress. If it is not known, the skip is not counted.
+   */
+  async reportSkip(plannedAt: Date | undefined, holder: BlockingRun | undefined): Promise<void> {
+    const { clock, events } = this.locks[INTERNALS].runtime;
+    const { name: job, operation } = this.job;
+    const owner = parseOwner(holder?.owner);
+    const since = holder?.since;
+    const ranMs = since && Math.max(0, clock.wall() - since);
+    const count = holder === undefined ? 0 : await this.countSkip(holder, plannedAt !== undefined);
+    events.emit({
+      type: 'tick',
+      key: job,
+      operation,
+      job,
+      plannedAt,
+      outcome: 'skipped',
+      ranMs,
+      owner,
+      count: 1,
+      firstPlannedAt: undefined,
+      isRepeatedSkip: count >= REPEATED_SKIP_COUNT,
+    });
+    const tickText = plannedAt === undefined ? '' : ` of ${plannedAt.toISOString()}`;
+    const earlierRunText = since === undefined ? 'an earlier run' : `the run of ${new Date(since).toISOString()}`;
+    const locationText = owner === undefined ? '' : ` at ${owner.host} (pid ${owner.pid})`;
+    const durationText = ranMs ? `, for ${formatDuration(ranMs)} now` : '';
+    const reason = `${earlierRunText} is still going on${locationText}${durationText}`;
+    const message = `Skipped \`${job}\`${tickText}, because ${reason}.`;
+    if (isWarningDue(count)) this.logger.warn(`${message} That run has caused ${count} skips. ${HANGING_RUN_REMEDY}`);
+    else this.logger.log(message);
+    this.warnIfOtherApplication(owner);
+  }
+
+  /**
+   * Returns how many skips the run has caused, including this one, and stores that number in the skip record.
+   *
+   * @param isOnlyReplica Whether no other replica skips the same tick. Otherwise, the counts of the replicas must not
+   * be added up, because a single tick would count once for each replica.
+   */
+  private async countSkip({ id, since, owner }: BlockingRun, isOnlyReplica: boolean): Promise<number> {
+    const { runtime } = this.locks[INTERNALS];
+    const { records } = runtime.backend;
+    const name = SKIPS_PREFIX + this.job.name;
+    const claim = getClaimName(id);
+    const getCount = (skips: SkipRecord | undefined): number => (skips?.claim === claim ? skips.count : 0);
+    const stored = await withTimeout(runtime, () => records.read(name)).catch(() => undefined);
+    const storedCount = getCount(stored && parseSkipRecord(stored.value));
+    const count = Math.max(getCount(this.lastSkips), isOnlyReplica ? storedCount : 0) + 1;
+    this.lastSkips = { claim, count, since, owner: parseOwner(owner) };
+    if (count <= storedCount) return count;
+    const next = { value: JSON.stringify(this.lastSkips), ttlMs: SKIP_RECORD_TTL_MS };
+    // A conflict or an error is ignored, because the next skip writes the record again.
+    await withTimeout(runtime, () => records.write(name, next, stored?.version)).catch(() => undefined);
+    return count;
+  }
+
+  private warnIfOtherApplication(owner: LockOwner | undefined): void {
+    const own = this.locks[INTERNALS].owner?.application;
+    const other = owner?.application;
+    if (this.hasWarnedOfOtherApplication || own === undefined || other === undefined || own === other) return;
+    this.hasWarnedOfOtherApplication = true;
+    this.logger.warn(
+      `\`${this.job.name}\` of ${own} was skipped for a run of ${other}, which uses the same key. ` +
+        SHARED_NAME_REMEDY,
+    );
+  }
+}
+
+/** What to do about a run that keeps causing skips. Used by the log and the lock dashboard. */
+export const HANGING_RUN_REMEDY =
+  'If it hangs, restart its replica, and look for what it waited for, such as a request without a timeout. ' +
+  'If it is only slow, schedule the job less often.';
+
+/** Returns whether the count is 3, 6, 12 and so on, so that a frequent job does not flood the log. */
+function isWarningDue(count: number): boolean {
+  return count >= REPEATED_SKIP_COUNT && Number.isInteger(Math.log2(count / REPEATED_SKIP_COUNT));
+}

@@ -1,0 +1,170 @@
+import { INTERNALS } from '../core/internals.js';
+import { RESERVED_KEY_PREFIX } from '../core/keys.js';
+import type { TickOutcome } from '../core/lock-event.interface.js';
+import type { LockManager } from '../core/lock-manager.js';
+import type { Lock } from '../core/lock.interface.js';
+import type { Runtime } from '../core/runtime.js';
+import { getRetryDelayMs } from '../core/utils/backoff.js';
+import { sleep } from '../core/utils/sleep.js';
+import { isLockError } from '../errors/lock.error.js';
+import type { JobDefinition } from './job-definition.interface.js';
+import { GRACE_PERIOD_MS, type RunEntry } from './job-record.js';
+import type { JobReporter } from './job-reporter.js';
+import type { Decision, JobStore } from './job-store.js';
+import { cancelRun, finishRun, isLatestAttempt } from './job-transitions.js';
+import { sendHeartbeats } from './run-heartbeat.js';
+
+/** How long a run waits for its key, which an earlier request of this replica may still occupy. */
+const LOCK_WAIT_MS = 5_000;
+/** How long the key of a tick stays locked after the tick's deadline, for replicas whose clocks are behind. */
+const KEY_RETENTION_MS = 2 * GRACE_PERIOD_MS;
+
+/** A run that this replica has won. */
+export interface WonRun {
+  readonly entry: RunEntry;
+  /** After this time, a backend failure makes the run 'missed'. It is Infinity for a retry. */
+  readonly deadline: number;
+  /** Calls the method. */
+  call(lock: Lock): unknown;
+  /** Returns whether `@WithoutOverlapping` has skipped the method, and has reported that. */
+  wasSkipped(): boolean;
+}
+
+/** Takes the lock of a run that this replica has won, calls the method, and records the outcome. */
+export class TickRunner {
+  private readonly runtime: Runtime;
+  private activeRunCount = 0;
+
+  constructor(
+    private readonly locks: LockManager,
+    private readonly definition: JobDefinition,
+    private readonly store: JobStore,
+    private readonly reporter: JobReporter,
+  ) {
+    this.runtime = locks[INTERNALS].runtime;
+  }
+
+  /** Whether this replica has no run of the job in progress. */
+  get isIdle(): boolean {
+    return this.activeRunCount === 0;
+  }
+
+  /** Returns the result of the method and rethrows its error. Returns undefined if the method was not called. */
+  async run(run: WonRun): Promise<unknown> {
+    const { runtime } = this;
+    const { entry } = run;
+    const pendingCall = this.locks[INTERNALS].addPendingCall();
+    const heartbeat = new AbortController();
+    const heartbeats = runtime.runDetached(() => sendHeartbeats(runtime, entry, heartbeat.signal));
+    const cancelAs =
+      (outcome: TickOutcome): Decision =>
+      (record) =>
+        cancelRun(record, { ...entry, outcome });
+    let recordOutcome = cancelAs('missed');
+    this.activeRunCount += 1;
+    try {
+      return await this.runUnderLock(
+        run,
+        (outcome) => (recordOutcome = cancelAs(outcome)),
+        async (lock) => {
+          const startedAt = runtime.clock.now();
+          let outcome: TickOutcome = 'failed';
+          try {
+            const returnValue = await run.call(lock);
+            outcome = run.wasSkipped() ? 'skipped' : 'completed';
+            return returnValue;
+          } finally {
+            const result = { ...entry, outcome, ranMs: Math.round(runtime.clock.now() - startedAt) };
+            if (outcome !== 'skipped') this.reporter.reportOutcome(result);
+            recordOutcome = (record) => finishRun(record, result);
+          }
+        },
+      );
+    } finally {
+      this.activeRunCount -= 1;
+      // The caller does not wait for the last write, but a shutdown does. The heartbeats continue until then.
+      const pendingWrite = runtime.pendingWork.add();
+      pendingCall.done();
+      void runtime.runDetached(async () => {
+        await this.updateUntilDone(recordOutcome);
+        this.store.forgetRun(entry);
+        heartbeat.abort();
+        await heartbeats;
+        pendingWrite.done();
+      });
+    }
+  }
+
+  /**
+   * Calls `body` under the lock of the run, and retries after backend errors until the deadline.
+   *
+   * @param onRefused Called instead of `body` if the key is taken.
+   */
+  private async runUnderLock(
+    run: WonRun,
+    onRefused: (outcome: TickOutcome) => void,
+    body: (lock: Lock) => Promise<unknown>,
+  ): Promise<unknown> {
+    const { locks, runtime, definition } = this;
+    const { entry, deadline } = run;
+    const key = `${RESERVED_KEY_PREFIX}tick:${this.reporter.getRunName(entry)}`;
+    const isLate = (): boolean => runtime.clock.wall() >= deadline;
+    // If the write that won the run had to be repeated, the backend and not this process has caused the delay.
+    if (isLate() && runtime.clock.now() - this.store.lastFailureAt < GRACE_PERIOD_MS) return undefined;
+    for (let failures = 1; ; failures += 1) {
+      const leftMs = deadline === Infinity ? 0 : Math.max(0, Math.ceil(deadline - runtime.clock.wall()));
+      const minHoldMs = (this.isTimeout ? 0 : leftMs) + KEY_RETENTION_MS;
+      const options = {
+        operation: definition.operation,
+        waitMs: LOCK_WAIT_MS,
+        backendTimeoutMs: LOCK_WAIT_MS,
+        minHoldMs,
+        // The lease is longer than `minHoldMs`, so that a short run needs no renewal.
+        leaseMs: Math.ceil(minHoldMs * 1.25),
+        onLost: 'ignore',
+      } as const;
+      let isGranted = false;
+      try {
+        return await locks[INTERNALS].runReserved(key, options, async (lock) => {
+          isGranted = true;
+          return !isLate() || (await this.confirmOwnership(entry)) ? body(lock) : undefined;
+        });
+      } catch (error) {
+        if (isGranted || !isLockError(error)) throw error;
+        // All ticks of a `@Timeout` have the same key, which an earlier run may hold. Any other key is taken only if
+        // the record has gone back in time.
+        if (error.code === 'LOCK_NOT_ACQUIRED') return void onRefused(this.isTimeout ? 'skipped' : 'unknown');
+        if (error.code !== 'LOCK_BACKEND') throw error;
+        if (!locks.isClosed) await sleep(runtime, getRetryDelayMs(runtime, failures));
+        if (locks.isClosed || isLate()) return undefined;
+      }
+    }
+  }
+
+  private get isTimeout(): boolean {
+    const { timing } = this.definition;
+    return timing.kind === 'once' && timing.isTimeout;
+  }
+
+  /**
+   * Returns whether a run may still start although this process was blocked beyond the deadline. The key of the tick
+   * proves nothing by then, because an earlier claim on it may have expired.
+   */
+  private async confirmOwnership(entry: RunEntry): Promise<boolean> {
+    let isOwner = false;
+    await this.store.update((record) => void (isOwner = isLatestAttempt(record, entry))).catch(() => undefined);
+    return isOwner;
+  }
+
+  private async updateUntilDone(decide: Decision): Promise<void> {
+    const { runtime } = this;
+    for (let failures = 1; runtime.stage !== 'closed'; failures += 1) {
+      try {
+        await this.store.update(decide);
+        return;
+      } catch {
+        await sleep(runtime, getRetryDelayMs(runtime, failures));
+      }
+    }
+  }
+}

@@ -1,0 +1,215 @@
+import { beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { type INestApplication, Inject, Injectable, type OnModuleInit, type Provider } from '@nestjs/common';
+import { Interval, ScheduleModule } from '@nestjs/schedule';
+import { Test } from '@nestjs/testing';
+import {
+  currentTick,
+  JobScheduler,
+  LockConfigError,
+  LockModule,
+  LockService,
+  OnOneInstance,
+  type ScheduledJobOptions,
+} from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { captureError, CriticalSection, LogCollector, startApp } from '../support/apps.js';
+
+const SECOND = 1_000;
+const MINUTE = 60_000;
+const EACH_TEN_SECONDS = { cron: '*/10 * * * * *' };
+
+let backend: MemoryBackend;
+let log: LogCollector;
+/** The planned time of each run, such as `'06:00:10'`. */
+let runs: string[];
+let outcomes: string[];
+
+// The first import of the package must not depend on the timers of a test.
+beforeAll(() => import('cron'));
+beforeEach(() => {
+  jest.useFakeTimers({ now: new Date('2026-12-24T06:00:01Z') });
+  [backend, log, runs, outcomes] = [new MemoryBackend(), new LogCollector(), [], []];
+});
+
+const pass = (ms: number): Promise<void> => jest.advanceTimersByTimeAsync(ms);
+const timeOf = (date: Date | undefined): string => date?.toISOString().slice(11, 19) ?? 'no tick';
+const record = (): number => runs.push(timeOf(currentTick()));
+
+async function startReplica(...providers: Provider[]): Promise<INestApplication> {
+  const app = await startApp({ imports: [LockModule.forRoot({ backend })], providers }, log);
+  app.get(LockService).subscribe((event) => {
+    if (event.type === 'tick') outcomes.push(`${event.job} ${timeOf(event.plannedAt)} ${event.outcome}`);
+  });
+  return app;
+}
+
+/** Starts three replicas, and returns a function that makes a call on each of their schedulers. */
+async function startReplicas() {
+  const schedulers: JobScheduler[] = [];
+  for (let n = 0; n < 3; n += 1) schedulers.push((await startReplica()).get(JobScheduler));
+  return <T>(call: (scheduler: JobScheduler) => T) => Promise.all(schedulers.map(call));
+}
+
+/** Returns a provider that sets the job `report` during startup. */
+function provideReport(options: ScheduledJobOptions): Provider {
+  @Injectable()
+  class Reports implements OnModuleInit {
+    constructor(@Inject(JobScheduler) private readonly scheduler: JobScheduler) {}
+
+    onModuleInit(): Promise<void> {
+      return this.scheduler.set('report', options, record);
+    }
+  }
+  return Reports;
+}
+
+describe('JobScheduler', () => {
+  it('runs each tick on one replica while a job is added, changed and removed', async () => {
+    const onEach = await startReplicas();
+    await onEach((scheduler) => scheduler.set('report', EACH_TEN_SECONDS, record));
+    await pass(20 * SECOND);
+    await onEach((scheduler) => scheduler.set('report', { cron: '*/15 * * * * *' }, record));
+    await pass(25 * SECOND);
+    expect(await onEach((scheduler) => scheduler.list())).toEqual([['report'], ['report'], ['report']]);
+    expect(await onEach((scheduler) => scheduler.remove('report'))).toEqual([true, true, true]);
+    await pass(MINUTE);
+    expect(await onEach((scheduler) => scheduler.remove('report'))).toEqual([false, false, false]);
+    await onEach((scheduler) => scheduler.set('report', { cron: '*/15 * * * * *' }, record));
+    await pass(15 * SECOND);
+    const ticks = ['06:00:10', '06:00:20', '06:00:30', '06:00:45', '06:02:00'];
+    expect([runs, outcomes]).toEqual([ticks, ticks.map((tick) => `report ${tick} completed`)]);
+    expect([log.errors, log.warnings]).toEqual([[], []]);
+  });
+
+  it.each([
+    ['the same options', () => ({})],
+    ['other options', (n: number) => ({ crashRetries: n })],
+  ])('loses and repeats no tick if the job is set each second with %s', async (_what, getOptions) => {
+    const onEach = await startReplicas();
+    for (let n = 0; n < 25; n += 1) {
+      const handler = () => runs.push(`${timeOf(currentTick())} by handler ${n}`);
+      await onEach((scheduler) => scheduler.set('report', { ...EACH_TEN_SECONDS, ...getOptions(n) }, handler));
+      await pass(n === 0 ? SECOND / 2 : SECOND);
+    }
+    expect(runs).toEqual(['06:00:10 by handler 9', '06:00:20 by handler 19']);
+  });
+
+  it('applies the calls for one name in their order, although nobody awaits them', async () => {
+    const scheduler = (await startReplica()).get(JobScheduler);
+    const results = await Promise.allSettled([
+      scheduler.set('report', EACH_TEN_SECONDS, record),
+      scheduler.remove('report'),
+      scheduler.set('report', EACH_TEN_SECONDS, record),
+      scheduler.set('report', { cron: new Date('2026-12-24T06:00:05Z') }, record),
+      scheduler.set('report', { cron: 'never' }, record),
+    ]);
+    await pass(MINUTE);
+    expect(results.slice(1, 2)).toEqual([{ status: 'fulfilled', value: true }]);
+    expect([results.at(-1)?.status, runs]).toEqual(['rejected', ['06:00:05']]);
+  });
+
+  it.each([{ timeZone: 'Asia/Kolkata' }, { utcOffset: 330 }])('reads the expression with %j', async (zone) => {
+    await startReplica(provideReport({ cron: '31 11 * * *', ...zone }));
+    await pass(2 * MINUTE);
+    expect(runs).toEqual(['06:01:00']);
+  });
+
+  it('runs a job with a date once, also if a replica sets it again later', async () => {
+    const provider = provideReport({ cron: new Date('2026-12-24T06:03:00Z') });
+    await startReplica(provider);
+    await startReplica(provider);
+    await pass(10 * MINUTE);
+    await startReplica(provider);
+    await pass(MINUTE);
+    expect([outcomes, log.errors]).toEqual([['report 06:03:00 completed'], []]);
+  });
+
+  it('catches up on a tick for which no replica was running', async () => {
+    const provider = provideReport({ cron: '5 6 * * *', timeZone: 'UTC', catchUpMs: 60 * MINUTE });
+    const app = await startReplica(provider);
+    await pass(SECOND);
+    await Promise.all([app.close(), pass(10 * MINUTE)]);
+    await startReplica(provider);
+    await pass(SECOND);
+    expect(runs).toEqual(['06:05:00']);
+  });
+
+  it('skips ticks with withoutOverlapping while an earlier run is in progress', async () => {
+    const onEach = await startReplicas();
+    const room = new CriticalSection();
+    const options = { ...EACH_TEN_SECONDS, withoutOverlapping: true };
+    await onEach((scheduler) => scheduler.set('report', options, () => room.run()));
+    await pass(20 * SECOND);
+    room.open();
+    await pass(10 * SECOND);
+    expect(outcomes).toEqual(['report 06:00:20 skipped', 'report 06:00:10 completed', 'report 06:00:30 completed']);
+  });
+
+  it('lets a handler remove its own job, and logs its error', async () => {
+    const scheduler = (await startReplica()).get(JobScheduler);
+    await scheduler.set('report', EACH_TEN_SECONDS, async () => {
+      await scheduler.remove('report');
+      throw new Error('out of paper');
+    });
+    await pass(MINUTE);
+    expect([outcomes, log.errors]).toEqual([['report 06:00:10 failed'], [new Error('out of paper')]]);
+  });
+
+  it('uses the lock service in service, and not the locks of the caller', async () => {
+    const other = new MemoryBackend();
+    const imports = [LockModule.forRoot({ backend }), LockModule.forRoot({ name: 'other', backend: other })];
+    const app = await startApp({ imports });
+    const options = { ...EACH_TEN_SECONDS, service: 'other' };
+    await app.get(LockService).run('admin', () => app.get(JobScheduler).set('report', options, record));
+    await pass(10 * SECOND);
+    expect([runs, await backend.records.read('job/report')]).toEqual([['06:00:10'], undefined]);
+    expect(await other.records.read('job/report')).toBeDefined();
+  });
+
+  it('never calls the handler if the lock service is a mock', async () => {
+    const module = await Test.createTestingModule({
+      imports: [LockModule.forRoot()],
+      providers: [provideReport(EACH_TEN_SECONDS)],
+    })
+      .overrideProvider(LockService)
+      .useValue({})
+      .compile();
+    await module.init();
+    await pass(MINUTE);
+    await module.close();
+    expect(runs).toEqual([]);
+  });
+
+  it.each<[message: string, options: object, name?: string]>([
+    ['cron must be a cron expression or a valid Date, not undefined', {}],
+    ['cron must be a cron expression or a valid Date', { cron: new Date(Number.NaN) }],
+    ['the schedule "61 * * * *" is invalid', { cron: '61 * * * *' }],
+    ['the schedule "0 0 30 2 *" is invalid', { cron: '0 0 30 2 *' }],
+    ['Invalid timezone', { ...EACH_TEN_SECONDS, timeZone: 'Europe/Atlantis' }],
+    ['unknown option "key"', { ...EACH_TEN_SECONDS, key: 'other' }],
+    ['catchUpMs needs a cron expression', { cron: new Date(0), catchUpMs: MINUTE }],
+    ["there is no lock service 'other'", { ...EACH_TEN_SECONDS, service: 'other' }],
+    ['is longer than 800 bytes', EACH_TEN_SECONDS, 'ä'.repeat(401)],
+  ])('rejects a wrong argument: %s', async (...[message, options, name = 'report']) => {
+    const scheduler = (await startReplica()).get(JobScheduler);
+    const error = await captureError(scheduler.set(name, options as ScheduledJobOptions, record));
+    expect(error).toBeInstanceOf(LockConfigError);
+    expect([(error as Error).message, scheduler.list()]).toEqual([expect.stringContaining(message), []]);
+  });
+
+  it('refuses the name of a decorated job, during and after startup', async () => {
+    @Injectable()
+    class Jobs {
+      @Interval(MINUTE)
+      @OnOneInstance({ key: 'report' })
+      async send(): Promise<void> {}
+    }
+    const start = (...providers: Provider[]) =>
+      startApp({ imports: [ScheduleModule.forRoot(), LockModule.forRoot()], providers });
+    const message = 'is the name of a method with @OnOneInstance';
+    await expect(start(Jobs, provideReport(EACH_TEN_SECONDS))).rejects.toThrow(message);
+    const scheduler = (await start(Jobs)).get(JobScheduler);
+    await expect(scheduler.set('report', EACH_TEN_SECONDS, record)).rejects.toThrow(message);
+    await expect(scheduler.remove('report')).rejects.toThrow(message);
+  });
+});

@@ -1,0 +1,171 @@
+import { describe, expect, it } from '@jest/globals';
+import { CronTime } from 'cron';
+import { SeededRandom } from '../kernel/seeded-random.js';
+import { Cluster, type JobSettings } from './cluster.js';
+
+const SECOND = 1_000;
+const MINUTE = 60 * SECOND;
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+/** Half a second after midnight, so that no tick is due when the replicas start. */
+const START = Date.parse('2027-03-01T00:00:00.500Z');
+const EVERY_SECOND = '* * * * * *';
+
+/** Starts one replica for each clock error. */
+function startCluster(cron: string, clockErrorsMs: readonly number[], settings: Partial<JobSettings> = {}, seed = 1) {
+  const job = { cronTime: new CronTime(cron, 'UTC'), runMs: 100, ...settings };
+  const cluster = new Cluster(job, new SeededRandom(seed), START);
+  for (const [at, clockErrorMs] of clockErrorsMs.entries()) cluster.start(at, { clockErrorMs });
+  const pass = (ms: number): Promise<void> => cluster.advanceTo(cluster.now + ms);
+  return { cluster, pass };
+}
+
+const getOutcomes = ({ events }: Cluster): string[] => events.map(({ outcome }) => outcome);
+const findRepeatedTicks = ({ runs }: Cluster): number[] =>
+  runs.map(({ plannedAt }) => plannedAt).filter((tick, index, ticks) => ticks.indexOf(tick) !== index);
+
+describe('a job whose backend loses data', () => {
+  const CLOCKS = [
+    [0, 0],
+    [0, 300, -400],
+    [0, 1_500],
+    [-14_000, 0, 14_000],
+  ];
+
+  it.each(CLOCKS.flatMap((clocks) => [false, true].map((isRollback) => ({ clocks, isRollback }))))(
+    'repeats no tick and reports no crash, with clock errors $clocks, rollback: $isRollback',
+    async ({ clocks, isRollback }) => {
+      for (let seed = 1; seed <= 5; seed += 1) {
+        const { cluster, pass } = startCluster(EVERY_SECOND, clocks, { crashRetries: 1 }, seed);
+        await pass(5 * SECOND);
+        const restoreSnapshot = await cluster.takeSnapshot();
+        await pass(10 * SECOND + seed * 190);
+        cluster.flush();
+        if (isRollback) await restoreSnapshot();
+        await pass(70 * SECOND);
+        expect(findRepeatedTicks(cluster)).toEqual([]);
+        expect(new Set(getOutcomes(cluster).slice(-20))).toEqual(new Set(['completed']));
+        expect(getOutcomes(cluster)).toContain('unknown');
+        expect(getOutcomes(cluster)).not.toContain('crashed');
+      }
+    },
+  );
+
+  it('does not repeat the ticks that a faster clock has started while this replica was paused', async () => {
+    const { cluster, pass } = startCluster(EVERY_SECOND, [0, 20 * SECOND]);
+    await pass(10 * SECOND);
+    cluster.replicas[0]!.machine.stall(5 * SECOND);
+    await pass(4 * SECOND);
+    cluster.replicas[1]!.machine.crash();
+    cluster.flush();
+    await pass(MINUTE);
+    expect(findRepeatedTicks(cluster)).toEqual([]);
+    expect(cluster.runs.at(-1)!.plannedAt).toBeGreaterThan(cluster.now - SECOND);
+  });
+
+  it('runs the next tick of a daily job, and catches up again afterwards', async () => {
+    const { cluster, pass } = startCluster('0 6 * * *', [0], { catchUpMs: HOUR });
+    await pass(7 * HOUR);
+    cluster.flush();
+    await pass(DAY);
+    cluster.replicas[0]!.machine.crash();
+    await pass(DAY - 30 * MINUTE);
+    cluster.start(0);
+    await pass(MINUTE);
+    expect([getOutcomes(cluster), cluster.errors]).toEqual([['completed', 'completed', 'completed'], []]);
+  });
+
+  it('is stopped by the lock of the tick if only a new replica sees the older record', async () => {
+    const { cluster, pass } = startCluster('0 6 * * *', [0]);
+    await pass(HOUR);
+    const restoreSnapshot = await cluster.takeSnapshot();
+    await pass(5 * HOUR + SECOND);
+    cluster.replicas[0]!.machine.crash();
+    await restoreSnapshot();
+    cluster.start(0, { clockErrorMs: 0 });
+    await pass(MINUTE);
+    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([1, ['completed', 'unknown']]);
+  });
+});
+
+describe('a job', () => {
+  it.each([1, 2])('runs a tick once if %d responses to its writes are lost', async (count) => {
+    const { cluster, pass } = startCluster('* * * * *', [0, 0]);
+    await pass(30 * SECOND);
+    cluster.responsesToLose = count;
+    await pass(80 * SECOND);
+    expect([cluster.responsesToLose, cluster.runs.length, getOutcomes(cluster)]).toEqual([0, 1, ['completed']]);
+  });
+
+  it('runs a tick that it has won, although its event loop is then blocked beyond the deadline', async () => {
+    const { cluster, pass } = startCluster('0 * * * *', [0]);
+    await cluster.advanceTo(START + HOUR - 500 + 4.5);
+    cluster.replicas[0]!.machine.stall(3 * MINUTE);
+    expect(cluster.runs).toEqual([]);
+    await pass(5 * MINUTE);
+    expect(getOutcomes(cluster)).toEqual(['completed']);
+  });
+
+  it('logs one line for 100 s without a replica', async () => {
+    const { cluster, pass } = startCluster(EVERY_SECOND, [0, 0]);
+    await pass(5 * SECOND);
+    for (const { machine } of cluster.replicas) machine.crash();
+    await pass(100 * SECOND);
+    for (const at of [0, 1]) cluster.start(at, { clockErrorMs: 0 });
+    await pass(5 * SECOND);
+    expect(cluster.errors).toEqual([
+      expect.stringContaining('`job` ran on no replica from 2027-03-01T00:00:06Z to 2027-03-01T00:01:15Z (70 ticks).'),
+    ]);
+    expect(cluster.runs).toHaveLength(110 - 70);
+  });
+
+  it('logs that it is overdue once for an outage, and the gap after it', async () => {
+    const { cluster, pass } = startCluster(EVERY_SECOND, [0]);
+    await pass(5 * SECOND);
+    cluster.isBackendUp = false;
+    await pass(100 * SECOND);
+    cluster.isBackendUp = true;
+    await pass(5 * SECOND);
+    expect(cluster.errors).toEqual([
+      expect.stringContaining('is overdue'),
+      expect.stringContaining('on no replica from'),
+    ]);
+  });
+
+  it('has no missed ticks for the time in which it was removed', async () => {
+    const { cluster, pass } = startCluster('* * * * *', [0]);
+    await pass(70 * SECOND);
+    void cluster.replicas[0]!.job.stop('removed');
+    await pass(HOUR);
+    cluster.start(0, { clockErrorMs: 0 });
+    await pass(MINUTE);
+    expect(getOutcomes(cluster)).toEqual(['completed', 'completed']);
+  });
+
+  it('runs the ticks of two schedules once during a deploy, and warns if both remain', async () => {
+    const { cluster, pass } = startCluster('*/2 * * * *', [0]);
+    await pass(10 * SECOND);
+    cluster.start(1, { clockErrorMs: 0, cronTime: new CronTime('*/3 * * * *', 'UTC') });
+    await pass(9 * MINUTE);
+    expect(cluster.runs.map(({ plannedAt }) => new Date(plannedAt).getUTCMinutes())).toEqual([2, 3, 4, 6, 8, 9]);
+    expect([cluster.errors, cluster.warnings]).toEqual([[], []]);
+    await pass(HOUR);
+    expect(cluster.warnings).toEqual(Array(2).fill(expect.stringContaining('on another replica')));
+  });
+
+  it('warns once if another application takes its ticks', async () => {
+    const { cluster, pass } = startCluster(EVERY_SECOND, [200]);
+    cluster.start(1, { clockErrorMs: 0, application: 'billing' });
+    await pass(10 * SECOND);
+    expect(cluster.warnings).toEqual([expect.stringContaining('`job` of billing shares its ticks with a job of shop')]);
+  });
+
+  it('warns if a wrong clock has moved its cursor into the future', async () => {
+    const { cluster, pass } = startCluster('* * * * *', [DAY]);
+    await pass(SECOND);
+    cluster.replicas[0]!.machine.crash();
+    cluster.start(0);
+    await pass(5 * MINUTE);
+    expect(cluster.warnings).toEqual([expect.stringContaining('`job` does not run until 2027-03-02T')]);
+  });
+});

@@ -1,0 +1,211 @@
+import { describe, expect, it } from '@jest/globals';
+import { randomUUID } from 'node:crypto';
+import { MAX_RECORD_BYTES } from '../../../lib/core/record-store.interface.js';
+import type { CronSchedule } from '../../../lib/scheduling/cron-schedule.js';
+import { type JobRecord, parseJobRecord, type RunEntry } from '../../../lib/scheduling/job-record.js';
+import {
+  cancelRun,
+  createRecord,
+  type CronPlan,
+  findWrittenPart,
+  finishRun,
+  getLatestPossibleStart,
+  isLatestAttempt,
+  isOlder,
+  markCrashed,
+  MAX_RUNNING,
+  repairRecord,
+  startDueTicks,
+  startSingleTick,
+  type Transition,
+  type Writer,
+} from '../../../lib/scheduling/job-transitions.js';
+
+// The tests give all times in seconds.
+const SECOND = 1_000;
+
+function every(seconds: number): CronSchedule {
+  const periodMs = seconds * SECOND;
+  const getIndex = (time: number): number => Math.floor(time / periodMs);
+  return {
+    name: `every ${seconds} s`,
+    getNextTick: (time) => (getIndex(time) + 1) * periodMs,
+    getLatestTick: (time) => getIndex(time) * periodMs,
+    countTicks: (after, until) => getIndex(until) - getIndex(after),
+  };
+}
+
+function at(seconds: number, overrides: Partial<Writer> = {}): Writer {
+  return { now: seconds * SECOND, owner: undefined, ownRunIds: new Set(), createId: randomUUID, ...overrides };
+}
+
+function createPlan(period: number, overrides: Partial<CronPlan> = {}): CronPlan {
+  return { schedule: every(period), since: 0, firedAt: 0, catchUpMs: 0, ...overrides };
+}
+
+/** Returns a record whose tick at 100 s is running. */
+function startRun(): { record: JobRecord; run: RunEntry } {
+  const { record, started } = startDueTicks(createRecord('every 100 s', 0, at(0)), createPlan(100), 1, at(100))!;
+  return { record, run: started[0]! };
+}
+
+function summarize(transition: Transition | undefined): string | undefined {
+  if (transition === undefined) return undefined;
+  const { record, reported, started } = transition;
+  return [
+    ...reported.map(({ outcome, tick, gap }) =>
+      gap ? `${outcome} ${gap.firstTick / SECOND}-${tick / SECOND} (${gap.count})` : `${outcome} ${tick / SECOND}`,
+    ),
+    ...started.map(({ tick, attempt }) => `start ${tick / SECOND}${attempt > 1 ? `#${attempt}` : ''}`),
+    `cursor ${record.cursor / SECOND}`,
+  ].join(', ');
+}
+
+describe('startDueTicks', () => {
+  it.each([
+    { what: 'no tick is due', plan: createPlan(100), now: 99, expected: undefined },
+    { what: 'a tick is due', plan: createPlan(100), now: 100, expected: 'start 100, cursor 100' },
+    { what: 'a tick is 29 s old', plan: createPlan(100), now: 129, expected: 'start 100, cursor 100' },
+    { what: 'a tick is 30 s old', plan: createPlan(100), now: 130, expected: 'missed 100, cursor 100' },
+    {
+      what: 'the timer fired late',
+      plan: createPlan(100, { firedAt: 170 * SECOND }),
+      now: 171,
+      expected: 'start 100, cursor 100',
+    },
+    {
+      what: 'catchUpMs covers several ticks',
+      plan: createPlan(100, { catchUpMs: 900 * SECOND }),
+      now: 350,
+      expected: 'missed 100-200 (2), start 300, cursor 300',
+    },
+    {
+      what: 'several ticks are young',
+      plan: createPlan(20),
+      now: 105,
+      expected: 'missed 20-60 (3), start 80, start 100, cursor 100',
+    },
+    {
+      what: 'there is room for one run',
+      plan: createPlan(10),
+      now: 40,
+      room: 1,
+      expected: 'missed 10, skipped 20-30 (2), start 40, cursor 40',
+    },
+    { what: 'there is no room', plan: createPlan(10), now: 10, room: 0, expected: 'skipped 10, cursor 10' },
+    {
+      what: 'the schedule is new',
+      plan: createPlan(10, { since: 95 * SECOND }),
+      stored: 'other',
+      now: 96,
+      expected: 'cursor 95',
+    },
+    {
+      what: 'the job was stopped',
+      plan: createPlan(10, { since: 95 * SECOND }),
+      stored: null,
+      now: 100,
+      expected: 'start 100, cursor 100',
+    },
+  ])('decides "$expected" if $what', ({ plan, now, room = Infinity, stored = plan.schedule.name, expected }) => {
+    expect(summarize(startDueTicks(createRecord(stored, 0, at(0)), plan, room, at(now)))).toBe(expected);
+  });
+
+  it('never moves the cursor back, even for another schedule', () => {
+    expect(summarize(startDueTicks(startRun().record, createPlan(7), 1, at(99)))).toBe('cursor 100');
+  });
+
+  it('skips ticks before the record gets too large', () => {
+    const owner = JSON.stringify(['"'.repeat(23), 'h'.repeat(58), 2 ** 31]);
+    const start = 1_800_000_000;
+    let record = createRecord('every 1 s', start * SECOND, at(start));
+    for (let outages = 1; outages <= 12; outages += 1)
+      record = startDueTicks(record, createPlan(1), Infinity, at(start + 100 * outages, { owner }))!.record;
+    expect([record.running.length, record.recent.length]).toEqual([MAX_RUNNING, 8]);
+    expect(Buffer.byteLength(JSON.stringify(record))).toBeLessThan(MAX_RECORD_BYTES);
+  });
+});
+
+describe('startSingleTick', () => {
+  it.each([
+    { time: 100, now: 100, expected: undefined },
+    { time: 160, now: 160, expected: undefined },
+    { time: 161, now: 161, expected: 'start 161, cursor 161' },
+    { time: 161, now: 191, expected: 'missed 161, cursor 161' },
+  ])('decides "$expected" for the tick $time at $now', ({ time, now, expected }) => {
+    const tick = {
+      scheduleName: 'once',
+      time: time * SECOND,
+      deadline: (time + 30) * SECOND,
+      toleranceMs: 60 * SECOND,
+    };
+    expect(summarize(startSingleTick(startRun().record, tick, 1, at(now)))).toBe(expected);
+  });
+});
+
+describe('a crashed run', () => {
+  it('is retried by one replica, as often as allowed', () => {
+    const { record, run } = startRun();
+    const first = markCrashed(record, run, undefined, 1, at(140))!;
+    expect(summarize(first)).toBe('crashed 100, start 100#2, cursor 100');
+    expect(markCrashed(first.record, run, undefined, 1, at(141))).toBeUndefined();
+    expect(summarize(markCrashed(first.record, first.started[0]!, undefined, 1, at(180)))).toBe(
+      'crashed 100, cursor 100',
+    );
+  });
+
+  it.each([0, 1])('may still start only if it has no retry, with %d retries', (retries) => {
+    const { record, run } = startRun();
+    expect(isLatestAttempt(markCrashed(record, run, undefined, retries, at(140))!.record, run)).toBe(retries === 0);
+  });
+
+  it('is corrected if it ends after all, but is not also reported as missed', () => {
+    const { record, run } = startRun();
+    const crashed = markCrashed(record, run, undefined, 0, at(140))!.record;
+    expect(finishRun(crashed, { ...run, outcome: 'completed' }).record.recent).toEqual([
+      { ...run, outcome: 'completed' },
+    ]);
+    expect(cancelRun(crashed, { ...run, outcome: 'missed' })).toBeUndefined();
+  });
+
+  it('is recognized only by the replica whose write has succeeded', () => {
+    const { record, run } = startRun();
+    const [won, lost] = [markCrashed(record, run, 1, 1, at(140))!, markCrashed(record, run, 1, 1, at(140))!];
+    expect([findWrittenPart(won, won.record), findWrittenPart(lost, won.record)]).toEqual([won, undefined]);
+  });
+});
+
+describe('a lost record', () => {
+  it.each([
+    { change: {}, expected: false },
+    { change: { revision: 0 }, expected: true },
+    { change: { revision: 9, cursor: 0 }, expected: true },
+    { change: { epoch: 'later', revision: 0, knownSince: 1 }, expected: false },
+    { change: { epoch: 'earlier', revision: 9, knownSince: -1 }, expected: true },
+  ])('is $expected for a record with $change', ({ change, expected }) => {
+    const { record } = startRun();
+    expect(isOlder({ ...record, ...change }, record)).toBe(expected);
+  });
+
+  it.each([
+    { nextTick: 31, hasSeenFasterClock: true, expected: 0 },
+    { nextTick: 1, hasSeenFasterClock: false, expected: 1 },
+    { nextTick: 1, hasSeenFasterClock: true, expected: 30 },
+  ])(
+    'makes the next $expected s unknown, with the next tick in $nextTick s',
+    ({ nextTick, hasSeenFasterClock, expected }) => {
+      expect(getLatestPossibleStart(0, nextTick * SECOND, hasSeenFasterClock)).toBe(expected * SECOND);
+    },
+  );
+
+  it("reports the ticks since then and the runs of others as unknown, and keeps the writer's runs", () => {
+    const { record, run } = startRun();
+    const repair = (writer: Writer): Transition => repairRecord(record, 310 * SECOND, createPlan(100), writer);
+    expect(summarize(repair(at(310)))).toBe('unknown 100, unknown 200-300 (2), cursor 310');
+    expect(repair(at(310, { ownRunIds: new Set([run.id]) })).record.running).toEqual([run]);
+  });
+});
+
+it.each(['', 'null', '{"format":2}', '{"format":1}'])('does not take %j for the record of a job', (value) => {
+  expect(parseJobRecord(value)).toBeUndefined();
+});
