@@ -3,6 +3,7 @@ import { ModulesContainer } from '@nestjs/core';
 import { MemoryBackend } from './backends/memory/memory.backend.js';
 import type { LockBackend } from './core/lock-backend.interface.js';
 import type { LockManagerOptions } from './core/lock-options.interface.js';
+import { getApplicationName } from './discovery/application-name.util.js';
 import { LockConfigError } from './errors/lock-config.error.js';
 import { getLockServiceToken } from './invocation/get-lock-service-token.util.js';
 import type { LockModuleOptions } from './lock-module-options.interface.js';
@@ -33,7 +34,17 @@ function createManagerOptions(options: LockModuleOptions, name: string): LockMan
   // If an options factory lacks its `return` statement, fail instead of silently using the defaults.
   assertFactoryOptions(options, 'LockModule');
   const { backend = createDefaultBackend(name), errorResponseFactory: _, drainOnShutdown: __, ...rest } = options;
-  return { ...rest, backend, name };
+  return { ...rest, backend, name, owner: addApplicationName(rest.owner) };
+}
+
+/**
+ * Adds the default name of the application. It takes precedence over `npm_package_name`, so that a replica has the same
+ * name whether npm or node starts it. An invalid option is returned unchanged, so that the lock manager rejects it.
+ */
+function addApplicationName(owner: LockManagerOptions['owner'] = {}): LockManagerOptions['owner'] {
+  if (typeof owner !== 'object' || owner === null || Array.isArray(owner) || owner.application !== undefined)
+    return owner;
+  return { ...owner, application: getApplicationName() };
 }
 
 /**

@@ -126,7 +126,8 @@ export interface LockManagerOptions {
   /**
    * How this process is described in `inspect` and on the dashboard. The description consists of the application name,
    * the host name, the process ID and the caller's `operation`. Set `false` to store no description. Default: `{}`,
-   * which takes the application name from the environment variable `npm_package_name`.
+   * with which LockModule takes the application name from the package.json nearest to the entry script, or else to
+   * the working directory. Without such a file or without LockModule, the name is that in `npm_package_name`.
    */
   readonly owner?: false | { readonly application?: string | undefined } | undefined;
   /**

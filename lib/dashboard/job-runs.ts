@@ -87,7 +87,7 @@ async function readSkips(
     const job = name.slice(SKIPS_PREFIX.length);
     const record = parseSkipRecord(value);
     if (record === undefined || record.count < REPEATED_SKIP_COUNT) continue;
-    const isCause = ({ id }: { readonly id: string }): boolean => getClaimName(id) === record.claim;
+    const isCause = ({ id }: { readonly id: string }): boolean => getClaimName(id) === record.blockingRunId;
     const isInProgress =
       runsByJob.get(job)?.some((run) => run.outcome === 'running' && isCause(run)) ||
       (await backend.inspect(job)).some(isCause);

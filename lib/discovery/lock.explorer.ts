@@ -46,7 +46,7 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
   /** Starts the jobs first, because a job can fail the startup, and a failed application must not keep a leader. */
   onApplicationBootstrap(): void {
     clearTimeout(this.bootstrapTimer);
-    const jobs = getEffectiveUsages(this.usages).filter(({ declaration }) => declaration.needsScheduledTimes);
+    const jobs = getEffectiveUsages(this.usages).filter(({ declaration }) => declaration.isOnOneInstance);
     for (const { declaration, instance } of jobs) {
       checkScheduleVersion(declaration.operation, Reflect.get(instance, declaration.name) as object, this.modules);
       declaration.start?.(instance);
@@ -59,6 +59,7 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
 
   onModuleDestroy(): void {
     this.isClosing = true;
+    JobScheduler.of(this.modules).beginShutdown();
     clearTimeout(this.bootstrapTimer);
   }
 

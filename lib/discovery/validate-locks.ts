@@ -121,12 +121,12 @@ export function getEffectiveUsages(usages: readonly DecoratorUsage[]): InstanceU
   const effective: InstanceUsage[] = [];
   for (const usage of usages) {
     const { instance, declaration } = usage;
-    const { kind, name, needsScheduledTimes } = declaration;
+    const { kind, name, isOnOneInstance } = declaration;
     if (instance === undefined || (kind !== 'job' && kind !== 'leader')) continue;
     const replacesUsage = (other: InstanceUsage): boolean =>
       other.instance === instance &&
       other.declaration.name === name &&
-      other.declaration.needsScheduledTimes === needsScheduledTimes;
+      other.declaration.isOnOneInstance === isOnOneInstance;
     if (kind === 'leader' || !effective.some(replacesUsage)) effective.push({ ...usage, instance });
   }
   return effective;
@@ -136,7 +136,7 @@ export function getEffectiveUsages(usages: readonly DecoratorUsage[]): InstanceU
 function* getKeyErrors(usages: readonly InstanceUsage[]): Iterable<string> {
   const usagesByKey = new Map<string, InstanceUsage[]>();
   for (const usage of usages) {
-    const { getKey, configError, operation, kind, needsScheduledTimes, service } = usage.declaration;
+    const { getKey, configError, operation, kind, isOnOneInstance, service } = usage.declaration;
     if (getKey === undefined || configError !== undefined) continue;
     const keyError = captureConfigError(operation, () => getKey(usage.instance));
     if (keyError !== undefined) {
@@ -144,7 +144,7 @@ function* getKeyErrors(usages: readonly InstanceUsage[]): Iterable<string> {
       continue;
     }
     const key = getKey(usage.instance);
-    const group = JSON.stringify([kind, needsScheduledTimes, service, key]);
+    const group = JSON.stringify([kind, isOnOneInstance, service, key]);
     const others = usagesByKey.get(group) ?? [];
     yield* others.flatMap((other) => describeSharedKey(key, other, usage) ?? []);
     usagesByKey.set(group, [...others, usage]);
@@ -157,7 +157,7 @@ function* getKeyErrors(usages: readonly InstanceUsage[]): Iterable<string> {
  */
 function describeSharedKey(key: string, first: InstanceUsage, second: InstanceUsage): string | undefined {
   const { name } = first.type;
-  const { kind, needsScheduledTimes, isNamedByClass } = first.declaration;
+  const { kind, isOnOneInstance, isNamedByClass } = first.declaration;
   if (first.type === second.type && first.instance !== second.instance) {
     const keyFunction = `(self: ${name}) => \`${key}:\${self.target}\``;
     const [effect, example] =
@@ -171,7 +171,7 @@ function describeSharedKey(key: string, first: InstanceUsage, second: InstanceUs
   }
   if (isNamedByClass && second.declaration.isNamedByClass)
     return `Two classes have a job with the name ${key}. Set another key in one of them.`;
-  if (!needsScheduledTimes) return undefined;
+  if (!isOnOneInstance) return undefined;
   const methods = [first, second].map(({ type, declaration }) => `${type.name}.${String(declaration.name)}`);
   return (
     `${methods.join(' and ')} have the key ${quote(key)}, so each would run only a part of its ticks. Set another ` +

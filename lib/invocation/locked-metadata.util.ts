@@ -48,7 +48,7 @@ export interface LockDeclaration {
   /** Whether the method is a job without a `key` option. In that case, the job is named after its class and method. */
   readonly isNamedByClass?: boolean;
   /** Whether the decorator is `@OnOneInstance`, which reads each job's scheduled run times from `@nestjs/schedule`. */
-  readonly needsScheduledTimes?: boolean;
+  readonly isOnOneInstance?: boolean;
   /** The error for an invalid key or option, or undefined if all are valid. */
   readonly configError: LockConfigError | undefined;
   /** Starts the job or the leader election for an instance. Further calls for the same instance do nothing. */

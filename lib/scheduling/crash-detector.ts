@@ -1,9 +1,10 @@
 import type { Runtime } from '../core/runtime.js';
 import { sleep } from '../core/utils/sleep.js';
-import { HEARTBEAT_TIMEOUT_MS, type RunEntry } from './job-record.js';
+import { GRACE_PERIOD_MS, HEARTBEAT_TIMEOUT_MS, type RunEntry } from './job-record.js';
 import type { JobStore } from './job-store.js';
 import { readHeartbeat } from './run-heartbeat.js';
 
+export /** How often the runs of other replicas are checked. */
 const POLL_INTERVAL_MS = 5_000;
 /**
  * A run counts as crashed after this many consecutive polls that find no heartbeat. The normal limit is low, because
@@ -60,7 +61,9 @@ export class CrashDetector {
       observation.ranMs = ranMs;
       observation.silentPolls = isFresh ? 0 : observation.silentPolls + 1;
       observation.hasPollFailed &&= !isFresh;
-      const isYoung = runtime.clock.wall() - run.startedAt < HEARTBEAT_TIMEOUT_MS;
+      // Until a heartbeat was seen, only `startedAt` tells the age of the run, and it may come from a slower clock.
+      const clockErrorMs = ranMs === undefined ? GRACE_PERIOD_MS : 0;
+      const isYoung = runtime.clock.wall() - run.startedAt < HEARTBEAT_TIMEOUT_MS + clockErrorMs;
       const limit = MAX_SILENT_POLLS[observation.hasPollFailed || isYoung ? 'extended' : 'normal'];
       if (observation.silentPolls >= limit) await this.onSilentRun(run, ranMs);
     }

@@ -11,7 +11,12 @@ export type JobTiming =
     }
   | { readonly kind: 'interval'; readonly intervalMs: number }
   /** A date, which is the same on all replicas, or a `@Timeout`, which counts from the start of each replica. */
-  | { readonly kind: 'once'; readonly isTimeout: boolean };
+  | {
+      readonly kind: 'once';
+      readonly isTimeout: boolean;
+      /** Returns the time of the tick, or undefined while the scheduler does not have the job. */
+      readonly getTime: () => number | undefined;
+    };
 
 /** Describes a job, independently of Nest. */
 export interface JobDefinition {

@@ -15,27 +15,36 @@
  *
  * (*) 400 days if the next tick is more than 5 days away, and 1 day if the job was stopped or removed.
  *
+ * The outcomes are 'completed', 'failed', 'skipped', 'missed', 'crashed' and 'unknown'. The replica that skips a tick
+ * because of an earlier run writes `skips/<job>` (see `SkipMonitor`).
+ *
  * WHAT A REPLICA DOES
  *
- * It reads the job's record at its start, a minute before a tick, at the tick, and every 5 s while other replicas have
- * runs in progress. A tick has a deadline: it may start up to 30 s late. The latest tick may also start within
- * `catchUpMs`, and within 30 s after a blocked event loop has let its timer fire.
+ * It reads the job's record at its start, a minute before a tick, at the tick, 4 s and 8 s after its own run, and every
+ * 5 s while other replicas have runs in progress. If it has never seen a record and finds none, it creates one. The
+ * cursor then starts when the replica got the schedule, or now if a request has failed, or at 0 without an expression.
+ *
+ * A tick has a deadline: it may start up to 30 s late. The latest tick may also start within `catchUpMs`, which ends at
+ * the next tick. If the timer fires late, the latest tick gets 30 s from then, but not beyond the next tick.
  *
  * - A tick is due. One write moves the cursor to the tick and adds an entry to `running`. The writer takes the tick's
  *   lock, calls the method and sends heartbeats. A second write moves the entry to `recent`. The other replicas find
- *   that the cursor has reached the tick, and do not run it.
+ *   that the cursor has reached the tick, and do not run it. If the lock is refused, the writer records 'unknown'
+ *   ('skipped' for a `@Timeout`). If the backend fails until the deadline, it records 'missed'.
  * - Ticks are missed: they are after the cursor, and their deadline has passed. One write moves the cursor over all of
  *   them and adds one 'missed' entry to `recent`, which the writer reports. If the record names another schedule, the
  *   ticks from before this replica had its own schedule do not count.
- * - A run crashes: its entry stays in `running`, but it has no heartbeat. One write moves the entry to `recent` as
- *   'crashed'. If `crashRetries` allows, the same write adds the next attempt, which the writer runs. If the first
- *   replica was only paused, it corrects the outcome when its run ends.
- * - The record is lost: it is missing, or older than one that this replica has seen. The replica writes a new epoch,
- *   with a cursor beyond every tick that may have run. Those ticks and the runs of other replicas are 'unknown', and
- *   are never repeated. Because of the read a minute before a tick, a loss between two ticks usually costs no tick.
+ * - A run crashes: its entry stays in `running`, but 2 polls in a row find no heartbeat from the last 30 s. It takes 7
+ *   polls after a failed request, or while the run is young, because a run writes no heartbeat in its first 2.5 s. One
+ *   write moves the entry to `recent` as 'crashed'. If `crashRetries` allows, the same write adds the next attempt,
+ *   which the writer runs. If the first replica was only paused, it corrects the outcome when its run ends.
+ * - The record is lost: this replica has seen it, and now it is missing or older. The replica writes a new epoch, with
+ *   a cursor beyond every tick that may have run. Those ticks and the runs of other replicas are 'unknown', and are
+ *   never repeated. Because of the read a minute before a tick, a loss between two ticks usually costs no tick.
  *
  * `@Interval`, `@Timeout` and `@Cron` with a date use the same record. Their ticks come only from the calls of the
- * scheduler, so nobody counts the ticks for which there was no call.
+ * scheduler, so nobody counts the ticks for which there was no call. An `@Interval` has no read before its tick, so a
+ * loss usually makes one tick 'unknown'. If its next call comes before the backend answers, the earlier tick is missed.
  *
  * WHY NO TICK RUNS TWICE
  *
@@ -45,8 +54,12 @@
  * 3. A replica that notices a loss starts no tick that another replica may have run.
  * 4. If a loss goes unnoticed, the tick's lock still refuses the second run.
  *
- * One case remains: the backend loses the newest writes of both the record and the lock, and the first replica to act
- * has never seen those writes, for example because it has just started.
+ * Two cases remain:
+ *
+ * - The backend loses the newest writes of both the record and the lock, and the first replica to act has never seen
+ *   those writes, for example because it has just started.
+ * - The backend loses the outcome of a run before another replica has read it, and the replica of that run does not
+ *   repair the record in time, for example because it has stopped. The run counts as crashed, and may be retried.
  */
 import type { LockOwner, TickOutcome } from '../core/lock-event.interface.js';
 
@@ -74,7 +87,7 @@ export interface JobRecord {
   /** The name of a `CronSchedule`, `'every <ms>'` or `'once'`. It is null if the job was stopped or removed. */
   readonly schedule: string | null;
   /** When this epoch began. Nothing is known about earlier ticks. */
-  readonly knownSince: number;
+  readonly epochStartedAt: number;
   /** Every tick up to this time is accounted for, and never starts again. The cursor never decreases. */
   readonly cursor: number;
   /** The runs in progress, at most 40. */
@@ -107,7 +120,7 @@ export interface OutcomeEntry extends RunEntry {
 /** The value of `skips/<name>`. It counts the ticks that were skipped because of one run. */
 export interface SkipRecord {
   /** The name of that run's claim on the key of `@WithoutOverlapping`, or else of its `RunEntry` (`getClaimName`). */
-  readonly claim?: string | undefined;
+  readonly blockingRunId?: string | undefined;
   readonly count: number;
   /** When that run started. */
   readonly since?: number | undefined;

@@ -46,8 +46,8 @@ export class JobReporter {
   }
 
   /** Reports the outcomes that this replica has written. */
-  reportTransition({ record, reported }: Transition): void {
-    for (const entry of reported) {
+  reportTransition({ record, toReport }: Transition): void {
+    for (const entry of toReport) {
       if (entry.outcome !== 'skipped' || entry.gap !== undefined) this.reportOutcome(entry);
       else {
         const run = record.running.find(({ owner }) => owner === entry.owner) ?? record.running[0];

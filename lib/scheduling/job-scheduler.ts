@@ -28,7 +28,7 @@ const schedulers = new WeakMap<ModulesContainer, JobScheduler>();
 
 interface StartedJob {
   readonly job: Job;
-  readonly kind: JobTiming['kind'];
+  readonly timing: JobTiming;
 }
 
 /** A job that was added with `set`. */
@@ -71,6 +71,7 @@ export class JobScheduler {
   private readonly pendingCalls = new Map<string, Promise<unknown>>();
   /** The names of the jobs with `@OnOneInstance`. It is undefined until the application has started. */
   private decoratedNames: ReadonlySet<string> | undefined;
+  private isShuttingDown = false;
 
   /**
    * Returns the scheduler of an application. All of its LockModules and decorated jobs share it.
@@ -130,7 +131,10 @@ export class JobScheduler {
     });
   }
 
-  /** Returns the names of the jobs that were added with `set` on this replica. */
+  /**
+   * Returns the names of the jobs that were added with `set` on this replica. A job with a date is listed until its
+   * tick has been missed, or a few seconds after its run has ended on any replica.
+   */
   list(): readonly string[] {
     return [...this.runtimeJobs.keys()];
   }
@@ -148,6 +152,19 @@ export class JobScheduler {
   }
 
   /**
+   * Notes that the application is shutting down. A job that is stopped or removed from now on keeps its schedule in its
+   * record, so that the ticks until the restart are caught up or reported.
+   *
+   * @internal
+   */
+  beginShutdown(): void {
+    this.isShuttingDown = true;
+    for (const jobs of this.jobsByService.values())
+      for (const { job, timing } of jobs.values())
+        if (timing.kind === 'cron' && timing.isCalledByScheduler) job.beginShutdown();
+  }
+
+  /**
    * Starts a job, unless one with this name and this kind of schedule has been started, and returns the started job.
    * Both `set` and `@OnOneInstance` start their jobs here.
    *
@@ -157,10 +174,10 @@ export class JobScheduler {
     const jobs = this.jobsByService.get(locks) ?? new Map<string, StartedJob>();
     this.jobsByService.set(locks, jobs);
     const existing = jobs.get(definition.name);
-    if (existing?.kind === definition.timing.kind) return existing.job;
+    if (existing?.timing.kind === definition.timing.kind) return existing.job;
     void existing?.job.stop('replaced');
     const job = new Job(locks, { ...definition, logger });
-    jobs.set(definition.name, { job, kind: definition.timing.kind });
+    jobs.set(definition.name, { job, timing: definition.timing });
     jobOperations.add(definition.operation);
     // The job must not inherit the locks or the tracing context of the request that has added it.
     locks[INTERNALS].runtime.runDetached(() => job.start());
@@ -177,16 +194,23 @@ export class JobScheduler {
     const call = (): unknown => (guard === undefined ? callHandler() : guard.run(callHandler, getCurrentRun()));
     const timing: JobTiming =
       typeof schedule === 'number'
-        ? { kind: 'once', isTimeout: false }
+        ? { kind: 'once', isTimeout: false, getTime: () => schedule }
         : { kind: 'cron', getSchedule: () => schedule, isCalledByScheduler: false };
     const definition = { name, operation: OPERATION, timing, catchUpMs, crashRetries, waitsForCompletion: false, call };
     const job = this.register(locks, definition);
-    const cancelTimer =
-      typeof schedule === 'number' ? callAt(locks, schedule, () => job.handleScheduledCall(call, schedule)) : undefined;
+    const runOnce = async (time: number): Promise<void> => {
+      await job.handleScheduledCall(call, time).catch((error: unknown) => logger.error(error));
+      await job.waitForOtherRuns();
+      // The job can be released, because its record prevents a second run if the application sets it again.
+      if (this.runtimeJobs.get(name) !== runtimeJob) return;
+      this.runtimeJobs.delete(name);
+      await runtimeJob.stop?.('replaced');
+    };
+    const cancelTimer = typeof schedule === 'number' ? callAt(locks, schedule, () => runOnce(schedule)) : undefined;
     runtimeJob.stop = (reason) => {
       cancelTimer?.();
       this.jobsByService.get(locks)?.delete(name);
-      return job.stop(reason);
+      return job.stop(this.isShuttingDown ? 'replaced' : reason);
     };
   }
 

@@ -18,7 +18,7 @@ export type Decision = (record: JobRecord, writer: Writer) => Transition | undef
 /** What a `JobStore` needs from its job. */
 export interface JobStoreDelegate {
   /** Returns the record to write if the stored one is missing or lost. `lastSeen` is undefined for a new job. */
-  restore(lastSeen: JobRecord | undefined, writer: Writer): Transition;
+  createOrRepair(lastSeen: JobRecord | undefined, writer: Writer): Transition;
   getTtlMs(record: JobRecord): number;
   /** Called with each intact record that was read or written. */
   onRecord(record: JobRecord): void;
@@ -33,6 +33,8 @@ export class JobStore {
   private readonly ownRunIds = new Set<string>();
   private readonly recordName: string;
   private lastSeen: JobRecord | undefined;
+  /** The last repair whose write had no response. It is reported if its epoch is read back. */
+  private unansweredRepair: Transition | undefined;
   private lastUpdate: Promise<unknown> = Promise.resolve();
   private lastFailureTime = -Infinity;
 
@@ -61,8 +63,8 @@ export class JobStore {
   }
 
   /**
-   * Reads the record, restores it if necessary, and writes what `decide` returns. Resolves to the runs that this
-   * replica has won. If it rejects, this replica has won none.
+   * Reads the record, creates or repairs it if necessary, and writes what `decide` returns. Resolves to the runs
+   * that this replica has won. If it rejects, this replica has won none.
    *
    * @param isNeeded Called when the earlier updates have ended. If it returns false, no request is sent.
    */
@@ -77,44 +79,50 @@ export class JobStore {
     const writer = this.createWriter();
     let stored: Snapshot | undefined = await this.send(() => this.runtime.backend.records.read(this.recordName));
     for (let conflicts = 0; conflicts < MAX_CONFLICTS; conflicts += 1) {
-      const record = this.accept(stored);
+      const record = this.parseIfCurrent(stored);
       if (record === undefined) {
-        stored = await this.restore(stored);
+        stored = await this.createOrRepair(stored);
         continue;
       }
       const transition = decide(record, writer);
       if (transition === undefined) return [];
-      const result = await this.writeUntilKnown(transition, stored?.version);
-      if (result.ok) return this.commit(transition);
+      const result = await this.retryWriteUntilAnswered(transition, stored?.version);
+      if (result.ok) return this.handleWritten(transition);
       stored = result.current;
       // The conflict may have been with an earlier write of the same transition, whose response was lost.
-      const current = this.accept(stored);
+      const current = this.parseIfCurrent(stored);
       const writtenPart = current && findWrittenPart(transition, current);
-      if (writtenPart !== undefined) return this.commit(writtenPart);
+      if (writtenPart !== undefined) return this.handleWritten(writtenPart);
     }
     throw new Error(`the record ${this.recordName} keeps changing`);
   }
 
   /** Replaces a missing or lost record, and returns what is stored afterwards. */
-  private async restore(stored: Snapshot | undefined): Promise<Snapshot | undefined> {
+  private async createOrRepair(stored: Snapshot | undefined): Promise<Snapshot | undefined> {
     const { lastSeen } = this;
     // A replica that has not noticed the loss may have moved the cursor further than this replica has seen it.
     const storedCursor = (stored && parseJobRecord(stored.value))?.cursor ?? 0;
     const known = lastSeen && { ...lastSeen, cursor: Math.max(lastSeen.cursor, storedCursor) };
-    const transition = this.delegate.restore(known, this.createWriter());
+    const transition = this.delegate.createOrRepair(known, this.createWriter());
     // A failed write is not repeated, because its cursor is safe only at the time of the decision.
-    const result = await this.write(transition, stored?.version);
+    const result = await this.write(transition, stored?.version).catch((error: unknown) => {
+      this.unansweredRepair = transition;
+      throw error;
+    });
     if (!result.ok) return result.current;
-    this.commit(transition);
+    this.handleWritten(transition);
     return result.version === undefined
       ? undefined
       : { value: JSON.stringify(transition.record), version: result.version };
   }
 
   /** Repeats a failed write that has new entries, because only its writer would run or report them. */
-  private async writeUntilKnown(transition: Transition, version: string | undefined): Promise<RecordWriteResult> {
+  private async retryWriteUntilAnswered(
+    transition: Transition,
+    version: string | undefined,
+  ): Promise<RecordWriteResult> {
     const { runtime } = this;
-    const hasNewEntries = transition.started.length + transition.reported.length > 0;
+    const hasNewEntries = transition.started.length + transition.toReport.length > 0;
     for (let failures = 1; ; failures += 1) {
       try {
         return await this.write(transition, version);
@@ -130,7 +138,7 @@ export class JobStore {
     return this.send(() => this.runtime.backend.records.write(this.recordName, content, version));
   }
 
-  private commit(transition: Transition): readonly RunEntry[] {
+  private handleWritten(transition: Transition): readonly RunEntry[] {
     for (const { id } of transition.started) this.ownRunIds.add(id);
     this.remember(transition.record);
     this.delegate.onWritten(transition);
@@ -142,7 +150,7 @@ export class JobStore {
    *
    * @throws LockConfigError if the record has an unknown format.
    */
-  private accept(stored: Snapshot | undefined): JobRecord | undefined {
+  private parseIfCurrent(stored: Snapshot | undefined): JobRecord | undefined {
     if (stored === undefined) return undefined;
     const record = parseJobRecord(stored.value);
     if (record === undefined) {
@@ -155,6 +163,9 @@ export class JobStore {
     }
     if (this.lastSeen !== undefined && isOlder(record, this.lastSeen)) return undefined;
     this.remember(record);
+    const repair = this.unansweredRepair;
+    this.unansweredRepair = undefined;
+    if (repair?.record.epoch === record.epoch) this.delegate.onWritten(repair);
     return record;
   }
 

@@ -26,14 +26,18 @@ export interface Transition {
   /** The new entries of `running`, which the writer runs. */
   readonly started: readonly RunEntry[];
   /** The new entries of `recent` that the writer reports. */
-  readonly reported: readonly OutcomeEntry[];
+  readonly toReport: readonly OutcomeEntry[];
+}
+
+/** The schedule that a replica has for a job. */
+export interface ActiveSchedule {
+  readonly schedule: CronSchedule;
+  /** Since when the replica has had this schedule. */
+  readonly activeSince: number;
 }
 
 /** What a replica knows about the ticks of a job with a cron expression. */
-export interface CronPlan {
-  readonly schedule: CronSchedule;
-  /** Since when the replica has had this schedule. */
-  readonly since: number;
+export interface CronPlan extends ActiveSchedule {
   /** When a timer of the replica last fired for a tick. */
   readonly firedAt: number;
   readonly catchUpMs: number;
@@ -41,8 +45,10 @@ export interface CronPlan {
 
 /** A tick of a job without a cron expression. */
 export interface SingleTick {
-  readonly scheduleName: string | null;
+  readonly schedule: CronSchedule;
   readonly time: number;
+  /** The first tick whose call has had no response from the backend. The ticks from it until `time` are missed. */
+  readonly firstWaitingTick: number;
   readonly deadline: number;
   /** The calls of different replicas belong to one tick if their times differ by at most this much. */
   readonly toleranceMs: number;
@@ -51,7 +57,7 @@ export interface SingleTick {
 /** Creates the record of a job that has none, as far as this replica knows. */
 export function createRecord(schedule: string | null, cursor: number, writer: Writer): JobRecord {
   const epoch = writer.createId();
-  return { format: 1, epoch, revision: 0, schedule, knownSince: writer.now, cursor, running: [], recent: [] };
+  return { format: 1, epoch, revision: 0, schedule, epochStartedAt: writer.now, cursor, running: [], recent: [] };
 }
 
 /** Returns the time from which a tick may no longer start. Only the latest tick gets more than the grace period. */
@@ -100,11 +106,15 @@ export function startSingleTick(
   writer: Writer,
 ): Transition | undefined {
   if (tick.time <= record.cursor + tick.toleranceMs) return undefined;
-  const next = { ...record, schedule: tick.scheduleName, cursor: tick.time };
+  const next = { ...record, schedule: tick.schedule.name, cursor: tick.time };
+  const from = Math.max(record.cursor, tick.firstWaitingTick - 1);
+  const isLate = writer.now >= tick.deadline;
+  const missed = summarizeTicks('missed', tick.schedule, from, isLate ? tick.time : tick.time - 1, writer);
+  if (isLate) return addEntries(next, [], missed);
   const run = createRun(tick.time, writer);
-  if (writer.now >= tick.deadline) return addEntries(next, [], [{ ...run, outcome: 'missed' }]);
-  if (countFreeSlots(record, maxNewRuns) === 0) return addEntries(next, [], [{ ...run, outcome: 'skipped' }]);
-  return addEntries(next, [run], []);
+  if (countFreeSlots(record, maxNewRuns) === 0)
+    return addEntries(next, [], [...missed, { ...run, outcome: 'skipped' }]);
+  return addEntries(next, [run], missed);
 }
 
 /** Records the schedule of the job, or null if the application has stopped or removed the job. */
@@ -153,7 +163,7 @@ export function isOlder(record: JobRecord, lastSeen: JobRecord): boolean {
   if (record.cursor < lastSeen.cursor) return true;
   return record.epoch === lastSeen.epoch
     ? record.revision < lastSeen.revision
-    : record.knownSince < lastSeen.knownSince;
+    : record.epochStartedAt < lastSeen.epochStartedAt;
 }
 
 /** Returns whether another replica has started a tick that is still in the future by this replica's clock. */
@@ -161,23 +171,25 @@ export function showsFasterClock({ running, recent }: JobRecord, now: number): b
   return [...running, ...recent.filter(({ outcome }) => outcome !== 'unknown')].some(({ tick }) => tick > now);
 }
 
-/**
- * Returns the latest time for which another replica may have started a tick. Its clock is ahead by at most the grace
- * period. If the writer has never seen a tick start early, that clock is also ahead by less than one tick.
- */
-export function getLatestPossibleStart(now: number, nextTick: number, hasSeenFasterClock: boolean): number {
-  return nextTick > now + GRACE_PERIOD_MS ? now : hasSeenFasterClock ? now + GRACE_PERIOD_MS : nextTick;
+/** Returns the time up to which another replica may have started ticks. */
+export function getLatestTickThatMayHaveRun(now: number, nextTick: number, hasSeenFasterClock: boolean): number {
+  // No clock is ahead by more than the grace period, so no replica has reached the next tick.
+  if (nextTick > now + GRACE_PERIOD_MS) return now;
+  // A replica has started a tick early before, so its clock may be ahead by the whole grace period.
+  if (hasSeenFasterClock) return now + GRACE_PERIOD_MS;
+  // No tick was seen to start early, so the other clocks are ahead by less than one tick.
+  return nextTick;
 }
 
 /**
  * Replaces a lost record. The ticks up to `unknownUntil` and the runs of other replicas get the outcome 'unknown'.
  *
- * @param plan Undefined if the job is stopped or has no cron expression. Then there are no ticks to report.
+ * @param plan Undefined if the job has no ticks to report, for example because it is stopped.
  */
 export function repairRecord(
   lastSeen: JobRecord,
   unknownUntil: number,
-  plan: CronPlan | undefined,
+  plan: ActiveSchedule | undefined,
   writer: Writer,
 ): Transition {
   const cursor = Math.max(lastSeen.cursor, unknownUntil);
@@ -185,7 +197,7 @@ export function repairRecord(
   const record = {
     ...createRecord(plan?.schedule.name ?? lastSeen.schedule, cursor, writer),
     // The new epoch must count as the later one, even if the clock of the writer is behind.
-    knownSince: Math.max(writer.now, lastSeen.knownSince + 1),
+    epochStartedAt: Math.max(writer.now, lastSeen.epochStartedAt + 1),
     running: lastSeen.running.filter(isOwn),
     recent: lastSeen.recent,
   };
@@ -195,19 +207,19 @@ export function repairRecord(
 }
 
 /** Returns the part of a transition that a record contains, or undefined if the transition was not written. */
-export function findWrittenPart({ started, reported }: Transition, record: JobRecord): Transition | undefined {
+export function findWrittenPart({ started, toReport }: Transition, record: JobRecord): Transition | undefined {
   const isIn = (entries: readonly RunEntry[]) => (entry: RunEntry) => entries.some(({ id }) => id === entry.id);
   const part = {
     record,
     started: started.filter(isIn(record.running)),
-    reported: reported.filter(isIn(record.recent)),
+    toReport: toReport.filter(isIn(record.recent)),
   };
-  return part.started.length + part.reported.length > 0 ? part : undefined;
+  return part.started.length + part.toReport.length > 0 ? part : undefined;
 }
 
 /** Returns the time after which the ticks of the plan count. A new or restarted schedule has no past. */
-function getAccountedUntil(record: JobRecord, { schedule, since }: CronPlan): number {
-  return record.schedule === schedule.name ? record.cursor : Math.max(record.cursor, since);
+function getAccountedUntil(record: JobRecord, { schedule, activeSince }: ActiveSchedule): number {
+  return record.schedule === schedule.name ? record.cursor : Math.max(record.cursor, activeSince);
 }
 
 function countFreeSlots({ running }: JobRecord, maxNewRuns: number): number {
@@ -243,10 +255,10 @@ function isSameRun(a: RunEntry, b: RunEntry): boolean {
   return a.tick === b.tick && a.attempt === b.attempt && a.startedAt === b.startedAt && a.owner === b.owner;
 }
 
-function addEntries(record: JobRecord, started: readonly RunEntry[], reported: readonly OutcomeEntry[]): Transition {
+function addEntries(record: JobRecord, started: readonly RunEntry[], toReport: readonly OutcomeEntry[]): Transition {
   const running = [...record.running, ...started];
-  const recent = trimRecent([...reported.toReversed(), ...record.recent]);
-  return { record: { ...record, revision: record.revision + 1, running, recent }, started, reported };
+  const recent = trimRecent([...toReport.toReversed(), ...record.recent]);
+  return { record: { ...record, revision: record.revision + 1, running, recent }, started, toReport };
 }
 
 /** Keeps some older problems too, because a frequent job would displace them before anyone has seen them. */

@@ -7,7 +7,8 @@ import type { Runtime } from '../core/runtime.js';
 import { onAbort } from '../core/utils/abort.js';
 import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { sleep } from '../core/utils/sleep.js';
-import { CrashDetector } from './crash-detector.js';
+import { CrashDetector, POLL_INTERVAL_MS } from './crash-detector.js';
+import type { CronSchedule } from './cron-schedule.js';
 import type { JobDefinition } from './job-definition.interface.js';
 import { GRACE_PERIOD_MS, type JobRecord, type RunEntry } from './job-record.js';
 import { isConfigError, JobReporter } from './job-reporter.js';
@@ -16,7 +17,7 @@ import {
   createRecord,
   type CronPlan,
   getDeadline,
-  getLatestPossibleStart,
+  getLatestTickThatMayHaveRun,
   markCrashed,
   repairRecord,
   setSchedule,
@@ -26,6 +27,7 @@ import {
   type Transition,
   type Writer,
 } from './job-transitions.js';
+import { createDateSchedule, createIntervalSchedule } from './simple-schedules.js';
 import { TickRunner } from './tick-runner.js';
 
 export type { JobDefinition, JobTiming } from './job-definition.interface.js';
@@ -39,7 +41,7 @@ const READ_AHEAD_MS = 2 * GRACE_PERIOD_MS;
 /** How long after a tick the job's own timer fires if a scheduler is expected to call for the tick. */
 const SCHEDULER_DELAY_MS = 1_000;
 /** How long a closing replica waits before it competes for a tick, so that another replica gets the tick. */
-const SHUTDOWN_DELAY_MS = 1_000;
+export const SHUTDOWN_DELAY_MS = 1_000;
 /** The longest timer. A longer one would not notice that the clock was set, or that the schedule has changed. */
 const MAX_SLEEP_MS = 3_600_000;
 /** Replicas whose `@Timeout` fires within this time run it once. */
@@ -52,13 +54,13 @@ export interface Run {
   /** Whether this run retries a run that has crashed. */
   readonly isRetry: boolean;
   /**
-   * | State   | Meaning                                                                          |
-   * | ------- | -------------------------------------------------------------------------------- |
-   * | calling | `JobDefinition.call` was called, and the call has not reached the method yet     |
-   * | running | the call has reached the method, or came from the scheduler                      |
-   * | skipped | `@WithoutOverlapping` skipped the method, because an earlier run is still active |
+   * | State       | Meaning                                                                          |
+   * | ----------- | -------------------------------------------------------------------------------- |
+   * | dispatching | `JobDefinition.call` was called, and the call has not reached the method yet     |
+   * | running     | the call has reached the method, or came from the scheduler                      |
+   * | skipped     | `@WithoutOverlapping` skipped the method, because an earlier run is still active |
    */
-  state: 'calling' | 'running' | 'skipped';
+  state: 'dispatching' | 'running' | 'skipped';
 }
 
 /** A tick for which a timer has fired. `body` continues the call of a scheduler. */
@@ -94,10 +96,12 @@ export class Job {
   private readonly createdAt: number;
   /** Undefined while the job has no active cron expression. */
   private plan: CronPlan | undefined;
-  /** When the latest competition for ticks began. */
-  private checkedAt = 0;
-  /** Counts the competitions. A newer one replaces an older one that is still waiting for the backend. */
-  private competitionCount = 0;
+  /** When this replica last began to check for due ticks. */
+  private lastCheckStartedAt = 0;
+  /** Identifies the latest call of `updateWithRetries`, which replaces an older one that waits for the backend. */
+  private latestUpdateId = 0;
+  /** The first tick whose call still waits for the backend, if the job has no cron expression. */
+  private firstWaitingTick: number | undefined;
   private hasSeenFasterClock = false;
   private isStopped = false;
 
@@ -111,7 +115,7 @@ export class Job {
     this.createdAt = this.now;
     this.reporter = new JobReporter(locks, definition);
     this.store = new JobStore(runtime, definition.name, ownerText, {
-      restore: (lastSeen, writer) => this.restoreRecord(lastSeen, writer),
+      createOrRepair: (lastSeen, writer) => this.createOrRepair(lastSeen, writer),
       getTtlMs: (record) => this.getTtlMs(record),
       onRecord: (record) => this.observe(record),
       onWritten: (transition) => this.reporter.reportTransition(transition),
@@ -136,7 +140,8 @@ export class Job {
       if (!(await turn)) return;
       if (timing.kind === 'cron') await this.followSchedule(timing.isCalledByScheduler ? SCHEDULER_DELAY_MS : 0);
       // The record may show a run that has crashed. If the scheduler has already called, the record has been read.
-      else if (this.competitionCount === 0) await this.compete(() => undefined);
+      else if (this.latestUpdateId === 0) await this.updateWithRetries(() => undefined);
+      if (timing.kind === 'once') await this.readAheadOfDate(timing.getTime);
     });
   }
 
@@ -151,8 +156,9 @@ export class Job {
     const { timing } = this.definition;
     // A shutdown stops the scheduler, so ask for the schedule before the wait.
     const plan = this.refreshPlan(now);
-    // The call proves that the latest tick belongs to the schedule.
-    if (plan) this.plan = { ...plan, since: Math.min(plan.since, plan.schedule.getLatestTick(now) - 1) };
+    // The scheduler has called for the latest tick, so that tick counts even if this replica has only just noticed the
+    // schedule.
+    if (plan) this.plan = { ...plan, activeSince: Math.min(plan.activeSince, plan.schedule.getLatestTick(now) - 1) };
     // A call that already holds a lock does not wait, because it would delay the shutdown.
     if (locks.isClosing && LockManager.current() === undefined)
       await sleep(this.runtime, SHUTDOWN_DELAY_MS, undefined, true);
@@ -161,9 +167,11 @@ export class Job {
     const time = Math.floor(plannedAt);
     // The tick of an interval is the start of the period in which the timer fires, so its deadline counts from now.
     const deadline = (timing.kind === 'interval' ? now : time) + GRACE_PERIOD_MS;
-    const toleranceMs = timing.kind === 'once' && timing.isTimeout ? TIMEOUT_TOLERANCE_MS : 0;
-    const tick = { scheduleName: this.scheduleName, time, deadline, toleranceMs };
-    return this.compete((record, writer) => startSingleTick(record, tick, this.maxNewRuns, writer), { ...tick, body });
+    const schedule = timing.kind === 'interval' ? createIntervalSchedule(timing.intervalMs) : createDateSchedule(time);
+    const firstWaitingTick = (this.firstWaitingTick ??= time);
+    const tick = { schedule, time, firstWaitingTick, deadline, toleranceMs: this.toleranceMs };
+    const decide: Decision = (record, writer) => startSingleTick(record, tick, this.maxNewRuns, writer);
+    return this.updateWithRetries(decide, { time, deadline, body });
   }
 
   /**
@@ -180,6 +188,16 @@ export class Job {
     timeout.abort();
   }
 
+  /** Ends the timers, and keeps the schedule in the record from now on. Calls of a scheduler are still handled. */
+  beginShutdown(): void {
+    this.timers.abort();
+  }
+
+  /** Resolves when no other replica has a run in progress that could crash, or when the timers have ended. */
+  async waitForOtherRuns(): Promise<void> {
+    while (this.store.otherRuns.length > 0) if (!(await this.sleep(POLL_INTERVAL_MS))) return;
+  }
+
   private get now(): number {
     return Math.floor(this.runtime.clock.wall());
   }
@@ -188,11 +206,20 @@ export class Job {
     return this.definition.waitsForCompletion ? Number(this.runner.isIdle) : Infinity;
   }
 
+  private get toleranceMs(): number {
+    const { timing } = this.definition;
+    return timing.kind === 'once' && timing.isTimeout ? TIMEOUT_TOLERANCE_MS : 0;
+  }
+
+  /** The schedule of a job that ticks repeatedly. It is undefined for a date, and while the job is stopped. */
+  private get repeatingSchedule(): CronSchedule | undefined {
+    const { timing } = this.definition;
+    return timing.kind === 'interval' ? createIntervalSchedule(timing.intervalMs) : this.plan?.schedule;
+  }
+
   /** The name of the schedule for the record, or null while the job is stopped. */
   private get scheduleName(): string | null {
-    const { timing } = this.definition;
-    if (timing.kind === 'cron') return this.plan?.schedule.name ?? null;
-    return timing.kind === 'once' ? 'once' : `every ${timing.intervalMs}`;
+    return this.definition.timing.kind === 'once' ? 'once' : (this.repeatingSchedule?.name ?? null);
   }
 
   /** Competes when the schedule changes, `READ_AHEAD_MS` before each tick, and `delayMs` after each tick. */
@@ -202,6 +229,8 @@ export class Job {
     let sleepMs: number;
     do {
       const { now } = this;
+      // If the clock was set back, the last check is in the future, and the next one would have to wait for it.
+      this.lastCheckStartedAt = Math.min(this.lastCheckStartedAt, now);
       const plan = this.refreshPlan(now);
       if (this.scheduleName !== knownName) this.runInBackground(() => this.competeForDueTicks());
       knownName = this.scheduleName;
@@ -210,11 +239,23 @@ export class Job {
         continue;
       }
       const getWakeTime = (tick: number): number =>
-        this.checkedAt < tick - READ_AHEAD_MS ? tick - READ_AHEAD_MS : tick + delayMs;
-      const tick = plan.schedule.getNextTick(this.checkedAt);
+        this.lastCheckStartedAt < tick - READ_AHEAD_MS ? tick - READ_AHEAD_MS : tick + delayMs;
+      const tick = plan.schedule.getNextTick(this.lastCheckStartedAt);
       if (now >= getWakeTime(tick)) this.runInBackground(() => this.competeForDueTicks(now >= tick ? now : undefined));
-      sleepMs = Math.min(getWakeTime(plan.schedule.getNextTick(this.checkedAt)) - this.now, MAX_SLEEP_MS);
+      sleepMs = Math.min(getWakeTime(plan.schedule.getNextTick(this.lastCheckStartedAt)) - this.now, MAX_SLEEP_MS);
     } while (await this.sleep(sleepMs));
+  }
+
+  /** Reads the record `READ_AHEAD_MS` before the only tick, so that an earlier loss or expiry does not cost it. */
+  private async readAheadOfDate(getTime: () => number | undefined): Promise<void> {
+    for (;;) {
+      const time = getTime();
+      const waitMs = time === undefined ? GRACE_PERIOD_MS : time - READ_AHEAD_MS - this.now;
+      if (waitMs <= 0 || !(await this.sleep(Math.min(waitMs, MAX_SLEEP_MS)))) return;
+      // The read must not replace a call of the scheduler that waits for the backend.
+      if (time !== undefined && waitMs <= MAX_SLEEP_MS && this.firstWaitingTick === undefined)
+        await this.updateWithRetries(() => undefined);
+    }
   }
 
   /** Asks for the current schedule, and notes since when this replica has had it. */
@@ -224,31 +265,34 @@ export class Job {
     if (schedule === undefined) this.plan = undefined;
     else if (schedule.name !== this.plan?.schedule.name) {
       // The schedule may have been set a moment ago, with a tick since then for which the scheduler has yet to call.
-      const since = Math.max(this.createdAt, now - SCHEDULER_DELAY_MS);
-      this.plan = { schedule, since, firedAt: 0, catchUpMs };
+      const activeSince = Math.max(this.createdAt, now - SCHEDULER_DELAY_MS);
+      this.plan = { schedule, activeSince, firedAt: 0, catchUpMs };
     }
     return this.plan;
   }
 
   /** @param firedAt When the timer fired, if it fired for a tick. */
   private competeForDueTicks(firedAt?: number, body?: () => unknown): Promise<unknown> {
-    this.checkedAt = firedAt ?? this.now;
-    const decide: Decision = (record, writer) =>
-      this.plan === undefined ? setSchedule(record, null) : startDueTicks(record, this.plan, this.maxNewRuns, writer);
-    if (firedAt === undefined || this.plan === undefined) return this.compete(decide);
+    this.lastCheckStartedAt = firedAt ?? this.now;
+    const decide: Decision = (record, writer) => {
+      if (this.plan !== undefined) return startDueTicks(record, this.plan, this.maxNewRuns, writer);
+      // A shutdown removes the cron jobs too, but the ticks until the restart must still count.
+      return this.timers.signal.aborted ? undefined : setSchedule(record, null);
+    };
+    if (firedAt === undefined || this.plan === undefined) return this.updateWithRetries(decide);
     this.plan = { ...this.plan, firedAt };
     const time = this.plan.schedule.getLatestTick(firedAt);
-    return this.compete(decide, { time, deadline: getDeadline(this.plan, time), body });
+    return this.updateWithRetries(decide, { time, deadline: getDeadline(this.plan, time), body });
   }
 
   /**
    * Applies a decision to the record, and runs the ticks that this replica wins. Retries until the backend responds, or
-   * until a newer competition takes over. Returns the result of `due.body`, if that is called.
+   * until a newer update takes over. Returns the result of `due.body`, if that is called.
    */
-  private async compete(decide: Decision, due?: DueTick): Promise<unknown> {
+  private async updateWithRetries(decide: Decision, due?: DueTick): Promise<unknown> {
     const { locks, runtime, reporter } = this;
-    const competition = (this.competitionCount += 1);
-    const isNeeded = (): boolean => competition === this.competitionCount && !this.isStopped && !locks.isClosed;
+    const updateId = (this.latestUpdateId += 1);
+    const isNeeded = (): boolean => updateId === this.latestUpdateId && !this.isStopped && !locks.isClosed;
     if (due !== undefined) reporter.expectTick(due.time, due.deadline);
     for (let failures = 1; isNeeded(); failures += 1) {
       let result: Promise<unknown> | undefined;
@@ -260,11 +304,17 @@ export class Job {
           else this.runInBackground(() => this.run(entry, deadline));
         });
       } catch (error) {
-        if (isConfigError(error)) return void (due && reporter.reportUndecidedTick(due.time));
+        if (isConfigError(error)) {
+          this.firstWaitingTick = undefined;
+          return void (due && reporter.reportUndecidedTick(due.time));
+        }
         if (await this.sleep(getRetryDelayMs(runtime, failures))) continue;
         return undefined;
       }
-      if (competition === this.competitionCount) reporter.endOutage();
+      if (updateId === this.latestUpdateId) {
+        this.firstWaitingTick = undefined;
+        reporter.endOutage();
+      }
       return result;
     }
     return undefined;
@@ -296,30 +346,45 @@ export class Job {
 
   private run(entry: RunEntry, deadline: number, body?: () => unknown): Promise<unknown> {
     const plannedAt = new Date(entry.tick);
-    const run: Run = { job: this, plannedAt, isRetry: entry.attempt > 1, state: body ? 'running' : 'calling' };
+    const run: Run = { job: this, plannedAt, isRetry: entry.attempt > 1, state: body ? 'running' : 'dispatching' };
     const call = (lock: Lock): unknown => {
       runsByLock.set(lock, run);
       return body ? body() : this.definition.call();
     };
-    return this.runner.run({ entry, deadline, call, wasSkipped: () => run.state === 'skipped' });
+    const wasSkipped = (): boolean => run.state === 'skipped';
+    return this.runner.run({ entry, deadline, call, wasSkipped, ticksEvery: (periodMs) => this.ticksEvery(periodMs) });
   }
 
-  private restoreRecord(lastSeen: JobRecord | undefined, writer: Writer): Transition {
+  private ticksEvery(periodMs: number): boolean {
+    const { now, repeatingSchedule: schedule } = this;
+    if (schedule === undefined) return false;
+    const nextTick = schedule.getNextTick(now);
+    return nextTick - now <= periodMs && schedule.getNextTick(nextTick) - nextTick <= periodMs;
+  }
+
+  private createOrRepair(lastSeen: JobRecord | undefined, writer: Writer): Transition {
     const { plan } = this;
     const { timing } = this.definition;
     const { now } = writer;
     if (lastSeen === undefined) {
       // If the backend has been down since this replica started, it may have lost ticks that others ran meanwhile.
-      const cursor = plan === undefined ? 0 : this.store.lastFailureAt === -Infinity ? plan.since : now;
-      return { record: createRecord(this.scheduleName, cursor, writer), started: [], reported: [] };
+      const cursor = plan === undefined ? 0 : this.store.lastFailureAt === -Infinity ? plan.activeSince : now;
+      return { record: createRecord(this.scheduleName, cursor, writer), started: [], toReport: [] };
     }
-    // The record of a job for a distant date may expire before that date, so a loss must not cost the only tick.
-    if (timing.kind === 'once') return repairRecord(lastSeen, lastSeen.cursor, undefined, writer);
-    const nextTick =
-      timing.kind === 'interval'
-        ? now - (now % timing.intervalMs) + timing.intervalMs
-        : plan?.schedule.getNextTick(now);
-    return repairRecord(lastSeen, getLatestPossibleStart(now, nextTick ?? now, this.hasSeenFasterClock), plan, writer);
+    if (timing.kind === 'once') {
+      const date = this.firstWaitingTick ?? timing.getTime() ?? Infinity;
+      // The old cursor stays if no replica can have reached the date, or if that cursor already accounts for the date.
+      if (date > now + GRACE_PERIOD_MS || date <= lastSeen.cursor + this.toleranceMs)
+        return repairRecord(lastSeen, lastSeen.cursor, undefined, writer);
+      return repairRecord(lastSeen, date, { schedule: createDateSchedule(date), activeSince: 0 }, writer);
+    }
+    const schedule = this.repeatingSchedule;
+    const unknownUntil = getLatestTickThatMayHaveRun(now, schedule?.getNextTick(now) ?? now, this.hasSeenFasterClock);
+    if (timing.kind === 'cron' || schedule === undefined) return repairRecord(lastSeen, unknownUntil, plan, writer);
+    // The periods that ended before this replica started do not count, because they may have had no call.
+    const activeSince = schedule.getLatestTick(this.createdAt) - 1;
+    const known = { ...lastSeen, cursor: Math.max(lastSeen.cursor, activeSince) };
+    return repairRecord(known, unknownUntil, { schedule, activeSince }, writer);
   }
 
   private observe(record: JobRecord): void {

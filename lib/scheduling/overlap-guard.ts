@@ -6,11 +6,8 @@ import { LockManager } from '../core/lock-manager.js';
 import { runLocked } from '../invocation/run-locked.js';
 import { jobOperations } from './job-operations.js';
 import { GRACE_PERIOD_MS } from './job-record.js';
-import type { Run } from './job.js';
+import { type Run, SHUTDOWN_DELAY_MS } from './job.js';
 import { SkipMonitor } from './skip-monitor.js';
-
-/** How long a replica that is shutting down waits before it competes for a run, so that another replica gets it. */
-const SHUTDOWN_DELAY_MS = 1_000;
 
 const logger = new Logger('LockModule');
 

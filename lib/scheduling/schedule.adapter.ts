@@ -10,7 +10,6 @@
  * isCallbackRunning, waitForCompletion           CronJob, optional   whether the scheduler is the caller
  * isActive, or running in cron 3                 CronJob             whether missed ticks count
  * source, realDate, getNextDateFrom              CronTime            the planned times
- * second, minute, hour, dayOfMonth, month, …     CronTime, optional  calculating the planned times quickly
  * second, minute, … dayOfWeek                    CronTime, private   the planned times
  * timeZone, utcOffset                            CronTime, optional  the planned times
  * _getNextDateFrom                               CronTime of cron 2  rejecting `@nestjs/schedule` 3 and older
@@ -39,7 +38,7 @@ interface CronJob {
   /** The name of `isActive` in `cron` 3, which `@nestjs/schedule` 4 and 5 use. */
   readonly running?: boolean;
   /** Whether the job is currently calling its method. */
-  isCallbackRunning?: boolean;
+  readonly isCallbackRunning?: boolean;
   /** Calls the method. */
   fireOnTick(): unknown;
   /** Returns when the job last fired. The job sets this date just before it calls the method. */
@@ -52,6 +51,13 @@ interface FiredJob {
   readonly firedAt: Date;
 }
 
+interface CallState {
+  /** Whether `fireOnTick()` is on the call stack. */
+  isCalling: boolean;
+  /** The `lastDate()` of the latest tick that the job has not skipped. */
+  firedAt: Date | null;
+}
+
 /** The options that `@Cron`, `@Interval` and `@Timeout` store in the metadata of a method. */
 interface ScheduleMetadata {
   readonly cron?: {
@@ -59,7 +65,6 @@ interface ScheduleMetadata {
     readonly name?: string;
     readonly timeZone?: string;
     readonly utcOffset?: number;
-    readonly disabled?: boolean;
     readonly waitForCompletion?: boolean;
   };
   readonly interval?: { readonly timeout: number };
@@ -69,7 +74,11 @@ interface ScheduleMetadata {
 /** The names of the `SchedulerType` enum of `@nestjs/schedule`, indexed by their values. */
 const SCHEDULER_TYPES = [undefined, 'CRON', 'TIMEOUT', 'INTERVAL'] as const;
 
-const SECOND_MS = 1_000;
+/** The key under which `@nestjs/schedule` registers a job without a name, which is a UUID. */
+const GENERATED_NAME = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/;
+
+/** What `watchCalls` has seen of each cron job. */
+const callStates = new WeakMap<CronJob, CallState>();
 
 /** The providers of the `SchedulerRegistry` in each application. Cached, because every call of a job needs them. */
 const registryProviders = new WeakMap<ModulesContainer, readonly InstanceWrapper[]>();
@@ -95,6 +104,11 @@ export class ScheduleAdapter {
    */
   private readonly handledDates = new WeakSet<Date>();
   private lastHandledDate: Date | undefined;
+  /**
+   * The cron job that calls the method, or several if it is not known which of them does. Until the first call, they
+   * are the jobs that were registered at startup. So a job that replaces them counts only after it has called.
+   */
+  private ownJobs: readonly CronJob[] | undefined;
   /** The offset of the first `@Interval` call within its interval, as a fraction from 0 to 1. */
   private intervalPhase: number | undefined;
   /** The index of the last `@Interval` tick, counted in intervals since the Unix epoch. */
@@ -109,7 +123,7 @@ export class ScheduleAdapter {
   /** Returns the kind of schedule that the decorator of the method has, or undefined if the method has no schedule. */
   getTiming(): JobTiming | undefined {
     const { cron, interval, timeout } = getScheduleMetadata(this.method);
-    if (timeout !== undefined) return { kind: 'once', isTimeout: true };
+    if (timeout !== undefined) return { kind: 'once', isTimeout: true, getTime: () => this.timeoutDueAt };
     if (interval !== undefined) return { kind: 'interval', intervalMs: interval.timeout };
     return cron && this.getCronTiming(typeof cron.cronTime !== 'string');
   }
@@ -137,24 +151,27 @@ export class ScheduleAdapter {
    */
   resolveCall(now: number): ScheduledCall | undefined {
     const { cron } = getScheduleMetadata(this.method);
-    if (cron !== undefined) return this.resolveCronCall(findRecentJobs(cron, this.modules, now));
+    if (cron !== undefined) return this.resolveCronCall(findAndPatchCronJobs(cron, this.modules), now);
     const timing = this.getTiming();
     if (timing === undefined || this.isTimeoutOver) return undefined;
     if (timing.kind === 'interval') return { timing, plannedAt: this.getIntervalTickTime(timing.intervalMs, now) };
     return { timing, plannedAt: Math.min(now, this.timeoutDueAt ?? now) };
   }
 
-  private resolveCronCall(recentJobs: readonly FiredJob[]): ScheduledCall | undefined {
+  private resolveCronCall(jobs: readonly CronJob[], now: number): ScheduledCall | undefined {
+    const recentJobs = findRecentJobs(jobs, now);
     const [latest] = recentJobs;
     const isNew = ({ firedAt }: FiredJob): boolean => !this.handledDates.has(firedAt);
     // A job that is in its callback counts even if it repeats a tick, which happens if the method is registered twice
     // or the system clock was set back. Otherwise, another decorator may have delayed the call of the latest job.
     const caller =
-      recentJobs.find((fired) => fired.job.isCallbackRunning && isNew(fired)) ??
+      recentJobs.find((fired) => isKnownToBeCaller(fired.job) && isNew(fired)) ??
+      recentJobs.find((fired) => fired.job.isCallbackRunning && this.ownJobs?.includes(fired.job) && isNew(fired)) ??
       (latest !== undefined && isNew(latest) && !this.isTickHandled(latest) ? latest : undefined);
     if (caller === undefined) return undefined;
     this.handledDates.add(caller.firedAt);
     this.lastHandledDate = caller.firedAt;
+    this.ownJobs = isKnownToBeCaller(caller.job) ? [caller.job] : jobs.filter(isStarted);
     // The kind of schedule is taken from the cron job, because the application may have changed it with `setTime`.
     const { realDate, source } = caller.job.cronTime;
     return { timing: this.getCronTiming(realDate), ...(realDate && { plannedAt: Number(source) }) };
@@ -172,12 +189,26 @@ export class ScheduleAdapter {
   }
 
   private getCronTiming(hasDate: boolean): JobTiming {
-    if (hasDate) return { kind: 'once', isTimeout: false };
+    if (hasDate) return { kind: 'once', isTimeout: false, getTime: () => findDate(this.method, this.modules) };
     return {
       kind: 'cron',
-      getSchedule: () => findActiveSchedule(this.method, this.modules),
+      getSchedule: () => this.findActiveSchedule(),
       isCalledByScheduler: true,
     };
+  }
+
+  /**
+   * Returns the current schedule of a method with a cron expression. Returns undefined if its cron job is not
+   * registered, or may be stopped.
+   */
+  private findActiveSchedule(): CronSchedule | undefined {
+    const { cron } = getScheduleMetadata(this.method);
+    if (cron === undefined) return undefined;
+    const jobs = findAndPatchCronJobs(cron, this.modules);
+    this.ownJobs ??= cron.name === undefined ? omitNamedJobs(jobs, this.modules) : jobs;
+    const [job] = this.ownJobs;
+    const isActive = this.ownJobs.every((each) => jobs.includes(each) && isStarted(each));
+    return job === undefined || !isActive || job.cronTime.realDate ? undefined : createCronSchedule(job.cronTime);
   }
 
   /**
@@ -208,17 +239,20 @@ export function waitsForCompletion(method: object): boolean {
   return getScheduleMetadata(method).cron?.waitForCompletion === true;
 }
 
-/**
- * Returns the current schedule of a method with a cron expression. Returns undefined if its cron job is not registered
- * yet, or is stopped.
- */
-function findActiveSchedule(method: object, modules: ModulesContainer): CronSchedule | undefined {
+function isStarted({ isActive, running }: CronJob): boolean {
+  return isActive ?? running ?? false;
+}
+
+function omitNamedJobs(jobs: readonly CronJob[], modules: ModulesContainer): readonly CronJob[] {
+  const entries = findSchedulerRegistries(modules).flatMap((registry) => [...registry.getCronJobs()]);
+  return entries.filter(([name, job]) => GENERATED_NAME.test(name) && jobs.includes(job)).map(([, job]) => job);
+}
+
+/** Returns the current date of a method that has `@Cron` with a date, or undefined if its job is not registered. */
+function findDate(method: object, modules: ModulesContainer): number | undefined {
   const { cron } = getScheduleMetadata(method);
-  // A disabled job without a name counts as stopped, because it cannot be distinguished from an active job with the
-  // same schedule.
-  if (cron === undefined || (cron.disabled && cron.name === undefined)) return undefined;
-  const job = findAndPatchCronJobs(cron, modules).find(({ isActive, running }) => isActive ?? running);
-  return job === undefined || job.cronTime.realDate ? undefined : createCronSchedule(job.cronTime);
+  const job = cron && findAndPatchCronJobs(cron, modules).find(({ cronTime }) => cronTime.realDate);
+  return job && Number(job.cronTime.source);
 }
 
 /**
@@ -257,39 +291,28 @@ function getSchedulerType(method: object): (typeof SCHEDULER_TYPES)[number] {
 /**
  * Returns the cron jobs that may be making the current call, the latest first: those that are in their callback, and
  * those that fired within the last 30 seconds.
- *
- * For a job with `waitForCompletion`, the limit is one second instead of 30, because its `lastDate()` may be the time
- * of a skipped tick.
  */
-function findRecentJobs(
-  cron: NonNullable<ScheduleMetadata['cron']>,
-  modules: ModulesContainer,
-  now: number,
-): FiredJob[] {
-  return findAndPatchCronJobs(cron, modules)
+function findRecentJobs(jobs: readonly CronJob[], now: number): FiredJob[] {
+  return jobs
     .flatMap((job) => {
-      const firedAt = job.lastDate();
+      const firedAt = callStates.get(job)?.firedAt ?? job.lastDate();
       if (!firedAt) return [];
-      const maxAgeMs = job.waitForCompletion ? SECOND_MS : GRACE_PERIOD_MS;
       // A job that is known to be the caller counts however long ago it fired, because this process may have been
       // paused.
-      return isKnownToBeCaller(job) || now - Number(firedAt) < maxAgeMs ? { job, firedAt } : [];
+      return isKnownToBeCaller(job) || now - Number(firedAt) < GRACE_PERIOD_MS ? { job, firedAt } : [];
     })
     .toSorted((a, b) => Number(b.firedAt) - Number(a.firedAt));
 }
 
-/**
- * Returns whether `isCallbackRunning` proves that this job is making the current call. With `waitForCompletion`, it
- * proves nothing, because it then stays true for the whole run.
- */
-function isKnownToBeCaller({ isCallbackRunning = false, waitForCompletion = false }: CronJob): boolean {
-  return isCallbackRunning && !waitForCompletion;
+/** Returns whether this job is making the current call. */
+function isKnownToBeCaller(job: CronJob): boolean {
+  return callStates.get(job)?.isCalling ?? job.isCallbackRunning === true;
 }
 
 /**
  * Returns the registered cron jobs that may belong to a method: those with the same name or, if the method has no job
  * name, those with the same expression and time zone. (With `cron` 2, the time zone is not compared.) Applies
- * `patchCallbackRunning` to each of these jobs.
+ * `watchCalls` to each of these jobs.
  */
 function findAndPatchCronJobs(
   cron: NonNullable<ScheduleMetadata['cron']>,
@@ -305,24 +328,31 @@ function findAndPatchCronJobs(
       if (name !== undefined) return jobs.get(name) ?? [];
       return [...jobs.values()].filter((job) => hasSameSchedule(job.cronTime));
     })
-    .map(patchCallbackRunning);
+    .map(watchCalls);
 }
 
 /**
- * Adds `isCallbackRunning` to a cron job of `@nestjs/schedule` 4, which lacks that property. Without the property, a
- * second call for one tick would be treated as a call from the application, and would run without the lock. A second
- * call occurs if a job is registered twice, or if the system clock is set back.
+ * Wraps `fireOnTick()` of a cron job whose own properties do not tell whether it is calling for a tick. A job of
+ * `@nestjs/schedule` 4 lacks `isCallbackRunning`. With `waitForCompletion`, that property stays true for the whole run,
+ * and `lastDate()` may be the time of a skipped tick.
  */
-function patchCallbackRunning(job: CronJob): CronJob {
-  if (job.isCallbackRunning !== undefined) return job;
+function watchCalls(job: CronJob): CronJob {
+  if (callStates.has(job) || (job.isCallbackRunning !== undefined && !job.waitForCompletion)) return job;
+  // A version of `cron` without these methods is reported by `checkScheduleVersion`.
+  if (typeof job.lastDate !== 'function' || typeof job.fireOnTick !== 'function') return job;
   const { fireOnTick } = job;
-  job.isCallbackRunning = false;
+  let lastDate = job.lastDate();
+  const state: CallState = { isCalling: false, firedAt: lastDate };
+  callStates.set(job, state);
   job.fireOnTick = () => {
-    job.isCallbackRunning = true;
+    const isSkipped = job.isCallbackRunning === true;
+    if (!isSkipped && job.lastDate() !== lastDate) state.firedAt = job.lastDate();
+    lastDate = job.lastDate();
+    state.isCalling = true;
     try {
       return fireOnTick.call(job);
     } finally {
-      job.isCallbackRunning = false;
+      state.isCalling = false;
     }
   };
   return job;

@@ -145,7 +145,7 @@ export class ScheduledJob {
         (typeof key === 'string' ? captureConfigError(operation, () => validateJobName(key)) : undefined),
       getKey,
       isNamedByClass: key === undefined,
-      ...(decorator === 'oneInstance' && { needsScheduledTimes: true, start }),
+      ...(decorator === 'oneInstance' && { isOnOneInstance: true, start }),
     });
   }
 
@@ -201,7 +201,7 @@ export class ScheduledJob {
       return body();
     const run = this.getOwnRun(instance);
     // The job itself is calling the method for a catch-up or a retry, and already holds the lock of the tick.
-    if (run?.state === 'calling') {
+    if (run?.state === 'dispatching') {
       run.state = 'running';
       return body();
     }

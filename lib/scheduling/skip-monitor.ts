@@ -75,19 +75,20 @@ export class SkipMonitor {
   /**
    * Returns how many skips the run has caused, including this one, and stores that number in the skip record.
    *
-   * @param isOnlyReplica Whether no other replica skips the same tick. Otherwise, the counts of the replicas must not
-   * be added up, because a single tick would count once for each replica.
+   * @param isSkippedByOneReplica Whether no other replica skips the same tick. Otherwise, the counts of the replicas
+   * must not be added up, because a single tick would count once for each replica.
    */
-  private async countSkip({ id, since, owner }: BlockingRun, isOnlyReplica: boolean): Promise<number> {
+  private async countSkip({ id, since, owner }: BlockingRun, isSkippedByOneReplica: boolean): Promise<number> {
     const { runtime } = this.locks[INTERNALS];
     const { records } = runtime.backend;
     const name = SKIPS_PREFIX + this.job.name;
-    const claim = getClaimName(id);
-    const getCount = (skips: SkipRecord | undefined): number => (skips?.claim === claim ? skips.count : 0);
+    const blockingRunId = getClaimName(id);
+    const getCount = (skips: SkipRecord | undefined): number =>
+      skips?.blockingRunId === blockingRunId ? skips.count : 0;
     const stored = await withTimeout(runtime, () => records.read(name)).catch(() => undefined);
     const storedCount = getCount(stored && parseSkipRecord(stored.value));
-    const count = Math.max(getCount(this.lastSkips), isOnlyReplica ? storedCount : 0) + 1;
-    this.lastSkips = { claim, count, since, owner: parseOwner(owner) };
+    const count = Math.max(getCount(this.lastSkips), isSkippedByOneReplica ? storedCount : 0) + 1;
+    this.lastSkips = { blockingRunId, count, since, owner: parseOwner(owner) };
     if (count <= storedCount) return count;
     const next = { value: JSON.stringify(this.lastSkips), ttlMs: SKIP_RECORD_TTL_MS };
     // A conflict or an error is ignored, because the next skip writes the record again.

@@ -7,6 +7,7 @@ import type { Runtime } from '../core/runtime.js';
 import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { sleep } from '../core/utils/sleep.js';
 import { isLockError } from '../errors/lock.error.js';
+import { POLL_INTERVAL_MS } from './crash-detector.js';
 import type { JobDefinition } from './job-definition.interface.js';
 import { GRACE_PERIOD_MS, type RunEntry } from './job-record.js';
 import type { JobReporter } from './job-reporter.js';
@@ -18,6 +19,11 @@ import { sendHeartbeats } from './run-heartbeat.js';
 const LOCK_WAIT_MS = 5_000;
 /** How long the key of a tick stays locked after the tick's deadline, for replicas whose clocks are behind. */
 const KEY_RETENTION_MS = 2 * GRACE_PERIOD_MS;
+/**
+ * The time before each of the two reads that follow a run. A `CrashDetector` reads the outcome within one poll, and
+ * needs one more poll to declare a crash. So the reads cover more than one poll, and are less than one poll apart.
+ */
+const RECHECK_DELAY_MS = 0.8 * POLL_INTERVAL_MS;
 
 /** A run that this replica has won. */
 export interface WonRun {
@@ -28,6 +34,8 @@ export interface WonRun {
   call(lock: Lock): unknown;
   /** Returns whether `@WithoutOverlapping` has skipped the method, and has reported that. */
   wasSkipped(): boolean;
+  /** Returns whether the next ticks of the job follow each other within this time. */
+  ticksEvery(periodMs: number): boolean;
 }
 
 /** Takes the lock of a run that this replica has won, calls the method, and records the outcome. */
@@ -91,6 +99,7 @@ export class TickRunner {
         heartbeat.abort();
         await heartbeats;
         pendingWrite.done();
+        if (!run.ticksEvery(RECHECK_DELAY_MS)) await this.recheckRecord();
       });
     }
   }
@@ -109,7 +118,8 @@ export class TickRunner {
     const { entry, deadline } = run;
     const key = `${RESERVED_KEY_PREFIX}tick:${this.reporter.getRunName(entry)}`;
     const isLate = (): boolean => runtime.clock.wall() >= deadline;
-    // If the write that won the run had to be repeated, the backend and not this process has caused the delay.
+    // The run is recorded as missed if it is late after a recent backend failure. If only this process was blocked,
+    // the run may still start.
     if (isLate() && runtime.clock.now() - this.store.lastFailureAt < GRACE_PERIOD_MS) return undefined;
     for (let failures = 1; ; failures += 1) {
       const leftMs = deadline === Infinity ? 0 : Math.max(0, Math.ceil(deadline - runtime.clock.wall()));
@@ -154,6 +164,16 @@ export class TickRunner {
     let isOwner = false;
     await this.store.update((record) => void (isOwner = isLatestAttempt(record, entry))).catch(() => undefined);
     return isOwner;
+  }
+
+  /**
+   * Reads the record twice more, which repairs it if the backend has lost the outcome of a run. Otherwise, a replica
+   * that has not seen the outcome would take the run for crashed.
+   */
+  private async recheckRecord(): Promise<void> {
+    const { runtime } = this;
+    for (let reads = 0; reads < 2 && (await sleep(runtime, RECHECK_DELAY_MS, runtime.closingSignal)); reads += 1)
+      await this.updateUntilDone(() => undefined);
   }
 
   private async updateUntilDone(decide: Decision): Promise<void> {

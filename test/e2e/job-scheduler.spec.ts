@@ -124,6 +124,45 @@ describe('JobScheduler', () => {
     expect([outcomes, log.errors]).toEqual([['report 06:03:00 completed'], []]);
   });
 
+  it.each([
+    ['06:00:05', 'completed'],
+    ['05:00:00', 'missed'],
+  ])('forgets a job for %s after its tick, which is %s once however often it is set', async (time, outcome) => {
+    const onEach = await startReplicas();
+    for (let n = 0; n < 4; n += 1) {
+      await onEach((scheduler) => scheduler.set('report', { cron: new Date(`2026-12-24T${time}Z`) }, record));
+      await pass(20 * SECOND);
+      expect(await onEach((scheduler) => scheduler.list())).toEqual([[], [], []]);
+    }
+    expect([outcomes, log.errors.length]).toEqual([[`report ${time} ${outcome}`], Number(outcome === 'missed')]);
+  });
+
+  it('keeps a job with a date while its run is in progress on any replica', async () => {
+    const onEach = await startReplicas();
+    const room = new CriticalSection();
+    await onEach((scheduler) => scheduler.set('report', { cron: new Date('2026-12-24T06:00:05Z') }, () => room.run()));
+    await pass(MINUTE);
+    const names = await onEach((scheduler) => scheduler.list());
+    room.open();
+    await pass(MINUTE);
+    expect([names.flat().length, await onEach((scheduler) => scheduler.list())]).toEqual([3, [[], [], []]]);
+  });
+
+  it('catches up on a job that a shutdown hook has removed', async () => {
+    const provider = provideReport({ cron: '5 6 * * *', timeZone: 'UTC', catchUpMs: 60 * MINUTE });
+    const hook = {
+      provide: 'hook',
+      inject: [JobScheduler],
+      useFactory: (scheduler: JobScheduler) => ({ beforeApplicationShutdown: () => scheduler.remove('report') }),
+    };
+    const app = await startReplica(provider, hook);
+    await pass(SECOND);
+    await Promise.all([app.close(), pass(10 * MINUTE)]);
+    await startReplica(provider);
+    await pass(SECOND);
+    expect(runs).toEqual(['06:05:00']);
+  });
+
   it('catches up on a tick for which no replica was running', async () => {
     const provider = provideReport({ cron: '5 6 * * *', timeZone: 'UTC', catchUpMs: 60 * MINUTE });
     const app = await startReplica(provider);

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { type INestApplication, Injectable, type Provider, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
-import { CronTime } from 'cron';
+import { CronJob, CronTime } from 'cron';
 import {
   currentTick,
   LockConfigError,
@@ -350,7 +350,95 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.runs).toEqual(['24 05:59:10', '24 05:59:20', '24 05:59:30', '24 05:59:40', '24 05:59:50']);
   });
 
+  it('catches up after a shutdown in which a hook waits after the scheduler has closed its jobs', async () => {
+    const app = await shop.start(shop.job({ catchUpMs: HOUR }));
+    await passUntil('24 05:59:55');
+    const locks = app.get(LockService);
+    const drain = locks.drain.bind(locks);
+    const slowHook = new Promise((resolve) => setTimeout(resolve, 10 * SECOND));
+    jest.spyOn(locks, 'drain').mockImplementation((...args) => slowHook.then(() => drain(...args)));
+    await shop.stop();
+    await passUntil('24 06:10:00');
+    await shop.start(shop.job({ catchUpMs: HOUR }));
+    expect(shop.outcomes).toEqual(['24 06:00:00 completed']);
+  });
+
+  it.each([
+    { callsMethod: false, runs: [] },
+    { callsMethod: true, runs: ['24 05:59:20', '24 05:59:40', '24 06:00:00', '24 06:00:20'] },
+  ])('follows a replaced cron job only if that calls the method: $callsMethod', async ({ callsMethod, runs }) => {
+    const type = shop.job();
+    const app = await shop.start(type);
+    const registry = app.get(SchedulerRegistry);
+    registry.deleteCronJob('send');
+    const onTick = (): void => void (callsMethod && app.get(type).send());
+    registry.addCronJob('send', CronJob.from({ cronTime: '*/20 * * * * *', onTick, start: true }));
+    await passUntil('24 06:00:25');
+    expect(shop.runs).toEqual(runs);
+  });
+
+  describe('and no name', () => {
+    function createJobs(disabled: boolean): Type {
+      @Injectable()
+      class Reports {
+        @Cron('*/10 * * * * *', { disabled })
+        @OnOneInstance()
+        async send(): Promise<void> {
+          shop.runs.push(timeOf(currentTick()));
+        }
+
+        @Cron('*/10 * * * * *')
+        other(): void {}
+      }
+      return Reports;
+    }
+
+    it('runs if it is disabled, and started later', async () => {
+      const app = await shop.start(createJobs(true));
+      await passUntil('24 05:59:15');
+      for (const job of app.get(SchedulerRegistry).getCronJobs().values()) job.start();
+      await passUntil('24 05:59:35');
+      expect(shop.runs).toEqual(['24 05:59:20', '24 05:59:30']);
+    });
+
+    it.each([
+      { stopAt: '05:59:05', runs: [] },
+      { stopAt: '05:59:15', runs: ['24 05:59:10'] },
+    ])('stops at $stopAt, although a job with the same expression goes on', async ({ stopAt, runs }) => {
+      const app = await shop.start(createJobs(false));
+      await passUntil(`24 ${stopAt}`);
+      const [job] = app.get(SchedulerRegistry).getCronJobs().values();
+      await job!.stop();
+      await pass(MINUTE);
+      expect(shop.runs).toEqual(runs);
+    });
+  });
+
   describe('and waitForCompletion', () => {
+    it.each([2, 40])('recognizes the call of the scheduler after a pause of %d s', async (seconds) => {
+      const app = await shop.start(shop.waitingJob('0 * * * * *'));
+      const job = app.get(SchedulerRegistry).getCronJob('poll');
+      const fireOnTick = job.fireOnTick.bind(job);
+      job.fireOnTick = () => {
+        block(seconds * SECOND);
+        return fireOnTick();
+      };
+      await pass(MINUTE + 5 * SECOND);
+      expect(shop.runs).toEqual(['24 06:00:00']);
+    });
+
+    it('does not take a call of the application for a tick that the scheduler has skipped', async () => {
+      shop.work = () => new Promise((resolve) => setTimeout(resolve, 12 * SECOND));
+      const type = shop.waitingJob('*/10 * * * * *');
+      const app = await shop.start(type);
+      await passUntil('24 05:59:20.500');
+      void app.get(type).poll();
+      await passUntil('24 05:59:23');
+      void app.get(SchedulerRegistry).getCronJob('poll').fireOnTick();
+      await pass(SECOND);
+      expect(shop.runs).toEqual(['24 05:59:10', 'no tick', 'no tick']);
+    });
+
     it('makes up only for the latest tick', async () => {
       shop.work = () => new Promise((resolve) => setTimeout(resolve, 3 * SECOND));
       await shop.start(shop.waitingJob('*/10 * * * * *'));

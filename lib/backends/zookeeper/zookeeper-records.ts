@@ -35,7 +35,8 @@ interface RecordNode {
  *
  * Limitation: ZooKeeper compares only the number of writes to a node, which restarts when the node is deleted. A
  * change can therefore hit the wrong record if, between the read and the change, other processes delete the node,
- * create it again, and write it equally often. Such a write rejects, so that it never counts as a second winner.
+ * create it again, and write it equally often. Such a write rejects, so that it never counts as a second winner, but it
+ * has already overwritten the other record. A delete that hits the wrong record is not detected.
  */
 export class ZooKeeperRecords implements RecordStore {
   private readonly path: string;

@@ -1,7 +1,7 @@
 import type { CronTime } from 'cron';
 import { type MaybePromise, type LockBackend } from '../../../lib/backends/index.js';
 import { type LockEvent, LockManager } from '../../../lib/core/index.js';
-import { getCurrentRun, Job } from '../../../lib/scheduling/job.js';
+import { getCurrentRun, Job, type JobTiming } from '../../../lib/scheduling/job.js';
 import { JOB_PREFIX } from '../../../lib/scheduling/job-record.js';
 import { createCronSchedule } from '../../../lib/scheduling/cron-schedule.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
@@ -21,6 +21,10 @@ export interface JobSettings {
 interface ReplicaSettings extends Partial<JobSettings> {
   readonly clockErrorMs?: number;
   readonly application?: string;
+  /** Replaces the cron expression with an interval or a date. */
+  readonly timing?: Exclude<JobTiming, { kind: 'cron' }>;
+  /** Replaces the method of the job. */
+  readonly method?: (machine: Machine) => Promise<unknown>;
 }
 
 export interface RecordedRun {
@@ -99,7 +103,7 @@ export class Cluster {
         hasEnded: false,
       };
       this.runs.push(run);
-      await machine.after(rng.fraction() * job.runMs);
+      await (job.method?.(machine) ?? machine.after(rng.fraction() * job.runMs));
       run.hasEnded = true;
     };
     const error = (message: unknown): void => {
@@ -108,10 +112,11 @@ export class Cluster {
     };
     const cronSchedule = createCronSchedule(job.cronTime);
     const isCalledByScheduler = at > 0;
+    const { timing } = settings;
     const engine = new Job(locks, {
       name: 'job',
       operation: 'job',
-      timing: { kind: 'cron', getSchedule: () => cronSchedule, isCalledByScheduler },
+      timing: timing ?? { kind: 'cron', getSchedule: () => cronSchedule, isCalledByScheduler },
       catchUpMs: job.catchUpMs,
       crashRetries: job.crashRetries ?? 0,
       waitsForCompletion: false,
@@ -129,7 +134,16 @@ export class Cluster {
         cronSchedule.getNextTick(now) - now + 1,
       );
     };
-    if (isCalledByScheduler) schedule();
+    const scheduleInterval = (intervalMs: number): void =>
+      void machine.setTimeout(() => {
+        scheduleInterval(intervalMs);
+        void engine.handleScheduledCall(call, Math.floor(machine.wall() / intervalMs) * intervalMs);
+      }, intervalMs);
+    const date = timing?.kind === 'once' ? timing.getTime() : undefined;
+    if (date !== undefined)
+      machine.setTimeout(() => void engine.handleScheduledCall(call, date), date - machine.wall());
+    else if (timing?.kind === 'interval') scheduleInterval(timing.intervalMs);
+    else if (isCalledByScheduler) schedule();
     engine.start();
     this.replicas[at] = { machine, locks, job: engine };
   }

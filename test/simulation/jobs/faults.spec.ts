@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { CronTime } from 'cron';
+import type { Machine } from '../kernel/machine.js';
 import { SeededRandom } from '../kernel/seeded-random.js';
 import { Cluster, type JobSettings } from './cluster.js';
 
@@ -86,6 +87,82 @@ describe('a job whose backend loses data', () => {
     await pass(MINUTE);
     expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([1, ['completed', 'unknown']]);
   });
+
+  it.each([1, 4.5])('does not retry a run whose outcome is lost %d s after its end', async (seconds) => {
+    const { cluster, pass } = startCluster('0 * * * *', [], { crashRetries: 1 });
+    const method = (machine: Machine) => machine.after(99.2 * SECOND);
+    cluster.start(0, { clockErrorMs: 0, method });
+    await pass(MINUTE);
+    cluster.start(1, { clockErrorMs: -4 * SECOND, method });
+    await cluster.advanceTo(START - 500 + HOUR + 99.1 * SECOND);
+    const restoreSnapshot = await cluster.takeSnapshot();
+    await pass((0.1 + seconds) * SECOND);
+    await restoreSnapshot();
+    await pass(5 * MINUTE);
+    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([1, ['completed']]);
+  });
+
+  it('reports a repair whose response is lost', async () => {
+    const { cluster, pass } = startCluster('* * * * *', [0]);
+    await pass(30 * SECOND);
+    cluster.flush();
+    cluster.responsesToLose = 1;
+    await pass(100 * SECOND);
+    expect(getOutcomes(cluster)).toEqual(['unknown', 'completed']);
+  });
+});
+
+describe('an interval', () => {
+  it('reports the tick that a loss of data costs as unknown', async () => {
+    const { cluster, pass } = startCluster(EVERY_SECOND, []);
+    cluster.start(0, { clockErrorMs: 0, timing: { kind: 'interval', intervalMs: HOUR } });
+    await pass(90 * MINUTE);
+    cluster.flush();
+    await pass(2 * HOUR);
+    expect(getOutcomes(cluster)).toEqual(['completed', 'unknown', 'completed']);
+    expect(cluster.events[1]).toMatchObject({ plannedAt: new Date('2027-03-01T02:00Z'), count: 1 });
+  });
+
+  it('reports the ticks of an outage as one gap', async () => {
+    const { cluster, pass } = startCluster(EVERY_SECOND, []);
+    const timing = { kind: 'interval', intervalMs: 10 * SECOND } as const;
+    for (const at of [0, 1]) cluster.start(at, { clockErrorMs: 0, timing });
+    await pass(15 * SECOND);
+    cluster.isBackendUp = false;
+    await pass(37 * SECOND);
+    cluster.isBackendUp = true;
+    await pass(13 * SECOND);
+    expect(getOutcomes(cluster)).toEqual(['completed', 'missed', 'completed', 'completed']);
+    expect(cluster.errors.at(-1)).toContain('from 2027-03-01T00:00:20Z to 2027-03-01T00:00:40Z (3 ticks)');
+  });
+});
+
+describe('a job for a date', () => {
+  function startReplicas(date: number, clockErrorsMs: readonly number[]) {
+    const started = startCluster(EVERY_SECOND, []);
+    const timing = { kind: 'once', isTimeout: false, getTime: () => date } as const;
+    for (const [at, clockErrorMs] of clockErrorsMs.entries()) started.cluster.start(at, { clockErrorMs, timing });
+    return started;
+  }
+
+  it('is not repeated by a slower replica after a loss of data', async () => {
+    const { cluster, pass } = startReplicas(START + HOUR, [0, -2 * SECOND]);
+    await pass(HOUR + SECOND);
+    cluster.flush();
+    await pass(MINUTE);
+    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([1, ['completed', 'unknown']]);
+  });
+
+  it.each([
+    { what: 'was lost long before', days: 1, isLost: true },
+    { what: 'has expired', days: 40, isLost: false },
+  ])('runs although its record $what', async ({ days, isLost }) => {
+    const { cluster, pass } = startReplicas(START + days * DAY, [0, -5 * SECOND]);
+    await pass(HOUR);
+    if (isLost) cluster.flush();
+    await pass(days * DAY);
+    expect(getOutcomes(cluster)).toEqual(['completed']);
+  });
 });
 
 describe('a job', () => {
@@ -158,6 +235,27 @@ describe('a job', () => {
     cluster.start(1, { clockErrorMs: 0, application: 'billing' });
     await pass(10 * SECOND);
     expect(cluster.warnings).toEqual([expect.stringContaining('`job` of billing shares its ticks with a job of shop')]);
+  });
+
+  it('does not count as crashed while it blocks for 25 s, although another clock is ahead', async () => {
+    const { cluster, pass } = startCluster('0 * * * *', []);
+    const method = (machine: Machine): Promise<unknown> => {
+      machine.stall(25 * SECOND);
+      return machine.after(SECOND);
+    };
+    cluster.start(0, { clockErrorMs: 0, method });
+    await pass(HOUR + SECOND);
+    cluster.start(1, { clockErrorMs: 25 * SECOND });
+    await pass(2 * MINUTE);
+    expect(getOutcomes(cluster)).toEqual(['completed']);
+  });
+
+  it('reads its record again after its clock was set back', async () => {
+    const { cluster, pass } = startCluster('* * * * *', [DAY]);
+    await pass(SECOND);
+    cluster.replicas[0]!.machine.shiftWallClock(-DAY);
+    await pass(5 * MINUTE);
+    expect(cluster.warnings).toEqual([expect.stringContaining('`job` does not run until 2027-03-02T')]);
   });
 
   it('warns if a wrong clock has moved its cursor into the future', async () => {

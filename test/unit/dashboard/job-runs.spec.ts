@@ -20,7 +20,7 @@ async function store(name: string, value: object): Promise<void> {
 }
 
 function storeJob(entries: Partial<JobRecord>): Promise<void> {
-  const empty = { format: 1, epoch: 'e', revision: 1, schedule: 'once', knownSince: 0, cursor: 0 };
+  const empty = { format: 1, epoch: 'e', revision: 1, schedule: 'once', epochStartedAt: 0, cursor: 0 };
   return store('job/import', { ...empty, running: [], recent: [], ...entries });
 }
 

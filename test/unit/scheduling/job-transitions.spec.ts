@@ -9,7 +9,7 @@ import {
   type CronPlan,
   findWrittenPart,
   finishRun,
-  getLatestPossibleStart,
+  getLatestTickThatMayHaveRun,
   isLatestAttempt,
   isOlder,
   markCrashed,
@@ -20,19 +20,13 @@ import {
   type Transition,
   type Writer,
 } from '../../../lib/scheduling/job-transitions.js';
+import { createDateSchedule, createIntervalSchedule } from '../../../lib/scheduling/simple-schedules.js';
 
 // The tests give all times in seconds.
 const SECOND = 1_000;
 
 function every(seconds: number): CronSchedule {
-  const periodMs = seconds * SECOND;
-  const getIndex = (time: number): number => Math.floor(time / periodMs);
-  return {
-    name: `every ${seconds} s`,
-    getNextTick: (time) => (getIndex(time) + 1) * periodMs,
-    getLatestTick: (time) => getIndex(time) * periodMs,
-    countTicks: (after, until) => getIndex(until) - getIndex(after),
-  };
+  return { ...createIntervalSchedule(seconds * SECOND), name: `every ${seconds} s` };
 }
 
 function at(seconds: number, overrides: Partial<Writer> = {}): Writer {
@@ -40,7 +34,7 @@ function at(seconds: number, overrides: Partial<Writer> = {}): Writer {
 }
 
 function createPlan(period: number, overrides: Partial<CronPlan> = {}): CronPlan {
-  return { schedule: every(period), since: 0, firedAt: 0, catchUpMs: 0, ...overrides };
+  return { schedule: every(period), activeSince: 0, firedAt: 0, catchUpMs: 0, ...overrides };
 }
 
 /** Returns a record whose tick at 100 s is running. */
@@ -51,9 +45,9 @@ function startRun(): { record: JobRecord; run: RunEntry } {
 
 function summarize(transition: Transition | undefined): string | undefined {
   if (transition === undefined) return undefined;
-  const { record, reported, started } = transition;
+  const { record, toReport, started } = transition;
   return [
-    ...reported.map(({ outcome, tick, gap }) =>
+    ...toReport.map(({ outcome, tick, gap }) =>
       gap ? `${outcome} ${gap.firstTick / SECOND}-${tick / SECOND} (${gap.count})` : `${outcome} ${tick / SECOND}`,
     ),
     ...started.map(({ tick, attempt }) => `start ${tick / SECOND}${attempt > 1 ? `#${attempt}` : ''}`),
@@ -95,14 +89,14 @@ describe('startDueTicks', () => {
     { what: 'there is no room', plan: createPlan(10), now: 10, room: 0, expected: 'skipped 10, cursor 10' },
     {
       what: 'the schedule is new',
-      plan: createPlan(10, { since: 95 * SECOND }),
+      plan: createPlan(10, { activeSince: 95 * SECOND }),
       stored: 'other',
       now: 96,
       expected: 'cursor 95',
     },
     {
       what: 'the job was stopped',
-      plan: createPlan(10, { since: 95 * SECOND }),
+      plan: createPlan(10, { activeSince: 95 * SECOND }),
       stored: null,
       now: 100,
       expected: 'start 100, cursor 100',
@@ -134,7 +128,8 @@ describe('startSingleTick', () => {
     { time: 161, now: 191, expected: 'missed 161, cursor 161' },
   ])('decides "$expected" for the tick $time at $now', ({ time, now, expected }) => {
     const tick = {
-      scheduleName: 'once',
+      schedule: createDateSchedule(time * SECOND),
+      firstWaitingTick: time * SECOND,
       time: time * SECOND,
       deadline: (time + 30) * SECOND,
       toleranceMs: 60 * SECOND,
@@ -180,8 +175,8 @@ describe('a lost record', () => {
     { change: {}, expected: false },
     { change: { revision: 0 }, expected: true },
     { change: { revision: 9, cursor: 0 }, expected: true },
-    { change: { epoch: 'later', revision: 0, knownSince: 1 }, expected: false },
-    { change: { epoch: 'earlier', revision: 9, knownSince: -1 }, expected: true },
+    { change: { epoch: 'later', revision: 0, epochStartedAt: 1 }, expected: false },
+    { change: { epoch: 'earlier', revision: 9, epochStartedAt: -1 }, expected: true },
   ])('is $expected for a record with $change', ({ change, expected }) => {
     const { record } = startRun();
     expect(isOlder({ ...record, ...change }, record)).toBe(expected);
@@ -194,7 +189,7 @@ describe('a lost record', () => {
   ])(
     'makes the next $expected s unknown, with the next tick in $nextTick s',
     ({ nextTick, hasSeenFasterClock, expected }) => {
-      expect(getLatestPossibleStart(0, nextTick * SECOND, hasSeenFasterClock)).toBe(expected * SECOND);
+      expect(getLatestTickThatMayHaveRun(0, nextTick * SECOND, hasSeenFasterClock)).toBe(expected * SECOND);
     },
   );
 
