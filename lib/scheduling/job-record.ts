@@ -31,6 +31,8 @@
  *   lock, calls the method and sends heartbeats. A second write moves the entry to `recent`. The other replicas find
  *   that the cursor has reached the tick, and do not run it. If the lock is refused, the writer records 'unknown'
  *   ('skipped' for a `@Timeout`). If the backend fails until the deadline, it records 'missed'.
+ * - `running` is full, for example with crashed runs and the ticks of an outage. The cursor stays before the ticks that
+ *   find no room, and they start at a later tick, oldest first. A tick that cannot wait that long is 'skipped'.
  * - Ticks are missed: they are after the cursor, and their deadline has passed. One write moves the cursor over all of
  *   them and adds one 'missed' entry to `recent`, which the writer reports. If the record names another schedule, the
  *   ticks from before this replica had its own schedule do not count.

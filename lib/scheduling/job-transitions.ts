@@ -67,8 +67,9 @@ export function getDeadline({ schedule, firedAt, catchUpMs }: CronPlan, tick: nu
 }
 
 /**
- * Moves the cursor over all ticks that are due. The oldest may be missed, and the latest start. Those in between are
- * skipped if there is no room for them.
+ * Moves the cursor over the ticks that are due. From the oldest to the latest, they are missed, are skipped, start or
+ * wait. A tick waits if `running` is full, and is decided again at the next tick. It is skipped if its deadline comes
+ * before that, or if it exceeds `maxNewRuns`.
  *
  * @param maxNewRuns How many runs the writer can start now.
  */
@@ -85,17 +86,20 @@ export function startDueTicks(
   const latest = schedule.getLatestTick(now);
   const inTime = listTicks(schedule, Math.max(from, now - GRACE_PERIOD_MS), now);
   if (inTime.length === 0 && now < getDeadline(plan, latest)) inTime.push(latest);
-  const starting = inTime.slice(Math.max(0, inTime.length - countFreeSlots(record, maxNewRuns)));
-  const missedUntil = (inTime[0] ?? latest + 1) - 1;
-  const skippedUntil = (starting[0] ?? latest + 1) - 1;
-  return addEntries(
-    { ...record, schedule: schedule.name, cursor: latest },
-    starting.map((tick) => createRun(tick, writer)),
-    [
-      ...summarizeTicks('missed', schedule, from, missedUntil, writer),
-      ...summarizeTicks('skipped', schedule, missedUntil, skippedUntil, writer),
-    ],
-  );
+  const freeSlots = countFreeSlots(record, maxNewRuns);
+  const nextTick = schedule.getNextTick(now);
+  const urgentCount = inTime.filter((tick) => tick + GRACE_PERIOD_MS <= nextTick).length;
+  const firstStarting = Math.max(0, inTime.length - maxNewRuns, urgentCount - freeSlots);
+  const firstWaiting = firstStarting + freeSlots;
+  const getTimeBefore = (index: number): number => (inTime[index] ?? latest + 1) - 1;
+  const started = inTime.slice(firstStarting, firstWaiting).map((tick) => createRun(tick, writer));
+  const toReport = [
+    ...summarizeTicks('missed', schedule, from, getTimeBefore(0), writer),
+    ...summarizeTicks('skipped', schedule, getTimeBefore(0), getTimeBefore(firstStarting), writer),
+  ];
+  if (started.length + toReport.length === 0) return setSchedule({ ...record, cursor: from }, schedule.name);
+  const cursor = schedule.getLatestTick(getTimeBefore(firstWaiting));
+  return addEntries({ ...record, schedule: schedule.name, cursor }, started, toReport);
 }
 
 /** Moves the cursor to a tick of a job without a cron expression, unless another replica has done so. */

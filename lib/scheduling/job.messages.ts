@@ -32,7 +32,7 @@ export function describeOutcome({
   switch (outcome) {
     case 'crashed':
       return [
-        `${run} died with ${replica ?? 'its replica'}${durationText}.`,
+        `${run} crashed with ${replica ?? 'its replica'}${durationText}.`,
         'The replica has crashed, was stopped, or has been silent for 30 s. Check what the run has left half done. ' +
           'If the job may run twice, set crashRetries.',
       ];

@@ -15,7 +15,7 @@ import type { Decision, JobStore } from './job-store.js';
 import { cancelRun, finishRun, isLatestAttempt } from './job-transitions.js';
 import { sendHeartbeats } from './run-heartbeat.js';
 
-/** How long a run waits for its key, which an earlier request of this replica may still occupy. */
+/** How long a run waits for its key at least, which an earlier request of this replica may still occupy. */
 const LOCK_WAIT_MS = 5_000;
 /** How long the key of a tick stays locked after the tick's deadline, for replicas whose clocks are behind. */
 const KEY_RETENTION_MS = 2 * GRACE_PERIOD_MS;
@@ -124,9 +124,12 @@ export class TickRunner {
     for (let failures = 1; ; failures += 1) {
       const leftMs = deadline === Infinity ? 0 : Math.max(0, Math.ceil(deadline - runtime.clock.wall()));
       const minHoldMs = (this.isTimeout ? 0 : leftMs) + KEY_RETENTION_MS;
+      // A failed attempt may have left a claim on the key, which stays until the backend gets the withdrawal or ends the
+      // session. That claim must not be mistaken for the run of another replica, so the next attempt waits longer.
+      const retryWaitMs = Math.min(Math.ceil(deadline - runtime.clock.wall()), GRACE_PERIOD_MS);
       const options = {
         operation: definition.operation,
-        waitMs: LOCK_WAIT_MS,
+        waitMs: failures === 1 ? LOCK_WAIT_MS : Math.max(LOCK_WAIT_MS, retryWaitMs),
         backendTimeoutMs: LOCK_WAIT_MS,
         minHoldMs,
         // The lease is longer than `minHoldMs`, so that a short run needs no renewal.

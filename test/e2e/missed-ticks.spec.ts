@@ -269,7 +269,7 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.runs).toEqual(Array(1 + crashRetries).fill('24 06:00:00'));
     expect(shop.events.map(({ outcome }) => outcome)).toEqual(outcomes);
     expect(shop.log.errors).toEqual([
-      expect.stringMatching(/^`Reports.send` of \S+ died with \S+ \(pid \d+\) after 40 s\./),
+      expect.stringMatching(/^`Reports.send` of \S+ crashed with \S+ \(pid \d+\) after 40 s\./),
     ]);
   });
 

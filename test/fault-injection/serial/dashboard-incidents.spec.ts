@@ -128,7 +128,7 @@ describe('the page of one of three replicas', () => {
     replicas[2]!.execute({ type: 'job' });
     await replicas[1]!.stop();
     await page.locator('#jobs').getByText('crashed with its replica').waitFor();
-    await says('`Reports.sendDaily` of 00:00 UTC died with', replicas[1]!.name);
+    await says('`Reports.sendDaily` of 00:00 UTC crashed with', replicas[1]!.name);
   });
 
   const slowRedis = async ({ proxy, says }: Shop): Promise<void> => {

@@ -74,11 +74,12 @@ class AppModule {}
 const app = await NestFactory.createApplicationContext(AppModule, { logger: false });
 app.get(LockService).subscribe((event) => {
   if (event.type !== 'tick') return;
-  if (event.firstPlannedAt === undefined) return send([event.key, event.outcome]);
-  // One event stands for all ticks of a gap.
+  // One event stands for all ticks of a gap, and the key of a single skip does not name its tick.
+  const firstTick = event.firstPlannedAt ?? (event.outcome === 'skipped' ? event.plannedAt : undefined);
+  if (firstTick === undefined) return send([event.key, event.outcome]);
   for (let n = 0; n < event.count; n += 1) {
-    const tick = new Date(event.firstPlannedAt.getTime() + n * 1_000).toISOString().replace('.000', '');
-    send([event.key.replace(/@.*/, `@${tick}`), event.outcome]);
+    const tick = new Date(firstTick.getTime() + n * 1_000).toISOString().replace('.000', '');
+    send([`${event.job}@${tick}`, event.outcome]);
   }
 });
 process.on('message', (ms) => compute(ms as number));

@@ -19,6 +19,8 @@ const CLOCKS = [0, -2, 1];
 const FAULTS = ['crash', 'pause', 'all are busy', 'deploy', 'restart of the server', 'crash of all'] as const;
 /** The longer pauses end a session, and the shorter ones do not. */
 const SESSION_MS = 6_000;
+/** The outcomes which state that a tick did not run. */
+const NOT_RUN = ['missed', 'skipped'];
 const servers = {
   redis: () => startRedisServer({ config: { appendonly: 'yes' } }),
   postgres: () => startPostgres(),
@@ -58,8 +60,13 @@ class Replicas {
     this.told.set(key, [...(this.told.get(key) ?? []), what]);
   }
 
-  count(key: string, what: string): number {
-    return (this.told.get(key) ?? []).filter((each) => each === what).length;
+  count(key: string, ...whats: string[]): number {
+    return (this.told.get(key) ?? []).filter((each) => whats.includes(each)).length;
+  }
+
+  /** Returns the key and all that the replicas have told of it, for the message of a failure. */
+  describe(key: string): string {
+    return `${key}: ${this.told.get(key)?.join(', ') ?? 'nothing'}`;
   }
 
   async end(): Promise<void> {
@@ -119,14 +126,14 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
       const ticks = Array.from({ length: Math.floor((Date.now() - first) / SECOND) }, (_, n) => first + n * SECOND);
       const keysOf = (times: readonly number[]) =>
         times.flatMap((time) => Array.from({ length: JOBS }, (_, job) => keyOf(job, time)));
-      const has = (key: string, ...whats: string[]): boolean => whats.some((what) => replicas.count(key, what) > 0);
-      // The first two jobs repeat a run that has died.
+      const has = (key: string, ...whats: string[]): boolean => replicas.count(key, ...whats) > 0;
+      // The first two jobs repeat a run that has crashed.
       const runsOf = (key: string): string[] =>
         /^job [01]@/.test(key) && has(key, 'crashed') ? [key, `${key}#2`] : [key];
       const open = (): string[] =>
         keysOf(ticks)
           .flatMap(runsOf)
-          .filter((key) => !has(key, 'ended', 'crashed', 'missed'));
+          .filter((key) => !has(key, 'ended', 'crashed', 'unknown', ...NOT_RUN));
       await until('each tick has an outcome', () => sleep(500).then(() => open().length === 0), 120_000).catch(
         () => undefined,
       );
@@ -135,19 +142,19 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
       const long = gaps.filter((gap) => gap.until - gap.from > 20 * SECOND);
       const hadReplica = ticks.filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until));
       const all = [...replicas.told.keys()].filter((key) => key.startsWith('job'));
-      const died = all.filter((key) => has(key, 'crashed'));
-      console.log(
-        `${kind}, seed ${seed}: ${ticks.length * JOBS} ticks, ${died.length} died, ${all.filter((key) => has(key, 'missed')).length} missed`,
+      const counts = ['crashed', 'unknown', ...NOT_RUN].map(
+        (what) => `${all.filter((key) => has(key, what)).length} ${what}`,
       );
+      console.log(`${kind}, seed ${seed}: ${ticks.length * JOBS} ticks, ${counts.join(', ')}`);
+      const describe = (keys: readonly string[]): string[] => keys.map((key) => replicas.describe(key));
       expect({
-        withoutOutcome: open(),
-        twice: all.filter(
-          (key) =>
-            replicas.count(key, 'began') + replicas.count(key, 'missed') > 1 || replicas.count(key, 'crashed') > 1,
+        withoutOutcome: describe(open()),
+        twice: describe(
+          all.filter((key) => replicas.count(key, 'began', ...NOT_RUN) > 1 || replicas.count(key, 'crashed') > 1),
         ),
-        missed: keysOf(hadReplica).filter((key) => has(key, 'missed', 'unknown')),
-        hasDeaths: died.length > 0,
-      }).toEqual({ withoutOutcome: [], twice: [], missed: [], hasDeaths: true });
+        notRun: describe(keysOf(hadReplica).filter((key) => has(key, 'unknown', ...NOT_RUN))),
+        hasCrashes: all.some((key) => has(key, 'crashed')),
+      }).toEqual({ withoutOutcome: [], twice: [], notRun: [], hasCrashes: true });
     } finally {
       await replicas.end();
       await server.stop();

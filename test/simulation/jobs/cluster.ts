@@ -48,6 +48,10 @@ export class Cluster {
   isBackendUp = true;
   /** How many of the next successful writes of a record lose their response. */
   responsesToLose = 0;
+  /** Whether the attempts to acquire a lock take effect, but lose their responses. */
+  losesLockResponses = false;
+  /** Whether withdrawals fail, so that claims stay in the backend, as in a ZooKeeper session that has yet to expire. */
+  failsWithdrawals = false;
   private readonly trueClock: Machine;
   private memory: MemoryBackend;
   private ids = 0;
@@ -174,9 +178,14 @@ export class Cluster {
       claim: (request) => {
         const claim = this.memory.claim(request);
         return {
-          attempt: (options) => send(() => claim.attempt(options)),
+          attempt: (options) =>
+            send(
+              () => claim.attempt(options),
+              () => this.losesLockResponses,
+            ),
           renew: (leaseMs) => send(() => claim.renew(leaseMs)),
-          withdraw: () => send(() => claim.withdraw()),
+          withdraw: () =>
+            this.failsWithdrawals ? Promise.reject(new Error('no session')) : send(() => claim.withdraw()),
         };
       },
       inspect: (key) => send(() => this.memory.inspect(key)),

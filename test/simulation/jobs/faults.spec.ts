@@ -196,6 +196,37 @@ describe('a job', () => {
     expect(cluster.runs).toHaveLength(110 - 70);
   });
 
+  it('skips no tick of an outage although crashed runs leave no room for all of them at once', async () => {
+    const { cluster, pass } = startCluster(EVERY_SECOND, []);
+    cluster.start(0, { clockErrorMs: 0, method: (machine) => machine.after(HOUR) });
+    await pass(25 * SECOND);
+    cluster.replicas[0]!.machine.crash();
+    await pass(25 * SECOND);
+    for (const at of [0, 1]) cluster.start(at, { clockErrorMs: 0 });
+    await pass(MINUTE);
+    expect(new Set(getOutcomes(cluster))).toEqual(new Set(['completed', 'crashed']));
+    expect([cluster.runs.length, findRepeatedTicks(cluster)]).toEqual([110, []]);
+  });
+
+  it('reports the ticks that find no room until their deadline as skipped', async () => {
+    const { cluster, pass } = startCluster(EVERY_SECOND, []);
+    for (const at of [0, 1]) cluster.start(at, { clockErrorMs: 0, method: (machine) => machine.after(HOUR) });
+    await pass(100 * SECOND);
+    // Of the 100 ticks, 40 are running and the last 29 still wait.
+    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([40, Array(31).fill('skipped')]);
+  });
+
+  it('runs a tick whose key is occupied by its own failed attempt for a while', async () => {
+    const { cluster, pass } = startCluster('* * * * *', [0]);
+    cluster.losesLockResponses = cluster.failsWithdrawals = true;
+    await pass(MINUTE + 12 * SECOND);
+    cluster.losesLockResponses = false;
+    await pass(12 * SECOND);
+    cluster.failsWithdrawals = false;
+    await pass(20 * SECOND);
+    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([1, ['completed']]);
+  });
+
   it('logs that it is overdue once for an outage, and the gap after it', async () => {
     const { cluster, pass } = startCluster(EVERY_SECOND, [0]);
     await pass(5 * SECOND);
