@@ -1,6 +1,7 @@
 // The entry point `nestjs-locked/backend`, for authors of backends and stores. Applications import a ready-made backend
 // from its own entry point instead, such as `nestjs-locked/postgres`.
 export type { TimerHandle, Clock, Random } from '../core/clock.js';
+export { decideReservation, type ReservationDecision } from '../core/decide-reservation.js';
 export type {
   MaybePromise,
   BackendClaim,
@@ -10,6 +11,8 @@ export type {
   LockBackend,
   QueueEntry,
   RenewResult,
+  ReservationRequest,
+  ReservationResponse,
   WaitingStatus,
 } from '../core/lock-backend.interface.js';
 export { countHolders } from '../core/lock-mode.js';

@@ -83,6 +83,15 @@ export function readClocks(clock: Clock): Instant {
   return { monotonic: clock.now(), wall: clock.wall() };
 }
 
+/**
+ * Converts milliseconds since 1970 to a Date. The core may not use `Date` itself, which could read the system's clock.
+ *
+ * @internal
+ */
+export function toDate(time: number): Date {
+  return new Date(time);
+}
+
 /** A source of random values. The core uses it for all randomness, so that a simulation can reproduce a run. */
 export interface Random {
   /** Returns a unique ID that no other process can guess. */

@@ -18,4 +18,14 @@ export type {
   RunOptions,
 } from './lock-options.interface.js';
 export type { LockMode } from './lock-mode.js';
+export type {
+  ExtendReservationOptions,
+  KeyHolder,
+  Reservation,
+  ReservationCallOptions,
+  ReservationRunOptions,
+  ReservationTarget,
+  ReserveOptions,
+  ReserveResult,
+} from './reservation.interface.js';
 export type { LockTrace } from './tracing.js';

@@ -8,7 +8,7 @@ export const MAX_KEY_BYTES = 1024;
  * The start of the keys that the library uses for itself, such as the keys of a job's ticks. The public methods of a
  * lock manager refuse these keys, and `LockManager.list` leaves them out.
  */
-export const RESERVED_KEY_PREFIX = 'nestjs-locked:';
+export const INTERNAL_KEY_PREFIX = 'nestjs-locked:';
 
 /**
  * Validates the keys of one call, removes duplicates and sorts them. All calls acquire their keys in this order, which
@@ -24,7 +24,8 @@ export function normalizeKeys(keys: LockKeys): readonly string[] {
   return [...new Set(Array.from(keys, validateKey))].toSorted();
 }
 
-function validateKey(key: unknown): string {
+/** @throws LockConfigError if the key is invalid. */
+export function validateKey(key: unknown): string {
   if (typeof key !== 'string') throw new LockConfigError(`key must be a string, not ${formatValue(key)}`);
   if (key === '')
     throw new LockConfigError('key must not be an empty string, because all callers would share one lock', key);
@@ -38,9 +39,9 @@ function validateKey(key: unknown): string {
   // UTF-8 encodes all lone surrogates as the same bytes, so two different keys would share one lock.
   if (!key.isWellFormed())
     throw new LockConfigError(`key ${quote(key)} is not well-formed Unicode: it has a lone surrogate`, key);
-  if (key.startsWith(RESERVED_KEY_PREFIX)) {
+  if (key.startsWith(INTERNAL_KEY_PREFIX)) {
     throw new LockConfigError(
-      `key ${quote(key)} starts with ${quote(RESERVED_KEY_PREFIX)}, which is reserved. Use another prefix.`,
+      `key ${quote(key)} starts with ${quote(INTERNAL_KEY_PREFIX)}, which is reserved. Use another prefix.`,
       key,
     );
   }

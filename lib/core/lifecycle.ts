@@ -30,6 +30,7 @@ export class Lifecycle {
   readonly runningBodies = new WaitGroup();
   private readonly callsBeforeDrain = new WaitGroup();
   private readonly callsDuringDrain = new WaitGroup();
+  private readonly rejectionListeners = new Set<() => void>();
   private drainPromise: Promise<void> | undefined;
   private closePromise: Promise<void> | undefined;
   private drainTimer: Timer | undefined;
@@ -52,6 +53,15 @@ export class Lifecycle {
   get isClosed(): boolean {
     const { stage } = this.runtime;
     return stage === 'drained' || stage === 'closed';
+  }
+
+  /**
+   * Calls `listener` when the shutdown rejects all waiters, so that calls outside the local queues can fail too.
+   * Returns a function that removes the listener.
+   */
+  onWaitersRejected(listener: () => void): () => void {
+    this.rejectionListeners.add(listener);
+    return () => void this.rejectionListeners.delete(listener);
   }
 
   /** See `LockManager.drain`. */
@@ -106,6 +116,7 @@ export class Lifecycle {
 
   private rejectAllWaiters(): void {
     for (const queue of this.queues.values()) queue.rejectAll(() => createClosedError(queue.key));
+    for (const listener of this.rejectionListeners) listener();
   }
 
   /** Stops granting locks, rejects all waiters, and revokes all held locks. */

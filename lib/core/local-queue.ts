@@ -26,6 +26,8 @@ const HAND_OFF_WINDOW_MS = 50;
  * if the conflicts continue. See `handleConflictingGrant`.
  */
 const CONFLICT_BACKOFF_MS = 100;
+/** The advice for a refused call of `runWithReservation`, which has no `waitMs`. */
+const RUN_ADVICE = 'Another call is running under the reservation, or the reservation has just ended. Retry later.';
 
 /**
  * The callers of this process that wait for one key. A waiter either has a pending claim in the backend, or it is in
@@ -142,7 +144,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     // holders, so they get their own attempt.
     const isAlsoRefused = ({ isPastDeadline, maxHolders }: LocalWaiter): boolean =>
       isPastDeadline && (keepsWaiting || maxHolders === 1 || maxHolders === waiter.maxHolders);
-    const others = [...this.backlog].filter(isAlsoRefused);
+    // A run is also refused if its reservation has ended, so its refusal does not show that the key is taken.
+    const others = claim.spec.reservationSequence === undefined ? [...this.backlog].filter(isAlsoRefused) : [];
     this.rejectAll((each) => this.createNotAcquiredError(each), keepsWaiting ? others : [waiter, ...others]);
   }
 
@@ -240,8 +243,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   /** Creates a claim for a waiter, and sends its first attempt. */
   private createClaim(waiter: LocalWaiter): void {
     const { key, runtime } = this;
-    const { leaseMs, maxHolders, owner, operation } = waiter.request;
-    const spec = { id: runtime.random.id(), key, leaseMs, maxHolders, operation, owner };
+    const { leaseMs, maxHolders, owner, operation, reservationSequence } = waiter.request;
+    const spec = { id: runtime.random.id(), key, leaseMs, maxHolders, operation, owner, reservationSequence };
     let claim: LocalClaim;
     try {
       claim = new LocalClaim(runtime, spec, waiter.isPastDeadline, this);
@@ -339,7 +342,9 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     details: { ahead?: number; reason?: 'forced'; advice?: string } = {},
   ): LockError {
     const ahead = waiter.claim?.position?.ahead ?? waiter.initialAhead ?? this.holders.claims.size;
-    return new LockNotAcquiredError(this.key, { waitedMs: waiter.waitedMs, ahead, ...details });
+    const advice =
+      waiter.request.reservationSequence === undefined || details.reason === 'forced' ? undefined : RUN_ADVICE;
+    return new LockNotAcquiredError(this.key, { waitedMs: waiter.waitedMs, ahead, advice, ...details });
   }
 
   private reject(waiter: LocalWaiter, reason: unknown, isAborted = false): void {
@@ -445,6 +450,8 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
    */
   private canHandOff(claim: LocalClaim, { request }: LocalWaiter): boolean {
     if (claim.maxHolders > 1 || !hasSameModeAndLease(claim.spec, request)) return false;
+    // The claim of a run is in front of a reservation, which must keep all other callers out.
+    if (claim.spec.reservationSequence !== undefined) return false;
     if (claim.handOffCount >= this.options.maxLocalHandOffs) return false;
     // A shutdown ignores the window, because the waiters of this process have little time left.
     return this.runtime.stage === 'draining' || this.isInHandOffWindow(claim);

@@ -75,8 +75,20 @@ export interface LockBackend {
    * sends notifications. Until the claim is withdrawn or its lease would have expired, `renew` returns `'evicted'`, and
    * `attempt` rejects with a LockLostError with the reason `'forced'`. This prevents an evicted claim from rejoining
    * the queue unnoticed. `withdraw` returns false for an evicted claim.
+   *
+   * An evicted reservation is only removed, because it has no process that could be told.
    */
   evict(key: string, id: string): Promise<boolean>;
+
+  /**
+   * Creates, reads or changes the reservation of a key in one atomic, linearizable step, by the rule of
+   * `decideReservation`. Its errors have the same meaning as those of `attempt`. A backend without this method does not
+   * support reservations. A backend with it must also honor `ClaimRequest.reservationSequence`.
+   *
+   * A reservation is an exclusive entry in the key's queue that belongs to no process. It outlives `close`, and its
+   * lease has no allowance for adjustments of the clock. It is the first entry, unless a run is in front of it.
+   */
+  updateReservation?(request: ReservationRequest): MaybePromise<ReservationResponse>;
 
   /**
    * Closes the resources that the backend opened. The last lock manager that uses the backend calls this method, after
@@ -109,16 +121,59 @@ export interface ClaimRequest {
    */
   readonly leaseMs: number;
   /**
-   * Whether the lease expires exactly by the store's clock, and each renewal may request a duration longer than
-   * `leaseMs`. `@nestjs/locks` requires both. A claim with an exact lease never waits in the queue. Default: false,
-   * which means that the backend allows for adjustments of the clock.
+   * Makes the claim a run: the sequence of the reservation under which it holds the key. A run is exclusive, and its
+   * attempts always have `enqueue: false`.
+   *
+   * If the first entry of the queue is that reservation, the attempt inserts the claim in front of it with a new
+   * sequence. All waiters then get even larger sequences, in the same order. Otherwise the attempt is refused, even if
+   * the queue is empty. Once a run is in the queue, it behaves like any other claim.
    */
-  readonly hasExactLease?: boolean;
+  readonly reservationSequence?: bigint | undefined;
   /**
    * A description of the process for diagnostics: 1 to 200 bytes of well-formed UTF-8. The backend stores it with the
    * claim and never interprets it.
    */
   readonly owner?: string | undefined;
+}
+
+/** A request of `LockBackend.updateReservation`. */
+export type ReservationRequest =
+  /** Reserves a free key, or confirms the reservation that `reservedBy` already has. */
+  | {
+      readonly type: 'reserve';
+      readonly key: string;
+      /** The ID of the entry, if this request creates it. A repeated request has the same ID. */
+      readonly id: string;
+      /** The owner of the reservation: 1 to 256 bytes of well-formed UTF-8, with any characters. */
+      readonly reservedBy: string;
+      /** The lease duration: a whole number of milliseconds, from 1 to 400 days. */
+      readonly ttlMs: number;
+      /** A description of the process. See `ClaimRequest.owner`. */
+      readonly owner?: string | undefined;
+    }
+  /** Changes nothing, and only returns the entry. */
+  | {
+      readonly type: 'read';
+      readonly key: string;
+      /** The change that will follow. A backend with priorities treats both requests like a renewal or a release. */
+      readonly precedes?: 'extend' | 'release';
+    }
+  /** Extends, shortens or releases the reservation, if it still has this sequence and this revision. */
+  | {
+      readonly type: 'change';
+      readonly key: string;
+      readonly sequence: bigint;
+      readonly revision: number;
+      /** The lease duration from now on, in whole milliseconds. 0 releases the reservation. */
+      readonly ttlMs: number;
+    };
+
+/** The response to a ReservationRequest. */
+export interface ReservationResponse {
+  /** Whether the request had an effect, which means that its decision was not `'none'`. */
+  readonly isApplied: boolean;
+  /** The key's reservation after the request, or else its first holder. It is undefined if the key is free. */
+  readonly entry: QueueEntry | undefined;
 }
 
 /** The requests that the core can send to the backend for one claim. */
@@ -138,9 +193,8 @@ export interface BackendClaim {
    * Renews the lease of a held claim. It never adds a claim that is no longer in the queue. A rejection means that the
    * outcome is unknown.
    *
-   * @param leaseMs The duration of the lease from now on. Without `hasExactLease`, it equals `ClaimRequest.leaseMs`,
-   * with one exception: during a shutdown, the last renewal may use another duration to keep the key locked for
-   * `minHoldMs`.
+   * @param leaseMs The duration of the lease from now on. It equals `ClaimRequest.leaseMs`, with one exception: during
+   * a shutdown, the last renewal may use another duration to keep the key locked for `minHoldMs`.
    */
   renew(leaseMs: number): MaybePromise<RenewResult>;
 
@@ -179,8 +233,8 @@ export interface HeldStatus {
   readonly held: true;
   /**
    * The sequence number of the claim, below 2^53. It increases from one granted claim to the next, even across empty
-   * queues, restarts and failovers. It does not change while the claim is in the queue. Fencing tokens are derived from
-   * it.
+   * queues, restarts and failovers. It does not change once the claim is granted, but the sequence of a waiter may
+   * increase when a run starts (see `ClaimRequest.reservationSequence`). Fencing tokens are derived from it.
    */
   readonly sequence: bigint;
   /**
@@ -212,7 +266,7 @@ export interface WaitingStatus {
   readonly retryAfterMs: number;
 }
 
-/** One claim in the queue of a key, as `inspect` returns it. */
+/** One claim or reservation in the queue of a key, as `inspect` returns it. */
 export interface QueueEntry {
   readonly id: string;
   readonly maxHolders: number;
@@ -226,6 +280,17 @@ export interface QueueEntry {
   readonly since?: number;
   /** The value of `ClaimRequest.owner`, if the claim has one. */
   readonly owner?: string;
+  /**
+   * Present if the entry is a reservation. A reservation always has a `sequence`, which never changes. Its `held` is
+   * false while a run is in front of it.
+   */
+  readonly reservation?: {
+    readonly reservedBy: string;
+    /** How many times the reservation has been confirmed or extended. */
+    readonly revision: number;
+    /** When the reservation ends, in milliseconds since 1970. It is used only for display. */
+    readonly expiresAt: number;
+  };
 }
 
 /**

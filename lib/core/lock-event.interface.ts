@@ -34,8 +34,14 @@ export type LockEventPayload =
   | (BaseEvent<'acquire-failed'> & { readonly waitedMs: number; readonly error: LockError })
   /** The caller's `signal` aborted while the caller was waiting. */
   | (BaseEvent<'aborted'> & { readonly waitedMs: number })
-  /** A call of `forceRelease` on this lock manager removed a claim. */
-  | (BaseEvent<'forced'> & ClaimDetails & { readonly owner: LockOwner | undefined })
+  /** A call of `forceRelease` on this lock manager removed a claim or a reservation. */
+  | (BaseEvent<'forced'> & ClaimDetails & ForcedDetails)
+  /** A call of `reserve` on this lock manager created a reservation. There is no event for its expiry. */
+  | ReservationEvent<'reserved'>
+  /** A call of `extendReservation` on this lock manager changed when a reservation ends. */
+  | ReservationEvent<'reservation-extended'>
+  /** A call of `releaseReservation` on this lock manager ended a reservation. */
+  | ReservationEvent<'reservation-released'>
   /** The outcome of a job's tick is decided. Only one replica emits this event, unless the outcome is `'unknown'`. */
   | (BaseEvent<'tick'> & TickDetails);
 
@@ -87,6 +93,19 @@ interface ClaimDetails {
 interface AcquiredEvent<Type extends string> extends BaseEvent<Type>, ClaimDetails {
   readonly fencingToken: bigint;
   readonly waitedMs: number;
+}
+
+interface ForcedDetails {
+  readonly owner: LockOwner | undefined;
+  /** The owner of the removed reservation, or undefined if a claim was removed. */
+  readonly reservedBy: string | undefined;
+}
+
+interface ReservationEvent<Type extends string> extends BaseEvent<Type>, ClaimDetails {
+  /** The owner of the reservation. */
+  readonly reservedBy: string;
+  /** When the reservation ends, or would have ended without its release. */
+  readonly expiresAt: Date;
 }
 
 interface HoldDetails {

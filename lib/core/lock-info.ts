@@ -1,3 +1,4 @@
+import { toDate } from './clock.js';
 import { createFencingToken } from './fencing-token.js';
 import { getClaimName, type QueueEntry } from './lock-backend.interface.js';
 import type { LockOwner } from './lock-event.interface.js';
@@ -30,11 +31,14 @@ export interface ClaimInfo {
    * processes.
    */
   readonly callersBehind: number;
+  /** The owner and the end of the reservation, or undefined if the entry is the claim of a lock. */
+  readonly reservation: { readonly owner: string; readonly expiresAt: Date } | undefined;
 }
 
 /** The holders and waiters of a key, as `inspect` returns them. */
 export interface LockInfo {
   readonly key: string;
+  /** The claims that hold the key. A reservation is always listed here, after the claim that runs under it. */
   readonly holders: readonly ClaimInfo[];
   /** The waiting claims, in order of arrival. */
   readonly waiters: readonly ClaimInfo[];
@@ -52,7 +56,7 @@ export function toLockInfo(
   countLocalWaiters: (id: string) => number,
 ): LockInfo {
   const claims = queue.map((entry, index): ClaimInfo => {
-    const { id, maxHolders, sequence, ordinal = 0, leaseLeftMs, since, owner } = entry;
+    const { id, maxHolders, sequence, ordinal = 0, leaseLeftMs, since, owner, reservation } = entry;
     return {
       claim: getClaimName(id),
       position: index + 1,
@@ -62,11 +66,13 @@ export function toLockInfo(
       since,
       owner: parseOwner(owner),
       callersBehind: countLocalWaiters(id),
+      reservation: reservation && { owner: reservation.reservedBy, expiresAt: toDate(reservation.expiresAt) },
     };
   });
+  const isHolder = queue.map(({ held, reservation }) => held || reservation !== undefined);
   return {
     key,
-    holders: claims.filter((_, index) => queue[index]!.held),
-    waiters: claims.filter((_, index) => !queue[index]!.held),
+    holders: claims.filter((_, index) => isHolder[index]),
+    waiters: claims.filter((_, index) => !isHolder[index]),
   };
 }

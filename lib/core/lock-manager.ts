@@ -8,10 +8,10 @@ import { type Clock, type Random, systemClock, systemRandom } from './clock.js';
 import { confirmHeld } from './confirm-held.js';
 import { type LockInfo, toLockInfo } from './lock-info.js';
 import { INTERNALS } from './internals.js';
-import { normalizeKeys, RESERVED_KEY_PREFIX } from './keys.js';
+import { normalizeKeys, INTERNAL_KEY_PREFIX } from './keys.js';
 import { createClosedError, Lifecycle } from './lifecycle.js';
 import { LocalQueue } from './local-queue.js';
-import type { Lock } from './lock.interface.js';
+import type { Body, Lock } from './lock.interface.js';
 import { getClaimName, type LockBackend } from './lock-backend.interface.js';
 import { LockContext, lockContextStorage } from './lock-context.js';
 import type { EventOrigin, LockListener, LockOwner } from './lock-event.interface.js';
@@ -27,15 +27,22 @@ import type {
 import { parseOwner } from './lock-owner.js';
 import { type LockRequest, type ResolvedManagerOptions, resolveLockRequest, resolveManagerOptions } from './options.js';
 import { assertCanReenter, reenter } from './reentrancy.js';
+import type {
+  ExtendReservationOptions,
+  Reservation,
+  ReservationCallOptions,
+  ReservationRunOptions,
+  ReservationTarget,
+  ReserveOptions,
+  ReserveResult,
+} from './reservation.interface.js';
+import { Reservations } from './reservations.js';
 import { runAsLeader } from './run-as-leader.js';
 import { Runtime } from './runtime.js';
 import { acquireChannel, holdChannel, type LockTrace, traceCall } from './tracing.js';
 import { TransientMap } from './utils/transient-map.js';
 
 const NO_OPTIONS: RunOptions = Object.freeze({});
-
-/** The code that runs under a lock: the callback of `run`, or a `@Locked` method. */
-type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
 /**
  * The fields and methods of a lock manager that jobs, diagnostics and integrations use.
@@ -48,8 +55,8 @@ export interface LockManagerInternals {
   readonly queues: Pick<TransientMap<string, LocalQueue>, 'size' | 'get' | 'values'>;
   /** The description of this process, or undefined with the option `owner: false`. */
   readonly owner: LockOwner | undefined;
-  /** Works like `run`, for a key that starts with `RESERVED_KEY_PREFIX`. The caller must make sure that it is valid. */
-  runReserved<T>(key: string, options: RunOptions, body: Body<T>): Promise<T>;
+  /** Works like `run`, for a key that starts with `INTERNAL_KEY_PREFIX`. The caller must make sure that it is valid. */
+  runInternal<T>(key: string, options: RunOptions, body: Body<T>): Promise<T>;
   /** Makes a shutdown wait as it does for a call of `run`, and keep granting locks, until `done` is called. */
   addPendingCall(): { done(): void };
 }
@@ -71,6 +78,7 @@ export class LockManager {
   private readonly origin: EventOrigin;
   private readonly runtime: Runtime;
   private readonly lifecycle: Lifecycle;
+  private readonly reservations: Reservations;
   /** The local queue of each key in use. A queue adds itself to this map, and removes itself when it is empty. */
   private readonly queues = new TransientMap<string, LocalQueue>();
 
@@ -83,13 +91,17 @@ export class LockManager {
     this.origin = { service: this.options.name, backend: backend.name };
     this.runtime = new Runtime(backend, clock, random, this.origin);
     this.lifecycle = new Lifecycle(this.runtime, this.options.drainMs, this.queues);
+    this.reservations = new Reservations(this.runtime, this.lifecycle, this.options, {
+      resolveOptions: (runOptions) => this.resolveRunOptions(runOptions),
+      run: (key, request, body) => this.runWithRequest([key], request, body),
+    });
     const owner = parseOwner(this.defaultAcquireRequest.owner);
     this[INTERNALS] = {
       runtime: this.runtime,
       queues: this.queues,
       owner,
       addPendingCall: () => this.lifecycle.calls.add(),
-      runReserved: (key, runOptions, body) => this.runWithKeys(key, () => [key], runOptions, body),
+      runInternal: (key, runOptions, body) => this.runWithKeys(key, () => [key], runOptions, body),
     };
   }
 
@@ -200,6 +212,59 @@ export class LockManager {
   }
 
   /**
+   * Tries once to reserve a key for `ttlMs`, and returns the reservation, or who has the key. A reservation excludes
+   * locks and other reservations. It belongs to an owner and not to this process, so it outlives a shutdown or a crash,
+   * and any process can extend or release it. An owner that already has the reservation gets it again, unchanged.
+   *
+   * @throws LockBackendError if the backend did not respond, or the lock manager is closed. The key may still have been
+   * reserved. Repeat the call with the same owner to find out.
+   * @throws LockConfigError if the key or an option is invalid, or the backend does not support reservations.
+   */
+  reserve(key: string, options: ReserveOptions): Promise<ReserveResult> {
+    return this.reservations.reserve(key, options);
+  }
+
+  /**
+   * Lets a reservation end `ttlMs` from now, which may be sooner than before. Returns null if the reservation has
+   * expired, was released, or belongs to another owner.
+   *
+   * @throws the errors of `reserve`, and LockConfigError if the handle is damaged.
+   */
+  extendReservation(target: ReservationTarget, options: ExtendReservationOptions): Promise<Reservation | null> {
+    return this.reservations.extend(target, options);
+  }
+
+  /**
+   * Ends a reservation. Returns false if it has expired, was already released, or belongs to another owner. A running
+   * call of `runWithReservation` keeps the key locked until it ends.
+   *
+   * @throws the errors of `extendReservation`.
+   */
+  releaseReservation(target: ReservationTarget, options: ReservationCallOptions = NO_OPTIONS): Promise<boolean> {
+    return this.reservations.release(target, options);
+  }
+
+  /**
+   * Works like `run` for a key that is reserved, and tries only once. Each call has a lock of its own, with a lease
+   * that is renewed and a larger fencing token. The call neither extends nor releases the reservation. If the
+   * reservation ends while `body` runs, the key stays locked until `body` has finished.
+   *
+   * @throws LockNotAcquiredError with the reason `'busy'` if another call is running under the reservation, or with the
+   * reason `'not-reserved'` if there is no such reservation.
+   * @throws the other errors of `run` and `extendReservation`.
+   */
+  runWithReservation<T>(target: ReservationTarget, body: Body<T>): Promise<T>;
+  runWithReservation<T>(target: ReservationTarget, options: ReservationRunOptions, body: Body<T>): Promise<T>;
+  runWithReservation<T>(
+    target: ReservationTarget,
+    optionsOrBody: ReservationRunOptions | Body<T> = NO_OPTIONS,
+    body?: Body<T>,
+  ): Promise<T> {
+    if (typeof optionsOrBody === 'function') return this.reservations.run(target, NO_OPTIONS, optionsOrBody);
+    return this.reservations.run(target, optionsOrBody, body);
+  }
+
+  /**
    * Returns the holders and the waiters of a key. Use this method only for diagnostics, because the result may already
    * be out of date when you receive it.
    *
@@ -222,7 +287,7 @@ export class LockManager {
     const { prefix = '' } = options;
     if (typeof prefix !== 'string') throw new LockConfigError('prefix must be a string');
     try {
-      for await (const key of this.backend.list({ prefix })) if (!key.startsWith(RESERVED_KEY_PREFIX)) yield key;
+      for await (const key of this.backend.list({ prefix })) if (!key.startsWith(INTERNAL_KEY_PREFIX)) yield key;
     } catch (error) {
       throw wrapBackendError(error, { key: undefined, backend: this.backend.name });
     }
@@ -231,7 +296,7 @@ export class LockManager {
   /**
    * Removes a holder or a waiter from the queue of a key, even if its process is alive. Use this method for a holder
    * that hangs. `claim` is the name that `inspect` and events show for that holder or waiter. Returns false if the
-   * claim was no longer in the queue.
+   * claim was no longer in the queue. A reservation is removed in the same way, and its owner is not told.
    *
    * A holder's `signal` aborts with a LockLostError whose reason is `'forced'`, at the latest at its next renewal. The
    * holder may be in the middle of a write, so the protected resource should check fencing tokens. A waiter gets a
@@ -254,7 +319,10 @@ export class LockManager {
     }
     const wasRemoved = await this.callBackend(key, () => this.backend.evict(key, entry.id));
     const { events } = this.runtime;
-    if (wasRemoved && events.hasListeners) events.emit({ type: 'forced', key, claim, owner: parseOwner(entry.owner) });
+    if (wasRemoved && events.hasListeners) {
+      const reservedBy = entry.reservation?.reservedBy;
+      events.emit({ type: 'forced', key, claim, owner: parseOwner(entry.owner), reservedBy });
+    }
     return wasRemoved;
   }
 
@@ -299,15 +367,22 @@ export class LockManager {
   }
 
   /** Implements `run`. It calls `normalize` itself, so that an invalid key rejects instead of throwing. */
-  private async runWithKeys<Keys, T>(
+  private runWithKeys<Keys, T>(
     keys: Keys,
     normalize: (keys: Keys) => readonly string[],
     options: RunOptions,
     body: Body<T> | undefined,
   ): Promise<T> {
-    if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
-    const request = this.runRequestCache.get(options) ?? this.resolveRunOptions(options);
-    const normalizedKeys = normalize(keys);
+    try {
+      if (typeof body !== 'function') throw new LockConfigError('run(key, options, body): body must be a function');
+      const request = this.runRequestCache.get(options) ?? this.resolveRunOptions(options);
+      return this.runWithRequest(normalize(keys), request, body);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  private async runWithRequest<T>(normalizedKeys: readonly string[], request: LockRequest, body: Body<T>): Promise<T> {
     const { lifecycle } = this;
     // A shutdown waits for this call. Exception: with `waitMs: Infinity`, the shutdown waits only if the call already
     // has its lock.

@@ -54,3 +54,6 @@ export interface Lock extends AsyncDisposable {
   /** @internal */
   readonly [INTERNALS]: LockInternals;
 }
+
+/** The code that runs under a lock: the callback of `run`, or a `@Locked` method. */
+export type Body<T> = (lock: Lock) => T | PromiseLike<T>;

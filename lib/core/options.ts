@@ -32,6 +32,8 @@ export interface LockRequest extends Resolved<Omit<RunOptions, 'mode' | 'signal'
   readonly hasBody: boolean;
   /** The description of this process that is stored with the claim. */
   readonly owner: string | undefined;
+  /** For `runWithReservation`, the sequence of the reservation. See `ClaimRequest.reservationSequence`. */
+  readonly reservationSequence?: bigint;
 }
 
 const MIN_LEASE_MS = 100;
@@ -55,7 +57,7 @@ const ACQUIRE_OPTION_RULES: Record<keyof AcquireOptions, OptionRule> = {
   signal: ['an AbortSignal', isAbortSignal],
   operation: ['a string', (value) => typeof value === 'string'],
 };
-const RUN_OPTION_RULES: Record<keyof RunOptions, OptionRule> = {
+export const RUN_OPTION_RULES: Record<keyof RunOptions, OptionRule> = {
   ...ACQUIRE_OPTION_RULES,
   minHoldMs: [`from 0 to ${MAX_LEASE_MS} milliseconds`, (value) => isNumberInRange(value, 0, MAX_LEASE_MS)],
   onLost: [`'throw' or 'ignore'`, (value) => value === 'throw' || value === 'ignore'],

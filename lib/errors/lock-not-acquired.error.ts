@@ -4,11 +4,15 @@ import { withDocsLink, quote } from './messages.js';
 const DEFAULT_ADVICE = {
   busy: 'Increase waitMs or retry later.',
   forced: 'Its claim was removed from the queue with forceRelease.',
+  'not-reserved': 'The reservation has expired, was released, or belongs to another owner. Reserve the key again.',
 };
+
+type Reason = 'busy' | 'forced' | 'not-reserved';
 
 /**
  * The lock was not granted within `waitMs`, because other callers hold it or `forceRelease` removed the waiting claim.
- * The locked code did not run, so it is safe to retry.
+ * `runWithReservation` also throws this error if the reservation does not exist. The locked code did not run, so it is
+ * safe to retry.
  */
 export class LockNotAcquiredError extends LockError {
   readonly code = 'LOCK_NOT_ACQUIRED';
@@ -23,12 +27,16 @@ export class LockNotAcquiredError extends LockError {
    * Why the lock was not acquired:
    * - `'busy'`: other callers hold the lock.
    * - `'forced'`: `forceRelease` removed the waiting claim from the queue.
+   * - `'not-reserved'`: `runWithReservation` did not find the reservation. A retry does not help.
    */
-  readonly reason: 'busy' | 'forced';
+  readonly reason: Reason;
 
-  constructor(key: string, details: { waitedMs: number; ahead: number; reason?: 'busy' | 'forced'; advice?: string }) {
+  constructor(key: string, details: { waitedMs: number; ahead: number; reason?: Reason; advice?: string | undefined }) {
     const { waitedMs, ahead, reason = 'busy', advice = DEFAULT_ADVICE[reason] } = details;
-    const summary = `within ${Math.round(waitedMs)} ms (${ahead} ahead in the queue)`;
+    const summary =
+      reason === 'not-reserved'
+        ? 'under its reservation'
+        : `within ${Math.round(waitedMs)} ms (${ahead} ahead in the queue)`;
     super(withDocsLink(`Could not acquire lock ${quote(key)} ${summary}. ${advice}`, 'locknotacquirederror'), key);
     this.waitedMs = waitedMs;
     this.ahead = ahead;

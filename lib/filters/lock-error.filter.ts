@@ -47,6 +47,7 @@ class AnyLockError {
  * | Error | HTTP status | Retry-After |
  * | --- | --- | --- |
  * | LockNotAcquiredError: other callers held the lock | 423 | the time that the request waited, at least 1 second |
+ * | LockNotAcquiredError: `runWithReservation` did not find the reservation | 423 | |
  * | LockBackendError: the backend failed, or the application is shutting down | 503 | 1 second |
  * | LockBackendError from a nested lock inside a locked method: part of the work may have been done | 500 | |
  * | LockLostError: the work may have been done | 500 | |
@@ -127,8 +128,9 @@ function createDefaultResponse(error: LockError): LockErrorResponse {
   const response = { ...(DEFAULT_RESPONSES[code] ?? INTERNAL_ERROR_RESPONSE), code };
   if (code === 'LOCK_BACKEND') return { ...response, retryAfterSeconds: 1 };
   if (code !== 'LOCK_NOT_ACQUIRED') return response;
+  const { reason, waitedMs } = error as LockNotAcquiredError;
+  if (reason === 'not-reserved') return { ...response, message: 'This resource is not reserved for this request.' };
   // Suggest a retry after the same time that the request has already waited.
-  const { waitedMs } = error as LockNotAcquiredError;
   return { ...response, retryAfterSeconds: Math.max(1, Math.ceil(waitedMs / 1000)) };
 }
 

@@ -15,8 +15,8 @@ interface ObservedClaim {
 
 /**
  * An in-memory backend for tests: `LockModule.forRoot({ backend: new TestingBackend() })`. Unlike the locks of
- * `NoopLockService`, its locks exclude each other. In addition, a test can hold a key itself, revoke or expire a lock,
- * and list the locked keys.
+ * `NoopLockService`, its locks exclude each other. In addition, a test can hold a key itself, revoke or expire a lock
+ * or a reservation, and list the locked keys. Reservations are kept when an application closes, as on a server.
  */
 export class TestingBackend extends MemoryBackend {
   override readonly name = 'testing';
@@ -50,14 +50,14 @@ export class TestingBackend extends MemoryBackend {
 
   /**
    * Revokes the application's lock on the key. When the returned promise resolves, `lock.signal` has aborted. The call
-   * that held the lock rejects with LockLostError once its body has finished.
+   * that held the lock rejects with LockLostError once its body has finished. If the key is only reserved, this
+   * method ends the reservation.
    *
-   * @throws Error if the application does not hold the key.
+   * @throws Error if the application does not hold the key, and the key is not reserved.
    */
   async revoke(key: string): Promise<void> {
-    const held = await this.getHeldClaims(key);
-    for (const { claim } of held) await claim.withdraw();
-    await Promise.all(held.map(async ({ notifyHolder }) => notifyHolder?.()));
+    const removed = await this.removeHolders(key);
+    await Promise.all(removed.map(async ({ notifyHolder }) => notifyHolder?.()));
   }
 
   /**
@@ -68,13 +68,16 @@ export class TestingBackend extends MemoryBackend {
    * Use this method to test that your database rejects a late write of the former holder. That holder has a smaller
    * `lock.fencingToken` than the next holder, because the token increases with each holder.
    *
-   * @throws Error if the application does not hold the key.
+   * If the key is only reserved, this method expires the reservation. During `runWithReservation`, it expires the lock
+   * of the run, and the reservation stays.
+   *
+   * @throws Error if the application does not hold the key, and the key is not reserved.
    */
   async expire(key: string): Promise<void> {
-    for (const { claim } of await this.getHeldClaims(key)) await claim.withdraw();
+    await this.removeHolders(key);
   }
 
-  /** Returns the keys that are currently locked, sorted. Includes the keys locked with `hold`. */
+  /** Returns the keys that are currently locked or reserved, sorted. Includes the keys locked with `hold`. */
   async heldKeys(): Promise<string[]> {
     const keys: string[] = [];
     for await (const key of this.otherReplica.list()) keys.push(key);
@@ -128,9 +131,16 @@ export class TestingBackend extends MemoryBackend {
     return new LockManager({ backend, drainMs: 0 }, this.dependencies);
   }
 
-  private async getHeldClaims(key: string): Promise<ObservedClaim[]> {
+  /** Removes the reservation or the application's claims that hold the key, and returns the removed claims. */
+  private async removeHolders(key: string): Promise<ObservedClaim[]> {
     const entries = await this.inspect(key);
+    const [first] = entries;
+    if (first?.reservation !== undefined) {
+      await this.evict(key, first.id);
+      return [];
+    }
     const held = entries.flatMap(({ id, held }) => (held ? (this.claims.get(id) ?? []) : []));
+    for (const { claim } of held) await claim.withdraw();
     if (held.length > 0) return held;
     const keys = (await this.heldKeys()).map(quote);
     throw new Error(`The application does not hold ${quote(key)}. Locked keys: ${keys.join(', ') || 'none'}.`);

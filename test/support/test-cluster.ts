@@ -5,12 +5,14 @@ import type {
   ClaimRequest,
   LockBackend,
   QueueEntry,
+  ReservationRequest,
+  ReservationResponse,
 } from '../../lib/core/lock-backend.interface.js';
 import { MemoryBackend } from '../../lib/backends/memory/index.js';
 import { createRepeatableRandom } from './repeatable-random.js';
 import { VirtualClock } from './virtual-clock.js';
 
-type Call = 'attempt' | 'renew' | 'withdraw';
+type Call = 'attempt' | 'renew' | 'withdraw' | 'updateReservation';
 
 /**
  * What happens to a call. 'reply lost' and 'hangs' execute the call, which then rejects or never settles. 'not sent'
@@ -26,8 +28,14 @@ export class FaultyNetwork implements LockBackend {
   fault: (call: Call) => Fault = () => 'none';
   /** Whether notifications arrive. */
   notifications = true;
+  /** Exists only if the real backend has reservations. */
+  readonly updateReservation?: (request: ReservationRequest) => Promise<ReservationResponse>;
 
-  constructor(private readonly delegate: LockBackend) {}
+  constructor(private readonly delegate: LockBackend) {
+    const update = delegate.updateReservation?.bind(delegate);
+    if (update !== undefined)
+      this.updateReservation = (request) => this.send('updateReservation', () => update(request));
+  }
 
   /** The calls of records get no faults. */
   get records(): LockBackend['records'] {

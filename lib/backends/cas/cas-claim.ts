@@ -1,7 +1,7 @@
 import type { BackendClaim, ClaimRequest, ClaimStatus, RenewResult } from '../../core/lock-backend.interface.js';
 import type { Clock, Random } from '../../core/clock.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
-import { type ClaimEntry, PENDING_VERSION } from './queue-codec.js';
+import { type ClaimEntry, createEntry, PENDING_VERSION } from './queue-codec.js';
 import type { CasStore, Version } from './cas-store.interface.js';
 import type { RoundTrip } from './queue-cache.js';
 import type { LeaseExpiry } from './lease-expiry.js';
@@ -179,7 +179,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
     startedAt: number,
   ): ResultFactory<ClaimStatus> | 'postponed' {
     const { leaseExpiry } = this.context;
-    const { key, id, leaseMs, maxHolders } = this.request;
+    const { key, id, leaseMs, maxHolders, reservationSequence } = this.request;
     if (this.isWithdrawn) throw new Error('the claim was withdrawn meanwhile');
     if (draft.isEvicted(id)) throw new LockLostError(key, 'forced');
     // An expired claim joins again at the back of the queue, because other claims may have been granted the key.
@@ -187,11 +187,24 @@ export class CasClaim implements BackendClaim, WritingClaim {
     if (draft.get(id) === undefined) {
       const ordinal = draft.getNextOrdinal(maxHolders);
       if (ordinal === undefined) return 'postponed';
-      if (!enqueue && !draft.canAdmit(maxHolders)) return this.decideRefusal(draft, draft.claims.length);
-      draft.join(this.createEntry(ordinal));
+      if (reservationSequence === undefined) {
+        if (!enqueue && !draft.canAdmit(maxHolders)) return this.decideRefusal(draft, draft.claims.length);
+        draft.join(this.toEntry(ordinal));
+      } else {
+        const { first } = draft;
+        const canRun = first?.reservation !== undefined && first.sequence === reservationSequence;
+        if (!canRun) return this.decideRefusal(draft, draft.claims.length);
+        draft.startRun(this.toEntry(ordinal));
+      }
     }
     const isHeld = draft.isHeld(id);
     if (!isHeld && !enqueue) return this.decideRefusal(draft, draft.getClaimsAhead(id).length);
+    const queuedEntry = draft.get(id);
+    if (isHeld && queuedEntry?.needsRenumbering === true) {
+      const ordinal = draft.getNextOrdinal(maxHolders);
+      if (ordinal === undefined) return 'postponed';
+      draft.renumber(queuedEntry, ordinal);
+    }
 
     // A grant always writes a new heartbeat, because the machine may have been suspended since the last one.
     if (isHeld || startedAt >= this.heartbeatDueAt) draft.renew(id, leaseMs);
@@ -295,11 +308,9 @@ export class CasClaim implements BackendClaim, WritingClaim {
     return this.heartbeat !== undefined && this.context.clock.now() - this.heartbeat.sentAt >= this.heartbeat.leaseMs;
   }
 
-  private createEntry(ordinal: number): ClaimEntry {
-    const { id, maxHolders, leaseMs, hasExactLease = false, owner } = this.request;
-    const since = this.context.clock.wall();
-    const unwrittenFields = { sequence: PENDING_VERSION, heartbeat: PENDING_VERSION, heartbeatAgeMs: 0 };
-    return { id, maxHolders, leaseMs, hasExactLease, since, owner, evicted: false, ordinal, ...unwrittenFields };
+  private toEntry(ordinal: number): ClaimEntry {
+    const { id, maxHolders, leaseMs, owner } = this.request;
+    return createEntry({ id, maxHolders, leaseMs, owner, ordinal, since: this.context.clock.wall() });
   }
 
   /**

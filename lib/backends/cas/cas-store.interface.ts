@@ -1,8 +1,8 @@
-import { RESERVED_KEY_PREFIX } from '../../core/keys.js';
+import { INTERNAL_KEY_PREFIX } from '../../core/keys.js';
 
 /**
  * The storage that `CasBackend` needs: compare-and-swap on single keys. The backend implements everything else, such as
- * queues, leases, records and their expiry, in the same way for every store.
+ * queues, leases, reservations, records and their expiry, in the same way for every store.
  *
  * A store must guarantee the following:
  * - `read` and `write` are linearizable for each key. A read never comes from a database replica that may lag behind.
@@ -73,8 +73,10 @@ export interface CasStore {
   /**
    * Returns the existing keys that start with `prefix`. If a store does not implement this method, the lock dashboard
    * shows no keys, processes or jobs, and an expired value stays until its key is used again.
+   *
+   * @param after A hint that the caller needs only the keys that sort after this key. A store may ignore it.
    */
-  list?(prefix: string): AsyncIterable<string>;
+  list?(prefix: string, after?: string): AsyncIterable<string>;
 
   /** Closes the connections and other resources that the store opened. */
   close?(): Promise<void>;
@@ -85,7 +87,7 @@ export interface CasStore {
  *
  * @internal
  */
-export const RECORD_KEY_PREFIX = `${RESERVED_KEY_PREFIX}record:`;
+export const RECORD_KEY_PREFIX = `${INTERNAL_KEY_PREFIX}record:`;
 
 /**
  * The version of a value. It increases with every write of a key, even across a deletion or a restart, and stays below

@@ -1,22 +1,24 @@
-import type { BackendClaim, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
+import type {
+  BackendClaim,
+  ClaimRequest,
+  LockBackend,
+  QueueEntry,
+  ReservationRequest,
+  ReservationResponse,
+} from '../../core/lock-backend.interface.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../../core/clock.js';
 import type { RecordStore } from '../../core/record-store.interface.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import { CasClaim, type CasContext } from './cas-claim.js';
 import { CasRecords } from './cas-records.js';
+import { createReservationOperation } from './create-reservation-operation.js';
 import { type CasStore, RECORD_KEY_PREFIX } from './cas-store.interface.js';
 import { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
 import { QueueWriter } from './queue-writer.js';
 import { RequestScheduler } from './request-scheduler.js';
-
-/**
- * The delay before the first `sweep`, which deletes expired queues and records. Later sweeps follow every
- * `SWEEP_INTERVAL_MS`. Only a write of a record starts a sweep, so an idle process sends nothing.
- */
-const FIRST_SWEEP_DELAY_MS = 60_000;
-const SWEEP_INTERVAL_MS = 3_600_000;
+import { StoreSweeper } from './store-sweeper.js';
 
 /** The option for clock drift, which all compare-and-swap backends share. */
 export interface ClockDriftOptions {
@@ -39,6 +41,7 @@ export interface CasBackendOptions extends ClockDriftOptions {
 /** The parts of a CasBackend that last until it is closed. `reopen` replaces them. */
 interface BackendContext extends CasContext {
   readonly scheduler: RequestScheduler;
+  readonly sweeper: StoreSweeper;
   isClosed: boolean;
 }
 
@@ -73,36 +76,39 @@ export class CasBackend implements LockBackend {
     const { store, driftRatio = 0.01 } = options;
     if (!(driftRatio >= 0 && driftRatio <= 0.5)) throw new LockConfigError('driftRatio must be a number from 0 to 0.5');
     const { clock = systemClock, random = systemRandom } = dependencies;
-    this.createContext = () => createContext(typeof store === 'function' ? store() : store, driftRatio, clock, random);
+    const onStore = (): void => this.context.sweeper.onRecordWrite();
+    this.records = new CasRecords({ clock, getContext: () => this.context, onStore });
+    this.createContext = () =>
+      createContext(typeof store === 'function' ? store() : store, this.records, driftRatio, clock, random);
     this.context = this.createContext();
     this.canReopen = typeof store === 'function' || store.close === undefined;
     this.name = this.context.store.name;
-    let nextSweepAt = clock.now() + FIRST_SWEEP_DELAY_MS;
-    const sweepIfDue = (): void => {
-      if (clock.now() < nextSweepAt) return;
-      nextSweepAt = clock.now() + SWEEP_INTERVAL_MS;
-      this.sweep().catch(() => undefined);
-    };
-    this.records = new CasRecords({ clock, getContext: () => this.context, onStore: sweepIfDue });
   }
 
   claim(request: ClaimRequest): BackendClaim {
     return new CasClaim(this.context, request);
   }
 
+  updateReservation(request: ReservationRequest): Promise<ReservationResponse> {
+    const { writer, sweeper, clock } = this.context;
+    const response = writer.submit(request.key, createReservationOperation(request, clock));
+    // A sweep does not depend on the response, because a store that is full of expired reservations refuses new ones.
+    sweeper.onReservationRequest(request);
+    return response;
+  }
+
   async inspect(key: string): Promise<readonly QueueEntry[]> {
-    const { leaseExpiry, writer } = this.context;
+    const { leaseExpiry, writer, clock } = this.context;
     const queue = await writer.read(key);
     const draft = new QueueDraft(queue, leaseExpiry);
-    return draft.claims.map((entry) => {
-      const { id, maxHolders, sequence, ordinal, since, owner } = entry;
-      const held = draft.isHeld(id);
-      const leaseLeftMs = leaseExpiry.getRemainingMs(queue, entry);
-      return {
-        ...{ id, maxHolders, held, sequence, ordinal, leaseLeftMs, since },
-        ...(owner !== undefined && { owner }),
-      };
-    });
+    const hasStoredReservation = queue.entries.some(({ reservation }) => reservation !== undefined);
+    if (queue.storeReportsNoAge && hasStoredReservation && draft.reservationEntry === undefined) {
+      // Only this process knows that the reservation has expired. Remove it before reporting that, or another process
+      // could still extend it.
+      await writer.submit(key, createReservationOperation({ type: 'read', key }, clock));
+      return this.inspect(key);
+    }
+    return draft.claims.map((entry) => draft.describe(entry));
   }
 
   async *list({ prefix = '' }: { readonly prefix?: string } = {}): AsyncIterable<string> {
@@ -124,7 +130,8 @@ export class CasBackend implements LockBackend {
 
   async close(): Promise<void> {
     this.context.isClosed = true;
-    const { store, scheduler } = this.context;
+    const { store, scheduler, sweeper } = this.context;
+    sweeper.close();
     // A store without `close` has no connections, so it stays usable.
     if (store.close === undefined) return;
     scheduler.close();
@@ -134,35 +141,18 @@ export class CasBackend implements LockBackend {
   reopen(): void {
     if (this.context.isClosed && this.canReopen) this.context = this.createContext();
   }
-
-  /**
-   * Deletes the expired records, and the queues in which all claims have expired. Some keys are never used again, such
-   * as the key that a scheduled job uses for a single run, so no other request would remove their values. The keys are
-   * processed sequentially, so that lock requests do not have to wait for a connection.
-   */
-  private async sweep(): Promise<void> {
-    const { context } = this;
-    const { leaseExpiry, writer } = context;
-    const decide = (draft: QueueDraft): (() => void) => {
-      draft.forceWriteIfAnyExpired();
-      return () => undefined;
-    };
-    for await (const key of context.store.list?.('') ?? []) {
-      if (context.isClosed) return;
-      if (key.startsWith(RECORD_KEY_PREFIX)) {
-        // Reading a record deletes it if it has expired.
-        await this.records.read(key.slice(RECORD_KEY_PREFIX.length));
-        continue;
-      }
-      const { entries } = new QueueDraft(await writer.read(key), leaseExpiry);
-      if (entries.length === 0) await writer.submit(key, { kind: 'remove', decide });
-    }
-  }
 }
 
-function createContext(store: CasStore, driftRatio: number, clock: Clock, random: Random): BackendContext {
+function createContext(
+  store: CasStore,
+  records: RecordStore,
+  driftRatio: number,
+  clock: Clock,
+  random: Random,
+): BackendContext {
   const leaseExpiry = new LeaseExpiry(clock, driftRatio);
   const scheduler = new RequestScheduler(store, clock);
   const writer = new QueueWriter(scheduler, leaseExpiry, clock);
-  return { store, writer, leaseExpiry, clock, random, scheduler, isClosed: false };
+  const sweeper = new StoreSweeper({ store, records, writer, leaseExpiry, clock });
+  return { store, writer, leaseExpiry, clock, random, scheduler, sweeper, isClosed: false };
 }

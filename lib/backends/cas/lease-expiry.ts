@@ -1,6 +1,6 @@
 import type { Clock } from '../../core/clock.js';
 import { type ClaimEntry, PENDING_VERSION } from './queue-codec.js';
-import type { RoundTrip, CachedQueue } from './queue-cache.js';
+import type { CachedQueue, Observation, RoundTrip } from './queue-cache.js';
 
 /**
  * Defines when a lease expires, for the process that owns the claim and for the processes that observe the claim.
@@ -29,15 +29,11 @@ export const leaseRule = {
   },
 
   /**
-   * Like `getObserverDeadline`, but for an exact lease (see `ClaimRequest.hasExactLease`). Such a lease expires when
-   * `heartbeatAgeMs` reaches `leaseMs`.
+   * Like `getObserverDeadline`, but for a reservation, which expires when its age reaches `ttlMs`. It needs no margin
+   * for the store's clock, because code runs under a reservation only with an ordinary lease of its own.
    */
-  getExactObserverDeadline: (
-    { receivedAt }: RoundTrip,
-    heartbeatAgeMs: number,
-    leaseMs: number,
-    driftRatio: number,
-  ): number => receivedAt + leaseMs * (1 + driftRatio) - heartbeatAgeMs,
+  getReservationDeadline: ({ receivedAt }: RoundTrip, ageMs: number, ttlMs: number, driftRatio: number): number =>
+    receivedAt + (ttlMs - ageMs) * (1 + driftRatio),
 };
 
 /** How far a claim's join time may be in the future before it counts as wrong, in milliseconds. */
@@ -51,36 +47,49 @@ export class LeaseExpiry {
   ) {}
 
   /** Returns the milliseconds until an observer may remove the claim, if its heartbeat does not change. */
-  getRemainingMs({ observations }: CachedQueue, { id, leaseMs, hasExactLease, heartbeat }: ClaimEntry): number {
+  getRemainingMs({ observations }: CachedQueue, { id, leaseMs, reservation, heartbeat }: ClaimEntry): number {
     if (heartbeat === PENDING_VERSION) return leaseMs;
     const { roundTrip, heartbeatAgeMs } = observations.get(id)!;
-    const getDeadline = hasExactLease ? leaseRule.getExactObserverDeadline : leaseRule.getObserverDeadline;
+    const getDeadline = reservation === undefined ? leaseRule.getObserverDeadline : leaseRule.getReservationDeadline;
     return getDeadline(roundTrip, heartbeatAgeMs, leaseMs, this.driftRatio) - this.clock.now();
   }
 
   /** Returns the minimum age of the claim's last heartbeat, in milliseconds. */
-  getHeartbeatAgeMs({ observations }: CachedQueue, { id, heartbeat }: ClaimEntry): number {
+  getHeartbeatAgeMs({ observations }: CachedQueue, { id, reservation, heartbeat }: ClaimEntry): number {
     if (heartbeat === PENDING_VERSION) return 0;
-    const { roundTrip, heartbeatAgeMs } = observations.get(id)!;
-    return Math.max(0, heartbeatAgeMs + this.clock.now() - roundTrip.receivedAt);
+    const observation = observations.get(id)!;
+    if (reservation !== undefined) return this.getReservationAgeMs(observation);
+    return Math.max(0, observation.heartbeatAgeMs + this.clock.now() - observation.roundTrip.receivedAt);
+  }
+
+  /**
+   * Returns the minimum time since a reservation was created or extended, in milliseconds. Other processes rely on this
+   * age without a margin, so the part that this process has measured is reduced by the drift that its clock may have.
+   */
+  getReservationAgeMs({ roundTrip, heartbeatAgeMs }: Observation): number {
+    return heartbeatAgeMs + (this.clock.now() - roundTrip.receivedAt) / (1 + this.driftRatio);
   }
 
   /**
    * Returns the entry with the current time as its join time if that time is in the future, and otherwise the entry
-   * itself. The join time limits the age of a heartbeat (see `QueueCache.set`). So the claim of a crashed process whose
-   * clock was ahead would look new to every process that sees it for the first time, until its join time has passed.
+   * itself. The join time limits the age of a heartbeat (see `QueueCache.observe`). So the claim of a crashed process
+   * whose clock was ahead would look new to every process that sees it for the first time, until its join time has
+   * passed.
    *
    * A claim with a recent heartbeat is never corrected, because it may be this process whose clock is wrong.
    */
   correctJoinTime(entry: ClaimEntry): ClaimEntry {
-    if (entry.heartbeatAgeMs <= entry.leaseMs || entry.hasExactLease) return entry;
+    if (entry.heartbeatAgeMs <= entry.leaseMs || entry.reservation !== undefined) return entry;
     const now = this.clock.wall();
     return entry.since > now + CLOCK_SKEW_TOLERANCE_MS ? { ...entry, since: now } : entry;
   }
 
   /** Returns the milliseconds after which all these claims have expired if the queue is not written again. */
-  getMaxLifetimeMs(entries: readonly ClaimEntry[]): number {
-    return Math.max(0, ...entries.map(({ leaseMs }) => leaseMs)) * (1 + this.driftRatio);
+  getMaxLifetimeMs(queue: CachedQueue, entries: readonly ClaimEntry[]): number {
+    const lifetimesMs = entries.map((entry) =>
+      entry.reservation === undefined ? entry.leaseMs : entry.leaseMs - this.getHeartbeatAgeMs(queue, entry),
+    );
+    return Math.max(0, ...lifetimesMs) * (1 + this.driftRatio);
   }
 
   /** Returns how long the owner may rely on its claim after sending a heartbeat, in milliseconds. */

@@ -22,10 +22,12 @@ export interface CachedQueue {
   readonly entries: readonly ClaimEntry[];
   /** When this process first saw the current heartbeat of each claim, by claim id. */
   readonly observations: ReadonlyMap<string, Observation>;
+  /** Whether the store left out `ageMs` when it last returned the queue. */
+  readonly storeReportsNoAge: boolean;
 }
 
 /** The first time that this process saw a heartbeat. The lease of the claim is counted from this observation. */
-interface Observation {
+export interface Observation {
   readonly heartbeat: Version;
   /** The request that returned or wrote the heartbeat. */
   readonly roundTrip: RoundTrip;
@@ -33,7 +35,7 @@ interface Observation {
   readonly heartbeatAgeMs: number;
 }
 
-const EMPTY_QUEUE: CachedQueue = { version: null, entries: [], observations: new Map() };
+const EMPTY_QUEUE: CachedQueue = { version: null, entries: [], observations: new Map(), storeReportsNoAge: false };
 
 /**
  * Caches the queues that this process has read or written, for two purposes:
@@ -41,6 +43,12 @@ const EMPTY_QUEUE: CachedQueue = { version: null, entries: [], observations: new
  *   and returns the current queue.
  * - The cache records when each heartbeat was first seen. A claim has expired if its heartbeat has not changed for the
  *   claim's `leaseMs`.
+ *
+ * A queue that contains only a reservation is not cached, so that a reservation costs no memory. There are two
+ * exceptions, in which the reservation would age too slowly or not at all if each call observed it anew:
+ * - This process finds the reservation in a store that reports no ages.
+ * - This process confirms the reservation for a repeated `reserve`. The write restarts the age that the store reports,
+ *   and the age in the written value lacks the time that the requests took.
  */
 export class QueueCache {
   private readonly queues = new TransientMap<string, CachedQueue>();
@@ -48,6 +56,7 @@ export class QueueCache {
   constructor(
     private readonly clock: Clock,
     private readonly hasLocalClaims: (key: string) => boolean,
+    private readonly getReservationAgeMs: (observation: Observation) => number,
   ) {}
 
   /** Returns the cached queue, or an empty queue if the key is not cached. */
@@ -57,28 +66,71 @@ export class QueueCache {
 
   /** Decodes and caches a value that the store has just returned. */
   setFromStore(key: string, current: VersionedValue | null, roundTrip: RoundTrip): CachedQueue {
-    return this.set(key, current?.version ?? null, current === null ? [] : decodeQueue(key, current), roundTrip);
+    if (current === null) return this.set(key, EMPTY_QUEUE, false);
+    const entries = decodeQueue(key, current);
+    const previous = this.get(key);
+    const observations = this.observe(previous, entries, roundTrip);
+    const storeReportsNoAge = current.ageMs === undefined;
+    const queue = { version: current.version, entries, observations, storeReportsNoAge };
+    const isAlreadyCached = previous.entries.length === 1 && previous.entries[0]?.heartbeat === entries[0]?.heartbeat;
+    return this.set(key, queue, storeReportsNoAge || isAlreadyCached);
   }
 
-  /** Caches a queue that was just read or written. An empty queue is removed from the cache. */
-  set(key: string, version: Version | null, entries: readonly ClaimEntry[], roundTrip: RoundTrip): CachedQueue {
-    const { observations: previous } = this.get(key);
-    const wallTime = this.clock.wall();
-    const observations = new Map(
-      entries.map(({ id, hasExactLease, heartbeat, heartbeatAgeMs, since }) => {
-        const observation = previous.get(id);
-        if (observation?.heartbeat === heartbeat) return [id, observation];
-        // A heartbeat cannot be older than its claim. Capping the age keeps new claims from expiring when the store's
-        // clock is set forward.
-        const cappedAgeMs = hasExactLease ? heartbeatAgeMs : Math.min(heartbeatAgeMs, wallTime - since);
-        return [id, { heartbeat, roundTrip, heartbeatAgeMs: cappedAgeMs }];
-      }),
-    );
-    const queue = entries.length === 0 ? EMPTY_QUEUE : { version, entries, observations };
+  /** Caches a queue that this process has just written in place of `previous`. */
+  setFromWrite(
+    key: string,
+    previous: CachedQueue,
+    version: Version,
+    entries: readonly ClaimEntry[],
+    roundTrip: RoundTrip,
+  ): CachedQueue {
+    const { storeReportsNoAge } = previous;
+    const observations = this.observe(previous, entries, roundTrip);
+    const wasCreatedOrExtended = entries[0]?.heartbeat === version;
+    const revision = entries[0]?.reservation?.revision;
+    const hasNewRevision = revision !== undefined && revision !== getRevision(previous.entries);
+    const shouldCacheLoneReservation = !wasCreatedOrExtended && (storeReportsNoAge || hasNewRevision);
+    return this.set(key, { version, entries, observations, storeReportsNoAge }, shouldCacheLoneReservation);
+  }
+
+  /**
+   * Caches and returns a queue. An empty queue is removed from the cache.
+   *
+   * @param shouldCacheLoneReservation Whether to cache the queue even if it contains only a reservation.
+   */
+  private set(key: string, queue: CachedQueue, shouldCacheLoneReservation: boolean): CachedQueue {
+    const { entries } = queue;
     this.queues.delete(key);
-    if (queue !== EMPTY_QUEUE) this.queues.set(key, queue);
+    if (entries.length === 0) return EMPTY_QUEUE;
+    const hasOnlyReservation = entries.length === 1 && entries[0]?.reservation !== undefined;
+    if (hasOnlyReservation && !shouldCacheLoneReservation && !this.hasLocalClaims(key)) return queue;
+    this.queues.set(key, queue);
     if (this.queues.size > MAX_QUEUES) this.dropOldest();
     return queue;
+  }
+
+  /** Returns the observations of the entries. An entry whose heartbeat has not changed keeps its observation. */
+  private observe(
+    previous: CachedQueue,
+    entries: readonly ClaimEntry[],
+    roundTrip: RoundTrip,
+  ): ReadonlyMap<string, Observation> {
+    const wallTime = this.clock.wall();
+    return new Map(
+      entries.map(({ id, reservation, heartbeat, heartbeatAgeMs, since }) => {
+        const observation = previous.observations.get(id);
+        const isKnown = observation?.heartbeat === heartbeat;
+        if (reservation !== undefined) {
+          // Both ages are lower bounds, so the higher one is the more exact.
+          const isKnownAgeHigher = isKnown && this.getReservationAgeMs(observation) >= heartbeatAgeMs;
+          return [id, isKnownAgeHigher ? observation : { heartbeat, roundTrip, heartbeatAgeMs }];
+        }
+        if (isKnown) return [id, observation];
+        // A heartbeat cannot be older than its claim. Capping the age keeps new claims from expiring when the store's
+        // clock is set forward.
+        return [id, { heartbeat, roundTrip, heartbeatAgeMs: Math.min(heartbeatAgeMs, wallTime - since) }];
+      }),
+    );
   }
 
   /**
@@ -90,4 +142,9 @@ export class QueueCache {
     this.queues.delete(key);
     if (this.hasLocalClaims(key)) this.queues.set(key, queue);
   }
+}
+
+/** Returns the revision of the reservation among the entries, or undefined if there is none. */
+function getRevision(entries: readonly ClaimEntry[]): number | undefined {
+  return entries.find(({ reservation }) => reservation !== undefined)?.reservation?.revision;
 }

@@ -1,16 +1,20 @@
+import type { QueueEntry } from '../../core/lock-backend.interface.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
 import type { Version, VersionedValue } from './cas-store.interface.js';
 
-/** One claim in the stored queue of a key. */
+/** One claim or reservation in the stored queue of a key. */
 export interface ClaimEntry {
   readonly id: string;
   readonly maxHolders: number;
   readonly leaseMs: number;
-  readonly hasExactLease: boolean;
+  /** Set if the entry is a reservation. Its `leaseMs` is then the time to live. */
+  readonly reservation: QueueEntry['reservation'];
   /** When the claim joined the queue, in milliseconds since 1970 by the wall clock of its process. */
   readonly since: number;
-  /** The version of the write that added the claim to the queue. */
+  /** The version of the write that added the claim to the queue, or that renumbered it. */
   readonly sequence: Version;
+  /** Whether the claim must get a new sequence when it is granted, because a run has overtaken it. */
+  readonly needsRenumbering: boolean;
   /** The index of the claim among the claims that were added by the same write. */
   readonly ordinal: number;
   /** The version of the write that last restarted the claim's lease. */
@@ -38,12 +42,34 @@ export interface ClaimEntry {
  */
 export const PENDING_VERSION: Version = BigInt(Number.MAX_SAFE_INTEGER);
 
+/** Returns the entry for a claim or a reservation that the next write adds to the queue. */
+export function createEntry(
+  fields: Pick<ClaimEntry, 'id' | 'maxHolders' | 'leaseMs' | 'since' | 'ordinal' | 'owner'>,
+  reservation?: ClaimEntry['reservation'],
+): ClaimEntry {
+  const { id, maxHolders, leaseMs, since, ordinal, owner } = fields;
+  return {
+    id,
+    maxHolders,
+    leaseMs,
+    reservation,
+    since,
+    sequence: PENDING_VERSION,
+    needsRenumbering: false,
+    ordinal,
+    heartbeat: PENDING_VERSION,
+    heartbeatAgeMs: 0,
+    owner,
+    evicted: false,
+  };
+}
+
 /**
  * The stored form of a `ClaimEntry`:
  * - `maxHolders` is 0 for Infinity.
- * - `leaseMs` is negative for an exact lease.
  * - `heartbeatAgeMs` is padded to a fixed length, so that a heartbeat never makes the queue longer.
  * - `ownerOrFlag` is the owner, 0 if there is no owner, or 1 if the claim was evicted. An evicted claim needs no owner.
+ * - `extra` is the reservation, or 1 for `needsRenumbering`. Other entries leave it out.
  */
 type EncodedEntry = [
   id: string,
@@ -55,6 +81,7 @@ type EncodedEntry = [
   heartbeat: number,
   heartbeatAgeMs: string,
   ownerOrFlag: string | 0 | 1,
+  extra?: [reservedBy: string, revision: number, expiresAt: number] | 1,
 ];
 
 /**
@@ -69,15 +96,14 @@ export function encodeQueue(
   if (entries.length === 0) return null;
   const encodedEntries = entries.map((entry): EncodedEntry => {
     const { id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat } = entry;
-    const { owner = 0, evicted } = entry;
+    const { owner = 0, evicted, reservation } = entry;
     const limit = maxHolders === Infinity ? 0 : maxHolders;
     const ageMs = Math.min(Math.floor(getHeartbeatAgeMs(entry)), MAX_HEARTBEAT_AGE_MS);
     const paddedAge = String(ageMs).padStart(HEARTBEAT_AGE_DIGITS);
-    const signedLeaseMs = entry.hasExactLease ? -leaseMs : leaseMs;
-    return [
+    const encoded: EncodedEntry = [
       id,
       limit,
-      signedLeaseMs,
+      leaseMs,
       since,
       Number(sequence),
       ordinal,
@@ -85,12 +111,15 @@ export function encodeQueue(
       paddedAge,
       evicted ? 1 : owner,
     ];
+    if (reservation !== undefined) encoded[9] = [reservation.reservedBy, reservation.revision, reservation.expiresAt];
+    else if (entry.needsRenumbering) encoded[9] = 1;
+    return encoded;
   });
   return Buffer.from(JSON.stringify(encodedEntries));
 }
 
-/** The number of characters to which `heartbeatAgeMs` is padded. It is enough for twice the largest `leaseMs`. */
-const HEARTBEAT_AGE_DIGITS = 10;
+/** The number of characters to which `heartbeatAgeMs` is padded. It is enough for the longest reservation. */
+const HEARTBEAT_AGE_DIGITS = 11;
 const MAX_HEARTBEAT_AGE_MS = 10 ** HEARTBEAT_AGE_DIGITS - 1;
 
 /** Returns the entry with each `PENDING_VERSION` replaced by the version of the write that stored the entry. */
@@ -113,14 +142,17 @@ export function decodeQueue(key: string, { version, value, ageMs = 0 }: Versione
   try {
     const encodedEntries = JSON.parse(Buffer.from(value).toString()) as EncodedEntry[];
     return encodedEntries.map(
-      ([id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat, heartbeatAgeMs, ownerOrFlag]) => {
+      ([id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat, heartbeatAgeMs, ownerOrFlag, extra]) => {
         const entry = {
           id,
           maxHolders: maxHolders || Infinity,
-          leaseMs: Math.abs(leaseMs),
-          hasExactLease: leaseMs < 0,
+          leaseMs,
+          reservation: Array.isArray(extra)
+            ? { reservedBy: extra[0], revision: extra[1], expiresAt: extra[2] }
+            : undefined,
           since,
           sequence: BigInt(sequence),
+          needsRenumbering: extra === 1,
           ordinal,
           heartbeat: BigInt(heartbeat),
           // `ageMs` is negative if the store's clock was set back after the write.

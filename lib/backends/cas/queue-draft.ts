@@ -1,3 +1,4 @@
+import type { QueueEntry } from '../../core/lock-backend.interface.js';
 import { SharingSet } from '../../core/sharing-set.js';
 import { type ClaimEntry, PENDING_VERSION } from './queue-codec.js';
 import type { Version } from './cas-store.interface.js';
@@ -22,7 +23,7 @@ export class QueueDraft {
   /** Evicted claims whose processes may not have seen the eviction yet. */
   private readonly evicted = new Map<string, ClaimEntry>();
   private readonly expiredIds = new Set<string>();
-  /** The claims that this draft adds to the queue. */
+  /** The claims that get the version of this draft's write as their sequence number. */
   private readonly joining = { count: 0, hasExclusive: false };
   /** The claims that hold the key. Computed on demand, and reset when a claim is removed. */
   private holders: SharingSet<ClaimEntry> | undefined;
@@ -56,6 +57,17 @@ export class QueueDraft {
   /** The claims in the queue, both holders and waiters, from front to back. */
   get claims(): readonly ClaimEntry[] {
     return [...this.inQueue.values()];
+  }
+
+  /** The claim at the front of the queue. */
+  get first(): ClaimEntry | undefined {
+    return this.inQueue.values().next().value;
+  }
+
+  /** The entry of the key's reservation. It is at the front of the queue, or directly behind its run. */
+  get reservationEntry(): ClaimEntry | undefined {
+    const [first, second] = this.inQueue.values();
+    return [first, second].find((entry) => entry?.reservation !== undefined);
   }
 
   get(id: string): ClaimEntry | undefined {
@@ -103,25 +115,61 @@ export class QueueDraft {
     return Math.min(...entries.map((entry) => this.leaseExpiry.getRemainingMs(this.queue, entry)));
   }
 
+  /** Returns an entry of this draft as `LockBackend.inspect` reports it. */
+  describe(entry: ClaimEntry): QueueEntry {
+    const { id, maxHolders, sequence, ordinal, since, owner, reservation } = entry;
+    const leaseLeftMs = this.leaseExpiry.getRemainingMs(this.queue, entry);
+    return {
+      ...{ id, maxHolders, held: this.isHeld(id), sequence, ordinal, leaseLeftMs, since },
+      ...(owner !== undefined && { owner }),
+      ...(reservation !== undefined && { reservation }),
+    };
+  }
+
   join(entry: ClaimEntry): void {
     if (this.canAdmit(entry.maxHolders)) this.holders!.add(entry);
     this.inQueue.set(entry.id, entry);
-    this.joining.count += 1;
-    this.joining.hasExclusive ||= entry.maxHolders === 1;
+    this.countAsJoining(entry);
+  }
+
+  /** Inserts a run at the front of the queue, ahead of its reservation. */
+  startRun(run: ClaimEntry): void {
+    const entries = [run, ...this.inQueue.values()];
+    this.inQueue.clear();
+    for (const entry of entries) this.inQueue.set(entry.id, entry);
+    this.holders = undefined;
+    this.countAsJoining(run);
+    this.markWaitersForRenumbering();
+  }
+
+  /**
+   * Gives a holder with `needsRenumbering` a new sequence number, as if it joined now.
+   *
+   * A run has a larger sequence number than the claims that were already waiting, but their fencing tokens must be
+   * larger than the run's. One write has only one version, so it cannot renumber them all. Each of them is renumbered
+   * by the write that grants it, and the waiters behind it then need a larger sequence number in turn.
+   */
+  renumber(entry: ClaimEntry, ordinal: number): void {
+    this.replace({ ...entry, sequence: PENDING_VERSION, ordinal, needsRenumbering: false });
+    this.countAsJoining(entry);
+    this.markWaitersForRenumbering();
+  }
+
+  /** Replaces the entry that has the same id, and keeps its place in the queue. */
+  replace(entry: ClaimEntry): void {
+    const previous = this.inQueue.get(entry.id)!;
+    this.inQueue.set(entry.id, entry);
+    if (this.holders?.has(previous)) {
+      this.holders.delete(previous);
+      this.holders.add(entry);
+    }
     this.needsWrite = true;
+    this.affectsOtherClaims ||= entry.leaseMs !== previous.leaseMs;
   }
 
   /** Adds a heartbeat, which restarts the claim's lease with the duration `leaseMs`. */
   renew(id: string, leaseMs: number): void {
-    const entry = this.inQueue.get(id)!;
-    const renewed = { ...entry, heartbeat: PENDING_VERSION, heartbeatAgeMs: 0, leaseMs };
-    this.inQueue.set(id, renewed);
-    if (this.holders?.has(entry)) {
-      this.holders.delete(entry);
-      this.holders.add(renewed);
-    }
-    this.needsWrite = true;
-    this.affectsOtherClaims ||= leaseMs !== entry.leaseMs;
+    this.replace({ ...this.inQueue.get(id)!, heartbeat: PENDING_VERSION, heartbeatAgeMs: 0, leaseMs });
   }
 
   /** Removes a claim, even an expired or evicted one. Returns whether the draft had an entry for it. */
@@ -134,10 +182,11 @@ export class QueueDraft {
     return wasStored;
   }
 
+  /** Removes a claim, and leaves a marker for its process. A reservation has no process, so it gets no marker. */
   evict(id: string): void {
     const entry = this.inQueue.get(id)!;
     this.remove(id);
-    this.evicted.set(id, { ...entry, evicted: true });
+    if (entry.reservation === undefined) this.evicted.set(id, { ...entry, evicted: true });
   }
 
   /**
@@ -153,6 +202,20 @@ export class QueueDraft {
   /** Forces a write if the draft has corrected the join time of a claim. See `LeaseExpiry.correctJoinTime`. */
   forceWriteIfJoinTimeCorrected(): void {
     this.needsWrite ||= this.hasCorrectedJoinTime;
+  }
+
+  private countAsJoining({ maxHolders }: ClaimEntry): void {
+    this.joining.count += 1;
+    this.joining.hasExclusive ||= maxHolders === 1;
+    this.needsWrite = true;
+  }
+
+  private markWaitersForRenumbering(): void {
+    const holders = this.getHolders();
+    for (const entry of this.inQueue.values()) {
+      if (entry.needsRenumbering || entry.reservation !== undefined || holders.has(entry)) continue;
+      this.inQueue.set(entry.id, { ...entry, needsRenumbering: true });
+    }
   }
 
   private getHolders(): SharingSet<ClaimEntry> {

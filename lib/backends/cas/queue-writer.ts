@@ -37,10 +37,10 @@ export interface WritingClaim {
 export interface QueueOperation<T> {
   /**
    * Determines the order within a batch: removals are decided first, then renewals, then attempts. A removal is a
-   * withdrawal, an eviction or a sweep.
+   * withdrawal, an eviction or the release of a reservation.
    */
   readonly kind: 'remove' | 'renew' | 'attempt';
-  /** The claim of this process that the operation is for. An eviction or a sweep has no such claim. */
+  /** The claim of this process that the operation is for. An eviction or a reservation has no such claim. */
   readonly claim?: WritingClaim;
   /**
    * Applies the operation to the draft. It is called again whenever the draft turns out to be stale. Returns
@@ -115,13 +115,26 @@ export class QueueWriter {
     private readonly leaseExpiry: LeaseExpiry,
     private readonly clock: Clock,
   ) {
-    this.cache = new QueueCache(clock, (key) => this.listeners.has(key));
+    this.cache = new QueueCache(
+      clock,
+      (key) => this.listeners.has(key),
+      (observation) => leaseExpiry.getReservationAgeMs(observation),
+    );
   }
 
   async read(key: string, priority: RequestPriority = 'normal'): Promise<CachedQueue> {
     const sentAt = this.clock.now();
     const current = await this.scheduler.read(key, priority);
     return this.cache.setFromStore(key, current, { sentAt, receivedAt: this.clock.now() });
+  }
+
+  /** Deletes the value of a key, unless it has changed since `queue` was read. Returns whether it was deleted. */
+  async delete(key: string, queue: CachedQueue): Promise<boolean> {
+    const sentAt = this.clock.now();
+    const write = { key, next: null, expected: queue.version, notify: false, claimLifetimeMs: undefined };
+    const result = await this.scheduler.write(write, 'normal');
+    this.cache.setFromStore(key, result.ok ? null : result.current, { sentAt, receivedAt: this.clock.now() });
+    return result.ok;
   }
 
   /** Adds an operation to the next batch of its key, and returns the result. Rejects if the outcome is unknown. */
@@ -215,7 +228,7 @@ export class QueueWriter {
     const value = encodeQueue(draft.entries, (entry) => leaseExpiry.getHeartbeatAgeMs(queue, entry));
     const sentAt = this.clock.now();
     for (const claim of claims) claim.onWriteSent();
-    const claimLifetimeMs = leaseExpiry.getMaxLifetimeMs(draft.entries);
+    const claimLifetimeMs = leaseExpiry.getMaxLifetimeMs(queue, draft.entries);
     const write = { key, next: value, expected: queue.version, notify: draft.shouldNotify, claimLifetimeMs };
     const request = scheduler.write(write, getPriority(batch));
     const writeResult = await request.catch((error: unknown) => {
@@ -239,7 +252,7 @@ export class QueueWriter {
     }
     const { version } = writeResult;
     const entries = draft.entries.map((entry) => resolvePendingVersions(entry, version));
-    const current = cache.set(key, version, entries, roundTrip);
+    const current = cache.setFromWrite(key, queue, version, entries, roundTrip);
     for (const claim of claims) {
       const entry = draft.get(claim.request.id);
       if (entry?.heartbeat === PENDING_VERSION) claim.onHeartbeatWritten(roundTrip, entry.leaseMs);

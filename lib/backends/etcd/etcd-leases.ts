@@ -7,6 +7,11 @@ import type { EtcdGateway } from './etcd-gateway.js';
 const MIN_LIFETIME_FACTOR = 1.25;
 /** The fraction of its duration after which an etcd lease is replaced in the background. */
 const REFRESH_AGE_FRACTION = 0.1;
+/**
+ * Durations above `fromSeconds` are rounded down to steps that grow by `factor`. Reservations have arbitrary lifetimes,
+ * and each of them would otherwise need its own etcd lease, which this process would remember for ever.
+ */
+const TTL_STEPS = { fromSeconds: 60, factor: 1.1 };
 
 interface EtcdLease {
   readonly id: Promise<string>;
@@ -82,5 +87,9 @@ export class EtcdLeases {
 }
 
 function getTtlSeconds(claimLifetimeMs: number): number {
-  return Math.max(1, Math.round((2 * claimLifetimeMs) / 1_000));
+  const { fromSeconds, factor } = TTL_STEPS;
+  const seconds = Math.max(1, Math.round((2 * claimLifetimeMs) / 1_000));
+  if (seconds <= fromSeconds) return seconds;
+  const step = Math.floor(Math.log(seconds / fromSeconds) / Math.log(factor));
+  return Math.round(fromSeconds * factor ** step);
 }

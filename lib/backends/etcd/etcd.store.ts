@@ -49,6 +49,13 @@ interface TxnResponse extends TxnResult {
  */
 const MAX_BATCH_SIZE = 100;
 
+/**
+ * The longest lifetime of a queue for which the store prepares the next renewal. A longer one mostly belongs to a
+ * reservation, which has no renewals. A run or a waiter with a short `leaseMs` in the queue of such a reservation is
+ * not prepared for either, so its renewal may first have to open a connection and request an etcd lease.
+ */
+const MAX_PREPARED_LIFETIME_MS = 120_000;
+
 /** The compare-and-swap store of `EtcdBackend`. */
 export class EtcdStore implements CasStore {
   readonly name = 'etcd';
@@ -152,8 +159,8 @@ export class EtcdStore implements CasStore {
     return this.watchers.add(toBase64(this.markerPrefix, key), onChange);
   }
 
-  list(prefix: string): AsyncIterable<string> {
-    return listInPages(prefix, async (from, end, limit) => {
+  list(prefix: string, after?: string): AsyncIterable<string> {
+    return listInPages(prefix, after, async (from, end, limit) => {
       // etcd allows no empty key, so a range over all keys begins with a zero byte.
       const key = toBase64(this.prefix, from) || toBase64(Buffer.of(0));
       const range = { key, range_end: toBase64(this.prefix, end), limit, keys_only: true };
@@ -193,6 +200,7 @@ export class EtcdStore implements CasStore {
     for (const { key, next, claimLifetimeMs } of writes) {
       // A record has no renewals, and its lifetime of many days must not keep the connections open.
       if (next === null || claimLifetimeMs === undefined || key.startsWith(RECORD_KEY_PREFIX)) continue;
+      if (claimLifetimeMs > MAX_PREPARED_LIFETIME_MS) continue;
       this.gateway.keepConnectionsOpenFor(claimLifetimeMs);
       this.leases.refreshIfOld(claimLifetimeMs);
     }

@@ -5,21 +5,34 @@ import type {
   LockBackend,
   QueueEntry,
   RenewResult,
+  ReservationRequest,
+  ReservationResponse,
 } from '../../core/lock-backend.interface.js';
 import { type Clock, systemClock } from '../../core/clock.js';
+import { decideReservation } from '../../core/decide-reservation.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import type { RecordStore } from '../../core/record-store.interface.js';
 import { SharingSet } from '../../core/sharing-set.js';
 import { MemoryRecords } from './memory-records.js';
+import { ReservedKeys } from './reserved-keys.js';
 
-/** A claim in a queue. */
+/** A claim or a reservation in a queue. */
 interface Entry {
   readonly request: ClaimRequest;
   readonly maxHolders: number;
-  readonly sequence: bigint;
+  sequence: bigint;
   readonly since: number;
   expiresAt: number;
   notify: ((status?: ClaimStatus) => void) | undefined;
+}
+
+/** The reservation of a key. Its entry is the only holder, or the first waiter while a run is in front of it. */
+interface QueuedReservation {
+  readonly entry: Entry;
+  readonly reservedBy: string;
+  revision: number;
+  /** The expiry in milliseconds since 1970, for display. `entry.expiresAt` decides when the reservation ends. */
+  wallExpiresAt: number;
 }
 
 /**
@@ -32,6 +45,7 @@ interface Queue {
   readonly holders: SharingSet<Entry>;
   /** The claims behind the holders, in order of arrival. */
   readonly waiters: Set<Entry>;
+  reservation: QueuedReservation | undefined;
 }
 
 /**
@@ -39,7 +53,7 @@ interface Queue {
  * the application runs as a single process. `LockModule` uses this backend if you do not set `backend`.
  *
  * The locks never expire, regardless of `leaseMs`, because the backend and the holders run in the same process and can
- * only crash together.
+ * only crash together. Reservations expire after their `ttlMs`, and are lost when the process ends.
  */
 export class MemoryBackend implements LockBackend {
   readonly name: string = 'memory';
@@ -49,6 +63,7 @@ export class MemoryBackend implements LockBackend {
   private readonly shouldExpire: boolean;
   /** The IDs of evicted claims that have not been withdrawn yet. */
   private readonly evictedIds = new Set<string>();
+  private readonly reservedKeys = new ReservedKeys((key) => this.pruneQueue(key));
   private lastSequence = 0;
 
   /**
@@ -78,14 +93,17 @@ export class MemoryBackend implements LockBackend {
     };
   }
 
+  updateReservation(request: ReservationRequest): ReservationResponse {
+    this.reservedKeys.sweep();
+    const isApplied = this.applyReservationRequest(request);
+    const queue = this.queues.get(request.key);
+    const entry = queue?.reservation?.entry ?? queue?.holders.first;
+    return { isApplied, entry: queue && entry && this.describeEntry(queue, entry) };
+  }
+
   async inspect(key: string): Promise<readonly QueueEntry[]> {
-    const { entries, holders } = this.pruneQueue(key) ?? createQueue();
-    return [...entries.values()].map((entry) => {
-      const { maxHolders, sequence, since, expiresAt } = entry;
-      const { id, owner } = entry.request;
-      const state = { held: holders.has(entry), leaseLeftMs: expiresAt - this.clock.now() };
-      return { id, maxHolders, sequence, since, ...state, ...(owner !== undefined && { owner }) };
-    });
+    const queue = this.pruneQueue(key) ?? createQueue();
+    return [...queue.entries.values()].map((entry) => this.describeEntry(queue, entry));
   }
 
   async *list({ prefix = '' }: { readonly prefix?: string } = {}): AsyncIterable<string> {
@@ -98,7 +116,8 @@ export class MemoryBackend implements LockBackend {
     const queue = this.pruneQueue(key);
     const entry = queue?.entries.get(id);
     if (queue === undefined || entry === undefined) return false;
-    this.evictedIds.add(id);
+    // A reservation belongs to no process, so nobody would withdraw its ID.
+    if (entry !== queue.reservation?.entry) this.evictedIds.add(id);
     this.removeEntry(queue, entry);
     entry.notify?.();
     return true;
@@ -107,7 +126,10 @@ export class MemoryBackend implements LockBackend {
   private attempt(request: ClaimRequest, enqueue: boolean, notify: Entry['notify']): ClaimStatus {
     const queue = this.pruneQueue(request.key) ?? createQueue();
     if (this.evictedIds.size > 0 && this.evictedIds.has(request.id)) throw new LockLostError(request.key, 'forced');
-    const entry = queue.entries.get(request.id) ?? this.addEntry(queue, request);
+    const entry =
+      queue.entries.get(request.id) ??
+      (request.reservationSequence === undefined ? this.addEntry(queue, request) : this.addRun(queue, request));
+    if (entry === undefined) return { held: false, ahead: queue.entries.size, retryAfterMs: request.leaseMs / 2 };
     entry.notify = notify;
     entry.expiresAt = this.clock.now() + this.getGrantedLeaseMs(request.leaseMs);
     const status = this.getStatus(queue, entry);
@@ -135,15 +157,70 @@ export class MemoryBackend implements LockBackend {
     return this.shouldExpire ? leaseMs : Infinity;
   }
 
+  /** Carries out the decision of `decideReservation`, and returns whether it changed anything. */
+  private applyReservationRequest(request: ReservationRequest): boolean {
+    const queue = this.pruneQueue(request.key) ?? createQueue();
+    const { reservation } = queue;
+    const current = reservation && { ...reservation, sequence: reservation.entry.sequence };
+    const decision = decideReservation(request, queue.entries.size === 0, current);
+    if (decision === 'create' && request.type === 'reserve') {
+      const { key, id, owner, reservedBy, ttlMs } = request;
+      const entry = this.addEntry(queue, { key, id, owner, maxHolders: 1, leaseMs: ttlMs });
+      queue.reservation = { entry, reservedBy, revision: 0, wallExpiresAt: 0 };
+      this.reservedKeys.add(key);
+      this.setExpiry(queue, queue.reservation, ttlMs);
+    } else if (decision !== 'none' && reservation !== undefined) {
+      reservation.revision += 1;
+      if (decision === 'remove') this.removeEntry(queue, reservation.entry);
+      else if (request.type === 'change') this.setExpiry(queue, reservation, request.ttlMs);
+    }
+    return decision !== 'none';
+  }
+
+  private setExpiry(queue: Queue, reservation: QueuedReservation, ttlMs: number): void {
+    const { entry } = reservation;
+    const previousExpiresAt = entry.expiresAt;
+    entry.expiresAt = this.clock.now() + ttlMs;
+    reservation.wallExpiresAt = this.clock.wall() + ttlMs;
+    // The waiters have scheduled their next attempts by the previous expiry.
+    if (entry.expiresAt < previousExpiresAt) for (const waiter of [...queue.waiters]) waiter.notify?.();
+  }
+
   /**
-   * Adds a claim to the queue. The claim's sequence number is the time in microseconds since 1970, so that the numbers
-   * keep increasing across restarts. If the clock has not advanced, the previous sequence number is incremented
-   * instead.
+   * Adds the claim of a run in front of its reservation. Returns undefined if that reservation does not hold the key.
+   * The waiters get new sequence numbers, because they are granted after the run.
    */
+  private addRun(queue: Queue, request: ClaimRequest): Entry | undefined {
+    const reserved = queue.reservation?.entry;
+    if (reserved === undefined || reserved.sequence !== request.reservationSequence || !queue.holders.has(reserved)) {
+      return undefined;
+    }
+    const previousEntries = [...queue.entries.values()];
+    queue.entries.clear();
+    queue.holders.delete(reserved);
+    queue.waiters.clear();
+    const run = this.addEntry(queue, request);
+    for (const entry of previousEntries) {
+      if (entry !== reserved) entry.sequence = this.nextSequence(run.since);
+      queue.entries.set(entry.request.id, entry);
+      queue.waiters.add(entry);
+    }
+    return run;
+  }
+
+  /**
+   * Returns the time in microseconds since 1970, so that sequence numbers keep increasing across restarts. If the clock
+   * has not advanced, the previous sequence number is incremented instead.
+   */
+  private nextSequence(wallTime: number): bigint {
+    this.lastSequence = Math.max(this.lastSequence + 1, Math.floor(wallTime * 1000));
+    return BigInt(this.lastSequence);
+  }
+
+  /** Adds a claim to the end of the queue. */
   private addEntry(queue: Queue, request: ClaimRequest): Entry {
     const since = this.clock.wall();
-    this.lastSequence = Math.max(this.lastSequence + 1, Math.floor(since * 1000));
-    const sequence = BigInt(this.lastSequence);
+    const sequence = this.nextSequence(since);
     const { maxHolders } = request;
     const entry: Entry = { request, maxHolders, sequence, since, expiresAt: 0, notify: undefined };
     if (queue.entries.size === 0) this.queues.set(request.key, queue);
@@ -157,6 +234,10 @@ export class MemoryBackend implements LockBackend {
     queue.entries.delete(entry.request.id);
     queue.holders.delete(entry);
     queue.waiters.delete(entry);
+    if (queue.reservation?.entry === entry) {
+      queue.reservation = undefined;
+      this.reservedKeys.delete(entry.request.key);
+    }
     if (queue.entries.size === 0) this.queues.delete(entry.request.key);
     else this.admitWaiters(queue);
   }
@@ -174,15 +255,25 @@ export class MemoryBackend implements LockBackend {
     for (const entry of admitted) entry.notify?.(this.getStatus(queue, entry));
   }
 
-  /** Removes the expired claims of a key, and returns its queue. Returns undefined if the key has no claims. */
+  /** Removes the expired entries of a key, and returns its queue. Returns undefined if the key has no entries. */
   private pruneQueue(key: string): Queue | undefined {
     const queue = this.queues.get(key);
-    if (queue === undefined || !this.shouldExpire) return queue;
+    if (queue === undefined || (!this.shouldExpire && queue.reservation === undefined)) return queue;
     const now = this.clock.now();
     for (const entry of queue.entries.values()) if (entry.expiresAt <= now) this.removeEntry(queue, entry);
     // Look the key up in `queues` again. The queue may have been deleted, and a notified claim may have created a new
     // one.
     return this.queues.get(key);
+  }
+
+  private describeEntry({ holders, reservation }: Queue, entry: Entry): QueueEntry {
+    const { maxHolders, sequence, since, expiresAt } = entry;
+    const { id, owner } = entry.request;
+    const state = { held: holders.has(entry), leaseLeftMs: expiresAt - this.clock.now() };
+    const described = { id, maxHolders, sequence, since, ...state, ...(owner !== undefined && { owner }) };
+    if (reservation?.entry !== entry) return described;
+    const { reservedBy, revision, wallExpiresAt } = reservation;
+    return { ...described, reservation: { reservedBy, revision, expiresAt: wallExpiresAt } };
   }
 
   private getStatus({ entries, holders }: Queue, entry: Entry): ClaimStatus {
@@ -203,5 +294,5 @@ export class MemoryBackend implements LockBackend {
 }
 
 function createQueue(): Queue {
-  return { entries: new Map(), holders: new SharingSet(), waiters: new Set() };
+  return { entries: new Map(), holders: new SharingSet(), waiters: new Set(), reservation: undefined };
 }

@@ -104,10 +104,10 @@ export class MysqlStore implements CasStore {
     return writes.map(({ key }) => results.get(key));
   }
 
-  list(prefix: string): AsyncIterable<string> {
+  list(prefix: string, after?: string): AsyncIterable<string> {
     const text = `SELECT lock_key FROM ${this.table}
       WHERE lock_key >= ? AND lock_key < ? AND value IS NOT NULL ORDER BY lock_key LIMIT ?`;
-    return listInPages(prefix, async (...values) => {
+    return listInPages(prefix, after, async (...values) => {
       const rows = await this.pool.run<Rows>({ text, values });
       return rows.map((row) => row.lock_key);
     });

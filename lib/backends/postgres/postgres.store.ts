@@ -98,10 +98,10 @@ export class PostgresStore implements CasStore {
     });
   }
 
-  list(prefix: string): AsyncIterable<string> {
+  list(prefix: string, after?: string): AsyncIterable<string> {
     const text = `SELECT encode(key, 'base64') AS value FROM ${this.table.name}
       WHERE key >= $1 AND key < $2 ORDER BY key LIMIT $3`;
-    return listInPages(prefix, async (...values) => {
+    return listInPages(prefix, after, async (...values) => {
       const { rows } = await this.pool.run<Rows>({ text, values });
       return rows.map(({ value }) => Buffer.from(value, 'base64'));
     });

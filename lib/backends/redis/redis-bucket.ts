@@ -27,6 +27,10 @@ const VERB_CODES = {
   withdraw: 'w',
   evict: 'e',
   inspect: 'i',
+  reserve: 'a',
+  readReservation: 'f',
+  changeReservation: 'c',
+  run: 'u',
   getRecord: 'g',
   putRecord: 'p',
   listRecordNames: 'n',
@@ -151,7 +155,7 @@ export class RedisBucket {
 
   private async send(batch: Batch): Promise<readonly unknown[]> {
     const sentAt = this.clock.now();
-    const keys = /[jt]/i.test(batch.verbs) ? [...batch.keys, `${this.keyPrefix}last`] : batch.keys;
+    const keys = /[jtJTau]/.test(batch.verbs) ? [...batch.keys, `${this.keyPrefix}last`] : batch.keys;
     // `notAfter` is the server time after which the script rejects the attempts of this batch, because the command has
     // timed out in this process. The value is an upper bound: the server read its clock after `serverTimeRequestedAt`,
     // so the server's clock has advanced since then by no more than the local clock.

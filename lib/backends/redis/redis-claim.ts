@@ -21,7 +21,8 @@ type AttemptReply =
   | number
   | ['waiting', sequence: number, ahead: number, holderRemainingMs: number, holderLeaseMs: number, epoch: string]
   | ['refused', ahead: number]
-  | ['late' | 'outdated' | 'evicted' | 'unsubscribed'];
+  | ['outdated', sequence: number]
+  | ['late' | 'evicted' | 'unsubscribed'];
 
 /** One claim on Redis. Translates attempts, renewals and the withdrawal into calls of the Lua script. */
 export class RedisClaim implements BackendClaim {
@@ -55,15 +56,10 @@ export class RedisClaim implements BackendClaim {
     private readonly request: ClaimRequest,
     processId: string,
   ) {
-    const { key, id, maxHolders, leaseMs, hasExactLease } = request;
+    const { key, id, maxHolders, leaseMs } = request;
     this.queueKey = bucket.getQueueKey(key);
     // Use `join`, because the result of a template literal would keep its intermediate strings in memory.
-    this.encodedClaim = [
-      maxHolders === Infinity ? 0 : maxHolders,
-      Math.ceil(leaseMs),
-      hasExactLease ? '' : processId,
-      `${id} `,
-    ].join(':');
+    this.encodedClaim = [maxHolders === Infinity ? 0 : maxHolders, Math.ceil(leaseMs), processId, `${id} `].join(':');
   }
 
   attempt({ enqueue }: { readonly enqueue: boolean }): Promise<ClaimStatus> {
@@ -136,6 +132,9 @@ export class RedisClaim implements BackendClaim {
         ? this.sendAttempt(enqueue, true)
         : this.handleRefusal(attemptNumber, refusal);
     };
+    const { reservationSequence } = request;
+    if (reservationSequence !== undefined)
+      return bucket.call('run', queueKey, `${reservationSequence} ${claim}`, parseReply);
     // Later attempts use other verbs, because by then the claim may have been evicted or have an outdated sequence.
     if (attemptNumber === 1) return bucket.call(enqueue ? 'join' : 'try', queueKey, claim, parseReply);
     const payload = `${lastWaitingReply.sequence}@${lastWaitingReply.epoch} ${claim}`;
@@ -146,10 +145,10 @@ export class RedisClaim implements BackendClaim {
    * Returns whether the attempt should be sent again at once. If the reply is `outdated`, also gives up the sequence of
    * the claim.
    */
-  private prepareResend(attemptNumber: number, [outcome]: Exclude<AttemptReply, number>): boolean {
+  private prepareResend(attemptNumber: number, [outcome, sequence]: Exclude<AttemptReply, number>): boolean {
     // Do not resend if a later attempt has superseded this one, or if the claim has been withdrawn since.
     if (attemptNumber !== this.lastRequestNumber) return false;
-    if (outcome === 'outdated') this.lastWaitingReply = { sequence: this.lastWaitingReply.sequence, epoch: '' };
+    if (outcome === 'outdated') this.lastWaitingReply = { sequence, epoch: '' };
     // A `late` reply can be a false alarm, caused by the server's clock being set forward or by a blocked event loop.
     // The reply has updated the bucket's estimates of both, so a second attempt can succeed.
     return outcome === 'outdated' || outcome === 'late';

@@ -1,4 +1,11 @@
-import type { BackendClaim, ClaimRequest, LockBackend, QueueEntry } from '../../core/lock-backend.interface.js';
+import type {
+  BackendClaim,
+  ClaimRequest,
+  LockBackend,
+  QueueEntry,
+  ReservationRequest,
+  ReservationResponse,
+} from '../../core/lock-backend.interface.js';
 import type { RecordStore } from '../../core/record-store.interface.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../../core/clock.js';
 import { ResponseTimeouts } from '../../core/response-timeouts.js';
@@ -15,6 +22,8 @@ import { isIoredis, resolveOptions, type RedisBackendOptions, type RedisConnecti
 import type { RedisTransport, RedisTransportListeners } from './redis-transport.interface.js';
 import { getServerWarnings } from './server-warnings.js';
 import { RedisRouter } from './redis-router.js';
+import { sendReservationRequest } from './send-reservation-request.js';
+import { type StoredClaim, toQueueEntry } from './to-queue-entry.js';
 
 /** The length of the random process id. 12 characters contain 72 random bits. */
 const PROCESS_ID_LENGTH = 12;
@@ -99,23 +108,17 @@ export class RedisBackend implements LockBackend {
     return new RedisClaim(this.getBucket(request.key), request, this.context.processId);
   }
 
+  updateReservation(request: ReservationRequest): Promise<ReservationResponse> {
+    return sendReservationRequest(this.getBucket(request.key), request);
+  }
+
   async inspect(key: string): Promise<readonly QueueEntry[]> {
     const bucket = this.getBucket(key);
     const reply = await bucket.call('inspect', bucket.getQueueKey(key), '', (reply) => reply);
     const [holderCount, ...fields] = reply as [number, ...(string | number)[]];
     const entries: QueueEntry[] = [];
     for (let index = 0; index < fields.length; index += 3) {
-      const [claim, sequence, leaseLeftMs] = fields.slice(index, index + 3) as [string, string, number];
-      const [, maxHolders, id, owner] = /^(\d+):\d+:[^:]*:(\S*) (.*)$/s.exec(claim) ?? [];
-      entries.push({
-        id: id ?? claim,
-        maxHolders: Number(maxHolders) || Infinity,
-        held: index / 3 < holderCount,
-        sequence: BigInt(sequence),
-        since: Math.floor(Number(sequence) / 1_000),
-        leaseLeftMs,
-        ...(owner && { owner }),
-      });
+      entries.push(toQueueEntry(fields.slice(index, index + 3) as StoredClaim, index / 3 < holderCount));
     }
     return entries;
   }

@@ -126,8 +126,8 @@ export class SqliteStore implements CasStore {
     };
   }
 
-  list(prefix: string): AsyncIterable<string> {
-    return listInPages(prefix, (...page) => this.runWithRetry((file) => file.list(...page)));
+  list(prefix: string, after?: string): AsyncIterable<string> {
+    return listInPages(prefix, after, (...page) => this.runWithRetry((file) => file.list(...page)));
   }
 
   async close(): Promise<void> {

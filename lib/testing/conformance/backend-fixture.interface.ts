@@ -68,6 +68,12 @@ export interface BackendFixture {
   readonly maxSliceMs?: number;
 
   /**
+   * How much later than its `ttlMs` a reservation of a few seconds may expire, in milliseconds. Set it only to a limit
+   * that the documentation of the backend states, for example if the store cannot tell the age of a value. Default: 0.
+   */
+  readonly maxReservationDelayMs?: number;
+
+  /**
    * Whether calls may reject even though the backend is correct. If true, the suite retries rejected calls, as a lock
    * manager does. If false, a rejection fails the case, unless the call may have timed out or a short session may have
    * expired. Default: false.

@@ -36,3 +36,8 @@ export function defineTimingSensitiveCase(name: string, run: ConformanceCase['ru
 export function defineSingleCase(name: string, run: ConformanceCase['run']): ConformanceCase {
   return { name, modes: 'custom', run };
 }
+
+/** Defines a case like `defineTimingSensitiveCase` that runs only once. */
+export function defineTimingSensitiveSingleCase(name: string, run: ConformanceCase['run']): ConformanceCase {
+  return { name, modes: 'custom', isTimingSensitive: true, run };
+}

@@ -1,11 +1,11 @@
 /** A backend method that a fault can affect. `'notify'` stands for a notification from the backend to a claim. */
-export type FaultyMethod = 'attempt' | 'renew' | 'withdraw' | 'inspect' | 'evict' | 'notify';
+export type FaultyMethod = 'attempt' | 'renew' | 'withdraw' | 'inspect' | 'evict' | 'updateReservation' | 'notify';
 
 /** One call through a {@link FaultyBackend}. */
 export interface FaultyCall {
   readonly method: FaultyMethod;
   readonly key: string;
-  /** The ID of the claim. It is empty for `inspect`, which has no claim. */
+  /** The ID of the claim. It is empty for `inspect` and `updateReservation`, which have no claim. */
   readonly id: string;
 }
 

@@ -5,6 +5,8 @@ import type {
   ClaimStatus,
   LockBackend,
   QueueEntry,
+  ReservationRequest,
+  ReservationResponse,
 } from '../../core/lock-backend.interface.js';
 import { type Clock, systemClock } from '../../core/clock.js';
 import type { RecordStore } from '../../core/record-store.interface.js';
@@ -36,6 +38,8 @@ export class FaultyBackend implements LockBackend {
   readonly name: string;
   /** The records of the wrapped backend. Their calls get no faults. */
   readonly records: RecordStore;
+  /** Exists only if the wrapped backend has reservations. */
+  readonly updateReservation?: (request: ReservationRequest) => Promise<ReservationResponse>;
   /** Selects the fault for each call. A test may replace the plan at any time. Default: `noFaults`. */
   plan: FaultPlan;
   /** The log of all calls and notifications, including those without a fault. */
@@ -52,6 +56,11 @@ export class FaultyBackend implements LockBackend {
     this.plan = plan;
     this.clock = clock;
     this.delayMeter = delayMeter;
+    const update = backend.updateReservation?.bind(backend);
+    if (update !== undefined) {
+      this.updateReservation = (request) =>
+        this.forwardCall({ method: 'updateReservation', key: request.key, id: '' }, () => update(request));
+    }
   }
 
   /** Returns the number of times that `method` has been called. */

@@ -17,7 +17,7 @@ export const TASK_ARGUMENT = '--conformance-task=';
 export const FINISHED_MESSAGE = 'The conformance process has finished its task.';
 
 /**
- * Describes what the child process does: it holds all keys at the same time, and then releases them at once.
+ * Describes what the child process does: it takes all keys at the same time.
  *
  * @internal
  */
@@ -26,9 +26,10 @@ export interface ProcessTask {
   readonly leaseMs: number;
   readonly waitMs: number;
   /**
-   * Whether the process holds the locks in bodies of `run`. Otherwise it calls `acquire`, and `close` releases them.
+   * The method that takes the keys. All bodies of `run` end at once. The locks of `acquire` are released by `close`,
+   * and the reservations of `reserve` are left in the store.
    */
-  readonly usesRun: boolean;
+  readonly method: 'run' | 'acquire' | 'reserve';
   /** Whether the process calls `close` at the end. */
   readonly usesClose: boolean;
 }
@@ -47,10 +48,11 @@ export async function runConformanceProcess(backend: LockBackend): Promise<void>
       'The conformance suite did not start this process. Name the script in getChildProcessArgs of your fixture.',
     );
   }
-  const { keys, leaseMs, waitMs, usesRun, usesClose }: ProcessTask = JSON.parse(json);
+  const { keys, leaseMs, waitMs, method, usesClose }: ProcessTask = JSON.parse(json);
   const manager = new LockManager({ backend, leaseMs, waitMs });
-  if (usesRun) await runTogether(manager, keys);
-  else await Promise.all(keys.map((key) => manager.acquire(key)));
+  if (method === 'run') await runTogether(manager, keys);
+  else if (method === 'acquire') await Promise.all(keys.map((key) => manager.acquire(key)));
+  else await Promise.all(keys.map((key) => manager.reserve(key, { ttlMs: leaseMs, backendTimeoutMs: waitMs })));
   if (usesClose) await manager.close();
   process.stdout.write(`${FINISHED_MESSAGE}\n`);
 }

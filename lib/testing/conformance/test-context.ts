@@ -8,6 +8,7 @@ import { isForcedRelease } from '../../errors/lock-lost.error.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
 import { type Timeouts, getTimeouts } from './timeouts.js';
 import { CheckedClaim } from './checked-claim.js';
+import { CheckedReservation, type ReservationSettings } from './checked-reservation.js';
 import type { MutexMode } from './mutex-modes.js';
 import { DelayMeter } from './delay-meter.js';
 
@@ -42,6 +43,7 @@ export class TestContext implements Timeouts {
   private isTornDown = false;
   /** Maps each key of the case to the IDs of its background holders (see `MutexMode`). */
   private readonly keys = new Map<string, ReadonlySet<string>>();
+  private readonly reservableKeys = new Set<string>();
   private readonly recordNames = new Set<string>();
   private readonly clients = new Set<LockBackend>();
   /**
@@ -166,6 +168,13 @@ export class TestContext implements Timeouts {
     return key;
   }
 
+  /** Returns a new key that ends with `suffix`, and whose reservation `tearDown` removes. */
+  createReservableKey(suffix = ''): string {
+    const key = this.registerKey(this.createUniqueName('key') + suffix);
+    this.reservableKeys.add(key);
+    return key;
+  }
+
   /** Returns the number of background holders of the key. These claims hold the key during the whole case. */
   countBackgroundHolders(key: string): number {
     return this.keys.get(key)?.size ?? 0;
@@ -235,6 +244,32 @@ export class TestContext implements Timeouts {
   }
 
   /**
+   * Creates a reservation without sending a request. By default, it has an owner of its own, and does not expire during
+   * the case. The key must come from `createReservableKey`.
+   */
+  createReservation(
+    backend: LockBackend,
+    key: string,
+    {
+      id = this.createUniqueName('reservation'),
+      reservedBy = this.createUniqueName('owner'),
+      ttlMs = this.longLeaseMs,
+      owner,
+    }: Partial<ReservationSettings> = {},
+  ): CheckedReservation {
+    return new CheckedReservation(this, backend, { type: 'reserve', key, id, reservedBy, ttlMs, owner });
+  }
+
+  /** Creates the claim of a run under a reservation that has been made, without sending a request. */
+  createRun(backend: LockBackend, reservation: CheckedReservation, leaseMs = this.longLeaseMs): CheckedClaim {
+    return this.createClaim(backend, reservation.key, {
+      maxHolders: 1,
+      leaseMs,
+      reservationSequence: reservation.sequence,
+    });
+  }
+
+  /**
    * Cuts the connection of a client, as if its process were stopped. Resolves to a function that restores the
    * connection. The case must not use the claims of the client while it is disconnected.
    *
@@ -294,8 +329,8 @@ export class TestContext implements Timeouts {
     return response;
   }
 
-  /** Waits until the queue has exactly these claims, in this order. */
-  async waitForQueue(key: string, ...claims: readonly CheckedClaim[]): Promise<void> {
+  /** Waits until the queue has exactly these claims and reservations, in this order. */
+  async waitForQueue(key: string, ...claims: readonly (CheckedClaim | CheckedReservation)[]): Promise<void> {
     const expected = claims.map(({ id }) => id);
     await this.waitForValue(
       expected,
@@ -320,7 +355,7 @@ export class TestContext implements Timeouts {
 
   // Teardown
 
-  /** Withdraws all claims, deletes all records and closes all clients. Asserts that nothing is left in the store. */
+  /** Removes all claims, reservations and records, closes all clients, and asserts that the store is empty. */
   async tearDown(): Promise<void> {
     try {
       await this.cleanUp();
@@ -353,6 +388,11 @@ export class TestContext implements Timeouts {
   protected async cleanUp(): Promise<void> {
     for (const reconnect of [...this.pendingReconnects]) await reconnect();
     for (const claim of this.claims) await claim.cleanUp();
+    for (const key of this.reservableKeys) {
+      const observer = await (this.observer ??= this.connect());
+      const entry = (await this.readQueue(key)).find(({ reservation }) => reservation !== undefined);
+      if (entry !== undefined) await this.callWithRetry(() => observer.evict(key, entry.id));
+    }
     for (const name of this.recordNames) {
       const { records } = await (this.observer ??= this.connect());
       await this.callWithRetry(() => overwriteRecord(records, name, undefined, undefined));

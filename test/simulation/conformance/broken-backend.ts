@@ -11,7 +11,9 @@ import { IdleClock } from '../../support/idle-clock.js';
 import { countKeys } from '../../support/memory.fixture.js';
 
 /** The parts of a correct backend that a mistake replaces. The other parts stay as they are. */
-export interface BackendOverrides extends Partial<Pick<LockBackend, 'list' | 'evict' | 'records' | 'close'>> {
+export interface BackendOverrides extends Partial<
+  Pick<LockBackend, 'list' | 'evict' | 'updateReservation' | 'records' | 'close'>
+> {
   /** Changes the request that the store gets. */
   request?(request: ClaimRequest): ClaimRequest;
   /** Replaces methods of a claim. `claim` is the claim of the store. */
@@ -47,6 +49,7 @@ export function createBrokenFixture(name: string, bug: BackendBug, clock = new I
     },
     list: (options) => store.list(options),
     evict: (key, id) => store.evict(getKey(key), id),
+    updateReservation: (update) => store.updateReservation({ ...update, key: getKey(update.key) }),
     records: store.records,
     ...methods,
   };

@@ -3,9 +3,12 @@ import { describe, expect, it } from '@jest/globals';
 import {
   type BackendClaim,
   type HeldStatus,
+  type QueueEntry,
   type RecordContent,
   type RecordStore,
+  type ReservationRequest,
 } from '../../../lib/backends/index.js';
+import { type MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { createBrokenFixture, type BackendOverrides, type BackendBug } from './broken-backend.js';
 import { collectCases } from '../../support/suites/collect-cases.js';
 
@@ -244,6 +247,72 @@ const MISTAKES: Readonly<Record<string, BackendBug>> = {
     },
   }),
 
+  // Reservations
+  'a change of a reservation ignores the revision': (store) =>
+    withReservationRequests(store, (request, current) =>
+      request.type === 'change' ? { ...request, revision: current?.reservation?.revision ?? 0 } : request,
+    ),
+  'a change of a reservation ignores the sequence': (store) =>
+    withReservationRequests(store, (request, current) =>
+      request.type === 'change' ? { ...request, sequence: current?.sequence ?? 0n } : request,
+    ),
+  'a reservation lasts twice as long': (store) => withTtl(store, (ttlMs) => 2 * ttlMs),
+  'a reservation ends early': (store) => withTtl(store, (ttlMs) => 0.8 * ttlMs),
+  'the duration of a reservation is stored as a signed 32-bit number': (store) =>
+    withTtl(store, (ttlMs) => Math.min(ttlMs, FOR_EVER)),
+  'a reservation is confirmed for any owner': (store) =>
+    withReservationRequests(store, (request, current) =>
+      request.type === 'reserve' && current?.reservation
+        ? { ...request, reservedBy: current.reservation.reservedBy }
+        : request,
+    ),
+  'the owner of a reservation is trimmed': (store) =>
+    withReservationRequests(store, (request) =>
+      request.type === 'reserve' ? { ...request, reservedBy: request.reservedBy.trim() } : request,
+    ),
+  'a confirmation extends the reservation': (store) => ({
+    updateReservation: (request) => {
+      const response = store.updateReservation(request);
+      const { sequence, reservation } = response.entry ?? {};
+      if (request.type !== 'reserve' || !response.isApplied || !reservation?.revision) return response;
+      return store.updateReservation({
+        ...request,
+        type: 'change',
+        sequence: sequence!,
+        revision: reservation.revision,
+      });
+    },
+  }),
+  'the release of a reservation removes its run': (store) => ({
+    updateReservation: async (request) => {
+      const [front] = await store.inspect(request.key);
+      const isRelease = request.type === 'change' && request.ttlMs === 0;
+      if (isRelease && front !== undefined && !front.reservation) await store.evict(request.key, front.id);
+      return store.updateReservation(request);
+    },
+  }),
+  'a run is an ordinary claim': () => ({ request: (request) => ({ ...request, reservationSequence: undefined }) }),
+  'a run is granted beside another run': () => ({
+    status: (status, { reservationSequence }) =>
+      reservationSequence === undefined || status.held ? status : falselyHeld,
+  }),
+  'a waiter keeps its sequence when a run starts': () => {
+    const sequences = new Map<string, bigint>();
+    return {
+      status: (status, { id }) => {
+        if (!status.held && status.sequence !== undefined && !sequences.has(id)) sequences.set(id, status.sequence);
+        return status.held ? { ...status, sequence: sequences.get(id) ?? status.sequence } : status;
+      },
+    };
+  },
+  'reservations end with the client': (store) => ({
+    close: async () => {
+      for await (const key of store.list()) {
+        for (const { id, reservation } of await store.inspect(key)) if (reservation) await store.evict(key, id);
+      }
+    },
+  }),
+
   // Different keys that are taken for the same
   'keys are compared without their case': () => withKeys((key) => key.toLowerCase()),
   'keys are cut at 1000 bytes': () => withKeys((key) => Buffer.from(key).subarray(0, 1000).toString('latin1')),
@@ -290,6 +359,22 @@ function withRecords(records: RecordStore, overrides: Partial<RecordStore>): Bac
 
 function withContent(records: RecordStore, change: (content: RecordContent) => RecordContent): BackendOverrides {
   return withRecords(records, { write: (name, next, version) => records.write(name, next && change(next), version) });
+}
+
+function withReservationRequests(
+  store: MemoryBackend,
+  change: (request: ReservationRequest, current: QueueEntry | undefined) => ReservationRequest,
+): BackendOverrides {
+  return {
+    updateReservation: (request) =>
+      store.updateReservation(change(request, store.updateReservation({ type: 'read', key: request.key }).entry)),
+  };
+}
+
+function withTtl(store: MemoryBackend, change: (ttlMs: number) => number): BackendOverrides {
+  return withReservationRequests(store, (request) =>
+    request.type === 'read' ? request : { ...request, ttlMs: change(request.ttlMs) },
+  );
 }
 
 function withKeys(change: (key: string) => string): BackendOverrides {

@@ -44,6 +44,14 @@ export function testValues(open: () => readonly [CasStore, CasStore]): void {
     expect(await listKeys(store, 'k')).toEqual(keys.toSorted());
   });
 
+  it('is listed only if its key sorts after the key `after`', async () => {
+    const [store] = open();
+    for (const key of ['a', 'b', 'b0', 'c']) await store.write(key, A, null);
+    const keys: string[] = [];
+    for await (const key of store.list?.('', 'b') ?? []) keys.push(key);
+    expect(keys).toEqual(['b0', 'c']);
+  });
+
   it('is inserted, updated and deleted in a batch, in which each write has its own result', async () => {
     const [store, other] = open();
     const keys = ['d', 'taken', 'a', 'c', 'b'];

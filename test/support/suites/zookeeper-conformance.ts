@@ -94,6 +94,7 @@ export function describeZooKeeperConformance(
           return async () => void (await Promise.all(own.map((port) => proxies.setMode(port, 'forward'))));
         },
         countLeftovers: () => countQueues(started.servers[0]!),
+        skip: [{ test: /reservation/, reason: 'ZooKeeper has no reservations' }],
       },
       { it: it.concurrent, only },
     );

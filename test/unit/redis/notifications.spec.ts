@@ -80,7 +80,7 @@ describe('a claim on Redis', () => {
   it('gives up an outdated sequence, and accepts no grant for it', async () => {
     await waitsWith(100, FIRST);
     const { status } = await attempts();
-    answers[1]!(['outdated']);
+    answers[1]!(['outdated', 100]);
     await until('the claim has sent a third attempt', () => sent.length === 3);
     const claim = '1:1000:node:id ';
     expect(sent).toEqual([`j ${claim}`, `J 100@${FIRST} ${claim}`, `J 100@ ${claim}`]);
@@ -93,7 +93,7 @@ describe('a claim on Redis', () => {
   it('keeps an outdated sequence if it has sent another attempt before the answer', async () => {
     await waitsWith(100, FIRST);
     const [first, second] = [await attempts(), await attempts()];
-    answers[1]!(['outdated']);
+    answers[1]!(['outdated', 100]);
     await expect(first.status).rejects.toThrow('outdated');
     answers[2]!(100);
     expect(await second.status).toMatchObject({ held: true, sequence: 100n });
@@ -105,7 +105,7 @@ describe('a claim on Redis', () => {
     const { status } = await attempts();
     const withdrawing = claim.withdraw();
     await until('the withdrawal is sent', () => sent.length === 3);
-    answers[1]!([outcome]);
+    answers[1]!([outcome, 100]);
     await expect(status).rejects.toThrow(/outdated|late/);
     answers[2]!(1);
     expect(await withdrawing).toBe(true);

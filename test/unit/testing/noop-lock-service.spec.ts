@@ -74,6 +74,34 @@ describe('NoopLockService', () => {
     expect(await captureError(locks.run('a', { waitMs: -1 }, () => undefined))).toBeInstanceOf(LockConfigError);
   });
 
+  it('grants every reservation, and extends, releases and runs under any reservation', async () => {
+    const locks = new NoopLockService();
+    await locks.reserve('a', { owner: 'ann', ttlMs: 600_000 });
+    const result = await locks.reserve('a', { owner: 'bob', ttlMs: 600_000 });
+    if (!result.reserved) throw new Error('The key was not reserved.');
+    expect((await locks.inspect('a')).holders).toEqual([]);
+    for (const target of [result.reservation, result.reservation.handle, { key: 'a', owner: 'bob' }]) {
+      expect(await locks.releaseReservation(target)).toBe(true);
+      expect(await locks.extendReservation(target, { ttlMs: 1 })).toMatchObject({ key: 'a', owner: 'bob' });
+      const runNested = (): Promise<string> => locks.runWithReservation(target, ({ key }) => key);
+      expect(await locks.runWithReservation(target, { transaction: true }, runNested)).toBe('a');
+    }
+  });
+
+  it('rejects invalid reservations, as LockService does', async () => {
+    const locks = new NoopLockService();
+    const target = { key: 'a', owner: 'ann' };
+    for (const call of [
+      () => locks.reserve('a', { owner: '', ttlMs: 1_000 }),
+      () => locks.extendReservation(target, { ttlMs: 0 }),
+      () => locks.releaseReservation('damaged'),
+      () => locks.releaseReservation(target, { backendTimeoutMs: -1 }),
+      () => locks.runWithReservation(target, { leaseMs: -1 }, () => undefined),
+    ]) {
+      await expect(call()).rejects.toThrow(LockConfigError);
+    }
+  });
+
   it('can replace the lock services of an application', async () => {
     const module = await Test.createTestingModule({
       imports: [LockModule.forRoot(), LockModule.forRoot({ name: 'other' })],

@@ -138,3 +138,29 @@ describe('TestingBackend', () => {
     await shipping;
   });
 });
+
+describe('a reservation on a TestingBackend', () => {
+  const target = { key: 'seat:7', owner: 'ann' };
+  const options = { owner: 'ann', ttlMs: 600_000 };
+
+  it('is listed, excludes hold, and outlasts its application', async () => {
+    const backend = new TestingBackend();
+    const first = new LockManager({ backend });
+    await first.reserve('seat:7', options);
+    await first.close();
+    expect(await backend.heldKeys()).toEqual(['seat:7']);
+    await expect(backend.hold('seat:7')).rejects.toThrow('already locked');
+    const second = new LockManager({ backend });
+    expect(await second.releaseReservation(target)).toBe(true);
+    await second.close();
+  });
+
+  it.each(['expire', 'revoke'] as const)('is ended by %s, which during a run ends only the run', async (method) => {
+    const { service, backend } = await application();
+    await service.reserve('seat:7', options);
+    await expect(service.runWithReservation(target, () => backend[method]('seat:7'))).rejects.toThrow(LockLostError);
+    expect((await service.inspect('seat:7')).holders).toMatchObject([{ reservation: { owner: 'ann' } }]);
+    await backend[method]('seat:7');
+    expect([await service.releaseReservation(target), await backend.heldKeys()]).toEqual([false, []]);
+  });
+});

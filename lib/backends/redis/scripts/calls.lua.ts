@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { QUEUE_LUA } from './queue.lua.js';
 import { RECORDS_LUA } from './records.lua.js';
+import { RESERVATIONS_LUA } from './reservations.lua.js';
 
 /**
  * The Lua script that does all work on the server. It runs a batch of calls for one bucket, in order. The calls are
@@ -8,7 +9,7 @@ import { RECORDS_LUA } from './records.lua.js';
  *
  * ```text
  * KEYS[i]      the queue of the i-th call, or its record (g p), or the index of a group of records (n o)
- * KEYS[#KEYS]  the key with the last sequence issued in this bucket; passed only if the batch has an attempt (j t J T)
+ * KEYS[#KEYS]  the key with the last sequence issued in this bucket; passed only if the batch has one of j t J T a u
  * ARGV[1]      the server time in µs after which attempts are rejected, because the client has timed out; or 0
  * ARGV[2]      the verbs of all calls, one letter each
  * ARGV[i+2]    the payload of the i-th call. See queue.lua.ts for <claim>. <name> is a claim without its owner
@@ -28,6 +29,7 @@ import { RECORDS_LUA } from './records.lua.js';
  * e  evict        <id>                        like withdraw, for a claim of any process, and notifies that process
  * i  inspect                                  returns the claims of the queue, in order
  * g p n o                                     read, write and list records. records.lua.ts documents these verbs
+ * a f c u                                     reservations and their runs. reservations.lua.ts documents these verbs
  *
  * The script returns { server time in µs or 0 if no call read the clock, reply to call 1, reply to call 2, … }
  *
@@ -38,7 +40,7 @@ import { RECORDS_LUA } from './records.lua.js';
  *                                                              lease: the duration of that lease in ms
  *          { 'refused', ahead }                                the key is taken, and the claim is not in the queue
  *          { 'late' }                                          the call arrived after the time in ARGV[1]
- *          { 'outdated' }                                      the sequence is from another epoch, so the client
+ *          { 'outdated', sequence }                            the sequence is from another epoch, so the client
  *                                                              must give it up
  *          { 'unsubscribed' }                                  the claim's process is not subscribed to its channel
  *          { 'evicted' }                                       the claim was evicted
@@ -64,16 +66,16 @@ end
 
 -- Issues the next sequence. A sequence is the server time in µs, or the last sequence plus one if the clock was set
 -- back. So sequences keep increasing even if the stored last sequence is lost, as in a failover. To save writes, the
--- first use of this function in a script run reserves a range: one sequence for each call of the batch, and one for all
--- thin locks.
+-- first use of this function in a script run sets aside a range: one sequence for each call of the batch, and one for
+-- all thin locks.
 local issuedSequence
 local function nextSequence()
   if issuedSequence then
     issuedSequence = issuedSequence + 1
   else
-    local reservedCount = #verbs
-    local previous = tonumber(redis.call('SET', lastSequenceKey, nowMicros + reservedCount, 'GET') or 0)
-    if previous >= nowMicros then redis.call('SET', lastSequenceKey, previous + 1 + reservedCount) end
+    local rangeSize = #verbs
+    local previous = tonumber(redis.call('SET', lastSequenceKey, nowMicros + rangeSize, 'GET') or 0)
+    if previous >= nowMicros then redis.call('SET', lastSequenceKey, previous + 1 + rangeSize) end
     issuedSequence = math.max(nowMicros, previous + 1)
   end
   return issuedSequence
@@ -93,23 +95,22 @@ local function createSlowPath()
   -- can then retry when the lease expires, in case the holder is dead. Checks only the first 16 holders: among 16 or
   -- more holders, one is likely to release soon anyway. Also repairs leases after the server clock was set back. A
   -- lease then seems to expire far in the future, and a dead holder would block the queue until that time. Such a lease
-  -- is shortened to one lease duration from now. Exception: a claim with hasExactLease is not shortened, because its
-  -- renewals may request more than its original duration.
+  -- is shortened to one lease duration from now. Exception: a reservation is not shortened, because it has no lease
+  -- duration. Its remaining time is returned as the duration.
   local function findEarliestExpiry(queue, holders)
     local size = countClaims(queue)
     local minRemainingMs, holderLeaseMs = math.huge, 0
     for _, claim in ipairs(redis.call('ZRANGE', queue, size, size + math.min(holders.count, 16) - 1)) do
       local leaseMs = parseLeaseMs(claim)
-      local remainingMs = -redis.call('ZSCORE', queue, '~' .. claim) - nowMs
-      local isExact = string.match(claim, '^%d+:%d+::')
-      if remainingMs > 2 * leaseMs and not isExact then
+      local remainingMs = getRemainingMs(queue, claim)
+      if isReservation(claim) then
+        leaseMs = remainingMs
+      elseif remainingMs > 2 * leaseMs then
         extendQueueTtl(queue, leaseMs)
         redis.call('ZADD', queue, -(nowMs + leaseMs), '~' .. claim)
         remainingMs = leaseMs
       end
-      if remainingMs < minRemainingMs then
-        minRemainingMs, holderLeaseMs = remainingMs, isExact and math.max(leaseMs, remainingMs) or leaseMs
-      end
+      if remainingMs < minRemainingMs then minRemainingMs, holderLeaseMs = remainingMs, leaseMs end
     end
     return minRemainingMs, holderLeaseMs
   end
@@ -127,9 +128,11 @@ local function createSlowPath()
     -- After a failover, this server may have a stale copy of the queue that lacks the latest grants. With its old
     -- sequence, the claim could be granted after a claim with a larger sequence, and the smaller fencing token would be
     -- rejected. So the claim needs a new sequence. The client must give up the old sequence first, by sending an empty
-    -- epoch, because this call may be a delayed duplicate and the claim may already hold the key.
+    -- epoch, because this call may be a delayed duplicate and the claim may already hold the key. The client
+    -- may not know the stored sequence, because a run renumbers the waiters, so the reply names that sequence.
+    if sequence and queuedEpoch ~= '' then queuedSequence = sequence end
     if isRetry and sequence and sequence <= tonumber(queuedSequence) and queuedEpoch ~= getEpoch() then
-      if queuedEpoch ~= '' then return { 'outdated' } end
+      if queuedEpoch ~= '' then return { 'outdated', sequence } end
       removeAndGrant(queue, { claim })
       size, sequence = countClaims(queue), nil
     end
@@ -206,12 +209,7 @@ local function createSlowPath()
     redis.call('ZADD', queue, -(nowMs + leaseMs), '~' .. claim)
     -- A renewal for less than the claim's lease duration means that the holder is shutting down and keeps the key for a
     -- fixed time. Notify the first waiter, so that it retries and learns the new expiry time.
-    local firstWaiter = firstWaiterRank and leaseMs < parseLeaseMs(claim)
-      and redis.call('ZRANGE', queue, firstWaiterRank, firstWaiterRank)[1]
-    if firstWaiter then
-      local channel, id = getChannelAndId(queue, firstWaiter)
-      publish(channel, id)
-    end
+    if firstWaiterRank and leaseMs < parseLeaseMs(claim) then notifyWaiter(queue, firstWaiterRank - size) end
     return 1
   end
 
@@ -230,17 +228,23 @@ local function createSlowPath()
     return 0
   end
 
-  -- Evicts a claim. A marker records the eviction for the rest of the lease, so that the claim cannot join again.
+  -- Evicts a claim. A marker records the eviction for the rest of the lease, so that the claim cannot join again. A
+  -- reservation needs no marker, because it belongs to no process.
   local function evict(queue, id)
     removeExpired(queue)
     local claim = findById(queue, id)
     if not claim then return 0 end
-    local remainingMs = math.max(1, -redis.call('ZSCORE', queue, '~' .. claim) - nowMs)
+    if isReservation(claim) then
+      removeAndGrant(queue, { claim })
+      resetQueueTtl(queue)
+      return 1
+    end
+    local remainingMs = math.max(1, getRemainingMs(queue, claim))
     extendQueueTtl(queue, remainingMs)
     redis.call('SET', getEvictionKey(queue, claim), 1)
     redis.call('PEXPIRE', getEvictionKey(queue, claim), remainingMs)
     removeAndGrant(queue, { claim })
-    publish(getChannelAndId(queue, claim))
+    notify(queue, claim)
     return 1
   end
 
@@ -267,6 +271,11 @@ local function createSlowPath()
     return result
   end
 
+  -- The functions for reservations are local to this function, so that other calls do not pay for defining them.
+  local function runReservationCall(queue, verb, payload)
+    ${RESERVATIONS_LUA}
+  end
+
   ${RECORDS_LUA}
   local function dispatch(queue, verb, payload, thinLock)
     if verb == 'i' then return inspect(queue) end
@@ -278,6 +287,7 @@ local function createSlowPath()
     if verb == 'r' then return renew(queue, payload) end
     if verb == 'w' then return withdraw(queue, payload) end
     if verb == 'e' then return evict(queue, payload) end
+    if verb == 'a' or verb == 'f' or verb == 'c' or verb == 'u' then return runReservationCall(queue, verb, payload) end
     return join(queue, verb, payload)
   end
   return dispatch

@@ -18,8 +18,8 @@
  *
  * A claim has the format `<maxHolders>:<lease in ms>:<process>:<id> <owner>`:
  * - `maxHolders` is 0 for Infinity;
- * - `process` identifies the notification channel. It is empty for a claim with `hasExactLease`, because such a claim
- *   never waits;
+ * - `process` identifies the notification channel. A reservation has other data in this field, which starts with `!`
+ *   (see `reservations.lua.ts`);
  * - `owner` describes the process and may be empty.
  *
  * The holders are derived from the order of the queue and never stored. So a withdrawal grants the next claims without
@@ -35,6 +35,10 @@ local function parseLeaseMs(claim)
   return tonumber(string.match(claim, '^%d+:(%d+):') or 0)
 end
 
+local function isReservation(claim)
+  return string.match(claim, '^1:0:!')
+end
+
 local function countClaims(queue)
   local size = redis.call('ZCARD', queue) / 2
   if size > math.floor(size) then error('the queue is damaged: a claim has only one of its two members') end
@@ -44,6 +48,10 @@ end
 local function getSequence(queue, claim)
   local score = redis.call('ZSCORE', queue, claim)
   return score and math.floor(score)
+end
+
+local function getRemainingMs(queue, claim)
+  return -redis.call('ZSCORE', queue, '~' .. claim) - nowMs
 end
 
 -- Returns whether a claim with this maxHolders may hold the key together with the current holders. This is the same
@@ -76,9 +84,9 @@ local function parseClaimId(claim)
   return string.match(claim, '^%d+:%d+:[^:]*:([^ ]*)')
 end
 
--- Returns the channel of the claim's process, and the id of the claim.
+-- Returns the channel of the claim's process, and the id of the claim. Returns nil for a reservation.
 local function getChannelAndId(queue, claim)
-  local processId, id = string.match(claim, '^%d+:%d+:([^:]*):([^ ]*)')
+  local processId, id = string.match(claim, '^%d+:%d+:([^:!]*):([^ ]*)')
   return processId and parseBucketPrefix(queue) .. 'notify:' .. processId, id
 end
 
@@ -103,6 +111,19 @@ end
 
 local function publish(channel, message)
   redis.call(CLUSTER and 'SPUBLISH' or 'PUBLISH', channel, message)
+end
+
+-- Makes a claim query the server.
+local function notify(queue, claim)
+  local channel, id = getChannelAndId(queue, claim)
+  if channel then publish(channel, id) end
+end
+
+-- Makes the claim that has this number of claims ahead of it query the server, if there is such a claim.
+local function notifyWaiter(queue, ahead)
+  local rank = countClaims(queue) + ahead
+  local waiter = redis.call('ZRANGE', queue, rank, rank)[1]
+  if waiter then notify(queue, waiter) end
 end
 
 -- Returns whether the channel has no subscriber on this server. Call this function before publishing. A process that is
@@ -134,7 +155,7 @@ local function admitHolders(queue, holders, existingCount)
       end
       local isNew = holders.count >= existingCount
       local channel = isNew and getChannelAndId(queue, claims[i])
-      if isNew and (not channel or isUnsubscribed(channel)) then
+      if isNew and (not channel or isUnsubscribed(channel)) and not isReservation(claims[i]) then
         deadClaims[#deadClaims + 1] = claims[i]
       else
         addHolder(holders, maxHolders)
@@ -197,7 +218,12 @@ local function removeAndGrant(queue, claims)
   holdersCache[queue] = holders
   for _, claim in ipairs(granted) do
     local channel, id = getChannelAndId(queue, claim)
-    publish(channel, string.format('%s %.0f %d %s', id, getSequence(queue, claim), parseLeaseMs(claim), getEpoch()))
+    if channel then
+      publish(channel, string.format('%s %.0f %d %s', id, getSequence(queue, claim), parseLeaseMs(claim), getEpoch()))
+    else
+      -- A reservation holds the key again after a run. The first waiter has to learn when that reservation expires.
+      notifyWaiter(queue, 1)
+    end
   end
 end
 
@@ -229,6 +255,13 @@ end
 -- the script's first write is a command that can allocate memory, and PEXPIRE allocates none.
 local function extendQueueTtl(queue, remainingMs)
   redis.call('PEXPIRE', queue, math.max(remainingMs, redis.call('PTTL', queue)))
+end
+
+-- Sets the TTL of the queue to the end of its last lease, which may be sooner than before. Without this, the claims of
+-- dead processes would stay for as long as a removed reservation would have lasted.
+local function resetQueueTtl(queue)
+  local score = redis.call('ZRANGE', queue, 0, 0, 'WITHSCORES')[2]
+  if score then redis.call('PEXPIRE', queue, -score - nowMs) end
 end
 
 -- Returns the sequence, the claim and the remaining lease in ms of a thin lock, or nothing if the queue is not a thin

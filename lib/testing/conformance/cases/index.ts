@@ -12,6 +12,9 @@ import { notificationsCases } from './notifications.cases.js';
 import { orderCases } from './order.cases.js';
 import { processExitCases } from './process-exit.cases.js';
 import { recordsCases } from './records.cases.js';
+import { reservationRunsCases } from './reservation-runs.cases.js';
+import { reservationsCases } from './reservations.cases.js';
+import { reservingCases } from './reserving.cases.js';
 import { runCases } from './run.cases.js';
 import { sequencesCases } from './sequences.cases.js';
 import { waitingCases } from './waiting.cases.js';
@@ -45,6 +48,8 @@ const claimCases: readonly ConformanceCase[] = [
   ...inspectionCases,
   ...keysCases,
   ...recordsCases,
+  ...reservationsCases,
+  ...reservationRunsCases,
 ];
 
 const lockCases: readonly ConformanceCase[] = [
@@ -53,6 +58,7 @@ const lockCases: readonly ConformanceCase[] = [
   ...holdingCases,
   ...forceReleaseCases,
   ...runCases,
+  ...reservingCases,
   ...faultsCases,
 ];
 

@@ -6,19 +6,25 @@ import { FINISHED_MESSAGE, type ProcessTask, TASK_ARGUMENT } from '../run-confor
 
 /** The number of locks that the child process releases at once. It is more than a backend has connections. */
 const LOCK_COUNT = 200;
+/** The number of reservations that the child process makes at once. A store may start a cleanup after so many. */
+const RESERVATION_COUNT = 40;
 
 /** Tests in a child process that an awaited call keeps the process alive, and that nothing else does. */
 export const processExitCases = [
   defineSingleCase('a process continues after many calls of run, and exits without close', (context) =>
-    assertFinishesAndExits(context, { usesRun: true, usesClose: false }),
+    assertFinishesAndExits(context, { method: 'run', usesClose: false }),
   ),
 
   defineSingleCase('a process continues after many calls of run, and exits after close', (context) =>
-    assertFinishesAndExits(context, { usesRun: true, usesClose: true }),
+    assertFinishesAndExits(context, { method: 'run', usesClose: true }),
   ),
 
   defineSingleCase('a process continues after close has released many locks, and exits', (context) =>
-    assertFinishesAndExits(context, { usesRun: false, usesClose: true }),
+    assertFinishesAndExits(context, { method: 'acquire', usesClose: true }),
+  ),
+
+  defineSingleCase('reservations do not keep the process that made them alive', (context) =>
+    assertFinishesAndExits(context, { method: 'reserve', usesClose: false }),
   ),
 ];
 
@@ -28,12 +34,15 @@ export const processExitCases = [
  */
 async function assertFinishesAndExits(
   context: LockTestContext,
-  calls: Pick<ProcessTask, 'usesRun' | 'usesClose'>,
+  calls: Pick<ProcessTask, 'method' | 'usesClose'>,
 ): Promise<void> {
   context.assertRealTime();
   const args = context.fixture.getChildProcessArgs?.();
   assert.ok(args, 'The case needs a child process. Add getChildProcessArgs to the fixture, or list the case in skip.');
-  const keys = Array.from({ length: LOCK_COUNT }, () => context.createKey());
+  const keys =
+    calls.method === 'reserve'
+      ? Array.from({ length: RESERVATION_COUNT }, () => context.createReservableKey())
+      : Array.from({ length: LOCK_COUNT }, () => context.createKey());
   const task: ProcessTask = { ...calls, keys, leaseMs: context.longLeaseMs, waitMs: context.waitTimeoutMs };
   const child = spawn(process.execPath, [...args, TASK_ARGUMENT + JSON.stringify(task)]);
   let output = '';

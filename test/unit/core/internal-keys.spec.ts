@@ -18,11 +18,11 @@ describe('a reserved key', () => {
     await expect(call(new LockManager({ backend: new TestingBackend() }))).rejects.toThrow('which is reserved');
   });
 
-  it('is locked by runReserved, and is not listed', async () => {
+  it('is locked by runInternal, and is not listed', async () => {
     const backend = new TestingBackend();
     const [locks, other] = [new LockManager({ backend }), new LockManager({ backend })];
-    await locks[INTERNALS].runReserved(KEY, {}, async () => {
-      const competing = other[INTERNALS].runReserved(KEY, { waitMs: 0, reentrant: 'wait' }, () => undefined);
+    await locks[INTERNALS].runInternal(KEY, {}, async () => {
+      const competing = other[INTERNALS].runInternal(KEY, { waitMs: 0, reentrant: 'wait' }, () => undefined);
       await expect(competing).rejects.toMatchObject({ name: 'LockNotAcquiredError' });
       expect([await countKeys(backend), await countKeys(locks), await backend.heldKeys()]).toEqual([1, 0, []]);
     });
