@@ -28,6 +28,8 @@ export interface QueueSnapshot {
   readonly key: string;
   /** The owner of the claim that holds the key, or undefined if it is not known. */
   readonly owner: LockOwner | undefined;
+  /** Whether a reservation holds the key, with no run in progress. No code runs under it, so it cannot hang. */
+  readonly isReserved: boolean;
   /** For how long the scanner has observed the same claim as the holder. */
   readonly heldMs: number;
   /** The number of waiting claims. */
@@ -272,7 +274,8 @@ function detectSlowBackend({ backend, processes }: Snapshot): readonly Finding[]
 
 function detectHangingHolders({ processes, queues }: Snapshot): readonly Finding[] {
   const hanging = queues.filter(
-    (queue) => queue.waitingMs >= HANGING_AFTER_MS && !hasOnlyLeaderCandidates(queue.key, processes),
+    ({ isReserved, key, waitingMs }) =>
+      !isReserved && waitingMs >= HANGING_AFTER_MS && !hasOnlyLeaderCandidates(key, processes),
   );
   return hanging
     .toSorted((a, b) => b.waitingMs - a.waitingMs)
@@ -353,9 +356,11 @@ function detectLongQueues(current: Snapshot, history: readonly Snapshot[]): read
     const isStuck = drained <= 0 && elapsedMs >= DRAIN_WINDOW_MS;
     const estimateText =
       drained > 0 ? ` At this pace, its queue will be empty in ${formatDuration((length / drained) * elapsedMs)}.` : '';
-    const remedy =
-      'Callers fail when their waitMs is over. Do less under the lock, lock smaller parts with a key for each, ' +
-      'or let several callers in with mode: { limit: n }.';
+    const advice = queues.some((queue) => queue.key === key && queue.isReserved)
+      ? 'The key is reserved, so none of them gets it before the reservation is released or has expired.'
+      : 'Do less under the lock, lock smaller parts with a key for each, ' +
+        'or let several callers in with mode: { limit: n }.';
+    const remedy = `Callers fail when their waitMs is over. ${advice}`;
     const trendText = isStuck ? ' They do not get fewer.' : estimateText;
     const sentence = `${formatCount(length, 'caller')} wait for ${formatKey(key)}.${trendText}`;
     return [createFinding(sentence, remedy, [key])];

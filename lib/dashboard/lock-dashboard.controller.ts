@@ -114,9 +114,11 @@ export class LockDashboardController implements OnModuleInit {
     const wasReleased = await locks.forceRelease(key, { claim });
     scanner.invalidate();
     if (wasReleased) {
+      const { owner, reservation } = holder;
+      const reservationText = reservation === undefined ? '' : `, reserved by ${JSON.stringify(reservation.owner)}`;
       this.logger.warn(
         `Lock ${JSON.stringify(key)} of service ${service}: ${user} has freed the key on the lock dashboard. ` +
-          `Its holder was claim ${claim} of ${JSON.stringify(holder.owner ?? 'an unknown process')}`,
+          `Its holder was claim ${claim} of ${JSON.stringify(owner ?? 'an unknown process')}${reservationText}`,
       );
     }
     return wasReleased;

@@ -154,6 +154,7 @@ export class LockScanner {
       queues: contended.map(({ key, holders, waiters, heldSince, readAt }) => ({
         key,
         owner: holders[0]?.owner,
+        isReserved: holders[0]?.reservation !== undefined,
         heldMs: readAt - heldSince,
         waiters: waiters.length,
         waitingMs: Math.max(0, Date.now() - (now - readAt) - (waiters[0]!.since ?? Date.now())),

@@ -149,18 +149,21 @@ function buildQueueView(scanner: LockScanner, key: string): object | undefined {
   return { ...buildKeyRow(scanner, key), claims };
 }
 
-/** Returns whether the holder of a key appears to hang. The page offers to force-release a key only in that case. */
+/** Returns whether the holder of a key appears to hang. The page offers to force-release a lock only in that case. */
 function hasHangingHolder({ findings }: LockScanner, key: string): boolean {
   return findings.some(({ isHanging, keys }) => isHanging && keys.includes(key));
 }
 
-/** Returns the process and the operation of a claim, and how long the claim has held the key or waited for it. */
+/**
+ * Returns the process and the operation of a claim, and how long the claim has held the key or waited for it. For a
+ * reservation, also returns its owner and expiry.
+ */
 function buildCallerView({ queues, snapshot: { processes } }: LockScanner, key: string, claim: ClaimInfo): object {
-  const { owner, since } = claim;
+  const { owner, reservation, since } = claim;
   const { heldSince, holders, waiters } = queues.get(key)!;
   const process = owner && formatProcessName(owner, processes);
-  if (claim !== holders[0])
-    return { process, operation: owner?.operation, durationMs: since && Math.max(0, Date.now() - since) };
+  if (claim !== holders[0] || reservation !== undefined)
+    return { process, operation: owner?.operation, reservation, durationMs: since && Math.max(0, Date.now() - since) };
   // Prefer the process report, which names the current holder. The claim names only the caller that created it, but the
   // lock may have been handed off to another caller since then.
   const reported = findReportedHolder(key, owner, processes);

@@ -1,5 +1,5 @@
 import { INTERNALS } from '../core/internals.js';
-import { RESERVED_KEY_PREFIX } from '../core/keys.js';
+import { INTERNAL_KEY_PREFIX } from '../core/keys.js';
 import type { TickOutcome } from '../core/lock-event.interface.js';
 import type { LockManager } from '../core/lock-manager.js';
 import type { Lock } from '../core/lock.interface.js';
@@ -116,7 +116,7 @@ export class TickRunner {
   ): Promise<unknown> {
     const { locks, runtime, definition } = this;
     const { entry, deadline } = run;
-    const key = `${RESERVED_KEY_PREFIX}tick:${this.reporter.getRunName(entry)}`;
+    const key = `${INTERNAL_KEY_PREFIX}tick:${this.reporter.getRunName(entry)}`;
     const isLate = (): boolean => runtime.clock.wall() >= deadline;
     // The run is recorded as missed if it is late after a recent backend failure. If only this process was blocked,
     // the run may still start.
@@ -124,8 +124,8 @@ export class TickRunner {
     for (let failures = 1; ; failures += 1) {
       const leftMs = deadline === Infinity ? 0 : Math.max(0, Math.ceil(deadline - runtime.clock.wall()));
       const minHoldMs = (this.isTimeout ? 0 : leftMs) + KEY_RETENTION_MS;
-      // A failed attempt may have left a claim on the key, which stays until the backend gets the withdrawal or ends the
-      // session. That claim must not be mistaken for the run of another replica, so the next attempt waits longer.
+      // A failed attempt may have left a claim on the key, which stays until the backend gets the withdrawal or ends
+      // the session. That claim must not be mistaken for the run of another replica, so the next attempt waits longer.
       const retryWaitMs = Math.min(Math.ceil(deadline - runtime.clock.wall()), GRACE_PERIOD_MS);
       const options = {
         operation: definition.operation,
@@ -138,7 +138,7 @@ export class TickRunner {
       } as const;
       let isGranted = false;
       try {
-        return await locks[INTERNALS].runReserved(key, options, async (lock) => {
+        return await locks[INTERNALS].runInternal(key, options, async (lock) => {
           isGranted = true;
           return !isLate() || (await this.confirmOwnership(entry)) ? body(lock) : undefined;
         });

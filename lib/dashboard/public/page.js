@@ -145,7 +145,7 @@ function buildKeysSection({ isTruncated, matching, rows }) {
     ),
     waiters === 0 ? '' : waiters.toLocaleString('en'),
     holder === undefined ? '' : `${formatCaller(holder)}${holder.isLeader ? ' (leader)' : ''}`,
-    holder === undefined ? '' : formatDuration(holder.durationMs),
+    holder?.durationMs === undefined ? '' : formatDuration(holder.durationMs),
     `${isHanging ? 'hangs' : ''}${formatServiceSuffix(service)}`,
   ]);
   return [
@@ -215,14 +215,19 @@ function buildQueueSection(selected) {
   const close = createElement('a', { href: '#' }, 'Close');
   if (selected === undefined) return [title, createElement('p', {}, 'It is not known who holds the key.'), close];
   const { claims, isHanging, waiters } = selected;
-  const rows = claims.map(({ claim, durationMs, isHolder, leaseLeftMs, token, ...caller }) => [
-    isHolder ? 'holds' : 'waits',
-    formatCaller(caller),
-    durationMs === undefined ? '' : formatDuration(durationMs),
-    isHolder && leaseLeftMs !== null ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '',
-    isHolder && token !== undefined ? `fencing token ${token}` : '',
-    isHolder && isHanging ? createElement('button', { 'data-claim': claim, class: 'danger' }, 'Free the key…') : '',
-  ]);
+  const rows = claims.map(({ claim, durationMs, isHolder, leaseLeftMs, token, ...caller }, index) => {
+    const isLock = isHolder && caller.reservation === undefined;
+    // A reservation never hangs, so it can be freed at any time, except while a run in front of it holds the key.
+    const canFree = isLock ? isHanging : isHolder && index === 0;
+    return [
+      isHolder ? 'holds' : 'waits',
+      formatCaller(caller),
+      durationMs === undefined ? '' : formatDuration(durationMs),
+      isLock && leaseLeftMs !== null ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '',
+      isHolder && token !== undefined ? `fencing token ${token}` : '',
+      canFree ? createElement('button', { 'data-claim': claim, class: 'danger' }, 'Free the key…') : '',
+    ];
+  });
   const text = claims.length === 0 ? 'The key is free.' : `${formatCount(waiters, 'caller')} waiting.`;
   return [
     title,
@@ -234,7 +239,9 @@ function buildQueueSection(selected) {
 }
 
 function formatCaller(caller) {
-  const { process, operation } = caller;
+  const { process, operation, reservation } = caller;
+  if (reservation !== undefined)
+    return `reserved by ${escapeInvisible(reservation.owner)} until ${formatDateTime(reservation.expiresAt)}`;
   return escapeInvisible([operation ?? 'a caller', process].filter(Boolean).join(' on '));
 }
 
@@ -249,6 +256,9 @@ document.addEventListener('click', ({ target: clicked }) => {
   if (claim === undefined) return;
   const { claims, key, service, waiters } = state.queue;
   const holder = claims.find((entry) => entry.claim === claim);
+  const isReservation = holder.reservation !== undefined;
+  const staysReserved = claims.some((entry) => entry !== holder && entry.reservation !== undefined);
+  const nextText = staysReserved ? 'The key stays reserved' : 'The next one gets the key at once';
   releaseTarget = { service, key, claim };
   render(
     'free-text',
@@ -256,18 +266,20 @@ document.addEventListener('click', ({ target: clicked }) => {
       'p',
       {},
       createElement('span', { class: 'key' }, escapeInvisible(key)),
-      ` is held by ${formatCaller(holder)}.`,
+      ` is ${isReservation ? '' : 'held by '}${formatCaller(holder)}.`,
     ),
     createElement(
       'p',
       {},
-      `${formatCount(waiters, 'caller')} waiting. The next one gets the key at once, ` +
-        `and the holder is told that it lost its lock.`,
+      `${formatCount(waiters, 'caller')} waiting. ${nextText}, and ` +
+        (isReservation ? 'the owner of the reservation is not told.' : 'the holder is told that it lost its lock.'),
     ),
     createElement(
       'p',
       {},
-      'The code of the holder is not stopped. It may still write, so free the key only if that does no harm.',
+      isReservation
+        ? 'The owner may still rely on the reservation, so free the key only if that does no harm.'
+        : 'The code of the holder is not stopped. It may still write, so free the key only if that does no harm.',
     ),
     createElement('p', { class: 'muted' }, 'The log of the application says who did it.'),
   );
@@ -363,6 +375,10 @@ function formatDuration(ms) {
 
 function formatTime(at) {
   return new Date(at).toLocaleTimeString([], { hourCycle: 'h23' });
+}
+
+function formatDateTime(at) {
+  return new Date(at).toLocaleString([], { hourCycle: 'h23' });
 }
 
 const prefixInput = getElement('prefix');

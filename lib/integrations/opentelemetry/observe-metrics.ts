@@ -66,6 +66,10 @@ export function observeMetrics(meter: Meter, getAttributes: AttributeFactory, st
         return instruments.renewalFailures.add(1, attributes());
       case 'release-failed':
         return instruments.releaseFailures.add(1, attributes());
+      case 'reserved':
+      case 'reservation-extended':
+      case 'reservation-released':
+        return instruments.reservations.add(1, { ...attributes(), 'lock.reservation.event': event.type });
       case 'tick': {
         const jobAttributes = { ...getAttributes(event, []), 'lock.job': event.job };
         if (event.isRepeatedSkip) instruments.repeatedSkips.add(1, jobAttributes);
@@ -147,6 +151,7 @@ function createInstruments(meter: Meter) {
     held: createUpDownCounter('held', '{lock}', 'Keys that are held now'),
     notAcquired: createCounter('not_acquired', '{caller}', 'Calls that failed to acquire their lock'),
     losses: createCounter('losses', '{lock}', 'Locks that were lost while they were held'),
+    reservations: createCounter('reservations', '{event}', 'Reservations that were made, extended or released'),
     ticks: createCounter('job.ticks', '{tick}', 'Ticks of jobs, by what became of them'),
     repeatedSkips: createCounter(
       'job.repeated_skips',

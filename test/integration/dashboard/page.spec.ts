@@ -113,6 +113,27 @@ describe('the page', () => {
     await close();
   });
 
+  it.concurrent('shows who has reserved a key as plain text, and ends the reservation', async () => {
+    const { app, url } = await startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] });
+    const locks = app.get(LockService);
+    await locks.reserve('seat:7', { owner: HOSTILE, ttlMs: 3_600_000 });
+    const { expiresAt } = (await locks.inspect('seat:7')).holders[0]!.reservation!;
+    const { page, consoleProblems, close } = await browser.open(`${url}/locks#seat:7`, {
+      locale: 'en-GB',
+      timezoneId: 'UTC',
+    });
+    const time = expiresAt.toLocaleString('en-GB', { timeZone: 'UTC' });
+    const text = `reserved by ${HOSTILE.replaceAll('\u202e', '\\u{202e}')} until ${time}`;
+    await page.getByRole('button', { name: 'Free the key…' }).click();
+    await page.getByRole('dialog').getByText('the owner of the reservation is not told').waitFor();
+    for (const id of ['#keys', '#queue', '#free']) expect(await page.locator(id).textContent()).toContain(text);
+    expect(await page.locator('#queue').textContent()).not.toContain('if its process is dead');
+    await page.getByRole('button', { name: 'Free the key', exact: true }).click();
+    await page.getByText('The key is free.').waitFor();
+    expect(consoleProblems).toEqual([]);
+    await close();
+  });
+
   it.concurrent('says that a backend does not answer, and then what has become of the locks', async () => {
     const backend = new HangingBackend();
     const { app, url } = await startApp({ imports: [LockModule.forRoot({ backend }), LockDashboardModule.forRoot()] });

@@ -26,6 +26,21 @@ describe('a claim on Redis when a server becomes the primary', () => {
     expect(tokens[1]!).toBeGreaterThan(tokens[0]!);
   });
 
+  it('gives up a sequence that a run gave it, although it never learned that sequence', async (redis) => {
+    const backend = redis.backend();
+    const request = { key: 'a', maxHolders: 1, leaseMs: 60_000 };
+    const reserve = { type: 'reserve', key: 'a', id: 'reservation', reservedBy: 'ann', ttlMs: 600_000 } as const;
+    const { entry } = await backend.updateReservation(reserve);
+    const waiter = backend.claim({ ...request, id: 'waiter' });
+    await waiter.attempt({ enqueue: true });
+    await backend.claim({ ...request, id: 'run', reservationSequence: entry!.sequence }).attempt({ enqueue: false });
+    const renumbered = (await backend.inspect('a')).at(-1)!.sequence!;
+
+    await beginEpoch(redis);
+
+    expect((await waiter.attempt({ enqueue: true })).sequence).toBeGreaterThan(renumbered);
+  });
+
   it('keeps the lock when a copy of its last attempt arrives in the next epoch', async (redis) => {
     const backend = redis.backend();
     const watch = await redis.watch();

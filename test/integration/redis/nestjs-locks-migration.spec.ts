@@ -54,17 +54,16 @@ it('tokens rise after Redis has lost its data', async () => {
   await store.onApplicationShutdown();
 });
 
-it('a lock whose release has failed is withdrawn soon', async () => {
+it('a release whose request has failed is retried', async () => {
   freezeTime();
   const network = new FaultyNetwork(new MemoryBackend());
   const store = new NestLocksStore(network);
   await store.acquire('k', 'a', 600_000);
-  network.fault = () => (network.count('withdraw') < 3 ? 'not sent' : 'none');
-  await expect(store.release('k', 'a')).rejects.toMatchObject({ code: 'LOCK_BACKEND' });
-  await advanceSeconds(5);
-  expect(await network.inspect('k')).toEqual([]);
+  network.fault = () => (network.calls.length < 4 ? 'not sent' : 'none');
+  const [wasReleased] = await Promise.all([store.release('k', 'a'), advanceSeconds(5)]);
+  expect([wasReleased, await network.inspect('k')]).toEqual([true, []]);
 });
 
 it('the store refuses ZooKeeper', () => {
-  expect(() => new NestLocksStore({ name: 'zookeeper' } as LockBackend)).toThrow('ends with its session');
+  expect(() => new NestLocksStore({ name: 'zookeeper' } as LockBackend)).toThrow('needs reservations');
 });

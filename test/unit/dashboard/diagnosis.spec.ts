@@ -58,7 +58,7 @@ function lost(key: string, facts: Partial<ReportedLoss> = {}): ReportedLoss {
 /** The queue of a key that web-1 holds. */
 function queue(key: string, facts: Partial<QueueSnapshot> = {}): QueueSnapshot {
   const owner = { application: 'shop', host: 'web-1', pid: 1, operation: 'Orders.ship' };
-  return { key, owner, heldMs: 9_000, waiters: 1, waitingMs: 8_000, ...facts };
+  return { key, owner, isReserved: false, heldMs: 9_000, waiters: 1, waitingMs: 8_000, ...facts };
 }
 
 /** A run of long ago, on web-3. */
@@ -85,7 +85,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   [
     'a run that died',
     { runs: [run(25, 'running'), run(24, 'crashed'), run(23, 'completed')] },
-    ['`Reports.sendDaily` of 2020-12-24 06:00 UTC died with web-3 after 40 s.'],
+    ['`Reports.sendDaily` of 2020-12-24 06:00 UTC crashed with web-3 after 40 s.'],
   ],
   [
     'a tick that was missed just now',
@@ -268,5 +268,11 @@ describe('the diagnosis', () => {
     };
     const [finding] = diagnose(snapshot(20_000, 1_000), [calm, snapshot(10_000, callersBefore)]);
     expect(finding?.sentence).toBe(sentence);
+  });
+
+  it('explains a long queue behind a reservation, and does not call the reservation hanging', () => {
+    expect(diagnose({ ...calm, queues: [queue('seat:7', { isReserved: true, waiters: 100 })] })).toMatchObject([
+      { sentence: '100 callers wait for seat:7.', remedy: expect.stringContaining('is reserved'), isHanging: false },
+    ]);
   });
 });

@@ -66,6 +66,21 @@ describe('the metrics of locks', () => {
     expect(await telemetry.total('lock.job.repeated_skips', { 'lock.job': 'import' })).toBe(2);
   });
 
+  it('count the events of reservations without their owner, and count only a run as a held lock', async () => {
+    const target = { key: 'seat:7', owner: 'ann' };
+    await locks.reserve('seat:7', { ...SITE, owner: 'ann', ttlMs: 600_000 });
+    await locks.extendReservation(target, { ...SITE, ttlMs: 600_000 });
+    expect(await locks.runWithReservation(target, () => telemetry.total('lock.held'))).toBe(1);
+    expect(await telemetry.total('lock.held')).toBe(0);
+    await locks.releaseReservation(target, SITE);
+    expect(await telemetry.points('lock.reservations')).toEqual(
+      ['reserved', 'reservation-extended', 'reservation-released'].map((type) => ({
+        attributes: { ...SUBJECT, 'lock.reservation.event': type },
+        value: 1,
+      })),
+    );
+  });
+
   it('count the present holders and waiters', async () => {
     const first = await locks.acquire('a', SITE);
     const second = locks.acquire('a', SITE);
