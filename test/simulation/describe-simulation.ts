@@ -8,6 +8,8 @@ import { RunStatistics } from './run-statistics.js';
 
 /** The seeds are always 1 to this number, so a failure comes from a change. `npm run simulate` tries other seeds. */
 const LAST_SEED = 1_000;
+/** The families with reservations run fewer seeds, because the other families cover the locks. */
+const LAST_SEED_WITH_RESERVATIONS = 250;
 /** Seeds per test. Jest reports an unhandled rejection with the name of its test, and not with the seed. */
 const SEEDS_PER_TEST = 250;
 /** Other seeds that once broke a promise, because of a mistake in the product or in the simulation. */
@@ -26,7 +28,8 @@ export function describeSimulation(family: Family): void {
     beforeAll(() => void (restoreStacks = disableStackTraces()));
     afterAll(() => restoreStacks());
 
-    it.each(splitSeedRange(1, LAST_SEED))('keeps every promise for seeds $first to $last', async (part) => {
+    const lastSeed = family.reservations === undefined ? LAST_SEED : LAST_SEED_WITH_RESERVATIONS;
+    it.each(splitSeedRange(1, lastSeed))('keeps every promise for seeds $first to $last', async (part) => {
       for (let seed = part.first; seed <= part.last; seed += 1) await expectNoViolations(seed, family, total);
     });
 
@@ -55,6 +58,12 @@ export function describeSimulation(family: Family): void {
       const missing = family.faults.filter((fault) => !total.faults.has(fault));
       expect(missing).toEqual([]);
     });
+
+    if (family.reservations === undefined) return;
+    it.each(['created', 'confirmed', 'extended', 'released', 'started', 'refused', 'failed'] as const)(
+      'ends many calls on reservations as "%s"',
+      (outcome) => expect(total.reservationOutcomes.get(outcome)).toBeGreaterThan(total.seeds / 4),
+    );
   });
 }
 

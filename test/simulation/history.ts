@@ -5,6 +5,14 @@ import { type Simulation } from './kernel/simulation.js';
 
 export type Call = 'attempt' | 'renew' | 'withdraw';
 
+export type ReservationCall = 'reserve' | 'extend' | 'release' | 'run';
+
+/**
+ * How a call on a reservation ended. `refused`: the key is taken (for `reserve`), or there is no such reservation.
+ * `failed`: the outcome is unknown.
+ */
+export type ReservationOutcome = 'created' | 'confirmed' | 'extended' | 'released' | 'started' | 'refused' | 'failed';
+
 /** Faults of a process and of its connection to the store, which can happen on every store. */
 export const COMMON_FAULTS = [
   ...(['stall', 'short sleep', 'sleep', 'wall clock set', 'crash'] as const),
@@ -92,6 +100,28 @@ interface EventDetails {
   /** A reentrant call has entered the lock of its call chain, and left it. */
   readonly entered: { readonly caller: string };
   readonly exited: { readonly caller: string };
+
+  /**
+   * A call on a reservation begins. `token` is that of its handle, if it has one. `ttlMs` is 0 for a release and a run.
+   * `maxLateMs` is that of the family.
+   */
+  readonly reservationRequested: {
+    readonly caller: string;
+    readonly process: string;
+    readonly call: ReservationCall;
+    readonly key: string;
+    readonly owner: string;
+    readonly token: bigint | undefined;
+    readonly ttlMs: number;
+    readonly maxLateMs: number;
+  };
+  /** Such a call has ended, or the body of a run has started. `owner` and `token` are of the returned reservation. */
+  readonly reservationAnswered: {
+    readonly caller: string;
+    readonly outcome: ReservationOutcome;
+    readonly owner: string | undefined;
+    readonly token: bigint | undefined;
+  };
 
   /** The core has called a backend, and got an answer. */
   readonly sent: ClaimCall & { readonly leaseMs: number; readonly maxHolders: number; readonly enqueue: boolean };

@@ -1,4 +1,4 @@
-import { filterEvents, type Entry, type Fault } from './history.js';
+import { filterEvents, type Entry, type Fault, type ReservationOutcome } from './history.js';
 
 /** Counts what happened in many runs, so that a test notices if something never did. */
 export class RunStatistics {
@@ -11,6 +11,7 @@ export class RunStatistics {
   writes = 0;
   writesRefused = 0;
   readonly faults = new Map<Fault, number>();
+  readonly reservationOutcomes = new Map<ReservationOutcome, number>();
 
   add(history: readonly Entry[]): void {
     this.seeds += 1;
@@ -24,6 +25,9 @@ export class RunStatistics {
       if (entry.event === 'written' && !entry.accepted) this.writesRefused += 1;
       if (entry.event === 'fault') this.faults.set(entry.fault, (this.faults.get(entry.fault) ?? 0) + 1);
     }
+    for (const { outcome } of filterEvents(history, 'reservationAnswered')) {
+      this.reservationOutcomes.set(outcome, (this.reservationOutcomes.get(outcome) ?? 0) + 1);
+    }
   }
 
   get totalFaults(): number {
@@ -33,9 +37,11 @@ export class RunStatistics {
   summary(): string {
     const hours = (this.virtualMs / 3_600_000).toFixed(1);
     const faults = [...this.faults].toSorted(([, a], [, b]) => b - a).map(([fault, count]) => `${fault} ${count}`);
+    const outcomes = [...this.reservationOutcomes].map(([outcome, count]) => `${outcome} ${count}`);
     return [
       `${this.seeds} seeds, ${hours} virtual hours, ${this.granted} locks (${this.waitedFor} waited for, ${this.lost} lost),`,
       `${this.refused} rejected callers, ${this.writes} writes (${this.writesRefused} refused by their token),`,
+      ...(outcomes.length > 0 ? [`calls on reservations: ${outcomes.join(', ')},`] : []),
       `${this.totalFaults} faults: ${faults.join(', ')}`,
     ].join('\n');
   }

@@ -3,7 +3,8 @@ import { type Family, type Store } from './families/family.js';
 import { type Entry, History } from './history.js';
 import { SeededRandom } from './kernel/seeded-random.js';
 import { Simulation } from './kernel/simulation.js';
-import { Caller } from './world/caller.js';
+import { Caller, type CallerRole } from './world/caller.js';
+import { Reserver, type ReserverEnvironment } from './world/reserver.js';
 import { type SimulationContext } from './world/simulation-context.js';
 import { type Process, startProcess, injectFault } from './world/process.js';
 import { LockObserver } from './world/lock-observer.js';
@@ -62,7 +63,8 @@ class SimulationRun {
   /** Runs callers and injects faults. The callers settle once calls are answered. */
   async runChaosPhase(): Promise<void> {
     const { rng, chaosMs, simulation, context, store } = this;
-    this.call(4 + rng.below(16), chaosMs);
+    if (this.family.reservations === undefined) this.call(4 + rng.below(16), chaosMs);
+    else this.reserve();
     const burst = BURSTS.findLast(({ everySeeds }) => this.seed % everySeeds === everySeeds / 2);
     if (burst !== undefined) this.call(burst.callers, chaosMs / 10, { isInBurst: true });
     for (let faults = rng.below(6); faults > 0; faults -= 1) {
@@ -149,13 +151,25 @@ class SimulationRun {
     });
   }
 
-  private call(callers: number, withinMs: number, { isInBurst = false } = {}): void {
+  private call(callers: number, withinMs: number, role: CallerRole = {}): void {
     const { context, observer } = this;
     for (; callers > 0; callers -= 1) {
       const name = `caller ${(this.callers += 1)}`;
       this.schedule(name, withinMs, (process) =>
-        new Caller(context, observer, process, name, this.isCalm, isInBurst).call(),
+        new Caller(context, observer, process, name, this.isCalm, role).call(),
       );
+    }
+  }
+
+  /** Starts reservers. Most ordinary callers come once a key is reserved, because only a free key can be reserved. */
+  private reserve(): void {
+    const { context, observer, rng, chaosMs } = this;
+    const addCallers = (key: string): void => this.call(rng.oneOf(0, 0, 1, 3), context.pace * 40, { key });
+    const environment: ReserverEnvironment = { context, observer, reservations: [], addCallers };
+    this.call(rng.below(6), chaosMs);
+    for (let reservers = 2 + rng.below(6); reservers > 0; reservers -= 1) {
+      const name = `reserver ${reservers}`;
+      this.schedule(name, chaosMs, (process) => new Reserver(environment, process, name).call());
     }
   }
 

@@ -9,6 +9,8 @@ export interface CasSettings {
   /** Largest deviation of a process clock, as a fraction: 0.05 is 5 %. */
   readonly drift: number;
   readonly driftRatio: number;
+  /** By how much the clock of the store is regularly set forward, in milliseconds. */
+  readonly setForwardMs: number;
   /** Wraps the store that a process uses. */
   readonly through: (store: CasStore) => CasStore;
 }
@@ -28,7 +30,8 @@ const DELETED_KEY = 'c';
  * its own clock. The store has a clock, too, which may be set.
  */
 export function createCasFamily(settings: Partial<CasSettings> = {}): Family {
-  const { drift = DRIFT, driftRatio = drift, through = (store: CasStore) => store } = settings;
+  const { drift = DRIFT, driftRatio = drift, setForwardMs = SET_FORWARD.byMs } = settings;
+  const { through = (store: CasStore) => store } = settings;
   return {
     name: 'cas',
     drift,
@@ -42,7 +45,7 @@ export function createCasFamily(settings: Partial<CasSettings> = {}): Family {
       let setBackMs = 0;
       const clock = (): number => {
         const { time } = simulation;
-        return time + Math.floor(time / SET_FORWARD.everyMs) * SET_FORWARD.byMs - setBackMs;
+        return time + Math.floor(time / SET_FORWARD.everyMs) * setForwardMs - setBackMs;
       };
       // By default, versions start at the time of day, and runs with the same seed would differ.
       const store = Object.assign(new MemoryStore(clock), { lastVersion: 0n });
@@ -61,6 +64,15 @@ export function createCasFamily(settings: Partial<CasSettings> = {}): Family {
       };
     },
   };
+}
+
+/**
+ * The compare-and-swap family with reservations. The clock of its store is not set forward, because that ends a
+ * reservation early, and would excuse almost any early end. How late a reservation ends depends on who has seen it, so
+ * only the oracles for liveness and residue limit that.
+ */
+export function createCasReservationsFamily(): Family {
+  return { ...createCasFamily({ setForwardMs: 0 }), name: 'cas-reservations', reservations: { maxLateMs: Infinity } };
 }
 
 /** Returns the store with a special key. The clock that decides about its deletion is as fast as the drift allows. */
@@ -99,6 +111,7 @@ function createRemoteStore(store: CasStore, network: Network): CasStore {
     name: 'far-store',
     read: (key) => network.request(() => store.read(key), delivery),
     write: (...call) => network.request(() => store.write(...call), delivery),
+    list: (...call) => store.list!(...call),
     watch: (key, changed) => store.watch!(key, () => network.deliver(changed)),
   };
 }

@@ -19,6 +19,11 @@ export interface Family {
   readonly leasesMs: readonly number[];
   /** Factor for all other durations. 1 fits leases of some hundred milliseconds. */
   readonly pace: number;
+  /**
+   * If set, some callers use reservations. `maxLateMs` is how long a reservation may outlast its `ttlMs`. Without this
+   * setting, a run draws no random number for reservations.
+   */
+  readonly reservations?: { readonly maxLateMs: number };
   open(context: SimulationContext): Store;
 }
 

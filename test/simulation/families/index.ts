@@ -1,7 +1,7 @@
-import { createCasFamily } from './cas.family.js';
+import { createCasFamily, createCasReservationsFamily } from './cas.family.js';
 import { type Family } from './family.js';
-import { createMemoryFamily } from './memory.family.js';
-import { createRedisFamily } from './redis.family.js';
+import { createMemoryFamily, createMemoryReservationsFamily } from './memory.family.js';
+import { createRedisFamily, createRedisReservationsFamily } from './redis.family.js';
 import { createZooKeeperFamily } from './zookeeper.family.js';
 
 /** All families, without planted bugs. */
@@ -10,4 +10,7 @@ export const families: readonly Family[] = [
   createCasFamily(),
   createRedisFamily(),
   createZooKeeperFamily(),
+  createMemoryReservationsFamily(),
+  createCasReservationsFamily(),
+  createRedisReservationsFamily(),
 ];

@@ -1,9 +1,19 @@
-import { type BackendClaim, type ClaimRequest, type Clock, type LockBackend } from '../../../lib/backends/index.js';
+import {
+  type BackendClaim,
+  type ClaimRequest,
+  type Clock,
+  type LockBackend,
+  type ReservationRequest,
+  type ReservationResponse,
+} from '../../../lib/backends/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { type Simulation } from '../kernel/simulation.js';
 import { OrderedChannel } from '../world/network.js';
+import { type SimulationContext } from '../world/simulation-context.js';
 import { type Client, type Family } from './family.js';
 import { COMMON_FAULTS } from '../history.js';
+
+const LATE_REQUEST_MS = 600;
 
 /** The reference: the memory backend behind a slow network. */
 export function createMemoryFamily(through: (backend: LockBackend) => LockBackend = (backend) => backend): Family {
@@ -15,13 +25,14 @@ export function createMemoryFamily(through: (backend: LockBackend) => LockBacken
     slowdownFactor: 100,
     leasesMs: [100, 300, 500, 5_000],
     pace: 1,
-    open({ simulation }) {
-      const memory = new MemoryBackend({ clock: createExactClock(simulation), expires: true });
+    open(context) {
+      const memory = new MemoryBackend({ clock: createExactClock(context.simulation), expires: true });
       const backend = through(memory);
       return {
         connect: (client) => ({
           name: 'memory',
           claim: (request) => createRemoteClaim(backend, request, client),
+          updateReservation: (request) => sendReservationRequest(backend, request, client, context),
           inspect: (key) => memory.inspect(key),
           list: (options) => memory.list(options),
           records: memory.records,
@@ -31,6 +42,29 @@ export function createMemoryFamily(through: (backend: LockBackend) => LockBacken
       };
     },
   };
+}
+
+/** The memory family with reservations. Their requests keep no order, and some arrive after their call has ended. */
+export function createMemoryReservationsFamily(through?: (backend: LockBackend) => LockBackend): Family {
+  const family = createMemoryFamily(through);
+  const faults = [...family.faults, 'executed late'] as const;
+  return { ...family, name: 'memory-reservations', faults, reservations: { maxLateMs: 0 } };
+}
+
+/** Some requests are executed once more, so much later that other calls have succeeded meanwhile. */
+function sendReservationRequest(
+  backend: LockBackend,
+  request: ReservationRequest,
+  { network }: Client,
+  { simulation, rng, faultyUntil }: SimulationContext,
+): Promise<ReservationResponse> {
+  const execute = async (): Promise<ReservationResponse> => backend.updateReservation!(request);
+  const executeAndRepeat = (): Promise<ReservationResponse> => {
+    const isRepeated = simulation.time < faultyUntil && rng.chance(0.3);
+    if (isRepeated) simulation.at(simulation.time + rng.fraction() * LATE_REQUEST_MS, () => void execute());
+    return execute();
+  };
+  return network.request(executeAndRepeat, { lateMs: LATE_REQUEST_MS });
 }
 
 /** The calls of a claim take effect in the order in which they were sent. */

@@ -27,6 +27,11 @@ export function createRedisFamily(script = loadScript({ cluster: false }).text):
   };
 }
 
+/** The Redis family with reservations. */
+export function createRedisReservationsFamily(script?: string): Family {
+  return { ...createRedisFamily(script), name: 'redis-reservations', reservations: { maxLateMs: 1 } };
+}
+
 class SimulatedRedis implements Store {
   private readonly server: RedisServer;
   /** Functions that break the connections of each client, as soon as its process runs. */

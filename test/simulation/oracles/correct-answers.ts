@@ -10,8 +10,10 @@ export const correctAnswers: Oracle = {
   check(history) {
     const requested = filterEvents(history, 'requested');
     const byCaller = new Map(requested.map((entry) => [entry.caller, entry]));
+    const reservationCalls = filterEvents(history, 'reservationRequested');
     const isAlone = ({ caller, at }: Entry<'refused'>): boolean => {
       const { keys } = byCaller.get(caller)!;
+      if (reservationCalls.some((call) => call.at <= at && keys.includes(call.key))) return false;
       return !requested.some(
         (other) => other.caller !== caller && other.at <= at && other.keys.some((key) => keys.includes(key)),
       );

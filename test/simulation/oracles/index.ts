@@ -6,6 +6,7 @@ import { mutualExclusion } from './mutual-exclusion.js';
 import { losses } from './losses.js';
 import { type Oracle } from './oracle.js';
 import { reentrantTurns } from './reentrant-turns.js';
+import { reservations } from './reservations.js';
 import { residue } from './residue.js';
 import { tokenOrder } from './token-order.js';
 import { writeOrder } from './write-order.js';
@@ -20,6 +21,7 @@ export const oracles: readonly Oracle[] = [
   callOrder,
   correctAnswers,
   reentrantTurns,
+  reservations,
 ];
 
 export interface Violation {

@@ -79,7 +79,7 @@ export const casBugs: readonly PlantedBug[] = [
 type LeaseRule = typeof leaseRule;
 
 /** Replaces a part of the rule. Returns a function that restores it. */
-function replaceLeaseRule<Part extends keyof LeaseRule>(
+export function replaceLeaseRule<Part extends keyof LeaseRule>(
   part: Part,
   make: (original: LeaseRule[Part]) => LeaseRule[Part],
 ): () => void {

@@ -12,7 +12,7 @@ export const redisBugs: readonly PlantedBug[] = [
     firstSeed: 398,
     family: withBug(
       [`if previous >= nowMicros then redis.call`, `redis.call`],
-      [`previous + 1 + reservedCount) end`, `previous + 1 + reservedCount)`],
+      [`previous + 1 + rangeSize) end`, `previous + 1 + rangeSize)`],
       [`math.max(nowMicros, previous + 1)`, `previous + 1`],
     ),
   },
@@ -37,12 +37,18 @@ export const redisBugs: readonly PlantedBug[] = [
   },
 ];
 
+type Change = readonly [from: string, to: string];
+
 /** Returns the Redis family with parts of the script replaced. */
-function withBug(...changes: readonly (readonly [from: string, to: string])[]): Family {
+function withBug(...changes: readonly Change[]): Family {
+  return createRedisFamily(changeScript(...changes));
+}
+
+/** Returns the script with these parts replaced. */
+export function changeScript(...changes: readonly Change[]): string {
   const { text } = loadScript({ cluster: false });
-  const changed = changes.reduce((text, [from, to]) => {
+  return changes.reduce((text, [from, to]) => {
     if (!text.includes(from)) throw new Error(`calls.lua.ts no longer contains ${from}. Plant the bug elsewhere.`);
     return text.replace(from, () => to);
   }, text);
-  return createRedisFamily(changed);
 }

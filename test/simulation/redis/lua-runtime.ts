@@ -145,7 +145,7 @@ const expressions = new Map<string, RegExp>();
 function toRegExp(pattern: string): RegExp {
   let known = expressions.get(pattern);
   if (known === undefined) {
-    if (!/^\^?(%[dw]|\.-?|\[\^[: ]\]|[\w:@} ]|[()+*])*\$?$/.test(pattern))
+    if (!/^\^?(%[dw]|\.-?|\[\^[:! ]+\]|[\w:@!} ]|[()+*])*\$?$/.test(pattern))
       throw new Error(`unsupported Lua pattern: ${pattern}`);
     known = new RegExp(
       pattern

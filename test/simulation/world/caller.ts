@@ -5,6 +5,7 @@ import {
   type Lock,
   LockLostError,
   LockNotAcquiredError,
+  type ReservationRunOptions,
   type RunOptions,
 } from '../../../lib/core/index.js';
 import { type SimulationContext } from './simulation-context.js';
@@ -12,6 +13,14 @@ import { type Process, injectFaultByChance } from './process.js';
 import { type Holder, type LockObserver } from './lock-observer.js';
 
 type Kind = 'acquire' | 'try' | 'run' | 'reenter';
+
+/** The parts of a caller's request that are not random. */
+export interface CallerRole {
+  readonly isInBurst?: boolean;
+  readonly key?: string;
+  /** If set, the caller runs its body through this function. */
+  readonly runWithReservation?: (options: ReservationRunOptions, body: (lock: Lock) => Promise<void>) => Promise<void>;
+}
 
 const OWN = new Error('thrown by the body');
 const LATEST_WRITE_MS = 400;
@@ -32,10 +41,10 @@ export class Caller {
     private readonly process: Process,
     private readonly name: string,
     private readonly calm: boolean,
-    isInBurst = false,
+    private readonly role: CallerRole,
   ) {
     const { rng, pace } = context;
-    if (isInBurst) {
+    if (role.isInBurst === true) {
       this.kind = rng.oneOf<Kind>('acquire', 'run');
       this.keys = 'a';
       this.maxHolders = Infinity;
@@ -43,15 +52,20 @@ export class Caller {
       this.options = { mode: 'shared', waitMs: pace * rng.oneOf(300, Infinity) };
       return;
     }
-    this.kind = rng.oneOf<Kind>('acquire', 'try', 'run', 'run', 'reenter');
+    const isReserved = role.runWithReservation !== undefined;
+    this.kind = isReserved
+      ? rng.oneOf<Kind>('run', 'run', 'reenter')
+      : rng.oneOf<Kind>('acquire', 'try', 'run', 'run', 'reenter');
     const several = ['a', 'b', 'c'].filter(() => rng.chance(0.6));
-    this.keys = several.length > 0 && rng.chance(0.2) ? several : rng.oneOf('a', 'a', 'b');
-    this.maxHolders = rng.oneOf(1, 1, 1, 1, 2, Infinity);
+    this.keys = role.key ?? (several.length > 0 && rng.chance(0.2) ? several : rng.oneOf('a', 'a', 'b'));
+    this.maxHolders = isReserved ? 1 : rng.oneOf(1, 1, 1, 1, 2, Infinity);
     this.workMs = pace * rng.oneOf(0, 1, 10, 50, 400, 1_000);
     this.abort = rng.chance(0.3) ? new AbortController() : undefined;
     this.options = {
-      mode: this.maxHolders === 1 ? 'exclusive' : this.maxHolders === 2 ? { limit: 2 } : 'shared',
-      waitMs: pace * rng.oneOf(0, 20, 300, 2_000, Infinity, Infinity),
+      ...(!isReserved && {
+        mode: this.maxHolders === 1 ? 'exclusive' : this.maxHolders === 2 ? { limit: 2 } : 'shared',
+        waitMs: pace * rng.oneOf(0, 20, 300, 2_000, Infinity, Infinity),
+      }),
       ...(rng.chance(0.2) && { leaseMs: rng.oneOf(...process.family.leasesMs) }),
       ...(rng.chance(0.1) && { maxHoldMs: rng.oneOf(1, 50, 800) }),
       ...(this.abort !== undefined && { signal: this.abort.signal }),
@@ -81,12 +95,15 @@ export class Caller {
     const { process, options, keys } = this;
     const { rng, history } = this.context;
     if (this.kind === 'run' || this.kind === 'reenter') {
+      const { runWithReservation } = this.role;
+      const canHoldLonger = options.maxHoldMs === undefined && runWithReservation === undefined;
       const runOptions: RunOptions = {
         ...options,
         onLost: rng.oneOf('throw', 'ignore'),
-        ...(options.maxHoldMs === undefined && rng.chance(0.15) && { minHoldMs: rng.oneOf(10, 200) }),
+        ...(canHoldLonger && rng.chance(0.15) && { minHoldMs: rng.oneOf(10, 200) }),
       };
-      await process.locks.run(keys, runOptions, (lock) => this.work(lock));
+      const body = (lock: Lock): Promise<void> => this.work(lock);
+      await (runWithReservation?.(runOptions, body) ?? process.locks.run(keys, runOptions, body));
       if (runOptions.onLost === 'throw') history.record('runResolved', { caller: this.name });
       return;
     }

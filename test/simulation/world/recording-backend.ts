@@ -16,6 +16,8 @@ export class RecordingBackend implements LockBackend {
   readonly name: string;
   readonly records: RecordStore;
   readonly maxConcurrentAttempts?: number;
+  /** Not recorded here, because `Reserver` records the calls that cause these requests. */
+  readonly updateReservation?: NonNullable<LockBackend['updateReservation']>;
 
   constructor(
     private readonly delegate: LockBackend,
@@ -26,6 +28,7 @@ export class RecordingBackend implements LockBackend {
     this.name = delegate.name;
     this.records = delegate.records;
     if (delegate.maxConcurrentAttempts !== undefined) this.maxConcurrentAttempts = delegate.maxConcurrentAttempts;
+    if (delegate.updateReservation !== undefined) this.updateReservation = delegate.updateReservation.bind(delegate);
   }
 
   claim(request: ClaimRequest): BackendClaim {
