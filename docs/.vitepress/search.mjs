@@ -6,10 +6,12 @@ import { join } from 'node:path';
  * the first result when its sentences change. Leave out words that fit many pages, such as "lock" or "run".
  */
 const TOPICS = {
-  'recipes/book-a-room': 'double booking reservation',
+  'recipes/book-a-room': 'double booking',
   'recipes/charge-once': 'idempotency idempotent payment duplicate',
   'recipes/last-seat': 'oversell inventory',
   'recipes/call-a-partner': 'semaphore throttle',
+  'recipes/cool-down': 'cooldown debounce',
+  reservations: 'reservation reserve ttl',
   jobs: 'cron scheduler',
   keys: 'deadlock mutex',
   failures: 'crash fencing',

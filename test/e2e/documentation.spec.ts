@@ -19,6 +19,7 @@ import { HealthModule, ObservedModule } from '../../docs/snippets/observability.
 import { AppModule, Reports } from '../../docs/snippets/modules.js';
 import { Imports } from '../../docs/snippets/overlapping.js';
 import { WalletModule, Wallets } from '../../docs/snippets/quick-start.js';
+import { Rentals } from '../../docs/snippets/reservations.js';
 import { Transfers } from '../../docs/snippets/service.js';
 import { freeOrder } from '../../docs/snippets/stuck-lock.js';
 import { AccountTable, Transactional } from '../../docs/snippets/transaction.js';
@@ -61,6 +62,23 @@ describe('the code of the documentation', () => {
       };
       expect(await balanceAfter(app.get(Accounts), 'ann')).toBe(100);
       expect(await balanceAfter(app.get(Reversed), 'ben')).toBeLessThan(100);
+    });
+  });
+
+  it('reservations: only the owner extends, uses and releases one', async () => {
+    await withApplication(withLocks({ providers: [Rentals] }), async (app) => {
+      const rentals = app.get(Rentals);
+      const sign = jest.fn(async () => {});
+      expect(await rentals.reserve('7', 'ann')).toMatch(/^yours until /);
+      expect(await rentals.reserve('7', 'ben')).toBe('taken by ann');
+      expect([await rentals.extend('7', 'ben'), await rentals.cancel('7', 'ben')]).toEqual([undefined, false]);
+      await expect(rentals.pickUp('7', 'ben', sign)).rejects.toMatchObject({ reason: 'not-reserved' });
+
+      expect(await rentals.extend('7', 'ann')).toBeInstanceOf(Date);
+      await rentals.pickUp('7', 'ann', sign);
+      expect(sign).toHaveBeenCalledTimes(1);
+      expect(await rentals.findCustomer('7')).toBe('ann');
+      expect([await rentals.cancel('7', 'ann'), await rentals.findCustomer('7')]).toEqual([true, undefined]);
     });
   });
 

@@ -54,6 +54,8 @@ beforeEach(freezeTime);
 
 @Controller()
 class Shop {
+  constructor(private readonly locks: LockService) {}
+
   @Get('busy')
   @Locked('secret-key', { waitMs: 0 })
   async busy(): Promise<void> {}
@@ -61,6 +63,11 @@ class Shop {
   @Get('patient')
   @Locked('secret-key', { waitMs: 1_050 })
   async patient(): Promise<void> {}
+
+  @Get('unreserved')
+  async unreserved(): Promise<void> {
+    await this.locks.runWithReservation({ key: 'seat', owner: 'ann' }, () => undefined);
+  }
 
   @Get('lost')
   @Locked('other', { maxHoldMs: 20 })
@@ -120,6 +127,11 @@ describe('an HTTP client', () => {
     await advanceSeconds(2);
     expect(await patient).toEqual([423, '2', busy]);
     expect(log.errors).toEqual([]);
+  });
+
+  it('gets 423 without Retry-After if it has no reservation', async () => {
+    const body = { statusCode: 423, code: 'LOCK_NOT_ACQUIRED', message: expect.stringContaining('not reserved') };
+    expect(await answerOf(await shop(), '/unreserved')).toEqual([423, null, body]);
   });
 
   it('gets 503 without details of the server if the backend fails', async () => {

@@ -9,6 +9,8 @@ import {
   type LockManagerOptions,
   type LockModuleExtras,
   type LockModuleOptions,
+  type ReservationRunOptions,
+  type ReserveOptions,
   type RunOptions,
 } from 'nestjs-locked';
 import type { CasBackendOptions } from 'nestjs-locked/backend';
@@ -45,6 +47,8 @@ type None<Names extends never> = Names;
 export type Accepted = [
   None<Refusing<AcquireOptions>>,
   None<Refusing<RunOptions>>,
+  None<Refusing<ReserveOptions>>,
+  None<Refusing<ReservationRunOptions>>,
   None<Refusing<LockedOptions>>,
   None<Refusing<JobOptions>>,
   None<Refusing<LeaderElectionOptions>>,

@@ -17,6 +17,8 @@ describe('etcd', () => {
       name: 'compare-and-swap on etcd',
       connect: ({ commandTimeoutMs }) => new EtcdBackend({ url: server.url, commandTimeoutMs }),
       getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'etcd', ports: [server.port] }),
+      // A reservation that no process observes ends with its etcd lease, which lasts twice as long, or at least 3 s.
+      maxReservationDelayMs: 10_000,
       countLeftovers: async () => {
         const everything = { key: 'AA==', range_end: 'AA==', count_only: true };
         const { count = 0 } = await server.request<{ count?: string }>('/v3/kv/range', everything);

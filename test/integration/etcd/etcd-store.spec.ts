@@ -149,6 +149,26 @@ describe('a value in etcd', () => {
   });
 });
 
+describe('a reservation in etcd', () => {
+  it('shares an etcd lease with others of a similar duration, and may last for 400 days', async () => {
+    const prefix = 'reservations/';
+    const backend = new CasBackend({ store: open({ prefix }) });
+    const ttlsMs = [...Array.from({ length: 100 }, (_, index) => 600_000 + index * 1_000), 400 * 86_400_000];
+    const leaseIds = new Set<string | undefined>();
+    for (const ttlMs of ttlsMs) {
+      await backend.updateReservation({ type: 'reserve', key: `${ttlMs}`, id: 'id', reservedBy: 'ann', ttlMs });
+      const key = Buffer.from(prefix + ttlMs).toString('base64');
+      const { kvs } = await server.request<{ kvs: { lease: string }[] }>('/v3/kv/range', { key });
+      const ID = kvs[0]?.lease;
+      const { grantedTTL } = await server.request<{ grantedTTL: string }>('/v3/lease/timetolive', { ID });
+      expect(Number(grantedTTL) * 1_000).toBeGreaterThan(1.8 * ttlMs);
+      expect(Number(grantedTTL) * 1_000).toBeLessThan(2.03 * ttlMs);
+      leaseIds.add(ID);
+    }
+    expect(leaseIds.size).toBeLessThanOrEqual(4);
+  });
+});
+
 describe('an old etcd lease', () => {
   it('is replaced in the background, so that no write waits for the next one', async () => {
     const [proxy, clock] = [await startProxy(server.port), new VirtualClock()];
@@ -164,7 +184,7 @@ describe('an old etcd lease', () => {
     proxy.toClient.forward();
     await until('the lease is replaced', async () => (await leases.getLeaseId(600_000)) !== first);
     // The first lease would now end too soon.
-    await clock.advance(400_000);
+    await clock.advance(300_000);
     await leases.getLeaseId(600_000);
     expect(paths).toEqual(['/v3/lease/grant', '/v3/lease/grant']);
   });

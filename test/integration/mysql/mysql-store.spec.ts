@@ -12,6 +12,7 @@ import { MysqlStore } from '../../../lib/backends/mysql/mysql.store.js';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
+import { testReservationSweep } from '../../support/suites/reservation-sweep.js';
 import { createWrite, getVersion, testValues, writeAll } from '../../support/suites/store-contract.js';
 import {
   A,
@@ -162,6 +163,7 @@ describe('a value in MariaDB', () => {
     const table = createTableName();
     return [open({ table }), open({ table })];
   });
+  testReservationSweep(() => open({ table: createTableName() }));
 
   it.each([
     ['emptied', 'TRUNCATE locks_table'],

@@ -9,6 +9,7 @@ import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js'
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { until } from '../../support/until.js';
+import { testReservationSweep } from '../../support/suites/reservation-sweep.js';
 import { createWrite, getVersion, testValues, writeAll } from '../../support/suites/store-contract.js';
 import {
   countBlocked,
@@ -47,6 +48,7 @@ describe('a value in PostgreSQL', () => {
     const table = createTableName();
     return [openStore({ table }), openStore({ table })];
   });
+  testReservationSweep(() => openStore({ table: createTableName() }));
 
   it('is returned in its latest version if the write had to wait for another transaction', async () => {
     const table = createTableName();

@@ -21,6 +21,7 @@ import { isOnNetworkFileSystem, SqliteFile } from '../../../lib/backends/sqlite/
 import { describeWithSqlite } from '../../support/sqlite-node.js';
 import { until } from '../../support/until.js';
 import type { CounterOptions } from './sqlite-counter.process.js';
+import { testReservationSweep } from '../../support/suites/reservation-sweep.js';
 import { createWrite, testValues } from '../../support/suites/store-contract.js';
 import { A, ageMs, B, closeAfterTest, captureError, getWrittenVersion } from '../../support/store-setup.js';
 
@@ -39,6 +40,7 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
       const file = newFile();
       return [open(file), open(file)];
     });
+    testReservationSweep(() => open(newFile()));
   });
 
   describe('the versions', () => {

@@ -47,6 +47,8 @@ describe('a rolling deploy', () => {
       redlock4: 'npm:redlock@4.2.0',
       'nestjs-locked': `file:${pack(installed.folder)}`,
     });
+    // verrou accepts only ioredis 5 as its peer, but works with the version that the other packages share.
+    installed.add('--force', '@verrou/core@0.5.2');
     cpSync(join(import.meta.dirname, 'code'), installed.folder, { recursive: true });
     installed.write('tsconfig.json', JSON.stringify({ compilerOptions: COMPILER_OPTIONS, exclude: ['dist'] }));
     installed.run('node_modules/typescript/bin/tsc');
@@ -59,6 +61,7 @@ describe('a rolling deploy', () => {
     ['redlock 5', ['redlock/before', 'redlock/during', 'redlock/after'], ['redlock']],
     ['@sesamecare-oss/redlock', ['redlock/before', 'redlock/during', 'redlock/after'], ['@sesamecare-oss/redlock']],
     ['redis-semaphore', ['redis-semaphore/before', 'redis-semaphore/during', 'after'], []],
+    ['verrou', ['verrou/before', 'verrou/during', 'after'], []],
   ])('from %s loses no deposit if it takes both locks first', async (_name, versions, args) => {
     const { balance, deposits } = await inLane(() => deploy(versions, args));
     expect(balance).toBe(deposits);
@@ -72,6 +75,20 @@ describe('a rolling deploy', () => {
   it.concurrent('loses deposits if it replaces the old lock at once', async () => {
     const { balance, deposits } = await inLane(() => deploy(['redis-semaphore/before', 'after']));
     expect(balance).toBeLessThan(deposits);
+  });
+
+  it('keeps the hand-over of a lock to a job, and then refuses a second worker with the same job', async () => {
+    const redis = await startRedisServer();
+    try {
+      const jobs = { jobsDuringExport: 1, jobsAfterExport: 2 };
+      expect(JSON.parse(installed.run('dist/hand-over/main.js', redis.url))).toEqual({
+        verrou: { ...jobs, writers: 2, status: 'rejected' },
+        'redis-semaphore': { ...jobs, writers: 2, status: 'fulfilled' },
+        'nestjs-locked': { ...jobs, writers: 1, status: 'fulfilled' },
+      });
+    } finally {
+      await redis.stop();
+    }
   });
 
   /** Replaces the replicas of each version by those of the next one. */

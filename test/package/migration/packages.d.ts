@@ -7,3 +7,22 @@ declare module '@sesamecare-oss/redlock' {
     using<T>(keys: string[], durationMs: number, body: () => Promise<T>): Promise<T>;
   }
 }
+declare module '@verrou/core' {
+  import type { SerializedLock } from '@verrou/core/types';
+
+  interface Lock {
+    run(body: () => Promise<void>): Promise<unknown>;
+    acquireImmediately(): Promise<boolean>;
+    release(): Promise<void>;
+    serialize(): SerializedLock;
+  }
+  export class LockFactory {
+    constructor(store: unknown, options?: object);
+    createLock(key: string, ttl?: string): Lock;
+    restoreLock(lock: SerializedLock): Lock;
+  }
+}
+declare module '@verrou/core/drivers/redis';
+declare module '@verrou/core/types' {
+  export type SerializedLock = object;
+}

@@ -3,6 +3,8 @@ import { createRequire } from 'node:module';
 import { Module, type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Redlock } from '@sesamecare-oss/redlock';
+import { LockFactory } from '@verrou/core';
+import { RedisStore } from '@verrou/core/drivers/redis';
 import { Redis } from 'ioredis';
 import { MurLockModule } from 'murlock';
 import { LockModule } from 'nestjs-locked';
@@ -31,6 +33,7 @@ const { Wallets } = (await import(`./${file}.js`)) as { readonly Wallets: Type<D
     Partner,
     { provide: Redis, useFactory: () => new Redis(url) },
     { provide: Redlock, inject: [Redis], useFactory: openRedlock },
+    { provide: LockFactory, inject: [Redis], useFactory: openVerrou },
   ],
 })
 class AppModule {}
@@ -49,6 +52,10 @@ async function depositUntilStopped(): Promise<void> {
     await wallets.deposit('ann', 1);
     process.send!('deposited');
   }
+}
+
+function openVerrou(connection: Redis): LockFactory {
+  return new LockFactory(new RedisStore({ connection }), { retry: { delay: 10 } });
 }
 
 /** The packages with the Redlock algorithm have the same class under different names. */
