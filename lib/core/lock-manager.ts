@@ -402,8 +402,8 @@ export class LockManager {
     const request = resolveLockRequest(options, this.options, true);
     if (request.transaction && this.options.transactions === undefined) {
       throw new LockConfigError(
-        'transaction: true needs the option transactions of LockModule, such as new FencedTransactions({ … }) of ' +
-          'nestjs-locked/transactions',
+        'transaction: true needs the option transactions of LockModule. Pass the adapter of your ORM from ' +
+          'nestjs-locked/transactions, such as fromTypeOrm(dataSource).',
       );
     }
     if (Object.isFrozen(options)) this.runRequestCache.set(options, request);

@@ -73,7 +73,7 @@ export interface RunOptions extends AcquireOptions {
 }
 
 /**
- * Runs locked code in a database transaction. `FencedTransactions` from `nestjs-locked/transactions` implements this
+ * Runs locked code in a database transaction. The adapters in `nestjs-locked/transactions` implement this
  * interface.
  */
 export interface TransactionRunner {
@@ -132,7 +132,8 @@ export interface LockManagerOptions {
   readonly owner?: false | { readonly application?: string | undefined } | undefined;
   /**
    * Runs the transactions of calls with `transaction: true`, and rejects calls that request a lock inside an open
-   * transaction. Pass `new FencedTransactions({ … })` from `nestjs-locked/transactions`. Default: none.
+   * transaction. Pass the adapter of your ORM from `nestjs-locked/transactions`, such as `fromTypeOrm(dataSource)`.
+   * Default: none.
    */
   readonly transactions?: TransactionRunner | undefined;
   /** The name of this lock manager in events. LockModule sets it to the name of its service. Default: `'default'`. */

@@ -72,7 +72,7 @@ const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> = {
   maxWaiters: ['a whole number from 1, or Infinity', (value) => value === Infinity || isIntegerInRange(value, 1)],
   drainMs: DURATION_RULE,
   owner: ['false, or an object with the name of the application', isOwnerOption],
-  transactions: ['an object such as new FencedTransactions({ … })', (value) => hasMethod(value, 'run')],
+  transactions: ['an adapter such as fromTypeOrm(dataSource)', (value) => hasMethod(value, 'run')],
   name: ['a string that is not empty', (value) => typeof value === 'string' && value !== ''],
 };
 

@@ -48,8 +48,9 @@ export class ReservationCall {
     const { backend } = runtime;
     if (backend.updateReservation === undefined) {
       throw new LockConfigError(
-        `the ${backend.name} backend does not support reservations. Use Redis, PostgreSQL, MySQL, SQLite, etcd or ` +
-          'memory for them, if necessary in a second lock service (see nestjs-locked/docs/several-backends.md)',
+        `the ${backend.name} backend does not support reservations. Use Redis, PostgreSQL, MySQL, SQLite, ` +
+          'MongoDB, etcd or memory for them, if necessary in a second lock service (see ' +
+          'nestjs-locked/docs/several-backends.md)',
         key,
       );
     }

@@ -6,6 +6,7 @@ import { startApp } from '../support/apps.js';
 import { type BackendAddress, openBackend } from '../support/backend-address.js';
 import { startEtcd } from '../support/etcd-server.js';
 import { startMariaDb } from '../support/mariadb-server.js';
+import { startMongoDb } from '../support/mongodb-server.js';
 import { startPostgres } from '../support/postgres-server.js';
 import { startRedisServer } from '../support/redis-server.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
@@ -25,6 +26,7 @@ const SERVERS: Readonly<Record<string, () => Promise<Server>>> = {
   ZooKeeper: async () =>
     addProxy(await startZooKeeperServer(), (port) => ({ kind: 'zookeeper', ports: [port], sessionTimeoutMs: 30_000 })),
   MariaDB: async () => addProxy(await startMariaDb(), (port) => ({ kind: 'mysql', port })),
+  MongoDB: async () => addProxy(await startMongoDb(), (port) => ({ kind: 'mongodb', ports: [port] })),
   etcd: async () => addProxy(await startEtcd(), (port) => ({ kind: 'etcd', ports: [port] })),
 };
 

@@ -7,6 +7,8 @@ export type BackendAddress =
   | { readonly kind: 'postgres'; readonly port: number }
   | { readonly kind: 'mysql'; readonly port: number }
   | { readonly kind: 'sqlite'; readonly file: string }
+  // Without `replicaSet`, the client uses its one port, and does not look for the other members.
+  | { readonly kind: 'mongodb'; readonly ports: readonly number[]; readonly replicaSet?: string }
   | { readonly kind: 'etcd'; readonly ports: readonly number[] };
 
 /** Creates the backend for an address. Loads only the client that it needs. */
@@ -34,6 +36,12 @@ export async function openBackend(address: BackendAddress, commandTimeoutMs = 50
   if (address.kind === 'sqlite') {
     const { SqliteBackend } = await import('../../lib/backends/sqlite/index.js');
     return new SqliteBackend({ file: address.file });
+  }
+  if (address.kind === 'mongodb') {
+    const { MongoBackend } = await import('../../lib/backends/mongodb/index.js');
+    const hosts = address.ports.map((port) => `127.0.0.1:${port}`).join(',');
+    const topology = address.replicaSet === undefined ? 'directConnection=true' : `replicaSet=${address.replicaSet}`;
+    return new MongoBackend({ url: `mongodb://${hosts}/test?${topology}`, commandTimeoutMs });
   }
   const { EtcdBackend } = await import('../../lib/backends/etcd/index.js');
   const url = address.ports.map((port) => `http://127.0.0.1:${port}`);

@@ -8,7 +8,7 @@ import { INTERNAL_KEY_PREFIX } from '../../core/keys.js';
  * - `read` and `write` are linearizable for each key. A read never comes from a database replica that may lag behind.
  * - Every call settles in bounded time. A LockError is permanent and is not retried. A NotSentError means that the call
  *   had no effect. After any other error the outcome is unknown: the write may have taken effect, or may still do so
- *   within 250 ms.
+ *   within 250 ms. A write that arrives even later is safe, but its claim may block the key until it expires.
  * - A request that has timed out must not keep using a connection or a thread of the server. Cancel it there.
  * - The store accepts any key of 1 to 1024 bytes of well-formed UTF-8, and never treats two different keys as equal.
  * - The store accepts values of at least 16 KiB.
@@ -27,6 +27,12 @@ export interface CasStore {
   /** The maximum number of writes in one call of `writeBatch`. Default: 64. */
   readonly maxBatchSize?: number;
 
+  /**
+   * Whether the store deletes each value by itself, some time after its `claimLifetimeMs`. The backend then does not
+   * search the store for expired values. Default: false.
+   */
+  readonly deletesExpiredValues?: boolean;
+
   /** Returns the value of a key, or null if the key has no value. */
   read(key: string): Promise<VersionedValue | null>;
 
@@ -39,7 +45,8 @@ export interface CasStore {
    * @param notify Whether watchers need to be notified. It is false for the many writes that do not affect other
    * processes, such as heartbeats and the writes for uncontended locks. Default: true.
    * @param claimLifetimeMs If the key is not written again for this many milliseconds, all its claims have expired, or
-   * its record has. A store that cannot report `ageMs` may then delete the value. By default, the value never expires.
+   * its record has. A store that cannot report `ageMs` may then delete the value. A store that reports `ageMs` may
+   * delete it after twice that time. By default, the value never expires.
    */
   write(
     key: string,

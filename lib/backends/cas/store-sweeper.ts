@@ -34,7 +34,7 @@ interface StoreSweeperDependencies {
  * a cool-down or of one run of a scheduled job, so no other request would remove their values.
  *
  * Only requests start a sweep, so an idle process sends nothing. A partial sweep continues where the last sweep
- * stopped. A store without `list` is never swept.
+ * stopped. A store without `list` is never swept, and neither is one with `deletesExpiredValues`.
  */
 export class StoreSweeper {
   /** The keys that the current pass over the store has not reached yet. */
@@ -56,7 +56,7 @@ export class StoreSweeper {
   /** Starts a sweep of all keys if one is due. */
   onRecordWrite(): void {
     const now = this.dependencies.clock.now();
-    if (this.isSweeping || now < this.nextFullSweepAt) return;
+    if (!this.canStartSweep || now < this.nextFullSweepAt) return;
     this.nextFullSweepAt = now + FULL_SWEEP.intervalMs;
     this.remainingKeys = this.listKeys();
     void this.sweep(() => true);
@@ -67,7 +67,7 @@ export class StoreSweeper {
     if (type === 'reserve') this.reserveCount += 1;
     const now = this.dependencies.clock.now();
     const isDue = this.reserveCount >= PARTIAL_SWEEP.reserveCount || now >= this.nextPartialSweepAt;
-    if (!isDue || this.isSweeping || this.storeReportsNoAge) return;
+    if (!isDue || !this.canStartSweep || this.storeReportsNoAge) return;
     this.reserveCount = 0;
     this.nextPartialSweepAt = now + PARTIAL_SWEEP.intervalMs;
     this.remainingKeys ??= this.listKeys(key);
@@ -83,6 +83,10 @@ export class StoreSweeper {
   /** Stops the sweep in progress, and prevents further ones. */
   close(): void {
     this.isClosed = true;
+  }
+
+  private get canStartSweep(): boolean {
+    return !this.isSweeping && !this.dependencies.store.deletesExpiredValues;
   }
 
   /**

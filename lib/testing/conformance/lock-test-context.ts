@@ -88,7 +88,8 @@ export class LockTestContext extends TestContext {
   /** Asserts that `tryAcquire` returns null in the lock mode under test. */
   async assertRefused(manager: LockManager, keys: LockKeys, options?: AcquireOptions): Promise<void> {
     const lock = await this.tryAcquire(manager, keys, options);
-    assert.equal(lock, null, `${JSON.stringify(keys)} should be held, but is free`);
+    // `assert.equal` would print the lock with its backend, which can block the process for a minute.
+    assert.ok(lock === null, `${JSON.stringify(keys)} should be held, but is free`);
   }
 
   /**

@@ -10,11 +10,15 @@ export interface Arguments {
   readonly waitMs: number;
 }
 
-/** How long the process may live after its last lock is released, in milliseconds. */
-const GRACE_MS = 5_000;
+const { address, waitMs } = JSON.parse(process.argv[2]!) as Arguments;
+
+/**
+ * How long the process may live after its last lock is released, in milliseconds. A MongoDB client keeps the process
+ * alive until the backend closes it, after five seconds without use.
+ */
+const GRACE_MS = address.kind === 'mongodb' ? 15_000 : 5_000;
 const LEASE_MS = 6_000;
 
-const { address, waitMs } = JSON.parse(process.argv[2]!) as Arguments;
 const locks = new LockManager({ backend: await openBackend(address, 30_000) });
 let isRenewed = false;
 locks.subscribe(({ type }) => void (isRenewed ||= type === 'renewed'));

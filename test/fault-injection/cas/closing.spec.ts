@@ -8,6 +8,7 @@ import { type BackendAddress, openBackend } from '../../support/backend-address.
 import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
 import { findFreePort } from '../../support/free-port.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
+import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { until } from '../../support/until.js';
@@ -34,8 +35,13 @@ describe.each([
   },
   { name: 'MariaDB', start: startMariaDb, addressOf: (port: number): BackendAddress => ({ kind: 'mysql', port }) },
   { name: 'etcd', start: startEtcd, addressOf: (port: number): BackendAddress => ({ kind: 'etcd', ports: [port] }) },
+  {
+    name: 'MongoDB',
+    start: startMongoDb,
+    addressOf: (port: number): BackendAddress => ({ kind: 'mongodb', ports: [port] }),
+  },
 ])('on $name', ({ start, addressOf }) => {
-  let server: PostgresServer | MariaDbServer | EtcdServer;
+  let server: PostgresServer | MariaDbServer | EtcdServer | MongoDbServer;
   beforeAll(async () => {
     server = await start();
   });

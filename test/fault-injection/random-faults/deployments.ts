@@ -8,6 +8,8 @@ import { requireNodeWithSqlite } from '../../../tools/requirements.mjs';
 import { type BackendAddress } from '../../support/backend-address.js';
 import { type EtcdServer, startEtcdCluster } from '../../support/etcd-server.js';
 import { startMariaDb } from '../../support/mariadb-server.js';
+import { startMongoReplicaSet } from '../../support/mongodb-replica-set.js';
+import { type MongoDbServer, REPLICA_SET_NAME, startMongoDb } from '../../support/mongodb-server.js';
 import { type TestServer } from '../../support/test-server.js';
 import { startPostgres } from '../../support/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
@@ -212,6 +214,59 @@ export const DEPLOYMENTS = {
         { name: 'etcd is restarted, member by member', inject: () => restartOneByOne(members) },
       ],
       stop: () => Promise.all(members.map((member) => member.stop())),
+    };
+  },
+
+  /** A replica set of one member, which keeps everything it has confirmed. */
+  async mongodb() {
+    const server = await startMongoDb();
+    return {
+      exclusion: true,
+      leaseMs: LEASE_MS,
+      ports: [server.port],
+      address: (ports) => ({ kind: 'mongodb', ports }),
+      faults: [
+        {
+          name: 'MongoDB is killed and started again',
+          inject: () => restartServers([server]).then(() => server.untilPrimary()),
+        },
+        ...createPauseFaults('MongoDB', server),
+      ],
+      stop: () => server.stop(),
+    };
+  },
+
+  /** A replica set of three members. */
+  async 'mongodb-replica-set'() {
+    const replicaSet = await startMongoReplicaSet(2_000);
+    const onPrimary = (name: string, inject: (primary: MongoDbServer, run: FaultRun) => Promise<unknown>): Fault => ({
+      name: `the primary of MongoDB ${name}`,
+      inject: async (run) => {
+        await inject(await replicaSet.findPrimary(), run);
+        await replicaSet.waitUntilServing();
+        // An election outlasts the pause between two faults, and the next fault should hit locks that are in use.
+        const { length } = run.counters.writes;
+        await until('the processes get locks again', () => run.counters.writes.length >= length + 10);
+      },
+    });
+    return {
+      exclusion: true,
+      leaseMs: LEASE_MS,
+      // The driver connects to the addresses that the members report, so it would bypass the proxies of a process.
+      ports: [],
+      address: () => ({ kind: 'mongodb', ports: replicaSet.ports, replicaSet: REPLICA_SET_NAME }),
+      faults: [
+        onPrimary('is killed', (primary) => restartServers([primary])),
+        onPrimary('is stopped', (primary, run) => pauseServer(primary, run, 2, 3)),
+        onPrimary('hands over to another member', (primary) => replicaSet.elect(replicaSet.getOthers(primary))),
+        onPrimary('is cut off from the other members', async (primary, run) => {
+          replicaSet.cutOff(primary);
+          await replicaSet.elect(replicaSet.getOthers(primary));
+          await run.waitLeases(1.2, 2);
+          replicaSet.reconnect();
+        }),
+      ],
+      stop: () => replicaSet.stop(),
     };
   },
 

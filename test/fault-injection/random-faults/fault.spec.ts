@@ -1,6 +1,8 @@
 import { afterAll, describe, expect, it, jest } from '@jest/globals';
 import { CompiledSources } from '../../support/compiled-sources.js';
+import { installFromCondaForge } from '../../support/conda-forge.js';
 import { limitConcurrency } from '../../support/limit-concurrency.js';
+import { MONGODB_VERSION } from '../../support/mongodb-server.js';
 import { holderStopped } from './faults.js';
 import { findOverlaps, findViolations } from './oracles.js';
 import { FaultRun, type FaultRunOptions } from './fault-run.js';
@@ -18,6 +20,9 @@ const inControlLane = limitConcurrency(1);
 
 const program = new CompiledSources('lib', 'test/fault-injection/random-faults', 'test/support');
 afterAll(() => program[Symbol.dispose]());
+
+// An installation blocks this process, and with it the proxies of all runs that have begun.
+installFromCondaForge('mongodb', MONGODB_VERSION);
 
 // A test also waits for the concurrency limit.
 jest.setTimeout(1_200_000 * RUNS);

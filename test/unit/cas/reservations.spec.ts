@@ -239,6 +239,17 @@ describe('the sweep that a reservation request starts', () => {
     expect(await countValues()).toBe(100);
   });
 
+  it('is left to a store that deletes expired values by itself, and so is that of a record', async () => {
+    const { clock, store, connect, countValues } = setUp();
+    const backend = connect(Object.assign(store, { deletesExpiredValues: true }));
+    await reserve(backend, 10_000, { key: 'cool-down' });
+    await clock.advance(60_000);
+    await readOwner(backend);
+    await backend.records.write('run', { value: '', ttlMs: 1_000 }, undefined);
+    await flushPromises();
+    expect(await countValues()).toBe(2);
+  });
+
   it('is not repeated in a store that reports no ages', async () => {
     const { clock, store, connect } = setUp();
     let listCount = 0;

@@ -1,0 +1,295 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { type Collection, type Db, MongoClient, type MongoClientOptions } from 'mongodb';
+import mongoose from 'mongoose';
+import type { Version } from '../../../lib/backends/index.js';
+import type { MongoBackendOptions } from '../../../lib/backends/mongodb/index.js';
+import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
+import { getMongoDbUrl, type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
+import {
+  A,
+  afterTest,
+  B,
+  closeAfterTest,
+  createTableName,
+  expectAdvice,
+  getWrittenVersion,
+  listKeys,
+  startProxy,
+  watchKey,
+} from '../../support/store-setup.js';
+import {
+  createWrite,
+  getVersion,
+  testChanges,
+  testValues,
+  waitForStableCallCount,
+  writeAll,
+} from '../../support/suites/store-contract.js';
+import { TcpProxy } from '../../support/tcp-proxy.js';
+import { until } from '../../support/until.js';
+
+const HOUR_MS = 3_600_000;
+
+/** The id of the document from which versions are drawn. */
+const COUNTER = 0;
+
+const CHANGE_STREAM_HISTORY_LOST = 286;
+
+let server: MongoDbServer;
+let database: Db;
+
+beforeAll(async () => {
+  server = await startMongoDb();
+  database = server.client.db();
+});
+afterAll(() => server.stop());
+
+function open(collection: string, connection: MongoBackendOptions = { url: server.url }): MongoStore {
+  return closeAfterTest(new MongoStore({ ...connection, collection, commandTimeoutMs: 30_000 }));
+}
+
+/** Returns a client of the application. */
+function createClient(options: MongoClientOptions = {}): MongoClient {
+  return closeAfterTest(new MongoClient(server.url, options));
+}
+
+function getCollection(name: string): Collection<{ _id: string | number }> {
+  return database.collection(name);
+}
+
+function listIds(collection: string): Promise<unknown[]> {
+  return getCollection(collection).distinct('_id');
+}
+
+/** Inserts and deletes a key, as a holder of its lock does. Returns the version that the key had. */
+async function useKey(store: MongoStore, key: string): Promise<Version> {
+  const version = await getWrittenVersion(store.write(key, B, null));
+  await getWrittenVersion(store.write(key, null, version));
+  return version;
+}
+
+describe('a value in MongoDB', () => {
+  testValues(() => {
+    const collection = createTableName();
+    return [open(collection), open(collection)];
+  });
+
+  it('has an age that is not negative, and not above the time since it was written', async () => {
+    const collection = createTableName();
+    const store = open(collection);
+    const startedAt = Date.now();
+    await store.write('key', A, null);
+    // A read is a write on the server, which must not reset the age.
+    const ageMs = await until('it has aged', async () => {
+      const age = (await store.read('key'))?.ageMs ?? 0;
+      return age > 1_000 && age;
+    });
+    expect(ageMs).toBeLessThanOrEqual(Date.now() - startedAt);
+
+    await getCollection(collection).updateOne({ _id: 'key' }, { $set: { writtenAt: new Date(Date.now() + HOUR_MS) } });
+    expect(await store.read('key')).toMatchObject({ ageMs: 0 });
+  });
+
+  it('is kept under a key that looks like a field path or like the id of the counter', async () => {
+    const store = open(createTableName());
+    const keys = ['$$NOW', '$version', '0', 'a.b'];
+    const inserted = await writeAll(
+      store,
+      keys.map((key) => createWrite(key, A, null)),
+    );
+    for (const [index, key] of keys.entries()) {
+      const version = await getWrittenVersion(store.write(key, B, getVersion(inserted[index])));
+      expect(await store.read(key)).toMatchObject({ version, value: B });
+    }
+    expect(await listKeys(store, '')).toEqual(keys);
+  });
+});
+
+describe('the version of a key in MongoDB', () => {
+  it('rises through more updates than one drawn block has versions, and after the deletion that follows', async () => {
+    const collection = createTableName();
+    const store = open(collection);
+    await useKey(store, 'key');
+    // This is the state after the clock of the server was set back by an hour. The clock no longer lifts the counter.
+    await getCollection(collection).updateOne({ _id: COUNTER }, { $inc: { block: BigInt(HOUR_MS * 1_000) } });
+    let version = await getWrittenVersion(store.write('key', A, null));
+    const versions = [version];
+    while (versions.length < 250) {
+      version = await getWrittenVersion(store.write('key', A, version));
+      versions.push(version);
+    }
+    await store.write('key', null, version);
+    versions.push(await useKey(open(collection), 'key'));
+    expect(versions).toEqual([...new Set(versions)].toSorted((a, b) => Number(a - b)));
+  });
+
+  it('rises after the collection was dropped, and the collection gets its TTL index again', async () => {
+    const collection = createTableName();
+    const store = open(collection);
+    const before = await useKey(store, 'key');
+    await getCollection(collection).drop();
+    expect(await useKey(store, 'key')).toBeGreaterThan(before);
+    expect(await getCollection(collection).indexes()).toContainEqual(
+      expect.objectContaining({ key: { expiresAt: 1 }, expireAfterSeconds: 0 }),
+    );
+  });
+
+  it.each([
+    ['creation of the placeholder', 1],
+    ['drawing of the version', 2],
+    ['writing of the value', 3],
+  ])('rises if the %s arrives only after another holder has come and gone', async (_step, delayedCommand) => {
+    const collection = createTableName();
+    let commandsUntilDelay = Infinity;
+    const proxy: TcpProxy = await TcpProxy.start(server.port, {
+      findEndOfMessage: (bytes) => {
+        if (bytes.includes(collection) && (commandsUntilDelay -= 1) === 0) proxy.toServer.delay(Infinity);
+        return bytes.length || undefined;
+      },
+      isReply: () => true,
+    });
+    closeAfterTest(proxy);
+    const [slow, other] = [open(collection, { url: getMongoDbUrl(proxy.port) }), open(collection)];
+    await useKey(slow, 'warm-up');
+
+    commandsUntilDelay = delayedCommand;
+    const writing = slow.write('key', A, null);
+    await until('the command is delayed', () => commandsUntilDelay <= 0);
+    expect(await other.read('key')).toBeNull();
+    const overtaking = await useKey(other, 'key');
+    proxy.toServer.forward();
+
+    // After a conflict without a value, the backend repeats the write.
+    const late = await writing;
+    if (!late.ok) expect(late.current).toBeNull();
+    const version = late.ok ? late.version : await getWrittenVersion(slow.write('key', A, null));
+    expect(version).toBeGreaterThan(overtaking);
+    expect(await other.read('key')).toMatchObject({ version, value: A });
+  });
+});
+
+describe('the collection of the locks', () => {
+  it('keeps nothing of a key that was deleted, read or written in vain', async () => {
+    const collection = createTableName();
+    const store = open(collection);
+    const version = await useKey(store, 'used');
+    await store.read('read');
+    await store.write('checked', null, null);
+    await store.write('updated', A, version);
+    await store.write('deleted', null, version);
+    await until('only the counter is left', async () => (await listIds(collection)).length === 1, 30_000);
+    expect(await listIds(collection)).toEqual([COUNTER]);
+  });
+
+  it('loses the values whose lifetime has ended long ago, and no other', async () => {
+    const collection = createTableName();
+    const store = open(collection);
+    await store.write('crashed', A, null, false, 1_000);
+    await store.write('long', A, null, false, HOUR_MS);
+    await store.write('forever', A, await getWrittenVersion(store.write('forever', A, null, false, 1_000)));
+    // Moves all expiry dates, as if an hour had passed.
+    await getCollection(collection).updateMany({ expiresAt: { $type: 'date' } }, [
+      { $set: { expiresAt: { $subtract: ['$expiresAt', HOUR_MS] } } },
+    ]);
+    await until('the server has deleted the value', async () => !(await listIds(collection)).includes('crashed'));
+    expect(await listIds(collection)).toEqual([COUNTER, 'forever', 'long']);
+  });
+
+  it.each([
+    ['has a collation', { collation: { locale: 'en', strength: 2 } }, 'collation'],
+    ['is capped', { capped: true, size: 4_096 }, 'capped'],
+    ['is a view', { viewOn: 'other', pipeline: [] }, 'view'],
+  ])('is refused if it %s, and works once it was dropped', async (_name, options, advice) => {
+    const collection = createTableName();
+    await database.createCollection(collection, options);
+    const store = open(collection);
+    await expectAdvice(store.write('key', A, null), advice);
+    await expectAdvice(store.read('key'), advice);
+    await getCollection(collection).drop();
+    await useKey(store, 'key');
+  });
+});
+
+describe('the changes in MongoDB', () => {
+  testChanges(async () => {
+    const collection = createTableName();
+    const filter = { ns: `test.${collection}`, 'cursor.tailable': true };
+    const listStreams = (): Promise<unknown[]> =>
+      server.admin.aggregate([{ $currentOp: { idleCursors: true } }, { $match: filter }]).toArray();
+    return {
+      store: open(collection, { url: `${server.url}&appName=${collection}` }),
+      writer: open(collection),
+      // After a lost connection, the driver resumes a change stream by itself. After this error, it does not.
+      cut: async () => {
+        await until('there is one change stream', async () => (await listStreams()).length === 1);
+        const data = { failCommands: ['getMore'], appName: collection, errorCode: CHANGE_STREAM_HISTORY_LOST };
+        await server.admin.command({ configureFailPoint: 'failCommand', mode: { times: 1 }, data });
+      },
+    };
+  });
+
+  it('are reported if they happened while the connection was lost', async () => {
+    const collection = createTableName();
+    const proxy = await startProxy(server.port);
+    const [store, writer] = [open(collection, { url: getMongoDbUrl(proxy.port) }), open(collection)];
+    const seen = watchKey(store, 'key');
+    const before = await waitForStableCallCount(seen);
+    proxy.refuse();
+    proxy.resetConnections();
+    await writer.write('key', A, null);
+    await proxy.accept();
+    await until('the change is reported', () => seen.calls > before);
+  });
+});
+
+describe('the connections to MongoDB', () => {
+  it('are closed while the store is idle, and opened again by the next call', async () => {
+    const proxy = await startProxy(server.port);
+    const store = open(createTableName(), { url: getMongoDbUrl(proxy.port) });
+    const version = await getWrittenVersion(store.write('key', A, null));
+    await until('all connections are closed', () => proxy.connections === 0);
+    expect(await store.read('key')).toMatchObject({ version });
+  });
+
+  it('stay open if they are those of the client of the application', async () => {
+    const client = createClient();
+    let wasClosed = false;
+    client.on('topologyClosed', () => (wasClosed = true));
+    const collection = createTableName();
+    const store = open(collection, { client, database: 'other' });
+    await store.write('key', A, null);
+    await store.close();
+    expect(wasClosed).toBe(false);
+    expect(await client.db('other').collection(collection).distinct('_id')).toEqual([COUNTER, 'key']);
+  });
+
+  it('stay open if they are those of a Mongoose connection, which may still be connecting', async () => {
+    const connection = mongoose.createConnection(server.url, { dbName: 'shop' });
+    afterTest(() => connection.close());
+    const collection = createTableName();
+    const store = open(collection, { connection });
+    const version = await getWrittenVersion(store.write('key', A, null));
+    expect(await store.read('key')).toMatchObject({ version, value: A });
+    await store.close();
+    expect(connection.readyState).toBe(mongoose.ConnectionStates.connected);
+    expect(await server.client.db('shop').collection(collection).distinct('_id')).toEqual([COUNTER, 'key']);
+  });
+
+  it.each<MongoClientOptions>([
+    { useBigInt64: true },
+    { promoteLongs: false },
+    { promoteValues: false },
+    { promoteBuffers: true },
+    { raw: true },
+    { ignoreUndefined: true, writeConcern: { w: 0 }, readPreference: 'secondary' },
+    { serverApi: { version: '1', strict: true } },
+  ])('work with the options %j of the application', async (options) => {
+    const store = open(createTableName(), { client: createClient(options) });
+    const first = await getWrittenVersion(store.write('taken', A, null));
+    const results = await writeAll(store, [createWrite('taken', B, null), createWrite('free', B, null)]);
+    expect(results).toMatchObject([{ ok: false, current: { version: first, value: A } }, { ok: true }]);
+    expect(await store.write('taken', B, first - 1n)).toMatchObject({ ok: false });
+    await getWrittenVersion(store.write('taken', null, first));
+    expect(await listKeys(store, '')).toEqual(['free']);
+  });
+});

@@ -1,0 +1,32 @@
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
+import { MongoBackend } from '../../../lib/backends/mongodb/index.js';
+import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { getConformanceProcessArgs } from '../conformance-process-args.js';
+import { type MongoDbServer, startMongoDb } from '../mongodb-server.js';
+
+/** Runs the cases of the conformance suite that `only` selects on MongoDB. */
+export function describeMongoDbConformance({ only, standalone }: { only: RegExp; standalone: boolean }): void {
+  describe(standalone ? 'a standalone MongoDB server' : 'a MongoDB replica set', () => {
+    let server: MongoDbServer;
+    beforeAll(async () => void (server = await startMongoDb({ standalone })));
+    afterAll(() => server.stop());
+
+    describeBackendConformance(
+      {
+        name: 'compare-and-swap on MongoDB',
+        connect: ({ commandTimeoutMs = 30_000 }) => new MongoBackend({ url: server.url, commandTimeoutMs }),
+        getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'mongodb', ports: [server.port] }),
+        // The server and the process keep up with 5,000 locks only if they have two cores to themselves.
+        maxHeldLocks: 1_000,
+        // A call that has timed out may leave a placeholder without a value, which the server deletes after a minute.
+        countLeftovers: () =>
+          server.client
+            .db()
+            .collection('nestjs_locks')
+            .countDocuments({ value: { $exists: true } }),
+        skip: standalone ? [{ test: /is notified/, reason: 'a standalone server has no change streams' }] : [],
+      },
+      { it: it.concurrent, only },
+    );
+  });
+}

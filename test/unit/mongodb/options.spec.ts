@@ -1,0 +1,32 @@
+import { describe, expect, it } from '@jest/globals';
+import { MongoBackend, type MongoBackendOptions } from '../../../lib/backends/mongodb/index.js';
+import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
+import { LockConfigError } from '../../../lib/core/index.js';
+import { closeAfterTest, expectAdvice } from '../../support/store-setup.js';
+
+const url = 'mongodb://user:swordfish@127.0.0.1:1/shop';
+
+describe('the options of MongoBackend', () => {
+  it.each<[string, object, string]>([
+    ['no URL', { url: undefined }, 'exactly one of url, client and connection'],
+    ['a URL and a client', { url, client: { db: () => ({}) } }, 'exactly one of url, client and connection'],
+    ['the URL of another database', { url: 'postgres://user:swordfish@host' }, 'must begin with mongodb://'],
+    ['a Mongoose connection as the client', { client: { db: {}, getClient: () => ({}) } }, 'the option connection'],
+    ['a client as the connection', { connection: { db: () => ({}) } }, 'the option client'],
+    ['an empty database', { url, database: '' }, 'database is empty'],
+    ['an empty collection', { url, collection: '' }, 'collection must be'],
+    ['a system collection', { url, collection: 'system.profile' }, 'collection must be'],
+    ['a timeout of 0', { url, commandTimeoutMs: 0 }, 'commandTimeoutMs'],
+    ['an unknown option', { url, table: 'locks' }, 'table'],
+  ])('are refused with %s', (_name, options, advice) => {
+    const create = (): MongoBackend => new MongoBackend(options as MongoBackendOptions);
+    expect(create).toThrow(LockConfigError);
+    expect(create).toThrow(advice);
+    expect(create).not.toThrow('swordfish');
+  });
+
+  it.each(['mongodb://user:swordfish@/shop', 'mongodb://user:swordfish', `${url}?swordfish=1`])(
+    'fail the first call, without the password, if the driver rejects the URL %s',
+    (invalidUrl) => expectAdvice(closeAfterTest(new MongoStore({ url: invalidUrl })).read('key'), 'url is invalid'),
+  );
+});
