@@ -85,8 +85,8 @@ function getMethodError(
   if (!hasService) return describeMissingService(operation, service);
   if (!transaction || hasTransactions(lockModules, service)) return undefined;
   return (
-    `${operation} has transaction: true, but its LockModule has no option transactions. Add new FencedTransactions({ … }) ` +
-    'of nestjs-locked/transactions.'
+    `${operation} has transaction: true, but its LockModule has no option transactions. ` +
+    'Pass the adapter of your ORM from nestjs-locked/transactions, such as fromTypeOrm(dataSource).'
   );
 }
 

@@ -248,7 +248,7 @@ export class Fence {
     if (!isDatabaseError(error, 'missingTable')) return error;
     return (this.missingTableError = createMissingTableError(
       this.options,
-      'Set createTable: true in FencedTransactions',
+      'Set createTable: true in the adapter or in FencedTransactions',
       error,
     ));
   }

@@ -1,19 +1,15 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
-import { INTERNALS } from '../core/internals.js';
-import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { quote } from '../errors/messages.js';
 import type { Lock } from '../core/lock.interface.js';
 import { LockManager } from '../core/lock-manager.js';
-import type { TransactionRunner } from '../core/lock-options.interface.js';
 import { assertKnownOptions } from '../core/utils/validate-options.js';
 import { MemoryBackend } from '../backends/memory/index.js';
+import { assertOption, BaseTransactionRunner, type TransactionRunnerOptions } from './base-transaction-runner.js';
 import { getCauseChain, isDatabaseError } from './database-errors.js';
 import { Fence, type FenceOptions, createMissingTableError, type Query } from './fence.js';
 import { fenceTableSql } from './fence.sql.js';
 
 /** Options of FencedTransactions. The options connect the class to the transaction handling of your application. */
-export interface FencedTransactionsOptions extends FenceOptions {
+export interface FencedTransactionsOptions extends FenceOptions, TransactionRunnerOptions {
   /** Runs `body` in a new transaction. It must commit if `body` resolves, and roll back if `body` rejects. */
   readonly run: <T>(body: () => Promise<T>) => Promise<T>;
   /** Runs a statement in the transaction of the calling code, or outside a transaction if none is open. */
@@ -25,28 +21,11 @@ export interface FencedTransactionsOptions extends FenceOptions {
    */
   readonly isActive: () => boolean;
   /**
-   * How many times a transaction is retried under the same lock if the database reports a serialization failure or a
-   * deadlock. Each retry calls the locked method again, so the method must not have side effects outside the database.
-   * Default: 0.
-   */
-  readonly retries?: number | undefined;
-  /**
    * Creates the table of fencing tokens when a transaction finds that the table is missing. The database user needs the
    * privilege to create tables. Default: false.
    */
   readonly createTable?: boolean | undefined;
-  /**
-   * What happens if code requests a lock inside an open transaction. The lock would be released before the commit, so
-   * the next holder would read stale data. A call with `transaction: true` fails in that case regardless of this
-   * option. Default: `'error'`.
-   * - `'error'`: the call fails with LockConfigError.
-   * - `'warn'`: the call gets the lock, and the first such call emits a process warning.
-   * - `'allow'`: the call gets the lock.
-   */
-  readonly insideTransaction?: 'error' | 'warn' | 'allow' | undefined;
 }
-
-const ADVICE_FOR_LISTENERS = 'If an event has called this code, emit the event after the commit.';
 
 /** How long an SQLite transaction waits for earlier transactions. The value equals the default of `waitMs`. */
 const SQLITE_WAIT_MS = 20_000;
@@ -64,7 +43,8 @@ const KNOWN_OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
 
 /**
  * Runs locked code in database transactions that stay correct even if the lock is lost. Pass it to LockModule as the
- * `transactions` option, and set `transaction: true` in `@Locked` or `run`.
+ * `transactions` option, and set `transaction: true` in `@Locked` or `run`. An adapter such as `fromTypeOrm` creates it
+ * for an ORM. Call the constructor only for a library that has no adapter.
  *
  * A call goes through these steps:
  * 1. The lock is acquired, without occupying a database connection.
@@ -80,55 +60,26 @@ const KNOWN_OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
  *
  * @throws LockConfigError if an option is invalid.
  */
-export class FencedTransactions implements TransactionRunner {
-  private hasWarned = false;
-  /**
-   * The fencing tokens of the enclosing transaction, by key. A nested call for these keys joins that transaction. The
-   * map is cleared when the body ends, because code that the body did not await may still be running.
-   */
-  private readonly transactionTokens = new AsyncLocalStorage<Map<string, bigint>>();
+export class FencedTransactions extends BaseTransactionRunner {
   /** Provides the lock that serializes SQLite transactions within this process, on a private `MemoryBackend`. */
   private readonly sqliteLocks = new LockManager({ backend: new MemoryBackend(), name: 'sqlite' });
 
   constructor(private readonly options: FencedTransactionsOptions) {
     assertKnownOptions(options, KNOWN_OPTIONS);
-    const { dialect = 'postgres', retries = 0, insideTransaction = 'error' } = options;
+    super(options);
+    const { dialect = 'postgres' } = options;
     for (const name of ['run', 'query', 'isActive'] as const)
       assertOption(name, typeof options[name] === 'function', 'a function');
     assertOption('dialect', ['postgres', 'mysql', 'sqlite'].includes(dialect), "'postgres', 'mysql' or 'sqlite'");
-    assertOption('retries', Number.isInteger(retries) && retries >= 0, 'a whole number');
-    assertOption(
-      'insideTransaction',
-      ['error', 'warn', 'allow'].includes(insideTransaction),
-      "'error', 'warn' or 'allow'",
-    );
   }
 
-  assertNotInTransaction(key: string): void {
-    const { isActive, insideTransaction = 'error' } = this.options;
-    if (insideTransaction === 'allow' || this.hasWarned || !isActive()) return;
-    const message =
-      `Lock ${quote(key)} was requested inside an open transaction, so it would be released before the commit, ` +
-      'and the next holder would read old data. Request it before the transaction begins: ' +
-      'put @Locked above @Transactional(), and LockInterceptor before an interceptor that opens transactions. ' +
-      'Or let the outer @Locked with transaction: true lock this key too, and set reentrant: true here. ' +
-      ADVICE_FOR_LISTENERS;
-    if (insideTransaction === 'error') throw new LockConfigError(message, key);
-    this.hasWarned = true;
-    process.emitWarning(message, 'LockTransactionWarning');
+  /** @internal */
+  protected isActive(): boolean {
+    return this.options.isActive();
   }
 
-  async run<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
-    if (this.canJoinTransaction(lock)) return body();
-    if (this.options.isActive()) {
-      throw new LockConfigError(
-        `Lock ${quote(lock.key)} with transaction: true was requested inside an open transaction ` +
-          'that does not begin with its fencing token, so the database could not refuse a late writer. ' +
-          'Lock this key in the method that opens the transaction: ' +
-          `set transaction: true in its @Locked, and remove @Transactional(). ${ADVICE_FOR_LISTENERS}`,
-        lock.key,
-      );
-    }
+  /** @internal */
+  protected runInNewTransaction<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
     return this.options.dialect === 'sqlite' ? this.runSerialized(lock, body) : this.runTransaction(lock, body);
   }
 
@@ -156,36 +107,19 @@ export class FencedTransactions implements TransactionRunner {
   }
 
   private async runTransaction<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
-    const { run, query, retries = 0 } = this.options;
+    const { run, query } = this.options;
     const fence = new Fence(lock, query, this.options);
     await this.retryIfTableMissing(fence, () => fence.raiseShared());
     const fencedBody = async (): Promise<T> => {
       await fence.raiseExclusive();
-      const tokens = new Map(lock.fencingTokens);
-      const value = await this.transactionTokens.run(tokens, body).finally(() => tokens.clear());
+      const value = await this.runBody(lock, body);
       await fence.checkAll();
-      // A clock jump makes `held` false until the next renewal. Renew the lock first, so that a clock jump alone causes
-      // no rollback.
-      if (!lock.held) await lock[INTERNALS].renewAndWait();
-      lock.assertHeld();
+      await this.confirmLock(lock);
       return value;
     };
-    for (let retriesLeft = retries; ; retriesLeft -= 1) {
-      try {
-        return await this.retryIfTableMissing(fence, () => run(fencedBody));
-      } catch (error) {
-        if (retriesLeft <= 0 || !isDatabaseError(error, 'conflict')) throw error;
-      }
-    }
-  }
-
-  /** Returns whether the enclosing transaction is already fenced with this lock, so that the body can join it. */
-  private canJoinTransaction(lock: Lock): boolean {
-    const storedTokens = this.transactionTokens.getStore();
-    // Equal tokens are not enough. Another caller that shares the claim has the same token, but the transaction does
-    // not wait for that caller.
-    return (
-      lock[INTERNALS].isReentered && [...lock.fencingTokens].every(([key, token]) => storedTokens?.get(key) === token)
+    return this.retryOnConflict(
+      () => this.retryIfTableMissing(fence, () => run(fencedBody)),
+      (error) => isDatabaseError(error, 'conflict'),
     );
   }
 
@@ -217,8 +151,4 @@ export class FencedTransactions implements TransactionRunner {
       throw createMissingTableError(this.options, 'Grant the user of the database the right to create tables', error);
     }
   }
-}
-
-function assertOption(name: string, isValid: boolean, expected: string): void {
-  if (!isValid) throw new LockConfigError(`FencedTransactions: ${name} must be ${expected}`);
 }

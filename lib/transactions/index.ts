@@ -1,3 +1,12 @@
 export { fence, type FenceOptions, type Query } from './fence.js';
 export { fenceTableSql, type SqlDialect } from './fence.sql.js';
 export { FencedTransactions, type FencedTransactionsOptions } from './fenced-transactions.js';
+export type { AdapterOptions, TransactionHostLike } from './adapters/adapter-options.interface.js';
+export { currentTransaction, type TransactionOf } from './adapters/current-transaction.js';
+export { fromMongoose, type MongooseAdapterOptions } from './adapters/mongoose.adapter.js';
+export { fromDrizzle } from './adapters/drizzle.adapter.js';
+export { fromKnex } from './adapters/knex.adapter.js';
+export { fromKysely } from './adapters/kysely.adapter.js';
+export { fromMikroOrm } from './adapters/mikro-orm.adapter.js';
+export { fromPrisma } from './adapters/prisma.adapter.js';
+export { fromTypeOrm, type TypeOrmAdapterOptions } from './adapters/typeorm.adapter.js';

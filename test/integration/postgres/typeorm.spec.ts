@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { type CallHandler, Controller, type ExecutionContext, Get, Injectable, UseInterceptors } from '@nestjs/common';
 import { Locked, LockInterceptor, LockManager, LockModule } from 'nestjs-locked';
-import { FencedTransactions } from 'nestjs-locked/transactions';
+import { currentTransaction, type FencedTransactions, fromTypeOrm } from 'nestjs-locked/transactions';
 import { from, lastValueFrom, type Observable } from 'rxjs';
 import { DataSource, EntitySchema } from 'typeorm';
 import {
@@ -39,12 +39,7 @@ beforeAll(async () => {
   const replication = { master: { url: primary.url }, slaves: [{ url: replica.url }] };
   database = addTransactionalDataSource(new DataSource({ type: 'postgres', replication, entities: [Wallet] }));
   await database.initialize();
-  transactions = new FencedTransactions({
-    createTable: true,
-    run: (body) => runInTransaction(body),
-    query: (sql, values) => database.query(sql, values),
-    isActive: () => database.manager.queryRunner?.isTransactionActive === true,
-  });
+  transactions = fromTypeOrm(database, { runInTransaction, createTable: true });
 });
 afterAll(async () => {
   await database?.destroy();
@@ -72,6 +67,43 @@ it('a method may catch an error inside a nested transaction of TypeORM', async (
     await database.query('UPDATE wallet SET balance = 7 WHERE id = 2');
   });
   expect((await primary.admin.query('SELECT balance FROM wallet WHERE id = 2')).rows).toEqual([{ balance: 7 }]);
+});
+
+it('fromTypeOrm needs runInTransaction for a DataSource of typeorm-transactional', () => {
+  expect(() => fromTypeOrm(database)).toThrow('fromTypeOrm(dataSource, { runInTransaction })');
+});
+
+it('no method runs if runInTransaction opens the transaction of another DataSource', async () => {
+  const other = await new DataSource({ type: 'postgres', url: primary.url }).initialize();
+  const locks = new LockManager({
+    backend: new MemoryBackend(),
+    transactions: fromTypeOrm(other, { runInTransaction, createTable: true }),
+  });
+  let calls = 0;
+  const running = locks.run('other', { transaction: true }, () => (calls += 1)).finally(() => other.destroy());
+  await expect(running).rejects.toThrow('fromTypeOrm() asked for a transaction, but its client is not in one');
+  expect(calls).toBe(0);
+});
+
+it('without typeorm-transactional, currentTransaction writes in the fenced transaction', async () => {
+  const plain = await new DataSource({ type: 'postgres', url: primary.url, entities: [Wallet] }).initialize();
+  const transactions = fromTypeOrm(plain, { createTable: true, table: 'plain_fences' });
+  const locks = new LockManager({ backend: new MemoryBackend(), transactions });
+  const insert = (id: number): Promise<unknown> => currentTransaction(plain).insert(Wallet, { id, balance: 0 });
+  try {
+    await locks.run('wallet', { transaction: true }, () => insert(10));
+    const failing = locks.run('wallet', { transaction: true }, async () => {
+      await insert(11);
+      throw new Error('of the method');
+    });
+    await expect(failing).rejects.toThrow('of the method');
+    expect(await plain.query('SELECT id FROM wallet WHERE id >= 10')).toEqual([{ id: 10 }]);
+    await expect(plain.transaction('SERIALIZABLE', () => locks.run('wallet', () => 0))).rejects.toThrow(
+      'inside an open transaction',
+    );
+  } finally {
+    await plain.destroy();
+  }
 });
 
 type Begin = <T>(body: () => Promise<T>) => Promise<T>;
@@ -121,7 +153,7 @@ class WalletController {
   }
 }
 
-it('a locked service is refused if its controller has opened a transaction that isActive sees', async () => {
+it('a locked service is refused if its controller has opened a transaction of typeorm-transactional', async () => {
   const imports = [LockModule.forRoot({ backend: new MemoryBackend(), transactions })];
   const client = await startHttpApp({ imports, controllers: [WalletController], providers: [Wallets] });
   for (const path of ['/decorator', '/interceptor']) {

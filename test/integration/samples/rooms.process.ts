@@ -3,19 +3,14 @@
 import 'reflect-metadata';
 import { Global, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
+import { LockModule } from 'nestjs-locked';
+import { fromTypeOrm } from 'nestjs-locked/transactions';
 import { DataSource } from 'typeorm';
-import { dataSourceFactory } from '../../../docs/snippets/typeorm-transactional.js';
+import { Booking, Rooms } from '../../../docs/snippets/rooms.js';
 
-const { lockModule } = await import('../../../docs/snippets/typeorm.js');
-const { Booking, Rooms } = await import('../../../docs/snippets/rooms.js');
-
-const database = await dataSourceFactory({
-  type: 'mysql',
-  url: process.argv[2]!,
-  entities: [Booking],
-  synchronize: true,
-});
+const database = new DataSource({ type: 'mysql', url: process.argv[2]!, entities: [Booking], synchronize: true });
 await database.initialize();
+const lockModule = LockModule.forRoot({ transactions: fromTypeOrm(database, { createTable: true }) });
 
 @Global()
 @Module({ providers: [{ provide: DataSource, useValue: database }], exports: [DataSource] })

@@ -4,7 +4,7 @@ import { afterEach, beforeEach, expect, it, jest } from '@jest/globals';
 import { DataSource } from 'typeorm';
 import { addTransactionalDataSource, initializeTransactionalContext, runInTransaction } from 'typeorm-transactional';
 import { LockManager, type RunOptions } from 'nestjs-locked';
-import { fence, FencedTransactions } from 'nestjs-locked/transactions';
+import { fence, FencedTransactions, fromTypeOrm } from 'nestjs-locked/transactions';
 import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
@@ -148,13 +148,7 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
     );
     await typeOrm.initialize();
     await typeOrm.query('CREATE TABLE note (text)');
-    const transactions = new FencedTransactions({
-      dialect: 'sqlite',
-      createTable: true,
-      run: (body) => runInTransaction(body),
-      query: (sql, values) => typeOrm.query(sql, values),
-      isActive: () => typeOrm.manager.queryRunner?.isTransactionActive === true,
-    });
+    const transactions = fromTypeOrm(typeOrm, { runInTransaction, createTable: true });
     const locks = new LockManager({ backend: new MemoryBackend(), transactions });
     const failed = new Error('of the method');
     const calls = Array.from({ length: 8 }, (_, n) =>

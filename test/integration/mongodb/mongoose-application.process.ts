@@ -1,0 +1,42 @@
+// One replica of the Mongoose application of the documentation, with an endpoint and a job. It prints its URL
+// and the ticks that it runs.
+import { Controller, Injectable, Module, Param, Post } from '@nestjs/common';
+import { ModuleRef, NestFactory } from '@nestjs/core';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { currentTick, LockService, OnOneInstance } from 'nestjs-locked';
+import { AppModule, WalletsService } from '../../../docs/snippets/orms/mongoose.js';
+
+@Controller()
+class WalletsController {
+  constructor(
+    private readonly moduleRef: ModuleRef,
+    private readonly locks: LockService,
+  ) {}
+
+  @Post('deposit/:id')
+  deposit(@Param('id') id: string): Promise<void> {
+    return this.moduleRef.get(WalletsService, { strict: false }).deposit(id, 1);
+  }
+
+  /** Takes a lock that only the shutdown releases. */
+  @Post('hold')
+  async hold(): Promise<void> {
+    await this.locks.acquire('held', { leaseMs: 600_000 });
+  }
+}
+
+@Injectable()
+class Reports {
+  @Cron('* * * * * *')
+  @OnOneInstance()
+  async send(): Promise<void> {
+    console.log(`tick ${currentTick()?.toISOString()}`);
+  }
+}
+
+@Module({ imports: [AppModule, ScheduleModule.forRoot()], controllers: [WalletsController], providers: [Reports] })
+class ReplicaModule {}
+
+const app = await NestFactory.create(ReplicaModule, { logger: ['warn', 'error'], forceCloseConnections: true });
+await app.enableShutdownHooks().listen(0, '127.0.0.1');
+console.log(await app.getUrl());

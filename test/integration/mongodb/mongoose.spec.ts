@@ -1,0 +1,416 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import type { Collection } from 'mongodb';
+import { type Connection, type Model, Mongoose } from 'mongoose';
+import { LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
+import { TestingBackend } from 'nestjs-locked/testing';
+import { currentTransaction, fromMongoose, type MongooseAdapterOptions } from 'nestjs-locked/transactions';
+import { captureError, CriticalSection } from '../../support/apps.js';
+import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
+import { until } from '../../support/until.js';
+
+const EXCLUSIVE: RunOptions = { transaction: true };
+const SHARED: RunOptions = { transaction: true, mode: 'shared' };
+const FENCED = { code: 'LOCK_LOST', reason: 'fenced' };
+
+const mongoose = new Mongoose().set('transactionAsyncLocalStorage', true);
+let server: MongoDbServer;
+let connection: Connection;
+let notes: Model<{ text: string }>;
+let fences: Collection<{ _id: string }>;
+let backend: TestingBackend;
+let managers: LockManager[];
+let writeConflictCount: number;
+let commits: Record<string, unknown>[];
+let writesOutsideTransactions: Record<string, unknown>[];
+
+beforeAll(async () => {
+  server = await startMongoDb();
+  // The adapter must override these options.
+  const url = `${server.url}&w=0&readPreference=secondary`;
+  connection = await mongoose.createConnection(url, { monitorCommands: true, autoCreate: false }).asPromise();
+  connection.getClient().on('commandFailed', ({ failure }) => {
+    if (Reflect.get(failure, 'codeName') === 'WriteConflict') writeConflictCount += 1;
+  });
+  connection.getClient().on('commandStarted', ({ commandName, command }) => {
+    if (commandName === 'commitTransaction') commits.push(command);
+    const isWrite = ['create', 'insert', 'findAndModify'].includes(commandName);
+    if (isWrite && !('autocommit' in command)) writesOutsideTransactions.push(command);
+  });
+  notes = connection.model('Note', new mongoose.Schema({ text: { type: String, required: true } }));
+  await server.client.db().createCollection('notes');
+  fences = server.client.db().collection('nestjs_locked_fences');
+});
+
+afterAll(async () => {
+  await connection.close();
+  await server.stop();
+});
+
+beforeEach(async () => {
+  backend = new TestingBackend();
+  managers = [];
+  writeConflictCount = 0;
+  commits = [];
+  writesOutsideTransactions = [];
+  await Promise.all([fences.deleteMany(), server.client.db().collection('notes').deleteMany()]);
+});
+
+afterEach(async () => {
+  jest.restoreAllMocks();
+  await Promise.all(managers.map((manager) => manager.close()));
+});
+
+/** Returns the locks of one more replica. */
+function createLocks(options?: MongooseAdapterOptions, client = connection): LockManager {
+  const manager = new LockManager({ backend, waitMs: 120_000, transactions: fromMongoose(client, options) });
+  managers.push(manager);
+  return manager;
+}
+
+async function write(text: string): Promise<void> {
+  await notes.create({ text });
+}
+
+async function readCommitted(): Promise<unknown[]> {
+  return server.client.db().collection('notes').distinct('text');
+}
+
+function countTickets(): Promise<number> {
+  return fences.countDocuments({ _id: { $type: 'object' } });
+}
+
+async function untilNoTicketIsLeft(): Promise<void> {
+  await until('no ticket is left', async () => (await countTickets()) === 0);
+}
+
+async function failNext(command: string, data: object): Promise<void> {
+  const failure = { failCommands: [command], ...data };
+  await server.admin.command({ configureFailPoint: 'failCommand', mode: { times: 1 }, data: failure });
+}
+
+/** Returns a body whose first run has a write conflict with a change that follows its snapshot. */
+async function createConflictingBody(): Promise<jest.Mock<() => Promise<void>>> {
+  const outside = server.client.db().collection('notes');
+  await outside.insertOne({ text: 'old' });
+  const body = jest.fn(async () => {
+    if (body.mock.calls.length === 1) await outside.updateOne({}, { $set: { text: 'outside' } });
+    await notes.updateOne({}, { text: 'inside' });
+  });
+  return body;
+}
+
+/** Lets `overtake` run after the next call has got its lock and lost it, and before its transaction begins. */
+function pauseBeforeTransaction(key: string, overtake: () => Promise<unknown>): void {
+  jest.spyOn(connection, 'transaction').mockImplementationOnce(async (body, options) => {
+    await backend.expire(key);
+    await overtake();
+    return connection.transaction(body, options);
+  });
+}
+
+/** Runs `body` outside the locks and transactions of the calling code. */
+const runDetached = AsyncLocalStorage.snapshot();
+
+describe('retries', () => {
+  it('runs the body once if it has a write conflict, and throws the error of the driver', async () => {
+    const body = await createConflictingBody();
+    await expect(createLocks().run('a', EXCLUSIVE, body)).rejects.toMatchObject({ codeName: 'WriteConflict' });
+    expect(body).toHaveBeenCalledTimes(1);
+    expect(await readCommitted()).toEqual(['outside']);
+  });
+
+  it.each([EXCLUSIVE, SHARED])('runs the body again after a write conflict with retries: 1, %j', async (options) => {
+    const body = await createConflictingBody();
+    await createLocks({ retries: 1 }).run('a', options, body);
+    expect(body).toHaveBeenCalledTimes(2);
+    expect(await readCommitted()).toEqual(['inside']);
+  });
+
+  it('runs the body once if the commit fails with a transient error', async () => {
+    const body = jest.fn(() => write('a'));
+    await failNext('commitTransaction', { errorCode: 112 });
+    const call = createLocks().run('a', EXCLUSIVE, body);
+    await expect(call).rejects.toThrow(/Nothing was committed.*retries/);
+    await expect(call).rejects.toMatchObject({ cause: { code: 112 } });
+    expect(body).toHaveBeenCalledTimes(1);
+    expect(await readCommitted()).toEqual([]);
+  });
+
+  it('runs the body again after a transient error of the commit with retries: 1', async () => {
+    let runs = 0;
+    await failNext('commitTransaction', { errorCode: 112 });
+    await createLocks({ retries: 1 }).run('a', EXCLUSIVE, () => write(`run ${++runs}`));
+    expect(await readCommitted()).toEqual(['run 2']);
+  });
+
+  it('repeats only the commit if its result is unknown', async () => {
+    const body = jest.fn(() => write('a'));
+    await failNext('commitTransaction', { closeConnection: true });
+    await createLocks({ retries: 1 }).run('a', EXCLUSIVE, body);
+    expect(body).toHaveBeenCalledTimes(1);
+    expect(commits).toHaveLength(2);
+    expect(await readCommitted()).toEqual(['a']);
+  });
+
+  it('does not retry other errors, and rolls back', async () => {
+    const error = new Error('declined');
+    const body = jest.fn(() => write('a').then(() => Promise.reject(error)));
+    await expect(createLocks({ retries: 1 }).run('a', SHARED, body)).rejects.toBe(error);
+    expect(body).toHaveBeenCalledTimes(1);
+    expect(await readCommitted()).toEqual([]);
+    await untilNoTicketIsLeft();
+  });
+
+  it('reports a transient error if the server drops the transaction after the last statement', async () => {
+    const call = createLocks().run('a', EXCLUSIVE, async () => {
+      await write('a');
+      await server.admin.command({ killSessions: [currentTransaction(connection).id] });
+    });
+    await expect(call).rejects.toMatchObject({
+      name: 'Error',
+      message: expect.stringContaining('Nothing was committed'),
+    });
+    await expect(call).rejects.toMatchObject({ cause: { codeName: 'NoSuchTransaction' } });
+    expect(await readCommitted()).toEqual([]);
+  });
+});
+
+describe('the fence', () => {
+  it.each(['new', 'used'])('leaves connections to the application while readers wait for a %s key', async (kind) => {
+    if (kind === 'used') await createLocks().run('a', EXCLUSIVE, () => write('a'));
+    const section = new CriticalSection();
+    const old = captureError(createLocks().run('a', EXCLUSIVE, () => section.run()));
+    await until('the old holder is in its body', () => section.entryCount === 1);
+    await backend.revoke('a');
+    const client = await mongoose.createConnection(server.url, { maxPoolSize: 2, monitorCommands: true }).asPromise();
+    const commands: string[] = [];
+    client.getClient().on('commandStarted', ({ commandName }) => commands.push(commandName));
+    const count = (name: string): number => commands.filter((command) => command === name).length;
+    const locks = createLocks({}, client);
+    const readers = Promise.all([1, 2].map(() => locks.run('a', SHARED, async () => undefined)));
+    try {
+      await until('the readers try again', () => count('findAndModify') > 4);
+      expect(await client.collection('notes').countDocuments({ text: 'b' })).toBe(0);
+    } finally {
+      section.open();
+      await Promise.all([old, readers]);
+      await client.close();
+    }
+    expect(count('insert')).toBe(2);
+  });
+
+  it('limits the wait for a majority outside a transaction', async () => {
+    await createLocks().run('a', SHARED, () => write('a'));
+    expect(writesOutsideTransactions.length).toBeGreaterThanOrEqual(3);
+    for (const { writeConcern } of writesOutsideTransactions) {
+      expect(writeConcern).toMatchObject({ w: 'majority', wtimeout: 10_000 });
+    }
+  });
+
+  it('gives a reader more time after a majority was too slow', async () => {
+    await failNext('findAndModify', { writeConcernError: { code: 50, errmsg: 'operation exceeded time limit' } });
+    await createLocks().run('a', SHARED, () => write('a'));
+    expect(writesOutsideTransactions.map(({ maxTimeMS }) => maxTimeMS)).toContain(500);
+  });
+
+  it("throws the body's error without waiting for the deletion of the tickets", async () => {
+    const failPoint = { configureFailPoint: 'hangDuringBatchRemove' };
+    let error: unknown;
+    const call = captureError(
+      createLocks().run('a', SHARED, async () => {
+        await server.admin.command({ ...failPoint, mode: 'alwaysOn' });
+        throw new Error('declined');
+      }),
+    ).then((result) => (error = result));
+    try {
+      await until('the call has failed', () => error !== undefined);
+    } finally {
+      await server.admin.command({ ...failPoint, mode: 'off' });
+    }
+    expect(await call).toMatchObject({ message: 'declined' });
+    await untilNoTicketIsLeft();
+  });
+
+  it('commits with a majority, whatever the URL says', async () => {
+    await createLocks().run('a', EXCLUSIVE, () => write('a'));
+    expect(commits).toMatchObject([{ writeConcern: { w: 'majority', j: true } }]);
+  });
+
+  const ORDERS = [
+    ['writer', 'writer', EXCLUSIVE, EXCLUSIVE],
+    ['writer', 'reader', EXCLUSIVE, SHARED],
+    ['reader', 'writer', SHARED, EXCLUSIVE],
+  ] as const;
+
+  it.each(ORDERS)('refuses a late %s after the next %s', async (_late, _next, lateOptions, nextOptions) => {
+    // The fence must exist, or the first transaction of a reader would be the one that inserts it.
+    await createLocks().run('a', EXCLUSIVE, async () => undefined);
+    const body = jest.fn(() => write('late'));
+    pauseBeforeTransaction('a', () => runDetached(() => createLocks().run('a', nextOptions, () => write('next'))));
+    await expect(createLocks().run('a', lateOptions, body)).rejects.toMatchObject(FENCED);
+    expect(body).not.toHaveBeenCalled();
+    expect(await readCommitted()).toEqual(['next']);
+  });
+
+  it('refuses a reader that was overtaken before it created its ticket', async () => {
+    const lock = await createLocks().acquire('a', { mode: 'shared' });
+    await backend.revoke('a');
+    await createLocks().run('a', EXCLUSIVE, () => write('next'));
+    await expect(fromMongoose(connection).run(lock, () => write('late'))).rejects.toMatchObject(FENCED);
+    await untilNoTicketIsLeft();
+  });
+
+  it.each(ORDERS)('makes the open transaction of a %s delay the next %s', async (_old, _next, oldOptions, options) => {
+    const section = new CriticalSection();
+    const old = captureError(createLocks().run('a', oldOptions, () => write('old').then(() => section.run())));
+    await until('the old holder is in its body', () => section.entryCount === 1);
+    await backend.revoke('a');
+    const next = createLocks().run('a', options, () => write('next').then(() => section.run()));
+    // A transaction fails at a conflict, but the server repeats a single write.
+    const blocked = { currentOp: 1, 'command.findAndModify': fences.collectionName, writeConflicts: { $gt: 0 } };
+    await until(
+      'the next holder waits, or has entered',
+      async () =>
+        section.entryCount > 1 || writeConflictCount > 0 || (await server.admin.command(blocked))['inprog'].length > 0,
+    );
+    section.open();
+    await next;
+    expect(await old).toMatchObject({ code: 'LOCK_LOST' });
+    expect(section.maxConcurrent).toBe(1);
+    expect(await readCommitted()).toEqual(['next']);
+  });
+
+  it('stops waiting for an open transaction when the lock is lost', async () => {
+    const section = new CriticalSection();
+    const old = captureError(createLocks().run('a', EXCLUSIVE, () => section.run()));
+    await until('the old holder is in its body', () => section.entryCount === 1);
+    await backend.revoke('a');
+    const next = captureError(createLocks().run('a', EXCLUSIVE, () => section.run()));
+    await until('the next holder waits', () => writeConflictCount > 0);
+    await backend.revoke('a');
+    expect(await next).toMatchObject({ code: 'LOCK_LOST' });
+    section.open();
+    await old;
+    expect(section.entryCount).toBe(1);
+  });
+
+  it('lets ten readers overlap, and leaves no ticket', async () => {
+    const section = new CriticalSection();
+    const replicas = [createLocks(), createLocks()];
+    const calls = replicas.flatMap((locks) =>
+      Array.from({ length: 5 }, () => locks.run('a', SHARED, () => section.run())),
+    );
+    await until('all readers are in their bodies', () => section.activeCount === 10);
+    section.open();
+    await Promise.all(calls);
+    expect(await countTickets()).toBe(0);
+  });
+
+  it('leaves the tickets of other keys alone', async () => {
+    const writeOthers = (): Promise<void> => createLocks().run(['a', 'b:1', 'c'], EXCLUSIVE, () => write('others'));
+    jest.spyOn(connection, 'transaction').mockImplementationOnce(async (body, options) => {
+      await runDetached(writeOthers);
+      return connection.transaction(body, options);
+    });
+    await createLocks().run('b', SHARED, () => write('b'));
+    expect(await readCommitted()).toEqual(['b', 'others']);
+  });
+
+  it('refuses a lock on several keys if one of them has a later holder', async () => {
+    const body = jest.fn(() => write('late'));
+    pauseBeforeTransaction('b', () => runDetached(() => createLocks().run('b', EXCLUSIVE, () => write('next'))));
+    await expect(createLocks().run(['a', 'b'], EXCLUSIVE, body)).rejects.toMatchObject(FENCED);
+    expect(body).not.toHaveBeenCalled();
+    expect(await fences.distinct('_id')).toEqual(['b']);
+  });
+
+  it('uses the collection of the options', async () => {
+    await createLocks({ collection: 'fences' }).run('a', EXCLUSIVE, () => write('a'));
+    expect(await server.client.db().collection('fences').distinct('_id')).toEqual(['a']);
+  });
+});
+
+describe('the transaction', () => {
+  it('is joined by a reentrant call', async () => {
+    const locks = createLocks();
+    await locks.run('a', EXCLUSIVE, async () => {
+      await locks.run('a', { ...EXCLUSIVE, reentrant: true }, () => write('inner'));
+      expect(await readCommitted()).toEqual([]);
+    });
+    expect(commits).toHaveLength(1);
+    expect(await readCommitted()).toEqual(['inner']);
+  });
+
+  it('is available to the driver through currentTransaction', async () => {
+    const call = createLocks().run('a', EXCLUSIVE, async () => {
+      await connection.collection('notes').insertOne({ text: 'a' }, { session: currentTransaction(connection) });
+      throw new Error('declined');
+    });
+    await expect(call).rejects.toThrow('declined');
+    expect(await readCommitted()).toEqual([]);
+  });
+
+  it('fails if the body has caught the error that aborted it', async () => {
+    const body = await createConflictingBody();
+    const call = createLocks().run('a', EXCLUSIVE, () => body().catch(() => undefined));
+    await expect(call).rejects.toThrow(/Nothing was committed.*let the error pass/);
+  });
+
+  it('fails if the body has ended it', async () => {
+    const call = createLocks().run('a', EXCLUSIVE, () => currentTransaction(connection).abortTransaction());
+    await expect(call).rejects.toThrow(/was ended by the locked code/);
+  });
+
+  it("refuses a lock inside the application's own transactions, and not after them", async () => {
+    const locks = createLocks();
+    const lock = (): Promise<void> => locks.run('a', async () => undefined);
+    const options = { writeConcern: { w: 1 } };
+    await expect(connection.transaction(lock, options)).rejects.toThrow(/inside an open transaction/);
+    const session = await connection.startSession();
+    await expect(session.withTransaction(lock, options)).rejects.toThrow(/inside an open transaction/);
+    const lockLater = await session.withTransaction(async () => AsyncLocalStorage.bind(lock), options);
+    await lockLater();
+    await session.endSession();
+  });
+});
+
+describe('configuration errors', () => {
+  it('refuses models that would not use the transaction', () => {
+    expect(() => fromMongoose(new Mongoose().createConnection())).toThrow(/transactionAsyncLocalStorage/);
+  });
+
+  it('refuses what is not a connection, and unknown options', () => {
+    expect(() => fromMongoose(mongoose as never)).toThrow(LockConfigError);
+    expect(() => fromMongoose(connection, { table: 'a' } as never)).toThrow(/unknown option "table"/);
+  });
+
+  it('refuses a host that opens no transaction', async () => {
+    const host = {
+      tx: null,
+      isTransactionActive: () => false,
+      withTransaction: (_: object, run: () => never) => run(),
+    };
+    const call = createLocks({ host: host as never }).run('a', EXCLUSIVE, () => write('a'));
+    await expect(call).rejects.toThrow(/got no session/);
+  });
+
+  it('names the rights that the user lacks, and tries again at the next call', async () => {
+    const locks = createLocks();
+    await failNext('create', { errorCode: 13 });
+    await expect(locks.run('a', EXCLUSIVE, () => write('a'))).rejects.toThrow(/Grant it the role readWrite/);
+    await locks.run('a', EXCLUSIVE, () => write('b'));
+    expect(await readCommitted()).toEqual(['b']);
+  });
+
+  it('refuses a standalone server', async () => {
+    const standalone = await startMongoDb({ standalone: true });
+    const client = mongoose.createConnection(standalone.url);
+    try {
+      await expect(createLocks({}, client).run('a', EXCLUSIVE, () => write('a'))).rejects.toThrow(/--replSet/);
+    } finally {
+      await client.close();
+      await standalone.stop();
+    }
+  });
+});
