@@ -8,11 +8,11 @@ import { type RunSettings } from './rounds.js';
 import { otherBackends } from './scenarios/backends.js';
 import { busyKey } from './scenarios/busy-key.js';
 import { heldLocks } from './scenarios/held-locks.js';
+import { httpOnDatabases } from './scenarios/http-on-databases.js';
 import { httpOnRedis } from './scenarios/http-on-redis.js';
-import { httpOnSql } from './scenarios/http-on-sql.js';
 import { readRedisVersion } from './versions.js';
 
-const scenarios: readonly Scenario[] = [...httpOnRedis, ...httpOnSql, busyKey, heldLocks, otherBackends];
+const scenarios: readonly Scenario[] = [...httpOnRedis, ...httpOnDatabases, busyKey, heldLocks, otherBackends];
 
 const FULL: RunSettings = {
   processes: 5,

@@ -9,8 +9,10 @@ const COMPARE_AND_DELETE = `if redis.call('GET', KEYS[1]) == ARGV[1] then return
 
 const CREATE = 'CREATE TABLE IF NOT EXISTS locks_by_hand (name VARCHAR(255) PRIMARY KEY, owner VARCHAR(36) NOT NULL)';
 
-/** Both drivers use as many connections by default, and so do the stores of nestjs-locked. */
+/** Both SQL drivers use as many connections by default, and so do the stores of nestjs-locked. */
 const CONNECTIONS = 10;
+
+const DUPLICATE_KEY = 11000;
 
 /** The locks that most applications would write without a package. On a database, a crash leaves the row behind. */
 export const handWritten = {
@@ -38,6 +40,23 @@ export const handWritten = {
     return createPollingRun(
       async (key, owner) => (await pool.query<mysql.ResultSetHeader>(insert, [key, owner]))[0].affectedRows === 1,
       (key, owner) => pool.query('DELETE FROM locks_by_hand WHERE name = ? AND owner = ?', [key, owner]),
+    );
+  },
+  async onMongoDb(url) {
+    const { MongoClient, MongoServerError } = await import('mongodb');
+    const client = new MongoClient(url, { maxPoolSize: CONNECTIONS, writeConcern: { w: 'majority', journal: true } });
+    const locks = client.db().collection<{ _id: string; owner: string }>('locks_by_hand');
+    return createPollingRun(
+      async (key, owner) => {
+        try {
+          await locks.insertOne({ _id: key, owner });
+          return true;
+        } catch (error) {
+          if (error instanceof MongoServerError && error.code === DUPLICATE_KEY) return false;
+          throw error;
+        }
+      },
+      (key, owner) => locks.deleteOne({ _id: key, owner }),
     );
   },
 } satisfies Record<string, Open>;

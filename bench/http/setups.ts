@@ -24,6 +24,7 @@ export const setups = {
     const { handWritten } = await import('../contenders/hand-written.js');
     if (url.startsWith('postgres:')) return { run: await handWritten.onPostgres(url) };
     if (url.startsWith('mysql:')) return { run: await handWritten.onMysql(url) };
+    if (url.startsWith('mongodb:')) return { run: await handWritten.onMongoDb(url) };
     return { run: await handWritten.onRedis(url) };
   },
   async murlock(url) {
@@ -60,6 +61,10 @@ async function createBackend(url: string): Promise<LockBackend> {
   if (url.startsWith('mysql:')) {
     const { MysqlBackend } = await import('nestjs-locked/mysql');
     return new MysqlBackend({ ...options, createTable: true });
+  }
+  if (url.startsWith('mongodb:')) {
+    const { MongoBackend } = await import('nestjs-locked/mongodb');
+    return new MongoBackend(options);
   }
   const { RedisBackend } = await import('nestjs-locked/redis');
   return new RedisBackend(options);

@@ -1,5 +1,6 @@
 import { Redis } from 'ioredis';
 import { CONNECTIONS, type Platform } from '../http/application.js';
+import { createHttpSection } from '../http/create-http-section.js';
 import { measureApplications, type ServerUsage } from '../http/measure-applications.js';
 import type { HttpContender } from '../http/setups.js';
 import { formatEstimate, formatNumber, type Scenario } from '../page.js';
@@ -35,30 +36,25 @@ function createScenario(platform: Platform): Scenario {
           : formatEstimate(difference(samples(contender, figure), samples('no lock', figure)));
       const formatBase = (figure: 'cpuMicros' | 'latencyMicros') =>
         formatNumber(estimate(samples('no lock', figure)).value);
-      return {
+      return createHttpSection({
         text:
           'A Nest application has one route, whose handler waits for 2 ms. Each request locks a key of its own. By hand, ' +
           `a lock is \`SET NX PX\`, then a script that compares and deletes. ${CONNECTIONS} connections send requests ` +
           'as fast as they can, and all figures except the rate are for one request. The latency is measured with one ' +
           `connection. Without a lock, a request takes ${formatBase('cpuMicros')} µs of CPU time, and its latency is ` +
-          `${formatBase('latencyMicros')} µs. Promoted bytes are those that reach the old generation of the heap.\n\n` +
-          `Processes for each contender: ${settings.processes}, each after ${formatNumber(settings.warmUpRequests)} ` +
-          'requests that do not count.',
-        chart: {
-          title: `Requests per second, ${CONNECTIONS} connections`,
-          bars: Object.fromEntries(contenders.map((each) => [each, estimate(samples(each, 'perSecond')).value])),
-        },
-        rows: contenders.map((contender) => ({
-          '': contender,
-          'requests/s': formatEstimate(estimate(samples(contender, 'perSecond'))),
+          `${formatBase('latencyMicros')} µs. Promoted bytes are those that reach the old generation of the heap.`,
+        contenders,
+        samples,
+        settings,
+        getCells: (contender) => ({
           'CPU added, µs': formatAdded(contender, 'cpuMicros'),
           scripts: estimate(samples(contender, 'scripts')).value.toFixed(2),
           'CPU of Redis, µs': formatEstimate(estimate(samples(contender, 'serverMicros'))),
           'promoted bytes': formatEstimate(estimate(samples(contender, 'promotedBytes'))),
           'latency added, µs': formatAdded(contender, 'latencyMicros'),
-        })),
+        }),
         versions: readPackageVersions(['@nestjs/core', name, 'ioredis', 'murlock', 'redlock']),
-      };
+      });
     },
   };
 }
