@@ -73,7 +73,7 @@ const REQUIREMENTS = {
   micromamba: {
     isMet: () => hasPrograms('micromamba'),
     brew: ['micromamba'],
-    hint: 'The tests use micromamba to get actionlint and other versions of the servers from conda-forge.',
+    hint: 'The tests use micromamba to get MongoDB, actionlint and other versions of the servers from conda-forge.',
   },
 };
 

@@ -1,6 +1,7 @@
 import { ConflictException, Injectable } from '@nestjs/common';
 import { Locked } from 'nestjs-locked';
-import { Column, DataSource, Entity, LessThan, MoreThan, PrimaryColumn, type Repository } from 'typeorm';
+import { currentTransaction } from 'nestjs-locked/transactions';
+import { Column, DataSource, Entity, LessThan, MoreThan, PrimaryColumn } from 'typeorm';
 
 @Entity()
 export class Booking {
@@ -20,21 +21,18 @@ export class Booking {
 
 @Injectable()
 export class Rooms {
-  private readonly bookings: Repository<Booking>;
-
-  constructor(database: DataSource) {
-    this.bookings = database.getRepository(Booking);
-  }
+  constructor(private readonly dataSource: DataSource) {}
 
   // #region book
   @Locked((room: string) => `room:${room}`, { transaction: true })
   async book(room: string, from: Date, to: Date, key: string): Promise<Booking> {
-    const first = await this.bookings.findOneBy({ room, key });
+    const bookings = currentTransaction(this.dataSource).getRepository(Booking);
+    const first = await bookings.findOneBy({ room, key });
     if (first) return first; // the client repeats its request
-    const overlaps = await this.bookings.existsBy({ room, from: LessThan(to), to: MoreThan(from) });
+    const overlaps = await bookings.existsBy({ room, from: LessThan(to), to: MoreThan(from) });
     if (overlaps) throw new ConflictException(`Room ${room} is taken at that time`);
     const booking = { room, key, from, to };
-    await this.bookings.insert(booking);
+    await bookings.insert(booking);
     return booking;
   }
   // #endregion

@@ -1,26 +1,7 @@
 import { Injectable } from '@nestjs/common';
 import { Locked } from 'nestjs-locked';
-import { Column, Entity, PrimaryColumn, type Repository } from 'typeorm';
-// #region typeorm
-import { LockModule } from 'nestjs-locked';
-import { FencedTransactions } from 'nestjs-locked/transactions';
-import { DataSource } from 'typeorm';
-import { runInTransaction } from 'typeorm-transactional';
-
-export const lockModule = LockModule.forRootAsync({
-  inject: [DataSource],
-  useFactory: (database: DataSource) => ({
-    // and backend: new RedisBackend({ … }), as always
-    transactions: new FencedTransactions({
-      dialect: database.options.type === 'postgres' ? 'postgres' : 'mysql',
-      createTable: true,
-      run: (body) => runInTransaction(body),
-      query: (sql, values) => database.query(sql, values),
-      isActive: () => database.manager.queryRunner?.isTransactionActive === true,
-    }),
-  }),
-});
-// #endregion
+import { currentTransaction } from 'nestjs-locked/transactions';
+import { Column, DataSource, Entity, PrimaryColumn } from 'typeorm';
 
 @Entity()
 export class Wallet {
@@ -33,18 +14,14 @@ export class Wallet {
 
 @Injectable()
 export class Wallets {
-  private readonly wallets: Repository<Wallet>;
-
-  constructor(database: DataSource) {
-    this.wallets = database.getRepository(Wallet);
-  }
+  constructor(private readonly dataSource: DataSource) {}
 
   // #region deposit
   @Locked((id: number) => `wallet:${id}`, { transaction: true })
   async deposit(id: number, amount: number): Promise<void> {
-    const wallet = await this.wallets.findOneByOrFail({ id });
-    wallet.balance += amount;
-    await this.wallets.save(wallet);
+    const wallets = currentTransaction(this.dataSource).getRepository(Wallet);
+    const { balance } = await wallets.findOneByOrFail({ id });
+    await wallets.update({ id }, { balance: balance + amount });
   }
   // #endregion
 }

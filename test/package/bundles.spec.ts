@@ -6,6 +6,7 @@ import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { startEtcd } from '../support/etcd-server.js';
 import { startMariaDb } from '../support/mariadb-server.js';
+import { startMongoDb } from '../support/mongodb-server.js';
 import { startPostgres } from '../support/postgres-server.js';
 import { startRedisServer } from '../support/redis-server.js';
 import { startZooKeeperServer } from '../support/zookeeper-server.js';
@@ -22,12 +23,12 @@ const BUNDLERS = {
 };
 const PACKAGES = [
   ...['common', 'core', 'platform-express', 'terminus'].map((name) => `@nestjs/${name}`),
-  ...['@opentelemetry/api', 'ioredis', 'mysql2', 'pg', 'reflect-metadata', 'rxjs'],
+  ...['@opentelemetry/api', 'ioredis', 'mongodb', 'mysql2', 'pg', 'reflect-metadata', 'rxjs'],
 ];
 
 describe('an application that is bundled into one file', () => {
   const installed = new Installation();
-  /** Has only the bundles, and the native driver of ZooKeeper. */
+  /** Has only the bundles, the native driver of ZooKeeper, and the driver of MongoDB, which webpack leaves out. */
   const deployed = mkdtempSync(join(tmpdir(), 'nestjs-locked-bundle-'));
   let servers: Awaited<ReturnType<typeof startServers>>;
 
@@ -39,7 +40,9 @@ describe('an application that is bundled into one file', () => {
       installed.copy(join(import.meta.dirname, 'application', file), file);
     }
     mkdirSync(join(deployed, 'node_modules'));
-    symlinkSync(join(ROOT, 'node_modules/zookeeper'), join(deployed, 'node_modules/zookeeper'));
+    for (const path of ['node_modules/zookeeper', 'node_modules/mongodb']) {
+      symlinkSync(join(ROOT, path), join(deployed, path));
+    }
     servers = await startServers();
   }, 300_000);
   afterAll(async () => {
@@ -62,7 +65,18 @@ describe('an application that is bundled into one file', () => {
       const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
       expect(stderr).toBe('');
       expect(JSON.parse(stdout)).toEqual({
-        locked: ['memory', 'testing', 'redis', 'postgres', 'mysql', 'etcd', 'sharedMemory', 'zooKeeper', 'LOCK_CONFIG'],
+        locked: [
+          'memory',
+          'testing',
+          'redis',
+          'postgres',
+          'mysql',
+          'mongodb',
+          'etcd',
+          'sharedMemory',
+          'zooKeeper',
+          'LOCK_CONFIG',
+        ],
         page: 200,
         hasPage: true,
         health: 'up',
@@ -75,10 +89,11 @@ describe('an application that is bundled into one file', () => {
 });
 
 async function startServers(): Promise<{ readonly addresses: string; stop(): Promise<void> }> {
-  const [redis, postgres, mysql, etcd, zooKeeper] = await Promise.all([
+  const [redis, postgres, mysql, mongodb, etcd, zooKeeper] = await Promise.all([
     startRedisServer(),
     startPostgres(),
     startMariaDb(),
+    startMongoDb(),
     startEtcd(),
     startZooKeeperServer(),
   ]);
@@ -87,10 +102,11 @@ async function startServers(): Promise<{ readonly addresses: string; stop(): Pro
       redis: redis.url,
       postgres: postgres.url,
       mysql: mysql.url,
+      mongodb: mongodb.url,
       etcd: etcd.url,
       zooKeeper: zooKeeper.connect,
     }),
     stop: async () =>
-      void (await Promise.all([redis, postgres, mysql, etcd, zooKeeper].map((server) => server.stop()))),
+      void (await Promise.all([redis, postgres, mysql, mongodb, etcd, zooKeeper].map((server) => server.stop()))),
   };
 }

@@ -26,6 +26,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   // The entry point for authors of backends.
   backends: CAS,
   'backends/etcd': CAS,
+  'backends/mongodb': [...CAS, 'mongodb'],
   'backends/mysql': [...CAS, 'mysql2'],
   'backends/postgres': [...CAS, 'pg'],
   'backends/shared-memory': CAS,

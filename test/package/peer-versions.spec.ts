@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { requireNodeWithSqlite } from '../../tools/requirements.mjs';
 import { type MariaDbServer, startMariaDb } from '../support/mariadb-server.js';
+import { type MongoDbServer, startMongoDb } from '../support/mongodb-server.js';
 import { type PostgresServer, startPostgres } from '../support/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../support/redis-server.js';
 import { readPackageJson } from '../support/source.js';
@@ -14,16 +15,18 @@ let tarball: string;
 let redis: RedisServer;
 let postgres: PostgresServer;
 let mariaDb: MariaDbServer;
+let mongoDb: MongoDbServer;
 
 beforeAll(async () => {
   tarball = pack(packed.folder);
   redis = await startRedisServer();
   postgres = await startPostgres();
   mariaDb = await startMariaDb();
+  mongoDb = await startMongoDb();
 });
 
 afterAll(async () => {
-  await Promise.all([redis?.stop(), postgres?.stop(), mariaDb?.stop()]);
+  await Promise.all([redis?.stop(), postgres?.stop(), mariaDb?.stop(), mongoDb?.stop()]);
   packed.remove();
 });
 
@@ -110,13 +113,15 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
     });
   });
 
-  it('locks through its clients of Redis, PostgreSQL and MySQL, or says which one to update', () => {
+  it('locks through its clients of Redis, PostgreSQL, MySQL and MongoDB, or says which one to update', () => {
     const refusal = expect.stringMatching(/^LockConfigError: .*redis 4 or older\. Update redis to 5/);
-    expect(run('clients', JSON.stringify({ redis: redis.url, postgres: postgres.url, mysql: mariaDb.url }))).toEqual({
+    const urls = { redis: redis.url, postgres: postgres.url, mysql: mariaDb.url, mongodb: mongoDb.url };
+    expect(run('clients', JSON.stringify(urls))).toEqual({
       ioredis: 'excludes',
       redis: hasMajor('redis', 4) ? refusal : 'excludes',
       pg: 'excludes',
       mysql2: 'excludes',
+      mongodb: 'excludes',
       isCommitted: true,
     });
   });

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
+import { MongoBackend } from '../../lib/backends/mongodb/index.js';
 import { MysqlBackend } from '../../lib/backends/mysql/index.js';
 import { PostgresBackend } from '../../lib/backends/postgres/index.js';
 import { describeBackendConformance } from '../../lib/testing/conformance/index.js';
@@ -13,6 +14,7 @@ import { isCi, requireProgram, zooKeeperClassPath } from '../../tools/requiremen
 import { installFromCondaForge } from '../support/conda-forge.js';
 import { limitConcurrency } from '../support/limit-concurrency.js';
 import { readMinimalPermissions } from '../support/suites/redis-conformance.js';
+import { MONGODB_VERSION, startMongoDb } from '../support/mongodb-server.js';
 import { startMySql } from '../support/mysql-server.js';
 import { startPostgres } from '../support/postgres-server.js';
 import { startRedisServer } from '../support/redis-server.js';
@@ -42,6 +44,7 @@ const SERVERS = [
   { name: 'Valkey', from: 'valkey-server', start: (folder: string) => redis(folder, 'valkey') },
   { name: 'PostgreSQL', from: 'postgresql', start: postgres },
   { name: 'MySQL', from: 'mysql-server', start: mysql },
+  { name: 'MongoDB', from: 'mongodb', start: (_: string, version: string) => mongodb(version) },
 ];
 const BUILDS = SERVERS.flatMap((server) => versionsOf(server.name, COLUMN).map((version) => ({ ...server, version })));
 
@@ -49,7 +52,7 @@ describe.each(BUILDS)('$name $version', ({ name, from, start, version }) => {
   const inLane = limitConcurrency(4);
   let server: Running;
   beforeAll(async () => {
-    server = await start(installFromCondaForge(from, version));
+    server = await start(installFromCondaForge(from, version), version);
   });
   afterAll(() => server?.stop());
 
@@ -74,6 +77,7 @@ describe('docs/versions.md', () => {
     'redis',
     'pg',
     'mysql2',
+    'mongodb',
     'cron',
     '@nestjs/schedule',
     '@nestjs/terminus',
@@ -82,6 +86,10 @@ describe('docs/versions.md', () => {
 
   it.each([...peers, 'zookeeper'])('has the version of %s that the tests use', (name) => {
     expectVersion(devDependencies[name]!, versionsOf(name, 'all tests'));
+  });
+
+  it('has the version of MongoDB that the tests use', () => {
+    expectVersion(MONGODB_VERSION, versionsOf('MongoDB', 'all tests'));
   });
 
   it('has the version of Nest that the tests use', () => {
@@ -162,6 +170,15 @@ async function mysql(folder: string): Promise<Running> {
   return {
     version: String(rows[0]!['version']),
     connect: () => new MysqlBackend({ url: server.url, createTable: true }),
+    stop: () => server.stop(),
+  };
+}
+
+async function mongodb(version: string): Promise<Running> {
+  const server = await startMongoDb({ version });
+  return {
+    version: String((await server.admin.command({ buildInfo: 1 }))['version']),
+    connect: () => new MongoBackend({ client: server.client }),
     stop: () => server.stop(),
   };
 }

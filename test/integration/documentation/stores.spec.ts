@@ -7,11 +7,13 @@ import { type Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { LockService } from 'nestjs-locked';
 import * as etcd from '../../../docs/snippets/etcd.js';
+import * as mongodb from '../../../docs/snippets/mongodb.js';
 import * as mysql from '../../../docs/snippets/mysql.js';
 import * as sharedMemory from '../../../docs/snippets/shared-memory.js';
 import * as sqlite from '../../../docs/snippets/sqlite.js';
 import { startEtcd } from '../../support/etcd-server.js';
 import { startMariaDb } from '../../support/mariadb-server.js';
+import { startMongoDb } from '../../support/mongodb-server.js';
 import { describeWithSqlite } from '../../support/sqlite-node.js';
 
 describeWithSqlite(import.meta.filename, 'the modules of docs/backends', () => {
@@ -20,6 +22,7 @@ describeWithSqlite(import.meta.filename, 'the modules of docs/backends', () => {
 
   it.each([
     ['MariaDB', 'DATABASE_URL', () => startMariaDb(), mysql],
+    ['MongoDB', 'MONGODB_URL', () => startMongoDb({ standalone: true }), mongodb],
     ['etcd', 'ETCD_URL', () => startEtcd(), etcd],
   ] as const)('lock on %s', async (_name, variable, start, { AppModule }) => {
     const server = await start();

@@ -7,6 +7,7 @@ import { TerminusModule } from '@nestjs/terminus';
 import { LockManager, LockModule } from 'nestjs-locked';
 import { CasBackend, MemoryStore } from 'nestjs-locked/backend';
 import { EtcdBackend } from 'nestjs-locked/etcd';
+import { MongoBackend } from 'nestjs-locked/mongodb';
 import { MysqlBackend } from 'nestjs-locked/mysql';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { SharedMemoryBackend } from 'nestjs-locked/shared-memory';
@@ -25,13 +26,14 @@ import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 class AppModule {}
 
 async function main() {
-  const { redis, postgres, mysql, etcd, zooKeeper } = JSON.parse(process.argv[2]);
+  const { redis, postgres, mysql, mongodb, etcd, zooKeeper } = JSON.parse(process.argv[2]);
   const backends = {
     memory: new MemoryBackend(),
     testing: new TestingBackend(),
     redis: new RedisBackend({ url: redis }),
     postgres: new PostgresBackend({ url: postgres, createTable: true }),
     mysql: new MysqlBackend({ url: mysql, createTable: true }),
+    mongodb: new MongoBackend({ url: mongodb }),
     etcd: new EtcdBackend({ url: etcd }),
     sharedMemory: new SharedMemoryBackend({ buffer: SharedMemoryBackend.allocate() }),
     zooKeeper: new ZooKeeperBackend({ connect: zooKeeper }),

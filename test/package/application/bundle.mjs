@@ -4,11 +4,13 @@
 const [tool, program, output] = process.argv.slice(2);
 const isModule = output.endsWith('.mjs');
 
-// Packages that Nest loads only if an application uses them, and native code, which no bundler can take.
+// Packages that Nest and the clients load only if an application uses them, and native code, which no bundler
+// can take.
 const optional = [
   /^@nestjs\/(axios|microservices|mongoose|platform-fastify|sequelize|typeorm|websockets)/,
   /^(@grpc|@mikro-orm)\//,
   /^(better-sqlite3|class-transformer|class-validator|pg-native|zookeeper)(\/|$)/,
+  /^(@aws-sdk\/credential-providers|@mongodb-js\/zstd|gcp-metadata|kerberos|mongodb-client-encryption|snappy|socks)$/,
 ];
 const isExternal = (name) => optional.some((pattern) => pattern.test(name));
 

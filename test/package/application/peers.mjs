@@ -17,6 +17,7 @@ import {
   LockService,
   OnOneInstance,
 } from 'nestjs-locked';
+import { MongoBackend } from 'nestjs-locked/mongodb';
 import { MysqlBackend } from 'nestjs-locked/mysql';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { SqliteBackend } from 'nestjs-locked/sqlite';
@@ -325,7 +326,7 @@ async function writeBesideTransaction(connectionString) {
 }
 
 async function clients(urls) {
-  const { redis, postgres, mysql } = JSON.parse(urls);
+  const { redis, postgres, mysql, mongodb } = JSON.parse(urls);
   const onRedis = { commandTimeoutMs, onWarning: () => undefined };
   const onSql = { commandTimeoutMs, createTable: true };
   return {
@@ -333,6 +334,7 @@ async function clients(urls) {
     redis: await contend(() => new RedisBackend({ client: createClient({ url: redis }), ...onRedis })),
     pg: await contend(() => new PostgresBackend({ url: postgres, ...onSql })),
     mysql2: await contend(() => new MysqlBackend({ url: mysql, ...onSql })),
+    mongodb: await contend(() => new MongoBackend({ url: mongodb, commandTimeoutMs })),
     isCommitted: await writeBesideTransaction(postgres),
   };
 }

@@ -1,0 +1,33 @@
+// #region module
+import { Module } from '@nestjs/common';
+import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
+import { ScheduleModule } from '@nestjs/schedule';
+import mongoose, { type Connection } from 'mongoose';
+import { LockModule } from 'nestjs-locked';
+import { MongoBackend } from 'nestjs-locked/mongodb';
+import { fromMongoose } from 'nestjs-locked/transactions';
+import { ReportsService } from './reports.service.js';
+import { Wallet, WalletSchema } from './wallet.schema.js';
+import { WalletsController } from './wallets.controller.js';
+
+// With this setting, models take part in the transaction of a locked method.
+mongoose.set('transactionAsyncLocalStorage', true);
+
+@Module({
+  imports: [
+    MongooseModule.forRoot(process.env['MONGODB_URL'] ?? 'mongodb://127.0.0.1:27017/shop'),
+    MongooseModule.forFeature([{ name: Wallet.name, schema: WalletSchema }]),
+    ScheduleModule.forRoot(),
+    LockModule.forRootAsync({
+      inject: [getConnectionToken()],
+      useFactory: (connection: Connection) => ({
+        backend: new MongoBackend({ connection }),
+        transactions: fromMongoose(connection),
+      }),
+    }),
+  ],
+  controllers: [WalletsController],
+  providers: [ReportsService],
+})
+export class AppModule {}
+// #endregion
