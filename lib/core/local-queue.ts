@@ -10,7 +10,7 @@ import type { WaitingStatus } from './lock-backend.interface.js';
 import type { LockContext } from './lock-context.js';
 import type { LockHandle } from './lock-handle.js';
 import { countHolders } from './lock-mode.js';
-import type { LockRequest, ResolvedManagerOptions } from './options.js';
+import { isLeaderRequest, type LockRequest, type ResolvedManagerOptions } from './options.js';
 import type { Runtime } from './runtime.js';
 import { SharingSet } from './sharing-set.js';
 import type { Timer } from './utils/timer-heap.js';
@@ -348,8 +348,9 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   private reject(waiter: LocalWaiter, reason: unknown, isAborted = false): void {
-    const { events } = this.runtime;
-    const { request, waitedMs } = waiter;
+    const { events, refusals } = this.runtime;
+    const { request, startedAt, waitedMs } = waiter;
+    if (isRefusal(waiter, reason, isAborted)) refusals.record(this.key, request.operation, startedAt + waitedMs);
     this.backlog.delete(waiter);
     this.reassignOrRelease(waiter);
     waiter.reject(reason);
@@ -460,6 +461,15 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   private isInHandOffWindow({ grantedAt }: LocalClaim): boolean {
     return this.runtime.clock.now() < grantedAt + HAND_OFF_WINDOW_MS;
   }
+}
+
+/**
+ * Returns whether a waiter is rejected because the key is taken. This includes a waiter that is aborted in the queue,
+ * because a caller may limit its wait with a signal instead of `waitMs`.
+ */
+function isRefusal({ initialAhead, request }: LocalWaiter, reason: unknown, isAborted: boolean): boolean {
+  if (isAborted) return initialAhead !== undefined && !isLeaderRequest(request);
+  return reason instanceof LockNotAcquiredError && reason.reason === 'busy';
 }
 
 /** A claim can pass only between requests with the same mode and the same `leaseMs`. */

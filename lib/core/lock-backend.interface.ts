@@ -91,6 +91,13 @@ export interface LockBackend {
   updateReservation?(request: ReservationRequest): MaybePromise<ReservationResponse>;
 
   /**
+   * Runs the checks of the server that otherwise run in the background, and resolves when `warnings` is complete.
+   * Rejects if the server cannot grant locks, for example because a permission is missing. The command `check` calls
+   * this method. A backend that checks its server before the first request does not need it.
+   */
+  verify?(): Promise<void>;
+
+  /**
    * Closes the resources that the backend opened. The last lock manager that uses the backend calls this method, after
    * the last claim was withdrawn or abandoned.
    */

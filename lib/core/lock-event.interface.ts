@@ -67,7 +67,7 @@ interface TickDetails {
   /** The time of the first tick of a gap. `plannedAt` is the time of its last tick. */
   readonly firstPlannedAt: Date | undefined;
   readonly outcome: TickOutcome;
-  /** For `'skipped'`, whether the same earlier run has now caused at least three skips, and may be hung. */
+  /** For `'skipped'`, whether the earlier run may be hung: it has caused three skips or is over an hour old. */
   readonly isRepeatedSkip: boolean;
   /**
    * How long the run lasted, in milliseconds, if that is known. For `'skipped'`, it is how long the earlier run has

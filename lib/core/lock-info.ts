@@ -17,9 +17,10 @@ export interface ClaimInfo {
   readonly maxHolders: number;
   /**
    * The fencing token of the first caller that holds the claim, or undefined if it is not known yet. The tokens of
-   * later callers in the same process exceed this token by up to 1023.
+   * later callers in the same process exceed this token by up to 1023. It is a decimal string, because JSON has no
+   * `bigint`. Convert it with `BigInt()` before you compare it.
    */
-  readonly fencingToken: bigint | undefined;
+  readonly fencingToken: string | undefined;
   /** The remaining time of the claim's lease, in milliseconds. */
   readonly leaseLeftMs: number;
   /** When the claim joined the queue, in milliseconds since 1970 on the backend's clock. */
@@ -35,7 +36,7 @@ export interface ClaimInfo {
   readonly reservation: { readonly owner: string; readonly expiresAt: Date } | undefined;
 }
 
-/** The holders and waiters of a key, as `inspect` returns them. */
+/** The holders and waiters of a key, as `inspect` returns them. It is plain data that a controller can return. */
 export interface LockInfo {
   readonly key: string;
   /** The claims that hold the key. A reservation is always listed here, after the claim that runs under it. */
@@ -61,7 +62,7 @@ export function toLockInfo(
       claim: getClaimName(id),
       position: index + 1,
       maxHolders,
-      fencingToken: sequence === undefined ? undefined : createFencingToken(sequence, ordinal),
+      fencingToken: sequence === undefined ? undefined : createFencingToken(sequence, ordinal).toString(),
       leaseLeftMs,
       since,
       owner: parseOwner(owner),

@@ -142,3 +142,11 @@ function toMaxHolders(mode: unknown): number {
   const { limit } = Object(mode) as { readonly limit?: unknown };
   return isIntegerInRange(limit, 1, MAX_HOLDER_LIMIT) ? limit : 0;
 }
+
+/**
+ * Returns whether a request has the options that `runAsLeader` sets. `waitMs` alone does not identify a leader, because
+ * ordinary callers may also wait without a limit, and their long waits are a problem.
+ */
+export function isLeaderRequest({ waitMs, onLost }: LockRequest): boolean {
+  return waitMs === Infinity && onLost === 'ignore';
+}

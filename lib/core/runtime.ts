@@ -4,6 +4,7 @@ import type { Clock, Random } from './clock.js';
 import type { LockBackend } from './lock-backend.interface.js';
 import type { EventOrigin } from './lock-event.interface.js';
 import { LockEvents } from './lock-events.js';
+import { RefusalCounter } from './refusal-counter.js';
 import { RenewalGroups } from './renewal-groups.js';
 import { ResponseTimeouts } from './response-timeouts.js';
 import { Semaphore } from './utils/semaphore.js';
@@ -46,6 +47,7 @@ export class Runtime {
   readonly timeouts: ResponseTimeouts;
   readonly events: LockEvents;
   readonly renewalGroups = new RenewalGroups();
+  readonly refusals = new RefusalCounter();
   /** Limits the concurrent attempts of all claims. Renewals and the releases of held claims never wait for it. */
   readonly attemptSemaphore: Semaphore;
   /** Limits the concurrent withdrawals of claims that were canceled before their grant. */

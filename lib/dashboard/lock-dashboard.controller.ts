@@ -5,8 +5,8 @@ import { LockConfigError } from '../errors/lock-config.error.js';
 import { isLockError } from '../errors/lock.error.js';
 import { ASSETS } from './assets.js';
 import { LockDashboardService } from './lock-dashboard.service.js';
-import type { LockScanner } from './lock-scanner.js';
-import type { FrameworkRequest } from './guards/access.guard.js';
+import type { LockScanner } from '../survey/lock-scanner.js';
+import type { FrameworkRequest } from './guards/framework-request.interface.js';
 import { validateRequestOrigin } from './guards/validate-request-origin.js';
 
 /** An Express or Fastify response. */
@@ -31,6 +31,9 @@ const CONTENT_TYPES = new Map([
   ['page.js', 'text/javascript; charset=utf-8'],
   ['icon.svg', 'image/svg+xml'],
 ]);
+
+/** The methods of `LockDashboardController` that handle requests. */
+export const HANDLER_NAMES = ['getPage', 'getFile', 'getState', 'release'] as const;
 
 /**
  * The routes of the dashboard. The handlers write their responses directly, so that the interceptors of the application

@@ -10,40 +10,71 @@ import { ModuleRef } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockDashboardExtras, LockDashboardOptions } from './lock-dashboard.options.js';
 import { LockDashboardService } from './lock-dashboard.service.js';
-import { LockDashboardController } from './lock-dashboard.controller.js';
+import { HANDLER_NAMES, LockDashboardController } from './lock-dashboard.controller.js';
 import { ACCESS_CONFIG, AccessGuard, createAccessConfig } from './guards/access.guard.js';
 
 const { ConfigurableModuleClass, MODULE_OPTIONS_TOKEN, OPTIONS_TYPE, ASYNC_OPTIONS_TYPE } =
   // Without `alwaysTransient`, Nest 10 would merge two dashboards that differ only in their paths or guards.
   new ConfigurableModuleBuilder<LockDashboardOptions>({ moduleName: 'LockDashboard', alwaysTransient: true })
     .setClassMethodName('forRoot')
-    .setExtras<LockDashboardExtras>({ path: '/locks', imports: [] }, addDashboard)
+    .setExtras<LockDashboardExtras>({ path: '/locks', imports: [], decorators: undefined }, addDashboard)
     .build();
 
 /** Adds the controller and the providers of the dashboard to the module definition. */
-function addDashboard(definition: DynamicModule, { path, imports = [] }: LockDashboardExtras): DynamicModule {
+function addDashboard(
+  definition: DynamicModule,
+  { path, imports = [], decorators }: LockDashboardExtras,
+): DynamicModule {
   return {
     ...definition,
     imports: [...(definition.imports ?? []), ...imports],
-    controllers: [createController(path)],
+    controllers: [createController(path, decorators)],
     providers: [
       ...(definition.providers ?? []),
-      { provide: ACCESS_CONFIG, inject: [MODULE_OPTIONS_TOKEN, ModuleRef], useFactory: createAccessConfig },
+      {
+        provide: ACCESS_CONFIG,
+        inject: [MODULE_OPTIONS_TOKEN, ModuleRef],
+        useFactory: (options: LockDashboardOptions, moduleRef: ModuleRef) =>
+          createAccessConfig(options, decorators, moduleRef),
+      },
       LockDashboardService,
     ],
   };
 }
 
 /** Creates a controller subclass for each dashboard, because Nest reads the path from the metadata of the class. */
-function createController(path = '/locks'): typeof LockDashboardController {
+function createController(
+  path = '/locks',
+  decorators: LockDashboardExtras['decorators'] = [],
+): typeof LockDashboardController {
   // Reject a path that is not a string, because Nest would mount the dashboard at the root of the application.
   if (typeof path !== 'string') {
     throw new LockConfigError(`LockDashboardModule: path must be a string such as '/locks', not ${typeof path}`);
   }
+  if (!Array.isArray(decorators) || !decorators.every((decorator) => typeof decorator === 'function')) {
+    throw new LockConfigError('LockDashboardModule: decorators must be an array of decorators, such as [Public()]');
+  }
   const AtPath = class extends LockDashboardController {};
   Controller({ path, version: VERSION_NEUTRAL })(AtPath);
   UseGuards(AccessGuard)(AtPath);
+  // A global guard may read the metadata of the class or that of the handler, so both get the decorators.
+  for (const name of HANDLER_NAMES) {
+    const descriptor = Reflect.decorate([...decorators], AtPath.prototype, name, copyHandler(name));
+    Object.defineProperty(AtPath.prototype, name, descriptor);
+  }
+  for (const decorator of decorators) decorator(AtPath);
   return AtPath;
+}
+
+/** Copies a handler with its metadata, so that the decorators of one dashboard do not apply to another. */
+function copyHandler(name: (typeof HANDLER_NAMES)[number]): PropertyDescriptor {
+  const handler = LockDashboardController.prototype[name];
+  function copy(this: LockDashboardController, ...args: unknown[]): unknown {
+    return Reflect.apply(handler, this, args);
+  }
+  for (const key of Reflect.getMetadataKeys(handler))
+    Reflect.defineMetadata(key, Reflect.getMetadata(key, handler), copy);
+  return { value: Object.defineProperty(copy, 'name', { value: name }), writable: true, configurable: true };
 }
 
 /**
@@ -57,8 +88,9 @@ export class LockDashboardModule extends ConfigurableModuleClass {
   /**
    * Registers the dashboard at `path`, which defaults to `/locks`.
    *
-   * @throws LockConfigError immediately if `path` is invalid. Also thrown at startup if another option is invalid, if
-   * no LockModule is imported, or if NODE_ENV is `production` and neither `guard` nor `insecure: true` is set.
+   * @throws LockConfigError immediately if `path` or `decorators` is invalid. Also thrown at startup if another option
+   * is invalid, if no LockModule is imported, or if neither `guard` nor `insecure: true` is set although NODE_ENV is
+   * `production` or there are `decorators`.
    */
   static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
     const { guard } = options;
@@ -72,7 +104,7 @@ export class LockDashboardModule extends ConfigurableModuleClass {
 
   /**
    * Registers the dashboard with options that are known only at startup, such as a password from ConfigService. Set
-   * `path` next to `useFactory`, not in the object that the factory returns.
+   * `path` and `decorators` next to `useFactory`, not in the object that the factory returns.
    *
    * ```ts
    * LockDashboardModule.forRootAsync({

@@ -13,7 +13,7 @@ export interface LockDashboardOptions {
    * A guard class can inject global providers, and providers exported by the modules in `imports`. If the factory of
    * `forRootAsync` returns the class, the guard cannot be request-scoped.
    *
-   * Default: no guard, which is an error if `NODE_ENV` is `production`.
+   * Default: no guard, which is an error if `NODE_ENV` is `production` or if there are `decorators`.
    */
   readonly guard?: Type<CanActivate> | CanActivate | undefined;
   /**
@@ -38,6 +38,12 @@ export interface LockDashboardExtras {
   readonly path?: string | undefined;
   /** The modules whose exported providers `guard` or `useFactory` can inject. Default: none. */
   readonly imports?: ModuleMetadata['imports'] | undefined;
+  /**
+   * Decorators for the controller of the dashboard and for each of its routes. Use them to exempt the dashboard from a
+   * global guard that needs a bearer token, which a browser does not send: `decorators: [Public()]`. The dashboard then
+   * needs its own `guard`, or `insecure: true`. Default: none.
+   */
+  readonly decorators?: readonly (ClassDecorator & MethodDecorator)[] | undefined;
 }
 
 /**
@@ -45,11 +51,15 @@ export interface LockDashboardExtras {
  *
  * @internal
  */
-export function validateDashboardOptions(options: LockDashboardOptions & Partial<LockDashboardExtras>): void {
+export function validateDashboardOptions(
+  options: LockDashboardOptions & Partial<LockDashboardExtras>,
+  decorators: LockDashboardExtras['decorators'] = [],
+): void {
   assertFactoryOptions(options, 'LockDashboardModule');
-  if (options.path !== undefined) {
+  for (const name of ['path', 'decorators'] as const) {
+    if (options[name] === undefined) continue;
     throw new LockConfigError(
-      'LockDashboardModule.forRootAsync: set path next to useFactory, because Nest needs it before the factory runs',
+      `LockDashboardModule.forRootAsync: set ${name} next to useFactory, because Nest needs it before the factory runs`,
     );
   }
   assertKnownOptions(options, { guard: true, hosts: true, insecure: true });
@@ -64,9 +74,12 @@ export function validateDashboardOptions(options: LockDashboardOptions & Partial
       "LockDashboardModule: hosts must be host names without protocol and port, such as ['shop.example.com']",
     );
   }
-  if (process.env.NODE_ENV === 'production' && guard === undefined && !insecure) {
+  if (guard !== undefined || insecure) return;
+  // Decorators usually exempt the dashboard from the guard that has protected it so far.
+  if (process.env.NODE_ENV === 'production' || decorators.length > 0) {
+    const condition = decorators.length > 0 ? 'decorators' : 'NODE_ENV=production';
     throw new LockConfigError(
-      'LockDashboardModule needs a guard with NODE_ENV=production, because the dashboard can release locks. ' +
+      `LockDashboardModule needs a guard with ${condition}, because the dashboard can release locks. ` +
         'To protect it, set guard to a guard of Nest, such as basicAuth({ user, password }). ' +
         'If a proxy already protects it, set insecure: true',
     );

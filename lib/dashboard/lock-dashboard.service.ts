@@ -1,11 +1,16 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
+import { INTERNALS } from '../core/internals.js';
+import type { LockManager } from '../core/lock-manager.js';
+import { getFingerprint } from '../diagnostics/fingerprint.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { getLockModules } from '../discovery/lock-modules.util.js';
+import { LockScanner } from '../survey/lock-scanner.js';
+import type { ProcessIdentity } from '../survey/snapshot.interface.js';
+import type { ViewModel } from '../survey/survey.interface.js';
 import { logFindings } from './log-findings.js';
 import { buildViewModel } from './view-model.js';
-import { LockScanner } from './lock-scanner.js';
 
 /** The normal interval at which a page polls the server. */
 const POLL_INTERVAL_MS = 2_000;
@@ -33,7 +38,7 @@ export class LockDashboardService implements OnModuleInit {
   onModuleInit(): void {
     for (const { name, service } of getLockModules(this.modules)) {
       if (service === undefined || this.scanners.some((scanner) => scanner.name === name)) continue;
-      const scanner = new LockScanner(name, service);
+      const scanner = new LockScanner(name, service, { self: () => this.identifySelf(service) });
       this.scanners.push(scanner);
       logFindings(scanner);
     }
@@ -50,13 +55,26 @@ export class LockDashboardService implements OnModuleInit {
    * @param service The lock service of the selected key. Defaults to the first service, for links that do not name a
    * service.
    */
-  async getState(prefix: string, key: string | undefined, service = this.scanners[0]!.name): Promise<object> {
+  async getState(
+    prefix: string,
+    key: string | undefined,
+    service = this.scanners[0]!.name,
+  ): Promise<{ pollDelayMs: number; state: ViewModel }> {
     const { scanners } = this;
     await Promise.all(scanners.map((scanner) => scanner.refreshForViewer(scanner.name === service ? key : undefined)));
     // Build each response in a separate turn of the event loop. Otherwise all viewers that waited for the same scan
     // would block the event loop together.
     await (this.lastResponseSlot = this.lastResponseSlot.then(() => nextTurn()));
     return { pollDelayMs: this.scheduleNextPoll(), state: buildViewModel(scanners, prefix, key, service) };
+  }
+
+  /**
+   * Describes this process, so that a replica with another namespace is noticed while this one is idle. With several
+   * lock services, it returns undefined, because the other namespace may be that of another service.
+   */
+  private identifySelf(locks: LockManager): ProcessIdentity | undefined {
+    const { owner } = locks[INTERNALS];
+    return owner === undefined || this.scanners.length > 1 ? undefined : { owner, fingerprint: getFingerprint() };
   }
 
   /** Reserves the next free time for a poll, and returns the delay until then in milliseconds. */

@@ -2,7 +2,8 @@ import { channel } from 'node:diagnostics_channel';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Logger } from '@nestjs/common';
 import type { LockEvent } from '../core/lock-event.interface.js';
-import type { LockScanner } from './lock-scanner.js';
+import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
+import type { LockScanner } from '../survey/lock-scanner.js';
 
 /** A failed acquisition triggers a scan only if the caller waited at least this long. Shorter waits are normal. */
 const LONG_WAIT_MS = 5_000;
@@ -10,23 +11,31 @@ const LONG_WAIT_MS = 5_000;
 const REPORT_DELAY_MS = 4_000;
 /** The same finding is logged at most once within this time. */
 const REPEAT_INTERVAL_MS = 600_000;
+/** Only the most urgent findings of a scan are logged, so that thousands of hanging holders do not flood the log. */
+const MAX_LOGGED_FINDINGS = 50;
+/** Refusals trigger a scan at most once within this time, because they are normal on a busy key. */
+const REFUSAL_SCAN_INTERVAL_MS = 30_000;
+/** The maximum number of keys whose first refusal is remembered. */
+const MAX_REFUSED_KEYS = 1_000;
 
 /** Receives each finding that is logged, together with the name of its lock service. */
 const findingChannel = channel('nestjs-locked:finding');
 
 /**
- * Logs the findings of a scanner, except those about jobs, and publishes the logged findings on the diagnostics channel
- * `nestjs-locked:finding`. Also starts a scan when a caller in this process times out after a long wait or loses a
- * lock, even if nobody has the dashboard open. Apart from these scans, this function sends no requests to the backend.
+ * Logs the findings of a scanner, except notices and those about jobs, and publishes the logged findings on the
+ * diagnostics channel `nestjs-locked:finding`. Also starts a scan when a caller in this process times out after a long
+ * wait or loses a lock, or when a key is refused again and again, even if nobody has the dashboard open. Apart from
+ * these scans, this function sends no requests to the backend.
  */
 export function logFindings(scanner: LockScanner): void {
   const { locks, name: service } = scanner;
   const logger = new Logger('LockDashboard');
   const loggedAtById = new Map<string, number>();
+  const isRepeatedRefusal = createRefusalDetector();
   let scanInProgress: Promise<void> | undefined;
   scanner.onScanCompleted = logNewFindings;
   locks.subscribe((event) => {
-    if (!shouldTriggerScan(event)) return;
+    if (!shouldTriggerScan(event) && !isRepeatedRefusal(event)) return;
     // Catch all errors, so that an unexpected report from another process cannot crash this process.
     scanInProgress ??= scanTwice()
       .catch((error: unknown) => logger.error(error))
@@ -47,12 +56,9 @@ export function logFindings(scanner: LockScanner): void {
     if (locks.isClosing) return;
     const now = performance.now();
     for (const [id, loggedAt] of loggedAtById) if (now - loggedAt >= REPEAT_INTERVAL_MS) loggedAtById.delete(id);
-    for (const finding of scanner.findings) {
-      const { keys, remedy, sentence } = finding;
-      // Identify a finding by its keys and its remedy, because the numbers in its sentence change between scans. A
-      // finding without keys may be about a process, so also use its sentence, without the digits.
-      const id = JSON.stringify([keys, remedy, keys.length === 0 && sentence.replace(/\d+/g, '')]);
-      if (loggedAtById.has(id) || finding.job !== undefined) continue;
+    for (const finding of scanner.findings.slice(0, MAX_LOGGED_FINDINGS)) {
+      const { id, job, remedy, sentence, severity } = finding;
+      if (loggedAtById.has(id) || job !== undefined || severity === 'notice') continue;
       loggedAtById.set(id, now);
       logger.warn(`${sentence} ${remedy}`);
       findingChannel.publish({ service, ...finding });
@@ -67,4 +73,27 @@ export function logFindings(scanner: LockScanner): void {
 function shouldTriggerScan(event: LockEvent): boolean {
   if (event.type === 'acquire-failed') return event.waitedMs >= LONG_WAIT_MS;
   return event.type === 'lost' && (event.reason === 'lease-expired' || event.reason === 'not-found');
+}
+
+/**
+ * Returns a function that says whether an event is the refusal of a key that was first refused at least `LONG_WAIT_MS`
+ * earlier. It says so at most once within `REFUSAL_SCAN_INTERVAL_MS`.
+ */
+function createRefusalDetector(): (event: LockEvent) => boolean {
+  const firstRefusedAt = new Map<string, number>();
+  let lastDetectedAt = -Infinity;
+  return (event) => {
+    if (event.type !== 'acquire-failed') return false;
+    if (!(event.error instanceof LockNotAcquiredError) || event.error.reason !== 'busy') return false;
+    const now = performance.now();
+    const firstAt = firstRefusedAt.get(event.key);
+    if (firstAt === undefined) {
+      if (firstRefusedAt.size === MAX_REFUSED_KEYS) firstRefusedAt.clear();
+      firstRefusedAt.set(event.key, now);
+      return false;
+    }
+    if (now - firstAt < LONG_WAIT_MS || now - lastDetectedAt < REFUSAL_SCAN_INTERVAL_MS) return false;
+    lastDetectedAt = now;
+    return true;
+  };
 }

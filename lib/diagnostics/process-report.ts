@@ -9,9 +9,15 @@ export const VERSION = '0.1.0';
 export const REPORT_PREFIX = 'report/';
 /** A report that has not been written for this long is ignored, although its record may last longer. */
 export const REPORT_LIFETIME_MS = 30_000;
+/** A report includes the refusals, losses and pauses that happened at most this long ago. */
+export const HISTORY_WINDOW_MS = 300_000;
+/** The duration of one bucket of `ProcessReport.activity`. */
+export const BUCKET_MS = 10_000;
+/** The maximum number of buckets of each figure. */
+export const BUCKET_COUNT = HISTORY_WINDOW_MS / BUCKET_MS;
 
 /** The size limit of a report. It is small, because each process writes its report every three seconds. */
-const MAX_REPORT_BYTES = 4_000;
+const MAX_REPORT_BYTES = 5_000;
 /** Versions of the package can read each other's reports if they have the same format version. */
 const FORMAT_VERSION = 1;
 
@@ -24,16 +30,26 @@ export interface ProcessReport {
   readonly version: string;
   /** The description of the process, which is also stored with its claims. */
   readonly owner: LockOwner;
+  /** A hash of the entry script and the root module. It hints at the application of a process without a name. */
+  readonly fingerprint?: string | undefined;
   /**
    * The callers that have waited for at least a second. Callers that hold other keys come first, and leader candidates
    * come last.
    */
   readonly waiting: readonly WaitingCaller[];
   /**
-   * The callers that hold a key. Keys with waiters in this process come first, followed by the keys that have been in
-   * use the longest.
+   * The callers that hold a key. Keys with waiters or refusals in this process come first, followed by the keys of
+   * leaders, and by the keys that have been in use the longest.
    */
   readonly holding: readonly HoldingCaller[];
+  /**
+   * The latest streak of each key that was refused in the last five minutes. The longest streak that has not ended
+   * comes first. Otherwise, the order is by the last refusal, the latest first.
+   */
+  readonly refusals: readonly ReportedRefusal[];
+  /** How many entries are missing from each list because of a limit. Leader candidates are not counted. */
+  readonly omitted: { readonly waiting: number; readonly holding: number; readonly refusals: number };
+  readonly activity: Activity;
   /** The locks that the process has lost in the last five minutes, the latest first. */
   readonly losses: readonly ReportedLoss[];
   /** How many locks were lost in the last five minutes with the reason `'lease-expired'` or `'not-found'`. */
@@ -54,6 +70,10 @@ export interface ProcessReport {
 
 /** The latest report of one process. */
 export interface ProcessSnapshot extends ProcessReport {
+  /** The ID of the report, which stays the same while the process keeps reporting. */
+  readonly id: string;
+  /** The version of the report's record, which changes with each write. */
+  readonly recordVersion: string;
   /**
    * The age of the report in milliseconds. The durations in the report are relative to the time when it was written.
    */
@@ -88,11 +108,30 @@ export interface HoldingCaller {
    * `release`.
    */
   readonly hasBody: boolean;
-  /**
-   * Whether the caller had no deadline for acquiring the lock (`waitMs: Infinity`). This is true for every leader, but
-   * can also be true for other callers.
-   */
-  readonly hasNoDeadline: boolean;
+  /** Whether the caller is a leader. It is recognized in the same way as a leader candidate. */
+  readonly isLeader: boolean;
+}
+
+/**
+ * A streak of calls that did not get a key because it was taken, including calls that were aborted while they waited. A
+ * minute without a refusal ends the streak. Skipped runs of jobs and refused calls of `reserve` are not counted.
+ */
+export interface ReportedRefusal {
+  readonly key: string;
+  /** The operation of a recently refused call. */
+  readonly operation?: string | undefined;
+  readonly count: number;
+  readonly firstAgoMs: number;
+  readonly lastAgoMs: number;
+}
+
+/** `held` and `waiting` are the last sample in a bucket. `refused` and `lost` count the events in a bucket. */
+export type FigureName = 'held' | 'waiting' | 'refused' | 'lost';
+
+/** The figures of a process in up to `BUCKET_COUNT` consecutive buckets, the oldest first. */
+export interface Activity extends Readonly<Record<FigureName, readonly number[]>> {
+  /** The time since the start of the last bucket. */
+  readonly newestAgoMs: number;
 }
 
 /** A lock that was lost `agoMs` milliseconds before the report was written. */
@@ -100,16 +139,28 @@ export interface ReportedLoss extends Loss {
   readonly agoMs: number;
 }
 
-const LIST_NAMES = ['waiting', 'holding', 'losses'] as const;
+const LIST_NAMES = ['waiting', 'holding', 'refusals', 'losses'] as const;
 type Lists = Pick<ProcessReport, (typeof LIST_NAMES)[number]>;
 
 /**
- * Serializes a report as JSON. Drops the list entries that do not fit into the size limit. Earlier entries have
- * priority.
+ * Serializes a report as JSON. Drops the list entries that do not fit into the size limit, and adds them to `omitted`.
+ * Earlier entries have priority.
  */
 export function serializeReport(report: ProcessReport): string {
-  const lists: { [Name in keyof Lists]: Lists[Name][number][] } = { waiting: [], holding: [], losses: [] };
-  const serialize = (): string => JSON.stringify({ format: FORMAT_VERSION, ...report, ...lists });
+  const lists: { [Name in keyof Lists]: Lists[Name][number][] } = {
+    waiting: [],
+    holding: [],
+    refusals: [],
+    losses: [],
+  };
+  const serialize = (): string => {
+    const omitted = {
+      waiting: report.omitted.waiting + countOrdinaryWaiters(report.waiting) - countOrdinaryWaiters(lists.waiting),
+      holding: report.omitted.holding + report.holding.length - lists.holding.length,
+      refusals: report.omitted.refusals + report.refusals.length - lists.refusals.length,
+    };
+    return JSON.stringify({ format: FORMAT_VERSION, ...report, ...lists, omitted });
+  };
   const maxLength = Math.max(...LIST_NAMES.map((name) => report[name].length));
   let bytes = Buffer.byteLength(serialize());
   // Add entries from the lists in round-robin order, so that one long list cannot use up all of the space.
@@ -125,20 +176,32 @@ export function serializeReport(report: ProcessReport): string {
   return serialize();
 }
 
-/**
- * Reads the current reports of all processes, in any order. Leaves out the reports that have an unknown format.
- *
- * @param options.onProgress Called for each record, because a listing may take several requests.
- */
+/** Counts the entries that are not leader candidates. */
+export function countOrdinaryWaiters(waiting: readonly WaitingCaller[]): number {
+  return waiting.filter(({ isLeaderCandidate }) => !isLeaderCandidate).length;
+}
+
+interface ReadOptions {
+  readonly includeOtherNamespaces?: boolean;
+  /** Called for each record, because a listing may take several requests. */
+  readonly onProgress?: () => void;
+  /** Called for each current report that has an unknown format. */
+  readonly onUnreadable?: () => void;
+}
+
+/** Reads the current reports of all processes, in any order. Leaves out the reports that have an unknown format. */
 export async function readReports(
   records: RecordStore,
-  { onProgress, ...options }: { readonly includeOtherNamespaces?: boolean; readonly onProgress?: () => void } = {},
+  { onProgress, onUnreadable, ...options }: ReadOptions = {},
 ): Promise<ProcessSnapshot[]> {
   const reports: ProcessSnapshot[] = [];
-  for await (const { value, ageMs, namespace } of records.list(REPORT_PREFIX, options)) {
+  for await (const { name, value, version, ageMs, namespace } of records.list(REPORT_PREFIX, options)) {
     onProgress?.();
-    const report = ageMs < REPORT_LIFETIME_MS ? parseReport(value) : undefined;
-    if (report !== undefined) reports.push({ ...report, ageMs, namespace });
+    if (ageMs >= REPORT_LIFETIME_MS) continue;
+    const report = parseReport(value);
+    const id = name.slice(REPORT_PREFIX.length);
+    if (report === undefined) onUnreadable?.();
+    else reports.push({ ...report, id, recordVersion: version, ageMs, namespace });
   }
   return reports;
 }

@@ -1,13 +1,19 @@
 import { clearInterval, setInterval } from 'node:timers';
+import { INTERNAL_KEY_PREFIX } from '../core/keys.js';
 import type { LockBackend } from '../core/lock-backend.interface.js';
 import type { LockContext } from '../core/lock-context.js';
 import { describeLeaseExpiry, LockLostError, wasPaused } from '../errors/lock-lost.error.js';
 import type { LockOwner } from '../core/lock-event.interface.js';
-import type { LocalQueue } from '../core/local-queue.js';
+import type { LocalWaiter } from '../core/local-claim.js';
 import type { LockManagerInternals } from '../core/lock-manager.js';
+import { isLeaderRequest } from '../core/options.js';
 import { overwriteRecord } from '../core/overwrite-record.js';
 import type { Loss, RecordedLoss } from '../core/runtime.js';
+import { ActivityHistory } from './activity-history.js';
+import { getFingerprint } from './fingerprint.js';
 import {
+  countOrdinaryWaiters,
+  HISTORY_WINDOW_MS,
   type HoldingCaller,
   type ProcessReport,
   REPORT_LIFETIME_MS,
@@ -16,6 +22,7 @@ import {
   type WaitingCaller,
   serializeReport,
 } from './process-report.js';
+import { RefusalHistory } from './refusal-history.js';
 
 /** The time between two polls. It is short, so that a late poll shows how long the event loop was blocked. */
 export const POLL_INTERVAL_MS = 500;
@@ -29,8 +36,8 @@ const MIN_REPORTED_WAIT_MS = 1_000;
 const MIN_REPORTED_PAUSE_MS = 5_000;
 /** The backend counts as slow if it takes this long to store a report. */
 export const SLOW_BACKEND_MS = 300;
-/** A report includes the pauses and losses that happened at most this long ago. */
-const HISTORY_WINDOW_MS = 300_000;
+/** New refusals make a report due at once, but at most once in this time. */
+const EARLY_REPORT_INTERVAL_MS = 2_000;
 /**
  * The maximum length of each list before serialization. A stored report has room for fewer entries than this, so
  * collecting more would be wasted work.
@@ -39,8 +46,22 @@ const MAX_ENTRIES = 40;
 
 /** The fields and methods of a lock service that the reporter uses. */
 interface ReportSource extends LockManagerInternals {
+  /** Returns whether the operation belongs to a job. A job whose lock is taken is skipped, which is normal. */
+  isJobOperation(operation: string): boolean;
   /** Logs a warning. */
   warn(text: string): void;
+}
+
+/** The callers of a lock service at one moment. */
+interface Callers {
+  /** All waiters that are worth reporting, in the order of the report. */
+  readonly waiting: readonly WaitingCaller[];
+  /** The first `MAX_ENTRIES` holders, in the order of the report. */
+  readonly holding: readonly HoldingCaller[];
+  /** The number of all held keys. */
+  readonly holdCount: number;
+  /** The number of held keys without the internal ones, and the number of waiters without the leader candidates. */
+  readonly figures: { readonly held: number; readonly waiting: number };
 }
 
 /**
@@ -63,10 +84,16 @@ export class ProcessReporter {
   /** How long the backend took to store each of the last two reports. */
   private latenciesMs: readonly number[] = [];
   private pauses: { readonly endedAt: number; readonly ms: number }[] = [];
+  private readonly refusals = new RefusalHistory();
+  /** Whether there are refusals that the other processes should learn of before the next regular report. */
+  private hasUrgentRefusals = false;
+  private lastEarlyReportAt = -Infinity;
+  private readonly activity: ActivityHistory;
   private writeInFlight: Promise<void> | undefined = undefined;
 
   constructor(private readonly source: ReportSource) {
     this.lastPollAt = source.runtime.clock.now();
+    this.activity = new ActivityHistory(this.lastPollAt);
   }
 
   /**
@@ -89,7 +116,7 @@ export class ProcessReporter {
   /** Stops polling and deletes the stored report. The lock service's `close` waits for the deletion. */
   stop(): void {
     const { pendingWork } = this.source.runtime;
-    this.poll();
+    this.logNewLosses();
     clearInterval(this.interval);
     if (this.reportId === undefined) return;
     pendingWork.add();
@@ -98,18 +125,13 @@ export class ProcessReporter {
       .then(() => pendingWork.done());
   }
 
-  /** Logs new losses, detects a pause of the process, and updates the report if it is due. */
+  /** Records new losses and refusals, detects a pause of the process, and updates the report if it is due. */
   poll(): void {
-    const { runtime, warn } = this.source;
-    // Run the overdue timers first, so that leases which expired during a pause are recorded as lost.
-    runtime.timers.runOverdue();
-    const now = runtime.clock.now();
-    const { losses } = runtime;
-    const newLosses = losses
-      .slice(losses.findIndex((loss) => loss === this.lastSeenLoss) + 1)
-      .filter(({ reason }) => reason !== 'closed');
-    this.lastSeenLoss = losses.at(-1);
-    if (newLosses.length > 0) warn(formatLossWarning(newLosses));
+    const newLosses = this.logNewLosses();
+    const now = this.source.runtime.clock.now();
+    this.activity.advanceTo(now);
+    this.activity.count('lost', newLosses.length);
+    this.recordRefusals(now);
     const pausedMs = now - this.lastPollAt - POLL_INTERVAL_MS;
     this.lastPollAt = now;
     this.pollsUntilReport -= 1;
@@ -120,19 +142,52 @@ export class ProcessReporter {
       this.pauses.push({ endedAt: now, ms: pausedMs });
       this.pollsUntilReport = 0;
     }
+    if (this.hasUrgentRefusals && now - this.lastEarlyReportAt >= EARLY_REPORT_INTERVAL_MS) {
+      this.lastEarlyReportAt = now;
+      this.pollsUntilReport = 0;
+    }
     if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined) this.updateReport(now);
   }
 
-  /** Writes a new report, or deletes the stored one if the service is idle and has no recent losses or pauses. */
+  /** Logs and returns the losses since the last call. */
+  private logNewLosses(): readonly RecordedLoss[] {
+    const { runtime, warn } = this.source;
+    // Run the overdue timers first, so that leases which expired during a pause are recorded as lost.
+    runtime.timers.runOverdue();
+    const { losses } = runtime;
+    const newLosses = losses
+      .slice(losses.findIndex((loss) => loss === this.lastSeenLoss) + 1)
+      .filter(({ reason }) => reason !== 'closed');
+    this.lastSeenLoss = losses.at(-1);
+    if (newLosses.length > 0) warn(formatLossWarning(newLosses));
+    return newLosses;
+  }
+
+  /** Moves the refusals that the core has counted into the history, except those of jobs and of internal keys. */
+  private recordRefusals(now: number): void {
+    const batch = this.source.runtime.refusals.take();
+    if (batch === undefined) return;
+    for (const [key, { operation, count }] of batch.byKey) {
+      const isSkippedJob = operation !== undefined && this.source.isJobOperation(operation);
+      if (isSkippedJob || key.startsWith(INTERNAL_KEY_PREFIX)) batch.byKey.delete(key);
+      else this.activity.count('refused', count);
+    }
+    this.activity.count('refused', batch.overflowCount);
+    if (this.refusals.add(batch, now)) this.hasUrgentRefusals = true;
+  }
+
+  /** Writes a new report, or deletes the stored one if the service is idle and has nothing recent to report. */
   private updateReport(now: number): void {
     const { owner, queues, runtime } = this.source;
     this.pollsUntilReport = POLLS_PER_REPORT;
+    this.hasUrgentRefusals = false;
+    this.refusals.removeExpired(now);
     if (owner === undefined) return;
     const report = this.createReport(now, owner);
-    const { losses, pauses } = report;
+    const { losses, pauses, refusals } = report;
     const isActive = queues.size > 0 || runtime.responseCount !== this.lastResponseCount;
     this.lastResponseCount = runtime.responseCount;
-    if (isActive || losses.length + pauses.count > 0) void this.sendReport(serializeReport(report));
+    if (isActive || losses.length + pauses.count + refusals.length > 0) void this.sendReport(serializeReport(report));
     else if (this.reportId !== undefined) void this.sendReport(undefined);
   }
 
@@ -177,10 +232,22 @@ export class ProcessReporter {
     const recentLosses = losses
       .filter(({ at, reason }) => reason !== 'closed' && now - at < HISTORY_WINDOW_MS)
       .toReversed();
+    const { waiting, holding, holdCount, figures } = this.collectCallers(now);
+    const refusals = this.refusals.list(now, MAX_ENTRIES);
+    this.activity.sample(figures);
     return {
       version: VERSION,
       owner,
-      ...this.collectCallers(now),
+      fingerprint: getFingerprint(),
+      waiting: waiting.slice(0, MAX_ENTRIES),
+      holding,
+      refusals,
+      omitted: {
+        waiting: countOrdinaryWaiters(waiting.slice(MAX_ENTRIES)),
+        holding: holdCount - holding.length,
+        refusals: this.refusals.size - refusals.length,
+      },
+      activity: this.activity.toActivity(now),
       losses: recentLosses.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
       lossCount: recentLosses.filter(({ reason }) => reason === 'lease-expired' || reason === 'not-found').length,
       pauses: { count: this.pauses.length, longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))) },
@@ -189,46 +256,54 @@ export class ProcessReporter {
     };
   }
 
-  private collectCallers(now: number): Pick<ProcessReport, 'waiting' | 'holding'> {
+  private collectCallers(now: number): Callers {
     const waiting: WaitingCaller[] = [];
     const contended: HoldingCaller[] = [];
-    const uncontended: HoldingCaller[] = [];
+    const leaders: HoldingCaller[] = [];
+    const others: HoldingCaller[] = [];
+    const figures = { held: 0, waiting: 0 };
+    let holdCount = 0;
     // The map iterates in insertion order, so the oldest queues come first.
     for (const queue of this.source.queues.values()) {
-      if (queue.size > 0) waiting.push(...this.collectWaiters(queue, now));
-      else if (uncontended.length === MAX_ENTRIES) continue;
+      const { key } = queue;
+      if (queue.size > 0) {
+        const waiters = queue.getWaiters();
+        waiting.push(...this.collectWaiters(key, waiters, now));
+        for (const { request } of waiters) if (!isLeaderRequest(request)) figures.waiting += 1;
+      }
       const lock = queue.holders.claims.first?.locks.first;
       if (lock === undefined || lock.isReleased) continue;
-      const { operation, hasBody, waitMs } = lock.request;
-      const heldMs = Math.round(now - lock.acquiredAt);
-      const list = queue.size > 0 ? contended : uncontended;
-      list.push({ key: queue.key, operation, heldMs, hasBody, hasNoDeadline: waitMs === Infinity });
+      holdCount += 1;
+      if (!key.startsWith(INTERNAL_KEY_PREFIX)) figures.held += 1;
+      const isLeader = isLeaderRequest(lock.request);
+      const list = queue.size > 0 || this.refusals.has(key) ? contended : isLeader ? leaders : others;
+      if (list !== contended && list.length === MAX_ENTRIES) continue;
+      const { operation, hasBody } = lock.request;
+      list.push({ key, operation, heldMs: Math.round(now - lock.acquiredAt), hasBody, isLeader });
     }
     const getPriority = ({ heldKeys, isLeaderCandidate }: WaitingCaller): number =>
       heldKeys.length > 0 ? 2 : Number(!isLeaderCandidate);
     return {
-      waiting: waiting
-        .toSorted((a, b) => getPriority(b) - getPriority(a) || b.waitingMs - a.waitingMs)
-        .slice(0, MAX_ENTRIES),
-      holding: [...contended.toSorted((a, b) => b.heldMs - a.heldMs), ...uncontended].slice(0, MAX_ENTRIES),
+      waiting: waiting.toSorted((a, b) => getPriority(b) - getPriority(a) || b.waitingMs - a.waitingMs),
+      holding: [...contended.toSorted((a, b) => b.heldMs - a.heldMs), ...leaders, ...others].slice(0, MAX_ENTRIES),
+      holdCount,
+      figures,
     };
   }
 
   /**
-   * Returns the waiters of a queue that are worth reporting: the first one, and all that hold other keys. Only callers
+   * Returns the waiters of a key that are worth reporting: the first one, and all that hold other keys. Only callers
    * that have waited for at least `MIN_REPORTED_WAIT_MS` are considered.
    */
-  private collectWaiters(queue: LocalQueue, now: number): WaitingCaller[] {
-    const waiters = queue.getWaiters().filter(({ startedAt }) => now - startedAt >= MIN_REPORTED_WAIT_MS);
-    return waiters.flatMap(({ context, startedAt, request }, index) => {
+  private collectWaiters(key: string, waiters: readonly LocalWaiter[], now: number): WaitingCaller[] {
+    const longWaiters = waiters.filter(({ startedAt }) => now - startedAt >= MIN_REPORTED_WAIT_MS);
+    return longWaiters.flatMap(({ context, startedAt, request }, index) => {
       const heldKeys = context === undefined ? [] : getHeldKeys(context, this.source.runtime.backend);
       if (index > 0 && heldKeys.length === 0) return [];
-      const { onLost, operation, waitMs } = request;
+      const { operation } = request;
       const waitingMs = Math.round(now - startedAt);
-      // `runAsLeader` sets `waitMs: Infinity` and `onLost: 'ignore'`. `waitMs` alone does not identify a leader
-      // candidate. Ordinary callers may also wait without a limit, and their long waits are a problem.
-      const isLeaderCandidate = waitMs === Infinity && onLost === 'ignore';
-      return [{ key: queue.key, operation, waitingMs, waiterCount: queue.size, heldKeys, isLeaderCandidate }];
+      const isLeaderCandidate = isLeaderRequest(request);
+      return [{ key, operation, waitingMs, waiterCount: waiters.length, heldKeys, isLeaderCandidate }];
     });
   }
 }

@@ -8,8 +8,8 @@ import {
 } from '../core/utils/validate-options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
+import { MAX_CATCH_UP_MS, MAX_JOB_NAME_BYTES } from '../job-records/job-record.js';
 import type { JobOptions, OnOneInstanceOptions, ScheduledJobOptions } from './job-options.interface.js';
-import { MAX_CATCH_UP_MS, MAX_JOB_NAME_BYTES } from './job-record.js';
 
 type Rules<Options> = Record<keyof Options, OptionRule>;
 

@@ -3,17 +3,17 @@ import type { LockManager } from '../core/lock-manager.js';
 import { parseOwner } from '../core/lock-owner.js';
 import type { Runtime } from '../core/runtime.js';
 import { isLockError } from '../errors/lock.error.js';
-import { formatTickName } from './cron-schedule.js';
-import type { JobDefinition } from './job-definition.interface.js';
-import { GRACE_PERIOD_MS, type JobRecord, type OutcomeEntry, type RunEntry } from './job-record.js';
-import type { Transition } from './job-transitions.js';
+import { GRACE_PERIOD_MS, type JobRecord, type OutcomeEntry, type RunEntry } from '../job-records/job-record.js';
 import {
   describeFutureCursor,
   describeOtherApplication,
   describeOtherSchedule,
   describeOutcome,
   describeOverdueTick,
-} from './job.messages.js';
+} from '../job-records/job.messages.js';
+import { formatTickName } from './cron-schedule.js';
+import type { JobDefinition } from './job-definition.interface.js';
+import type { Transition } from './job-transitions.js';
 import { SkipMonitor } from './skip-monitor.js';
 
 /** For this long, two schedules of one job count as a deploy. */

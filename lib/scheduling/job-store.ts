@@ -4,7 +4,7 @@ import type { Runtime } from '../core/runtime.js';
 import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { sleep } from '../core/utils/sleep.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { JOB_PREFIX, type JobRecord, parseJobRecord, type RunEntry } from './job-record.js';
+import { JOB_PREFIX, type JobRecord, parseJobRecord, type RunEntry } from '../job-records/job-record.js';
 import { findWrittenPart, isOlder, type Transition, type Writer } from './job-transitions.js';
 
 /** Each conflict means that another replica has made progress, so this limit only guards against a faulty backend. */
@@ -20,6 +20,8 @@ export interface JobStoreDelegate {
   /** Returns the record to write if the stored one is missing or lost. `lastSeen` is undefined for a new job. */
   createOrRepair(lastSeen: JobRecord | undefined, writer: Writer): Transition;
   getTtlMs(record: JobRecord): number;
+  /** Returns the `nextTick` with which a record is written. */
+  getNextTick(record: JobRecord): number | undefined;
   /** Called with each intact record that was read or written. */
   onRecord(record: JobRecord): void;
   /** Called once for each transition that this replica has written. */
@@ -134,7 +136,8 @@ export class JobStore {
   }
 
   private write({ record }: Transition, version: string | undefined): Promise<RecordWriteResult> {
-    const content = { value: JSON.stringify(record), ttlMs: this.delegate.getTtlMs(record) };
+    const value = JSON.stringify({ ...record, nextTick: this.delegate.getNextTick(record) });
+    const content = { value, ttlMs: this.delegate.getTtlMs(record) };
     return this.send(() => this.runtime.backend.records.write(this.recordName, content, version));
   }
 

@@ -3,12 +3,20 @@
  * one, or undefined if there is nothing to write. `JobStore` does the writing.
  */
 import type { TickOutcome } from '../core/lock-event.interface.js';
+import {
+  GRACE_PERIOD_MS,
+  type JobRecord,
+  LATEST_OUTCOME_COUNT,
+  type OutcomeEntry,
+  type RunEntry,
+  TRAIL_LETTERS,
+} from '../job-records/job-record.js';
 import type { CronSchedule } from './cron-schedule.js';
-import { GRACE_PERIOD_MS, type JobRecord, type OutcomeEntry, type RunEntry } from './job-record.js';
 
-/** The limits of the two lists keep a record below `MAX_RECORD_BYTES`. */
+/** The limits of the lists keep a record below `MAX_RECORD_BYTES`. */
 export const MAX_RUNNING = 40;
-const MAX_RECENT = { latest: 5, olderProblems: 3 };
+const MAX_OLDER_PROBLEMS = 3;
+const MAX_TRAIL_LENGTH = 15;
 
 /** The replica that decides. */
 export interface Writer {
@@ -129,11 +137,14 @@ export function setSchedule(record: JobRecord, schedule: string | null): Transit
 /**
  * Records the outcome of a run whose method was called. It replaces an earlier outcome of that run, such as 'crashed'.
  * The writer has already reported the outcome.
+ *
+ * @param errorText The description of the error, if the run has failed.
  */
-export function finishRun(record: JobRecord, result: OutcomeEntry): Transition {
+export function finishRun(record: JobRecord, result: OutcomeEntry, errorText?: string): Transition {
   const running = record.running.filter(({ id }) => id !== result.id);
-  const recent = trimRecent([result, ...record.recent.filter((entry) => !isSameRun(entry, result))]);
-  return addEntries({ ...record, running, recent }, [], []);
+  const lastError = errorText === undefined ? record.lastError : { id: result.id, text: errorText };
+  const outcomes = addOutcomes(record, [result], (entry) => !isSameRun(entry, result));
+  return addEntries({ ...record, ...outcomes, running, lastError }, [], []);
 }
 
 /** Records that the writer has not called the method for its run, unless the run already has an outcome. */
@@ -204,6 +215,8 @@ export function repairRecord(
     epochStartedAt: Math.max(writer.now, lastSeen.epochStartedAt + 1),
     running: lastSeen.running.filter(isOwn),
     recent: lastSeen.recent,
+    trail: lastSeen.trail,
+    lastError: lastSeen.lastError,
   };
   const runs = lastSeen.running.filter((run) => !isOwn(run)).map((run) => ({ ...run, outcome: 'unknown' as const }));
   const ticks = plan ? summarizeTicks('unknown', plan.schedule, getAccountedUntil(lastSeen, plan), cursor, writer) : [];
@@ -261,14 +274,28 @@ function isSameRun(a: RunEntry, b: RunEntry): boolean {
 
 function addEntries(record: JobRecord, started: readonly RunEntry[], toReport: readonly OutcomeEntry[]): Transition {
   const running = [...record.running, ...started];
-  const recent = trimRecent([...toReport.toReversed(), ...record.recent]);
-  return { record: { ...record, revision: record.revision + 1, running, recent }, started, toReport };
+  const outcomes = addOutcomes(record, toReport.toReversed());
+  return { record: { ...record, ...outcomes, revision: record.revision + 1, running }, started, toReport };
+}
+
+/** Puts outcomes at the start of `recent`, and notes in `trail` those that are no longer among the latest. */
+function addOutcomes(
+  { recent, trail = '' }: JobRecord,
+  added: readonly OutcomeEntry[],
+  isKept: (entry: OutcomeEntry) => boolean = () => true,
+): Pick<JobRecord, 'recent' | 'trail'> {
+  const displaced = [...added, ...recent.slice(0, LATEST_OUTCOME_COUNT).filter(isKept)].slice(LATEST_OUTCOME_COUNT);
+  const letters = displaced.map(({ outcome }) => TRAIL_LETTERS[outcome]).join('');
+  return {
+    recent: trimRecent([...added, ...recent.filter(isKept)]),
+    trail: (letters + trail).slice(0, MAX_TRAIL_LENGTH),
+  };
 }
 
 /** Keeps some older problems too, because a frequent job would displace them before anyone has seen them. */
 function trimRecent(entries: readonly OutcomeEntry[]): readonly OutcomeEntry[] {
   const problems = entries
-    .slice(MAX_RECENT.latest)
+    .slice(LATEST_OUTCOME_COUNT)
     .filter(({ outcome }) => !['completed', 'skipped'].includes(outcome));
-  return [...entries.slice(0, MAX_RECENT.latest), ...problems.slice(0, MAX_RECENT.olderProblems)];
+  return [...entries.slice(0, LATEST_OUTCOME_COUNT), ...problems.slice(0, MAX_OLDER_PROBLEMS)];
 }

@@ -7,10 +7,10 @@ import type { Runtime } from '../core/runtime.js';
 import { onAbort } from '../core/utils/abort.js';
 import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { sleep } from '../core/utils/sleep.js';
+import { GRACE_PERIOD_MS, type JobRecord, type RunEntry } from '../job-records/job-record.js';
 import { CrashDetector, POLL_INTERVAL_MS } from './crash-detector.js';
 import type { CronSchedule } from './cron-schedule.js';
 import type { JobDefinition } from './job-definition.interface.js';
-import { GRACE_PERIOD_MS, type JobRecord, type RunEntry } from './job-record.js';
 import { isConfigError, JobReporter } from './job-reporter.js';
 import { type Decision, JobStore } from './job-store.js';
 import {
@@ -117,6 +117,7 @@ export class Job {
     this.store = new JobStore(runtime, definition.name, ownerText, {
       createOrRepair: (lastSeen, writer) => this.createOrRepair(lastSeen, writer),
       getTtlMs: (record) => this.getTtlMs(record),
+      getNextTick: (record) => this.getNextTick(record),
       onRecord: (record) => this.observe(record),
       onWritten: (transition) => this.reporter.reportTransition(transition),
       onError: (error) => this.reporter.reportError(error),
@@ -397,6 +398,14 @@ export class Job {
     if (schedule === null) return RECORD_TTL_MS.stopped;
     const { now } = this;
     return RECORD_TTL_MS[(this.plan?.schedule.getNextTick(now) ?? now) - now > RARE_JOB_MS ? 'rare' : 'normal'];
+  }
+
+  private getNextTick({ schedule, cursor, nextTick }: JobRecord): number | undefined {
+    if (schedule === null || this.definition.timing.kind !== 'cron') return undefined;
+    // A replica that is shutting down, or that has another schedule, cannot calculate the tick.
+    if (this.plan?.schedule.name !== schedule) return nextTick;
+    const tick = this.plan.schedule.getNextTick(cursor);
+    return Number.isFinite(tick) ? tick : undefined;
   }
 
   /** Returns false if the timers have ended. Without a scheduler, the timer keeps the process alive. */

@@ -4,8 +4,8 @@ import { withTimeout } from '../core/backend-call.js';
 import { INTERNALS } from '../core/internals.js';
 import { LockManager } from '../core/lock-manager.js';
 import { runLocked } from '../invocation/run-locked.js';
+import { GRACE_PERIOD_MS } from '../job-records/job-record.js';
 import { jobOperations } from './job-operations.js';
-import { GRACE_PERIOD_MS } from './job-record.js';
 import { type Run, SHUTDOWN_DELAY_MS } from './job.js';
 import { SkipMonitor } from './skip-monitor.js';
 

@@ -3,7 +3,7 @@ import { overwriteRecord } from '../core/overwrite-record.js';
 import type { RecordContent } from '../core/record-store.interface.js';
 import type { Runtime } from '../core/runtime.js';
 import { sleep } from '../core/utils/sleep.js';
-import { getRunRecordName, HEARTBEAT_TIMEOUT_MS, type RunEntry } from './job-record.js';
+import { getRunRecordName, HEARTBEAT_TIMEOUT_MS, type RunEntry } from '../job-records/job-record.js';
 
 const HEARTBEAT_INTERVAL_MS = 2_500;
 

@@ -15,7 +15,7 @@
  * _getNextDateFrom                               CronTime of cron 2  rejecting `@nestjs/schedule` 3 and older
  */
 import type { ModulesContainer } from '@nestjs/core';
-import { GRACE_PERIOD_MS } from './job-record.js';
+import { GRACE_PERIOD_MS } from '../job-records/job-record.js';
 import type { JobTiming } from './job.js';
 import { type CronTime, type CronSchedule, createCronSchedule, getTimeZone } from './cron-schedule.js';
 import { onAbort } from '../core/utils/abort.js';

@@ -5,11 +5,15 @@ import type { LockOwner } from '../core/lock-event.interface.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { parseOwner } from '../core/lock-owner.js';
 import { formatDuration } from '../errors/messages.js';
-import { parseSkipRecord, type SkipRecord, SKIPS_PREFIX } from './job-record.js';
-import { SHARED_NAME_REMEDY } from './job.messages.js';
+import {
+  areSkipsRepeated,
+  parseSkipRecord,
+  REPEATED_SKIP_COUNT,
+  type SkipRecord,
+  SKIPS_PREFIX,
+} from '../job-records/job-record.js';
+import { HANGING_RUN_REMEDY, SHARED_NAME_REMEDY } from '../job-records/job.messages.js';
 
-/** A run that has caused this many skips may hang. */
-export const REPEATED_SKIP_COUNT = 3;
 /** The skip record outlasts the time between two ticks of a weekly job. */
 const SKIP_RECORD_TTL_MS = 8 * 86_400_000;
 
@@ -21,8 +25,9 @@ export type BlockingRun = Pick<QueueEntry, 'id' | 'since' | 'owner'>;
 
 /**
  * Reports the skipped ticks of one job. A single skip is normal, but a run that hangs makes the job skip for ever. So
- * the monitor counts the skips that each run causes, and warns at 3, 6, 12 and so on. The replicas share the count in
- * the skip record, which the dashboard reads too.
+ * the monitor counts the skips that each run causes, and warns at 3, 6, 12 and so on. It also warns at the first two
+ * skips if the run is older than an hour. The replicas share the count in the skip record, which the dashboard reads
+ * too.
  */
 export class SkipMonitor {
   /** The last run that caused a skip in this process, and its count. It is used if the record cannot be read. */
@@ -48,6 +53,7 @@ export class SkipMonitor {
     const since = holder?.since;
     const ranMs = since && Math.max(0, clock.wall() - since);
     const count = holder === undefined ? 0 : await this.countSkip(holder, plannedAt !== undefined);
+    const isRepeatedSkip = areSkipsRepeated({ count, since }, clock.wall());
     events.emit({
       type: 'tick',
       key: job,
@@ -59,7 +65,7 @@ export class SkipMonitor {
       owner,
       count: 1,
       firstPlannedAt: undefined,
-      isRepeatedSkip: count >= REPEATED_SKIP_COUNT,
+      isRepeatedSkip,
     });
     const tickText = plannedAt === undefined ? '' : ` of ${plannedAt.toISOString()}`;
     const earlierRunText = since === undefined ? 'an earlier run' : `the run of ${new Date(since).toISOString()}`;
@@ -67,7 +73,8 @@ export class SkipMonitor {
     const durationText = ranMs ? `, for ${formatDuration(ranMs)} now` : '';
     const reason = `${earlierRunText} is still going on${locationText}${durationText}`;
     const message = `Skipped \`${job}\`${tickText}, because ${reason}.`;
-    if (isWarningDue(count)) this.logger.warn(`${message} That run has caused ${count} skips. ${HANGING_RUN_REMEDY}`);
+    const countText = `That run has caused ${count} ${count === 1 ? 'skip' : 'skips'}.`;
+    if (isRepeatedSkip && isWarningDue(count)) this.logger.warn(`${message} ${countText} ${HANGING_RUN_REMEDY}`);
     else this.logger.log(message);
     this.warnIfOtherApplication(owner);
   }
@@ -108,12 +115,7 @@ export class SkipMonitor {
   }
 }
 
-/** What to do about a run that keeps causing skips. Used by the log and the lock dashboard. */
-export const HANGING_RUN_REMEDY =
-  'If it hangs, restart its replica, and look for what it waited for, such as a request without a timeout. ' +
-  'If it is only slow, schedule the job less often.';
-
-/** Returns whether the count is 3, 6, 12 and so on, so that a frequent job does not flood the log. */
+/** Returns whether the count is 1, 2, 3, 6, 12 and so on, so that a frequent job does not flood the log. */
 function isWarningDue(count: number): boolean {
-  return count >= REPEATED_SKIP_COUNT && Number.isInteger(Math.log2(count / REPEATED_SKIP_COUNT));
+  return count < REPEATED_SKIP_COUNT || Number.isInteger(Math.log2(count / REPEATED_SKIP_COUNT));
 }

@@ -7,9 +7,10 @@ import type { Runtime } from '../core/runtime.js';
 import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { sleep } from '../core/utils/sleep.js';
 import { isLockError } from '../errors/lock.error.js';
+import { describeError } from '../job-records/describe-error.js';
+import { GRACE_PERIOD_MS, type RunEntry } from '../job-records/job-record.js';
 import { POLL_INTERVAL_MS } from './crash-detector.js';
 import type { JobDefinition } from './job-definition.interface.js';
-import { GRACE_PERIOD_MS, type RunEntry } from './job-record.js';
 import type { JobReporter } from './job-reporter.js';
 import type { Decision, JobStore } from './job-store.js';
 import { cancelRun, finishRun, isLatestAttempt } from './job-transitions.js';
@@ -77,14 +78,19 @@ export class TickRunner {
         async (lock) => {
           const startedAt = runtime.clock.now();
           let outcome: TickOutcome = 'failed';
+          let errorText: string | undefined;
           try {
             const returnValue = await run.call(lock);
             outcome = run.wasSkipped() ? 'skipped' : 'completed';
             return returnValue;
+          } catch (error) {
+            // With `owner: false`, the application wants no details about its processes in the backend.
+            errorText = describeError(error, { includeMessage: this.locks[INTERNALS].owner !== undefined });
+            throw error;
           } finally {
             const result = { ...entry, outcome, ranMs: Math.round(runtime.clock.now() - startedAt) };
             if (outcome !== 'skipped') this.reporter.reportOutcome(result);
-            recordOutcome = (record) => finishRun(record, result);
+            recordOutcome = (record) => finishRun(record, result, errorText);
           }
         },
       );

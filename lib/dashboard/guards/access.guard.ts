@@ -1,21 +1,24 @@
 import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
-import { type CanActivate, type ExecutionContext, ForbiddenException, Inject, Injectable } from '@nestjs/common';
-import type { ModuleRef } from '@nestjs/core';
-import { validateDashboardOptions, type LockDashboardOptions } from '../lock-dashboard.options.js';
-
-/** An Express or Fastify request. */
-export type FrameworkRequest = IncomingMessage & {
-  /** Early Nest 10 releases use a version of Fastify that lacks this property and has only `url`. */
-  readonly originalUrl?: string;
-  readonly body?: unknown;
-  /**
-   * The IP address of the client. Behind a proxy, it is the user's address only if the application trusts the proxy.
-   */
-  readonly ip?: string;
-  /** The authenticated user, if a guard or a middleware of the application has set it. */
-  user?: unknown;
-};
+import {
+  type CanActivate,
+  type ExecutionContext,
+  ForbiddenException,
+  Inject,
+  Injectable,
+  Logger,
+  type OnApplicationBootstrap,
+} from '@nestjs/common';
+import { ApplicationConfig, type ModuleRef } from '@nestjs/core';
+import { INTERNALS } from '../../core/internals.js';
+import {
+  validateDashboardOptions,
+  type LockDashboardExtras,
+  type LockDashboardOptions,
+} from '../lock-dashboard.options.js';
+import { LockDashboardService } from '../lock-dashboard.service.js';
+import { BasicAuthGuard } from './basic-auth.guard.js';
+import type { FrameworkRequest } from './framework-request.interface.js';
 
 /** The injection token of the `AccessConfig`. */
 export const ACCESS_CONFIG = 'LOCK_DASHBOARD_ACCESS';
@@ -23,15 +26,21 @@ export const ACCESS_CONFIG = 'LOCK_DASHBOARD_ACCESS';
 interface AccessConfig {
   readonly hosts: readonly string[];
   readonly guard: CanActivate | undefined;
+  readonly decorators: LockDashboardExtras['decorators'];
 }
 
 /** Validates the dashboard options, and instantiates the `guard` option if it is a class. */
-export async function createAccessConfig(options: LockDashboardOptions, moduleRef: ModuleRef): Promise<AccessConfig> {
-  validateDashboardOptions(options);
+export async function createAccessConfig(
+  options: LockDashboardOptions,
+  decorators: LockDashboardExtras['decorators'],
+  moduleRef: ModuleRef,
+): Promise<AccessConfig> {
+  validateDashboardOptions(options, decorators);
   const { guard, hosts = [] } = options;
   return {
     hosts: hosts.map(parseHostName),
     guard: typeof guard === 'function' ? await moduleRef.create(guard) : guard,
+    decorators,
   };
 }
 
@@ -45,21 +54,45 @@ export async function createAccessConfig(options: LockDashboardOptions, moduleRe
  * `@UseGuards`, because a factory may return it after Nest has read the guards of the controller.
  */
 @Injectable()
-export class AccessGuard implements CanActivate {
-  constructor(@Inject(ACCESS_CONFIG) private readonly config: AccessConfig) {}
+export class AccessGuard implements CanActivate, OnApplicationBootstrap {
+  constructor(
+    @Inject(ACCESS_CONFIG) private readonly config: AccessConfig,
+    @Inject(LockDashboardService) private readonly dashboardService: LockDashboardService,
+    @Inject(ApplicationConfig) private readonly application: ApplicationConfig,
+  ) {}
+
+  /** Says how to pass a global guard, because its 401 or 403 in the browser does not show what to change. */
+  onApplicationBootstrap(): void {
+    const { application, config } = this;
+    const globalGuardCount = application.getGlobalGuards().length + application.getGlobalRequestGuards().length;
+    if (globalGuardCount === 0 || config.decorators !== undefined) return;
+    new Logger('LockDashboard').log(
+      'The global guards of the application also apply to the lock dashboard, and a browser sends no bearer token. ' +
+        'If they reject the page, set decorators: [Public()] and guard: basicAuth({ user, password }) in ' +
+        'LockDashboardModule. To hide this message, set decorators: []',
+    );
+  }
 
   canActivate(context: ExecutionContext): ReturnType<CanActivate['canActivate']> {
     const { guard, hosts } = this.config;
-    const { headers } = context.switchToHttp().getRequest<IncomingMessage>();
-    const name = parseHostName(headers.host ?? String(headers[':authority'] ?? ''));
-    const isAlwaysAllowed = name === 'localhost' || name.endsWith('.localhost') || isIP(name) !== 0;
-    if (isAlwaysAllowed || hosts.includes(name)) return guard === undefined || guard.canActivate(context);
-    const quoted = JSON.stringify(name);
-    throw new ForbiddenException(
-      `The lock dashboard does not know the host ${quoted}. If it is a name of your application, add it to the ` +
-        `options of LockDashboardModule: hosts: [${quoted}]`,
-    );
+    const request = context.switchToHttp().getRequest<FrameworkRequest>();
+    assertKnownHost(request, hosts);
+    const [scanner] = this.dashboardService.scanners;
+    if (guard instanceof BasicAuthGuard && scanner !== undefined)
+      return guard.prepare(request, scanner.locks[INTERNALS].runtime).then(() => guard.canActivate(context));
+    return guard === undefined || guard.canActivate(context);
   }
+}
+
+function assertKnownHost({ headers }: IncomingMessage, hosts: readonly string[]): void {
+  const name = parseHostName(headers.host ?? String(headers[':authority'] ?? ''));
+  const isAlwaysAllowed = name === 'localhost' || name.endsWith('.localhost') || isIP(name) !== 0;
+  if (isAlwaysAllowed || hosts.includes(name)) return;
+  const quoted = JSON.stringify(name);
+  throw new ForbiddenException(
+    `The lock dashboard does not know the host ${quoted}. If it is a name of your application, add it to the ` +
+      `options of LockDashboardModule: hosts: [${quoted}]`,
+  );
 }
 
 /** Returns the host name without the port and without IPv6 brackets, or an empty string if `host` is invalid. */

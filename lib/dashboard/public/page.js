@@ -2,10 +2,30 @@
 const RETRY_DELAY_MS = 2_000;
 const TIMEOUT_MS = 10_000;
 const INVISIBLE_CHARACTERS = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
+const MAX_LINKS = 5;
+const PLOT_WIDTH = 300;
+const PLOT_HEIGHT = 40;
 
-/** The latest view model from the server. See view-model.ts for its fields. */
+/** A figure with `isCount` counts events in five minutes. The others are current values. */
+const FIGURES = [
+  { name: 'held', title: 'Held', isCount: false },
+  { name: 'waiting', title: 'Waiting', isCount: false },
+  { name: 'refused', title: 'Refused', isCount: true },
+  { name: 'lost', title: 'Lost', isCount: true },
+];
+
+const CIRCLE = 'M12 2.5a9.5 9.5 0 1 0 0 19a9.5 9.5 0 0 0 0-19z';
+/** The SVG path of each state and severity. Their shapes differ, because not everyone can tell their colors apart. */
+const ICONS = {
+  critical: 'M8 2.5h8L21.5 8v8L16 21.5H8L2.5 16V8zM12 7.5v5.5M12 16.5v.1',
+  warning: 'M12 3l10 17.5H2zM12 10v4M12 17.2v.1',
+  notice: `${CIRCLE}M12 11.5v5M12 7.8v.1`,
+  incomplete: `${CIRCLE}M9.3 9.6a2.7 2.7 0 1 1 4 2.4c-.8.5-1.3.9-1.3 1.7M12 16.9v.1`,
+  ok: `${CIRCLE}M7.8 12.3l2.9 2.9l5.5-5.9`,
+};
+
+/** The latest view model from the server. See `ViewModel` in survey.interface.ts for its fields. */
 let state;
-let receivedAt;
 /** The message about the result of the last force-release. */
 let notice = '';
 let pollTimer;
@@ -14,6 +34,9 @@ let isAccessDenied = false;
 let releaseTarget;
 
 // Requests to the server.
+
+/** The server has answered with status 429, for example because someone is guessing passwords. */
+class TooManyRequestsError extends Error {}
 
 /**
  * Sends a request and returns the parsed response, or undefined if access is denied. All requests use POST, because
@@ -32,39 +55,49 @@ async function post(path, body) {
     const { message = '' } = await response.json().catch(() => ({}));
     return showAccessDenied(message);
   }
+  if (response.status === 429) throw new TooManyRequestsError('The application gets too many requests. Try again.');
   const result = await response.json();
   if (!response.ok) throw new Error(result.message ?? `The server answered with status ${response.status}.`);
   return result;
 }
 
-/** Fetches and renders the current state, and schedules the next poll. Polling stops while the page is hidden. */
+/**
+ * Fetches and renders the current state, and schedules the next poll. Polling stops while the page is hidden. Returns
+ * whether it has rendered a new state.
+ */
 async function poll() {
   let pollDelayMs = RETRY_DELAY_MS;
+  let isRendered = false;
   clearTimeout(pollTimer);
-  if (isAccessDenied) return;
-  if (document.hidden) return markOutdated('This page was not visible.');
+  if (isAccessDenied) return false;
+  if (document.hidden) {
+    markOutdated('this page was not visible');
+    return false;
+  }
   const requestedView = location.hash + prefixInput.value;
   try {
     const result = await post('state', { prefix: prefixInput.value, ...getSelectedKey() });
-    if (result === undefined) return;
     // Discard the response if the user has changed the filter or the selected key meanwhile.
-    if (requestedView !== location.hash + prefixInput.value) return;
+    if (result === undefined || requestedView !== location.hash + prefixInput.value) return false;
     ({ pollDelayMs, state } = result);
-    receivedAt = Date.now();
-    document.body.classList.remove('outdated');
-    render('connection', 'Live');
     renderState();
-  } catch {
-    markOutdated('The application does not answer.');
+    isRendered = true;
+  } catch (error) {
+    const isLimited = error instanceof TooManyRequestsError;
+    markOutdated(isLimited ? 'the application gets too many requests' : 'the application does not answer');
   }
   clearTimeout(pollTimer);
   pollTimer = setTimeout(poll, pollDelayMs);
+  return isRendered;
 }
 
+/** Replaces the headline, because an old "Nothing is wrong" may no longer be true. */
 function markOutdated(reason) {
+  if (isAccessDenied) return;
   document.body.classList.add('outdated');
-  const since = receivedAt === undefined ? '' : ` The page shows the locks as they were at ${formatTime(receivedAt)}.`;
-  render('connection', `${reason}${since}`);
+  render('connection', 'Not live');
+  const details = state === undefined ? [] : [`The page shows the locks as they were at ${formatTime(state.now)}.`];
+  renderVerdict('incomplete', `Not known: ${reason}.`, details, 0);
 }
 
 /** Removes all data from the page and stops polling, because the user is not, or no longer, authorized. */
@@ -102,147 +135,270 @@ function decodeLeniently(text) {
 // The sections of the page.
 
 function renderState() {
-  const { length } = state.findings;
-  document.title = length === 0 ? 'Locks' : `(${length}) Locks`;
-  render('diagnosis', ...buildDiagnosisSection(state));
-  render('keys', ...buildKeysSection(state.keys));
-  getElement('jobs').hidden = state.runs.length === 0;
-  render('jobs', createElement('h2', {}, 'Jobs'), buildRunsSection(state.runs));
-  render('processes', buildProcessesSection(state.processes));
-  getElement('queue').hidden = location.hash.length < 2;
-  render('queue', ...buildQueueSection(state.queue));
+  const { figures, findings, gaps, headline, jobs, keys, now, processes, queue } = state;
+  const problems = findings.filter(({ severity }) => severity !== 'notice');
+  document.body.classList.remove('outdated', 'empty');
+  render('connection', span('live', 'Live'), ' ', createTime(now, formatTime(now)));
+  const details = gaps.map(({ sentence }) => sentence);
+  // Without this line, the gaps could be taken for the problems that the headline counts.
+  if (details.length > 0 && problems.length > 0) details.unshift('Some things could not be checked:');
+  renderVerdict(state.state, headline, details, problems.length);
+  render('figures', ...FIGURES.map((figure) => buildFigure(figure, figures[figure.name])));
+  render('diagnosis', createElement('ol', {}, ...findings.map(buildFinding)));
+  getElement('diagnosis').hidden = findings.length === 0;
+  render('queue', ...buildQueueSection(queue));
+  getElement('queue').hidden = getSelectedKey().key === undefined;
+  render('keys-count', formatShare(keys.rows.length, keys.matching, 'key', keys.isTruncated));
+  render('keys', buildKeysTable(keys.rows));
+  render('jobs-count', formatShare(jobs.rows.length, jobs.total, 'job', false));
+  render('jobs', buildJobsTable(jobs.rows));
+  render('processes', buildProcessesTable(processes));
 }
 
-function buildDiagnosisSection({ findings, keys: { total, checked } }) {
-  const list = findings.map(({ keys, remedy, sentence, service }) => {
-    const links = keys
-      .slice(0, 5)
-      .map((key) => createElement('a', { href: buildKeyLink({ service, key }), class: 'key' }, escapeInvisible(key)));
-    return createElement(
-      'li',
-      { class: 'finding' },
-      createElement('strong', {}, `${escapeInvisible(sentence)}${formatServiceSuffix(service)}`),
-      createElement('p', {}, escapeInvisible(remedy)),
-      ...links.flatMap((link) => [link, ' ']),
-    );
-  });
-  if (list.length === 0) list.push(createElement('li', {}, `Nothing is wrong. ${formatCount(total, 'key')} locked.`));
-  const progress = `Checked ${checked.toLocaleString('en')} of ${formatCount(total, 'key')}.`;
-  return [
-    createElement('ol', {}, ...list),
-    ...(checked < total ? [createElement('p', { class: 'muted' }, progress)] : []),
-  ];
+/** Renders the band at the top of the page, and the title of the tab. */
+function renderVerdict(level, headline, details, problemCount) {
+  document.title = level === 'ok' ? 'Locks' : `(${problemCount === 0 ? '?' : problemCount}) Locks`;
+  getElement('state').dataset.state = level;
+  render('state-icon', createIcon(level));
+  render('headline', headline);
+  render('gaps', ...details.map((sentence) => createElement('li', {}, ...buildSentence(sentence))));
 }
 
-function buildKeysSection({ isTruncated, matching, rows }) {
-  if (rows.length === 0) return [createElement('p', { class: 'muted' }, 'No such key is locked.')];
-  const summary = `${rows.length} of ${isTruncated ? 'more than ' : ''}${formatCount(matching, 'key')}`;
-  const table = rows.map(({ holder, isHanging, key, service, waiters }) => [
+function buildFigure({ isCount, name, title }, { points, value }) {
+  const peak = Math.max(isCount ? 0 : value, ...points);
+  const label = isCount
+    ? `${title}: ${formatNumber(value)} in five minutes, at most ${formatNumber(peak)} in 10 s`
+    : `${title}: ${formatNumber(value)} now, at most ${formatNumber(peak)} in five minutes`;
+  const peakText = peak === 0 ? '' : `max ${formatNumber(peak)}${isCount ? ' in 10 s' : ''}`;
+  // The scale starts at 0, and leaves room for the width of the line.
+  const heights = points.map((point) => (point / Math.max(1, peak)) * (PLOT_HEIGHT - 2));
+  const plot = createSvgElement(
+    'svg',
+    {
+      class: 'plot',
+      role: 'img',
+      'aria-label': label,
+      viewBox: `0 0 ${PLOT_WIDTH} ${PLOT_HEIGHT}`,
+      preserveAspectRatio: 'none',
+    },
+    ...(isCount ? buildBars(heights) : buildLine(heights)),
+  );
+  return createElement(
+    'div',
+    { class: 'card figure', 'data-figure': name },
     createElement(
-      'a',
-      { href: buildKeyLink({ service, key }), class: 'key', title: escapeInvisible(key) },
-      escapeInvisible(key),
+      'div',
+      { class: 'spread' },
+      createElement('h2', {}, title),
+      span('muted', isCount ? 'last 5 min' : 'now'),
     ),
-    waiters === 0 ? '' : waiters.toLocaleString('en'),
-    holder === undefined ? '' : `${formatCaller(holder)}${holder.isLeader ? ' (leader)' : ''}`,
-    holder?.durationMs === undefined ? '' : formatDuration(holder.durationMs),
-    `${isHanging ? 'hangs' : ''}${formatServiceSuffix(service)}`,
-  ]);
-  return [
-    createElement('p', { class: 'muted' }, summary),
-    createTable(['Key', 'Waiting', 'Held by', 'Held for', ''], table),
-  ];
-}
-
-function buildRunsSection(runs) {
-  const rows = runs.map(({ job, attemptNumber, outcome, process = '', ranMs, service, tick }, index) => [
-    job === runs[index - 1]?.job
-      ? ''
-      : createElement('span', { class: 'key' }, `${escapeInvisible(job)}${formatServiceSuffix(service)}`),
-    `${tick}${attemptNumber > 1 ? `, run ${attemptNumber}` : ''}`,
-    createElement(
-      'span',
-      /^(running|completed|skipped)$/.test(outcome) ? {} : { class: 'problem' },
-      outcome.replace('crashed', 'crashed with its replica'),
-    ),
-    escapeInvisible(process),
-    ranMs === undefined ? '' : formatDuration(ranMs),
-  ]);
-  return createTable(['Job', 'Tick', 'Outcome', 'Replica', 'Ran for'], rows);
-}
-
-function buildProcessesSection(processes) {
-  if (processes.length === 0)
-    return createElement('p', { class: 'muted' }, 'No process has reported in the last 30 seconds.');
-  const rows = processes.map((process) => {
-    const {
-      ageMs,
-      application,
-      latencyMs,
-      lossCount,
-      losses,
-      name,
-      pauses,
-      namespace,
-      lastRenewalAgoMs,
-      service,
-      version,
-    } = process;
-    const [lastLoss] = losses;
-    return [
-      `${escapeInvisible(name)}${formatServiceSuffix(service)}`,
-      escapeInvisible(`${application ?? ''}${namespace === undefined ? '' : ` (${namespace})`}`),
-      version,
-      `${formatDuration(ageMs)} ago`,
-      lastRenewalAgoMs === undefined ? '' : `${formatDuration(lastRenewalAgoMs + ageMs)} ago`,
-      pauses.count === 0 ? 'runs' : `stopped for ${formatDuration(pauses.longestMs)}`,
-      latencyMs === undefined ? '' : formatDuration(latencyMs),
-      lastLoss === undefined
-        ? ''
-        : `${lossCount}, last: ${escapeInvisible(lastLoss.key).slice(0, 40)} (${lastLoss.reason})`,
-    ];
-  });
-  return createTable(
-    ['Process', 'Application', 'Version', 'Report', 'Last renewal', 'Event loop', 'Backend answers in', 'Lost locks'],
-    rows,
+    createElement('div', { class: 'spread' }, span('value', formatNumber(value)), span('muted', peakText)),
+    plot,
+    createElement('div', { class: 'spread axis', 'aria-hidden': 'true' }, span('', '5 min ago'), span('', 'now')),
   );
 }
 
-function buildQueueSection(selected) {
-  const { key } = getSelectedKey();
-  if (key === undefined) return [];
-  const title = createElement('h2', {}, createElement('span', { class: 'key' }, escapeInvisible(key)));
-  const close = createElement('a', { href: '#' }, 'Close');
-  if (selected === undefined) return [title, createElement('p', {}, 'It is not known who holds the key.'), close];
-  const { claims, isHanging, waiters } = selected;
-  const rows = claims.map(({ claim, durationMs, isHolder, leaseLeftMs, token, ...caller }, index) => {
-    const isLock = isHolder && caller.reservation === undefined;
-    // A reservation never hangs, so it can be freed at any time, except while a run in front of it holds the key.
-    const canFree = isLock ? isHanging : isHolder && index === 0;
-    return [
-      isHolder ? 'holds' : 'waits',
-      formatCaller(caller),
-      durationMs === undefined ? '' : formatDuration(durationMs),
-      isLock && leaseLeftMs !== null ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '',
-      isHolder && token !== undefined ? `fencing token ${token}` : '',
-      canFree ? createElement('button', { 'data-claim': claim, class: 'danger' }, 'Free the key…') : '',
-    ];
-  });
-  const text = claims.length === 0 ? 'The key is free.' : `${formatCount(waiters, 'caller')} waiting.`;
+function buildLine(heights) {
+  const step = PLOT_WIDTH / (heights.length - 1);
+  const line = `M${heights.map((height, index) => `${index * step} ${PLOT_HEIGHT - 1 - height}`).join('L')}`;
+  return [createPath('area', `${line}V${PLOT_HEIGHT}H0z`), createPath('line', line)];
+}
+
+function buildBars(heights) {
+  const step = PLOT_WIDTH / heights.length;
+  const draw = (index, height) => `M${index * step + 1} ${PLOT_HEIGHT}v${-height}h${step - 2}v${height}z`;
+  // A single event stays visible beside a high peak.
+  const bars = heights.map((height, index) => (height === 0 ? '' : draw(index, Math.max(3, height))));
   return [
-    title,
-    createElement('p', { role: 'status' }, notice),
-    createElement('p', {}, text),
-    createTable([], rows),
-    close,
+    createPath('baseline', heights.map((_, index) => draw(index, 2)).join('')),
+    createPath('bars', bars.join('')),
   ];
 }
 
-function formatCaller(caller) {
-  const { process, operation, reservation } = caller;
-  if (reservation !== undefined)
-    return `reserved by ${escapeInvisible(reservation.owner)} until ${formatDateTime(reservation.expiresAt)}`;
-  return escapeInvisible([operation ?? 'a caller', process].filter(Boolean).join(' on '));
+function buildFinding({ id, isHanging, keys, remedy, sentence, service, severity, since }) {
+  const links = keys.slice(0, MAX_LINKS).map((key) => createKeyLink(service, key));
+  const more = keys.length > MAX_LINKS ? span('muted', `and ${formatNumber(keys.length - MAX_LINKS)} more`) : '';
+  return createElement(
+    'li',
+    { class: 'card finding', 'data-severity': severity, 'data-id': JSON.stringify([service, id]) },
+    createElement(
+      'div',
+      { class: 'meta' },
+      span('badge', createIcon(severity), severity),
+      span('muted', 'since ', createTime(since, formatMinute(since)), ` (${formatAge(state.now - since)})`),
+      span('links', ...links, more),
+    ),
+    createElement('strong', {}, ...buildSentence(sentence), formatServiceSuffix(service)),
+    createElement('p', {}, ...buildSentence(remedy)),
+    isHanging && keys.length === 1 ? createReleaseButton({ service, key: keys[0], isHanging }) : '',
+  );
+}
+
+/** Sets the parts between backticks as code. The server escapes the backticks in keys, so they cannot end a part. */
+function buildSentence(sentence) {
+  const parts = escapeInvisible(sentence).split('`');
+  return parts.map((part, index) => (index % 2 === 0 ? part : createElement('code', {}, part)));
+}
+
+function buildQueueSection(queue) {
+  const { key } = getSelectedKey();
+  if (key === undefined) return [];
+  const summary =
+    queue?.claims.length === 0 ? 'The key is free.' : `${formatCount(queue?.waiters ?? 0, 'caller')} waiting.`;
+  const head = createElement(
+    'div',
+    { class: 'head' },
+    createElement('h2', {}, createCode(key)),
+    span('muted', queue === undefined ? 'It is not known who holds the key.' : summary),
+    createElement('a', { href: '#', class: 'end' }, 'Close'),
+  );
+  const status = createElement('p', { role: 'status', class: 'notice' }, notice);
+  if (queue === undefined || queue.claims.length === 0) return [head, status];
+  const table = createTable(queue.claims, ({ claim }) => claim, [
+    ['State', 'plain', ({ isHolder }) => span('badge', isHolder ? 'holds' : 'waits')],
+    ['Caller', 'plain wide', (caller) => span('', ...buildCaller(caller))],
+    ['For', 'number', ({ durationMs }) => formatDuration(durationMs)],
+    ['Lease', '', formatLease],
+    ['Fencing token', 'number', ({ isHolder, token }) => (isHolder ? (token ?? '') : '')],
+    ['Action', 'action', (caller) => (canFree(queue, caller) ? createReleaseButton(queue, caller.claim) : '')],
+  ]);
+  return [head, status, table];
+}
+
+/** A reservation never hangs, so it can be freed at any time, except while a run in front of it holds the key. */
+function canFree({ claims }, caller) {
+  return caller.reservation === undefined ? caller.canRelease : caller.isHolder && caller === claims[0];
+}
+
+function formatLease({ isHolder, leaseLeftMs, reservation }) {
+  const hasLease = isHolder && reservation === undefined && leaseLeftMs !== null;
+  return hasLease ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '';
+}
+
+function buildKeysTable(rows) {
+  if (rows.length === 0) return createEmptyText('No locked key was found.');
+  const buildName = ({ isHanging, key, service, severity }) =>
+    createName(
+      severity,
+      createKeyLink(service, key),
+      isHanging ? span('badge', severity === 'critical' ? 'hangs' : 'may hang') : '',
+      formatServiceSuffix(service),
+    );
+  return createTable(rows, ({ key, service }) => JSON.stringify([service, key]), [
+    ['Key', 'plain wide', buildName],
+    ['Held by', 'plain wide', ({ holder }) => (holder === undefined ? '' : span('', ...buildCaller(holder)))],
+    ['For', 'number', ({ holder }) => formatDuration(holder?.durationMs)],
+    ['Waiting', 'number', ({ waiters }) => (waiters === 0 ? '' : formatNumber(waiters))],
+    ['Refused', 'number', ({ refused }) => (refused === 0 ? '' : formatNumber(refused))],
+    ['Action', 'action', (row) => (row.holder?.canRelease ? createReleaseButton(row, row.holder.claim) : '')],
+  ]);
+}
+
+function buildCaller({ isLeader, operation, process, reservation }) {
+  if (reservation !== undefined) {
+    const { expiresAt, owner } = reservation;
+    return ['reserved by ', createCode(owner), ' until ', createTime(expiresAt, formatDateTime(expiresAt))];
+  }
+  const location = `${process === undefined ? '' : ` on ${escapeInvisible(process)}`}${isLeader ? ' (leader)' : ''}`;
+  return [operation === undefined ? 'a caller' : createCode(operation), span('muted', location)];
+}
+
+function buildJobsTable(rows) {
+  if (rows.length === 0) return createEmptyText('No job was found.');
+  const buildName = ({ blockedKey, job, schedule, service, severity }) =>
+    createName(
+      severity,
+      span(
+        'lines',
+        blockedKey === undefined
+          ? createElement('span', { class: 'key', title: escapeInvisible(job) }, escapeInvisible(job))
+          : createKeyLink(service, blockedKey),
+        span('detail', `${escapeInvisible(schedule ?? '')}${formatServiceSuffix(service)}`),
+      ),
+    );
+  return createTable(rows, ({ job, service }) => JSON.stringify([service, job]), [
+    ['Job', 'plain wide', buildName],
+    ['Next run', '', buildNextRun],
+    ['Last runs', 'plain', ({ runs }) => (runs.length === 0 ? '' : buildStrip(runs))],
+    ['Latest run', 'plain wide', buildLatestRun],
+  ]);
+}
+
+function buildNextRun({ isOverdue, nextRunAt }) {
+  if (nextRunAt === undefined) return '';
+  const leftMs = nextRunAt - state.now;
+  if (isOverdue) return createTime(nextRunAt, `overdue by ${formatAge(-leftMs)}`);
+  return createTime(nextRunAt, leftMs < 1_000 ? 'now' : `in ${formatAge(leftMs)}`);
+}
+
+/** Builds one cell for each run, oldest first. */
+function buildStrip(runs) {
+  const counts = new Map();
+  for (const { count = 1, outcome } of runs) counts.set(outcome, (counts.get(outcome) ?? 0) + count);
+  const parts = [...counts].map(([outcome, count]) => `${formatNumber(count)} ${outcome}`);
+  const label = `${parts.join(', ')}, latest ${runs.at(-1).outcome}`;
+  const cells = runs.map(({ count = 1, outcome, tick }) => {
+    const time = tick === undefined ? '' : `${formatDateTime(tick)}: `;
+    const title = `${time}${outcome}${count > 1 ? ` (${count} ticks)` : ''}`;
+    return createElement('span', { 'data-outcome': outcome, title });
+  });
+  return createElement('span', { class: 'strip', role: 'img', 'aria-label': label }, ...cells);
+}
+
+function buildLatestRun({ error, runs }) {
+  if (runs.length === 0) return '';
+  const { attempt = 1, count = 1, outcome, process, ranMs, tick } = runs.at(-1);
+  const details = [
+    tick === undefined ? '' : formatMinute(tick),
+    count > 1 ? formatCount(count, 'tick') : '',
+    attempt > 1 ? `run ${attempt}` : '',
+    formatDuration(ranMs),
+    escapeInvisible(process ?? ''),
+  ];
+  const outcomeText = outcome === 'crashed' ? 'crashed with its replica' : outcome;
+  // The error may belong to an earlier run.
+  const errorTime = error === undefined || error.tick === tick ? '' : `${formatMinute(error.tick)}: `;
+  return span(
+    'lines',
+    span(
+      '',
+      createElement('span', { class: 'outcome', 'data-outcome': outcome }, outcomeText),
+      span('muted', ['', ...details.filter(Boolean)].join(' · ')),
+    ),
+    error === undefined ? '' : span('error', `${errorTime}${escapeInvisible(error.text)}`),
+  );
+}
+
+function buildProcessesTable(rows) {
+  if (rows.length === 0) return createEmptyText('No process has reported in the last 30 seconds.');
+  const buildName = ({ application = '', isSilent, name, namespace, service, version }) => {
+    const details = [application, namespace, `nestjs-locked ${version}`].filter(Boolean).join(' · ');
+    const title = span(
+      'process',
+      escapeInvisible(name),
+      formatServiceSuffix(service),
+      isSilent ? span('badge', 'silent') : '',
+    );
+    return createName(isSilent ? 'notice' : undefined, span('lines', title, span('detail', escapeInvisible(details))));
+  };
+  const formatRenewal = ({ ageMs, lastRenewalAgoMs }) =>
+    lastRenewalAgoMs === undefined ? '' : `${formatDuration(lastRenewalAgoMs + ageMs)} ago`;
+  const formatEventLoop = ({ isSilent, pauses }) => {
+    if (isSilent) return '';
+    return pauses.count === 0 ? 'runs' : `stopped for ${formatDuration(pauses.longestMs)}`;
+  };
+  const buildLosses = ({ lossCount, losses: [last] }) =>
+    last === undefined
+      ? ''
+      : span('', `${formatNumber(lossCount)}, last: `, createCode(last.key.slice(0, 40)), ` (${last.reason})`);
+  return createTable(rows, ({ name, service }) => JSON.stringify([service, name]), [
+    ['Process', 'plain wide', buildName],
+    ['Report', '', ({ ageMs }) => `${formatDuration(ageMs)} ago`],
+    ['Last renewal', '', formatRenewal],
+    ['Backend answers in', '', ({ latencyMs }) => formatDuration(latencyMs)],
+    ['Event loop', '', formatEventLoop],
+    ['Lost locks', 'wide', buildLosses],
+  ]);
 }
 
 function formatServiceSuffix(service) {
@@ -251,32 +407,48 @@ function formatServiceSuffix(service) {
 
 // Force-releasing a key.
 
-document.addEventListener('click', ({ target: clicked }) => {
-  const claim = clicked instanceof HTMLElement ? clicked.dataset.claim : undefined;
-  if (claim === undefined) return;
-  const { claims, key, service, waiters } = state.queue;
-  const holder = claims.find((entry) => entry.claim === claim);
+/** @param claim The claim to release. A finding names none, so its button is for the holder that can be released. */
+function createReleaseButton({ isHanging, key, service }, claim) {
+  const attributes = {
+    class: isHanging ? 'danger' : '',
+    title: escapeInvisible(key),
+    'data-service': service,
+    'data-key': key,
+  };
+  return createElement(
+    'button',
+    claim === undefined ? attributes : { ...attributes, 'data-claim': claim },
+    'Free the key…',
+  );
+}
+
+/** Selects the key and reads its queue again, so that the dialog describes the current holder. */
+async function askToRelease({ claim, key, service }) {
+  const link = buildKeyLink({ service, key });
+  if (location.hash !== link) history.pushState(null, '', link);
+  notice = '';
+  if (!(await poll())) return;
+  const { queue } = state;
+  const holder = queue?.claims.find((caller) =>
+    claim === undefined ? caller.canRelease : caller.isHolder && caller.claim === claim,
+  );
+  if (holder === undefined) return showNotice('The holder has changed. Nothing was freed.');
   const isReservation = holder.reservation !== undefined;
-  const staysReserved = claims.some((entry) => entry !== holder && entry.reservation !== undefined);
+  const staysReserved = queue.claims.some((caller) => caller !== holder && caller.reservation !== undefined);
   const nextText = staysReserved ? 'The key stays reserved' : 'The next one gets the key at once';
-  releaseTarget = { service, key, claim };
+  releaseTarget = { service, key, claim: holder.claim };
   render(
     'free-text',
+    createElement('p', {}, createCode(key), ` is ${isReservation ? '' : 'held by '}`, ...buildCaller(holder), '.'),
     createElement(
       'p',
       {},
-      createElement('span', { class: 'key' }, escapeInvisible(key)),
-      ` is ${isReservation ? '' : 'held by '}${formatCaller(holder)}.`,
-    ),
-    createElement(
-      'p',
-      {},
-      `${formatCount(waiters, 'caller')} waiting. ${nextText}, and ` +
+      `${formatCount(queue.waiters, 'caller')} waiting. ${nextText}, and ` +
         (isReservation ? 'the owner of the reservation is not told.' : 'the holder is told that it lost its lock.'),
     ),
     createElement(
       'p',
-      {},
+      { class: 'caution' },
       isReservation
         ? 'The owner may still rely on the reservation, so free the key only if that does no harm.'
         : 'The code of the holder is not stopped. It may still write, so free the key only if that does no harm.',
@@ -285,19 +457,27 @@ document.addEventListener('click', ({ target: clicked }) => {
   );
   render('free-problem', '');
   getElement('free').showModal();
+}
+
+/** Shows a message at the selected key, and moves the focus there, because the button disappears with the holder. */
+function showNotice(text) {
+  notice = `${formatTime(Date.now())}: ${text}`;
+  render('queue', ...buildQueueSection(state.queue));
+  getElement('queue').focus();
+}
+
+document.addEventListener('click', ({ target }) => {
+  if (!(target instanceof HTMLButtonElement) || target.dataset.key === undefined) return;
+  const { claim, key, service } = target.dataset;
+  void askToRelease({ claim, key, service });
 });
 
 getElement('free-now').addEventListener('click', async () => {
   try {
     const result = await post('release', releaseTarget);
     if (result === undefined) return;
-    const resultText = result.released
-      ? 'The key was freed.'
-      : 'The holder had released the key before. Nothing was changed.';
-    notice = `${formatTime(Date.now())}: ${resultText}`;
     getElement('free').close();
-    // Move the focus to the section, because the button that opened the dialog disappears together with the holder.
-    getElement('queue').focus();
+    showNotice(result.released ? 'The key was freed.' : 'The holder had released the key before. Nothing was changed.');
     await poll();
   } catch (error) {
     render('free-problem', /** @type {Error} */ (error).message);
@@ -311,46 +491,118 @@ function getElement(id) {
 }
 
 function createElement(name, attributes, ...children) {
-  const element = document.createElement(name);
+  return fillElement(document.createElement(name), attributes, children);
+}
+
+function createSvgElement(name, attributes, ...children) {
+  return fillElement(document.createElementNS('http://www.w3.org/2000/svg', name), attributes, children);
+}
+
+/** Leaves out empty strings, so that an element without content matches `:empty` in the style sheet. */
+function fillElement(element, attributes, children) {
   for (const [attribute, value] of Object.entries(attributes)) element.setAttribute(attribute, value);
-  element.append(...children);
+  element.append(...children.filter((child) => child !== ''));
   return element;
 }
 
-function createTable(titles, rows) {
-  const head = createElement(
-    'thead',
-    {},
-    createElement('tr', {}, ...titles.map((title) => createElement('th', { scope: 'col' }, title))),
+function span(className, ...children) {
+  return createElement('span', { class: className }, ...children);
+}
+
+function createPath(className, path) {
+  return createSvgElement('path', { class: className, d: path });
+}
+
+function createIcon(level) {
+  return createSvgElement(
+    'svg',
+    { class: 'icon', viewBox: '0 0 24 24', 'aria-hidden': 'true' },
+    createPath('', ICONS[level]),
   );
-  const body = rows.map((cells) => createElement('tr', {}, ...cells.map((cell) => createElement('td', {}, cell))));
-  return createElement('table', {}, ...(titles.length > 0 ? [head] : []), createElement('tbody', {}, ...body));
+}
+
+/** Builds the content of the first cell of a row: the icon of its severity, or else a dot, and then its name. */
+function createName(severity, ...children) {
+  if (severity === undefined) return span('name', span('mark'), ...children);
+  const mark = createElement(
+    'span',
+    { class: 'mark', role: 'img', 'aria-label': severity, title: severity },
+    createIcon(severity),
+  );
+  return createElement('span', { class: 'name', 'data-severity': severity }, mark, ...children);
+}
+
+function createCode(text) {
+  return createElement('code', {}, escapeInvisible(text));
+}
+
+function createKeyLink(service, key) {
+  const text = escapeInvisible(key);
+  return createElement('a', { href: buildKeyLink({ service, key }), class: 'key', title: text }, text);
+}
+
+function createTime(at, text) {
+  return createElement('time', { datetime: new Date(at).toISOString(), title: formatDateTime(at) }, text);
+}
+
+function createEmptyText(text) {
+  return createElement('p', { class: 'empty-text' }, text);
+}
+
+/**
+ * Builds a table with one row for each item. A column is a title, the classes of its cells, and a function that builds
+ * the content of a cell. The roles are explicit, because browsers drop them when a narrow screen shows rows as cards.
+ */
+function createTable(items, getId, columns) {
+  const titles = columns.map(([title, className]) =>
+    createElement('th', { role: 'columnheader', scope: 'col', class: className }, span('', title)),
+  );
+  const rows = items.map((item) => {
+    const cells = columns.map(([title, className, build]) =>
+      createElement('td', { role: 'cell', class: className, 'data-label': title }, build(item)),
+    );
+    return createElement('tr', { role: 'row', 'data-id': getId(item) }, ...cells);
+  });
+  return createElement(
+    'table',
+    { role: 'table' },
+    createElement('thead', { role: 'rowgroup' }, createElement('tr', { role: 'row' }, ...titles)),
+    createElement('tbody', { role: 'rowgroup' }, ...rows),
+  );
 }
 
 /** Replaces the children of an element. Existing nodes are reused, which preserves the focus and the text selection. */
 function render(id, ...children) {
+  const focused = document.activeElement;
   const element = getElement(id);
-  const desired = element.cloneNode(false);
-  desired.append(...children);
-  patchElement(element, desired);
+  patchElement(element, fillElement(element.cloneNode(false), {}, children));
+  // An element loses the focus when its row is moved.
+  if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
-/** Recursively changes the attributes and children of `element` to match those of `desired`. */
+/**
+ * Recursively changes the attributes and children of `element` to match those of `desired`. Children are matched by
+ * their `data-id`, or else by position, so that a focused button never becomes the button of another key.
+ */
 function patchElement(element, desired) {
   for (const name of element.getAttributeNames()) if (!desired.hasAttribute(name)) element.removeAttribute(name);
   for (const name of desired.getAttributeNames()) {
     if (element.getAttribute(name) !== desired.getAttribute(name))
       element.setAttribute(name, desired.getAttribute(name));
   }
+  const childrenById = new Map([...element.children].map((child) => [child.dataset.id, child]));
   const children = [...desired.childNodes];
-  while (element.childNodes.length > children.length) element.lastChild.remove();
   children.forEach((child, index) => {
-    const existing = element.childNodes[index];
-    if (existing === undefined) element.append(child);
-    else if (existing.nodeName !== child.nodeName) existing.replaceWith(child);
-    else if (child instanceof Element) patchElement(existing, child);
+    const id = child.dataset?.id;
+    const current = element.childNodes[index] ?? null;
+    const existing = id === undefined ? current : childrenById.get(id);
+    childrenById.delete(id);
+    if (existing?.nodeName !== child.nodeName) return void element.insertBefore(child, current);
+    if (existing !== current) element.insertBefore(existing, current);
+    if (child instanceof Element) patchElement(existing, child);
     else if (existing.nodeValue !== child.nodeValue) existing.nodeValue = child.nodeValue;
   });
+  while (element.childNodes.length > children.length) element.lastChild.remove();
 }
 
 // Text formatting.
@@ -363,18 +615,42 @@ function escapeInvisible(text) {
   );
 }
 
-function formatCount(value, noun) {
-  return `${value.toLocaleString('en')} ${noun}${value === 1 ? '' : 's'}`;
+function formatNumber(value) {
+  return value.toLocaleString('en');
 }
 
+function formatCount(value, noun) {
+  return `${formatNumber(value)} ${noun}${value === 1 ? '' : 's'}`;
+}
+
+/** Says how many rows a table shows, such as "50 of 120 keys". */
+function formatShare(shown, total, noun, isTruncated) {
+  return shown === 0 ? '' : `${shown} of ${isTruncated ? 'more than ' : ''}${formatCount(total, noun)}`;
+}
+
+/** Returns an empty string if the duration is not known. */
 function formatDuration(ms) {
-  if (ms < 1_000) return `${Math.round(ms)} ms`;
-  if (ms < 120_000) return `${Math.round(ms / 1_000)} s`;
-  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`;
+  if (ms === undefined) return '';
+  return ms < 1_000 ? `${Math.round(ms)} ms` : formatAge(ms);
+}
+
+/** Formats a duration that is not known to the millisecond. */
+function formatAge(ms) {
+  if (ms < 120_000) return `${Math.max(0, Math.round(ms / 1_000))} s`;
+  if (ms < 7_200_000) return `${Math.round(ms / 60_000)} min`;
+  return ms < 172_800_000 ? `${Math.round(ms / 3_600_000)} h` : `${Math.round(ms / 86_400_000)} days`;
 }
 
 function formatTime(at) {
   return new Date(at).toLocaleTimeString([], { hourCycle: 'h23' });
+}
+
+/** Formats a time without its seconds. Includes the date unless it is today. */
+function formatMinute(at) {
+  const date = new Date(at);
+  const time = date.toLocaleTimeString([], { hourCycle: 'h23', timeStyle: 'short' });
+  if (date.toDateString() === new Date(state.now).toDateString()) return time;
+  return `${date.toLocaleDateString([], { month: 'short', day: 'numeric' })}, ${time}`;
 }
 
 function formatDateTime(at) {

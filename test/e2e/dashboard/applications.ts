@@ -18,8 +18,13 @@ async function closeAll(): Promise<void> {
 }
 
 export const PLATFORMS = {
-  Express: () => new ExpressAdapter(),
-  Fastify: (forceCloseConnections: boolean) => new FastifyAdapter({ forceCloseConnections }),
+  Express: (_forceCloseConnections: boolean, trustProxy = false) => {
+    const adapter = new ExpressAdapter();
+    adapter.set('trust proxy', trustProxy);
+    return adapter;
+  },
+  Fastify: (forceCloseConnections: boolean, trustProxy = false) =>
+    new FastifyAdapter({ forceCloseConnections, trustProxy }),
 };
 
 export interface RunningApp {
@@ -29,16 +34,17 @@ export interface RunningApp {
 
 interface StartOptions {
   readonly platform?: keyof typeof PLATFORMS;
+  readonly trustProxy?: boolean;
   readonly prepare?: (app: INestApplication) => unknown;
 }
 
 /** Starts an application on the loopback interface. It is closed after the test. */
 export async function startApp(
   metadata: ModuleMetadata,
-  { platform = 'Express', prepare }: StartOptions = {},
+  { platform = 'Express', trustProxy, prepare }: StartOptions = {},
 ): Promise<RunningApp> {
   const module = await Test.createTestingModule(metadata).setLogger(new LogCollector()).compile();
-  const app = module.createNestApplication(PLATFORMS[platform](true), { forceCloseConnections: true });
+  const app = module.createNestApplication(PLATFORMS[platform](true, trustProxy), { forceCloseConnections: true });
   prepare?.(app);
   await app.listen(0, '127.0.0.1');
   openApps.add(app);

@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import type { INestApplication } from '@nestjs/common';
+import { AppModule as GuardedModule } from '../../../docs/snippets/dashboard-global-guard.js';
 import { OperatedModule } from '../../../docs/snippets/dashboard.js';
 import { startApp } from './applications.js';
 
@@ -12,6 +13,14 @@ describe('docs/dashboard.md', () => {
     const { url } = await startApp({ imports: [AppModule] });
     const authorization = `Basic ${Buffer.from('ops:sesame').toString('base64')}`;
     expect((await fetch(`${url}/locks`)).status).toBe(401);
+    expect((await fetch(`${url}/locks`, { headers: { authorization } })).status).toBe(200);
+  });
+
+  it('shows a dashboard behind a global guard for bearer tokens', async () => {
+    process.env['LOCKS_PASSWORD'] = 'sesame';
+    const { url } = await startApp({ imports: [GuardedModule] });
+    expect((await fetch(`${url}/locks`)).status).toBe(401);
+    const authorization = `Basic ${btoa('ops:sesame')}`;
     expect((await fetch(`${url}/locks`, { headers: { authorization } })).status).toBe(200);
   });
 

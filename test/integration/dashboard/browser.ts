@@ -14,7 +14,10 @@ export interface OpenPage {
 }
 
 /** Starts one browser for the tests of a file. */
-export function useBrowser(): { open(url: string, options?: BrowserContextOptions): Promise<OpenPage> } {
+export function useBrowser(): {
+  /** @param prepare Runs before the page is loaded. */
+  open(url: string, options?: BrowserContextOptions, prepare?: (page: Page) => Promise<unknown>): Promise<OpenPage>;
+} {
   let browser: Browser;
   beforeAll(async () => {
     // Chromium does not start as root with its sandbox.
@@ -22,7 +25,7 @@ export function useBrowser(): { open(url: string, options?: BrowserContextOption
   });
   afterAll(() => browser?.close());
   return {
-    async open(url, options) {
+    async open(url, options, prepare) {
       const context = await browser.newContext({ viewport: { width: 1360, height: 860 }, ...options });
       const page = await context.newPage();
       // Ends a test that hangs, and not one that shares a busy machine with other pages.
@@ -32,6 +35,7 @@ export function useBrowser(): { open(url: string, options?: BrowserContextOption
         if (['error', 'warning'].includes(message.type())) consoleProblems.push(message.text());
       });
       page.on('pageerror', (error) => consoleProblems.push(error.message));
+      await prepare?.(page);
       await page.goto(url);
       return { page, consoleProblems, close: () => context.close() };
     },

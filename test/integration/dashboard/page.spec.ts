@@ -3,10 +3,12 @@ import type { CanActivate } from '@nestjs/common';
 import { getLockServiceToken, LockModule, LockService } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import type { Page } from 'playwright-core';
+import type { BrowserContextOptions, Page } from 'playwright-core';
 import { until } from '../../support/until.js';
 import { startApp } from '../../e2e/dashboard/applications.js';
-import { expectAccessible, useBrowser } from './browser.js';
+import type { ViewModel } from '../../../lib/survey/survey.interface.js';
+import { expectAccessible, type OpenPage, useBrowser } from './browser.js';
+import { CALM, INCOMPLETE, selectKey, TROUBLED } from './fixtures.js';
 import { HangingBackend } from '../../e2e/dashboard/hanging.backend.js';
 
 const HOSTILE = `<img src=x onerror="document.title='taken'">\u202e&amp;<script>document.title='taken'</script>`;
@@ -15,7 +17,7 @@ const HOSTILE = `<img src=x onerror="document.title='taken'">\u202e&amp;<script>
 async function hang(locks: LockService, key: string, page: Page): Promise<void> {
   void locks.run(key, { operation: 'Orders.ship' }, () => new Promise(() => undefined)).catch(() => undefined);
   void locks.acquire(key, { operation: 'Orders.look', waitMs: 600_000 }).catch(() => undefined);
-  await page.getByText(/^`Orders\.ship` on .+ has held .+ while 1 caller waits\.$/).waitFor();
+  await page.getByText(/^Orders\.ship on .+ has held .+ while 1 caller waits\.$/).waitFor();
 }
 
 describe('the page', () => {
@@ -35,10 +37,7 @@ describe('the page', () => {
       await hang(locks, 'order:1', page);
       await page.locator('#keys').getByRole('link', { name: 'order:2' }).click();
       await page.locator('#queue').getByText('0 callers waiting.').waitFor();
-      // Without a waiting caller, there is no reason to free it.
-      expect(await page.getByRole('button').count()).toBe(0);
-      await page.locator('#diagnosis').getByRole('link', { name: 'order:1' }).click();
-      await page.getByRole('button', { name: 'Free the key…' }).focus();
+      await page.locator('#diagnosis').getByRole('button', { name: 'Free the key…' }).focus();
       await page.keyboard.press('Enter');
       await page.getByRole('dialog', { name: 'Free this key?' }).getByText('is not stopped').waitFor();
       expect(await page.evaluate('document.activeElement.textContent')).toBe('Cancel');
@@ -104,7 +103,7 @@ describe('the page', () => {
     void locks.acquire(HOSTILE, { waitMs: 600_000 }).catch(() => undefined);
     const { page, consoleProblems, close } = await browser.open(`${url}/locks`);
     await page.locator('.finding').getByRole('link').click();
-    await page.getByRole('button', { name: 'Free the key…' }).click();
+    await page.locator('#queue').getByRole('button', { name: 'Free the key…' }).click();
     await page.getByRole('dialog').waitFor();
     expect(await page.locator('#queue h2').textContent()).toBe(HOSTILE.replaceAll('\u202e', '\\u{202e}'));
     expect(await page.title()).toBe('(1) Locks');
@@ -170,15 +169,112 @@ describe('the page', () => {
     const { page, close } = await browser.open(`${url}/locks`);
     await hang(app.get(LockService), 'a', page);
     await page.locator('#diagnosis').getByRole('link', { name: 'a' }).click();
-    const free = page.getByRole('button', { name: 'Free the key…' });
+    const free = page.locator('#queue').getByRole('button', { name: 'Free the key…' });
     await free.waitFor();
     const closed = app.close();
-    await page
-      .getByText(/^The application does not answer\. The page shows the locks as they were at [\d:]+/)
-      .waitFor();
+    await page.getByText('Not known: the application does not answer.').waitFor();
+    await page.getByText(/^The page shows the locks as they were at [\d:]+/).waitFor();
     await until('the button is hidden', async () => !(await free.isVisible()));
     await expectAccessible(page);
     await close();
     await closed;
+  });
+
+  /** Opens the real page, and answers its polls with a given state, or with a given HTTP status. */
+  async function show(getAnswer: () => ViewModel | number, options?: BrowserContextOptions): Promise<OpenPage> {
+    const { url } = await startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRoot()] });
+    const open = await browser.open(`${url}/locks`, { locale: 'en-GB', timezoneId: 'UTC', ...options }, (page) =>
+      page.route('**/state', (route) => {
+        const answer = getAnswer();
+        if (typeof answer === 'number') return route.fulfill({ status: answer, json: {} });
+        const { key }: { key?: string } = route.request().postDataJSON();
+        return route.fulfill({ json: { pollDelayMs: 1_000, state: selectKey(answer, key) } });
+      }),
+    );
+    await open.page.getByText('Live', { exact: true }).waitFor();
+    return open;
+  }
+
+  it.concurrent.each([390, 1366])(
+    'fits into %i px with all its buttons, and is accessible in both themes',
+    async (width) => {
+      const { page, consoleProblems, close } = await show(() => TROUBLED, { viewport: { width, height: 800 } });
+      await page.locator('#keys').getByRole('link', { name: 'order:4711' }).click();
+      await page.locator('#queue').getByRole('button').waitFor();
+      const buttons = await page.getByRole('button', { name: 'Free the key…' }).all();
+      // The finding, the selected key, and the rows of two long holds. The leader and the reservation have none.
+      expect(buttons).toHaveLength(4);
+      for (const button of buttons) {
+        const box = await button.boundingBox();
+        expect(box && box.x >= 0 && box.x + box.width <= width).toBe(true);
+      }
+      expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
+      for (const colorScheme of ['light', 'dark'] as const) {
+        await page.emulateMedia({ colorScheme });
+        await expectAccessible(page);
+      }
+      expect(consoleProblems).toEqual([]);
+      await close();
+    },
+  );
+
+  it.concurrent('shows figures, findings with their severity and start, and one row for each job', async () => {
+    const { page, close } = await show(() => TROUBLED);
+    expect(await page.title()).toBe('(2) Locks');
+    expect(await page.locator('#figures .value').allTextContents()).toEqual(['6', '4', '291', '0']);
+    expect(await page.getByRole('img', { name: 'Refused: 291 in five minutes, at most 31 in 10 s' }).count()).toBe(1);
+    const finding = page.locator('.finding').first();
+    expect(await finding.innerText()).toMatch(/^CRITICAL\s+since 03:10 \(2 min\)/);
+    expect(await finding.locator('strong code').allTextContents()).toEqual(['Orders.ship', 'order:4711']);
+    expect(await page.locator('body').textContent()).not.toContain('`');
+    const jobs = page.locator('#jobs tbody tr');
+    expect(await jobs.count()).toBe(3);
+    expect(await jobs.first().textContent()).toMatch(/Invoices\.export.+in 48 min.*failed.+connect ECONNREFUSED/);
+    expect(await jobs.getByRole('img', { name: '16 completed, 3 failed, 1 missed, latest failed' }).count()).toBe(1);
+    await close();
+  });
+
+  it.concurrent.each([
+    ['not everything was checked', INCOMPLETE, 'The process that holds order:4718 has written no report.'],
+    ['the application fails', 500, 'Not known: the application does not answer.'],
+    ['its requests are limited', 429, 'Not known: the application gets too many requests.'],
+  ])('does not say that nothing is wrong while %s', async (_, nextAnswer, text) => {
+    let answer: ViewModel | number = CALM;
+    const { page, close } = await show(() => answer);
+    answer = nextAnswer;
+    await page.locator('#state[data-state="incomplete"]').getByText(text).waitFor();
+    expect(await page.locator('body').textContent()).not.toContain('Nothing is wrong');
+    expect(await page.title()).toBe('(?) Locks');
+    answer = CALM;
+    await page.locator('#state[data-state="ok"]').getByText('Nothing is wrong.').waitFor();
+    await close();
+  });
+
+  it.concurrent('keeps the focus on the button of a key when the rows change their order', async () => {
+    let state = TROUBLED;
+    const { page, close } = await show(() => state);
+    await page.locator('#keys button[data-key="import:catalog"]').focus();
+    state = { ...state, keys: { ...state.keys, rows: state.keys.rows.toReversed() } };
+    await page.locator('#keys tbody tr').first().getByText('seat:12a').waitFor();
+    expect(await page.evaluate('document.activeElement.dataset.key')).toBe('import:catalog');
+    await page.keyboard.press('Enter');
+    await page.getByRole('dialog').getByText('import:catalog is held by Catalog.import on web-3.').waitFor();
+    await close();
+  });
+
+  it.concurrent('does not offer to free the next holder when the holder of a button is gone', async () => {
+    const rows = TROUBLED.keys.rows.map((row) => ({ ...row, holder: row.holder && { ...row.holder, claim: 'next' } }));
+    const { page, close } = await show(() => TROUBLED);
+    // The holder changes at the moment of the click, which selects the key.
+    await page.route('**/state', (route) => {
+      const { key }: { key?: string } = route.request().postDataJSON();
+      if (key === undefined) return route.fallback();
+      const state = selectKey({ ...TROUBLED, keys: { ...TROUBLED.keys, rows } }, key);
+      return route.fulfill({ json: { pollDelayMs: 1_000, state } });
+    });
+    await page.locator('#keys').getByRole('button').first().click();
+    await page.getByText('The holder has changed. Nothing was freed.').or(page.getByRole('dialog')).waitFor();
+    expect(await page.getByRole('dialog').count()).toBe(0);
+    await close();
   });
 });

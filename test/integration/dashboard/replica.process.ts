@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Interval } from '@nestjs/schedule';
-import { LockModule, LockService, OnOneInstance } from '../../../lib/index.js';
+import { JobScheduler, LockModule, LockNotAcquiredError, LockService, OnOneInstance } from '../../../lib/index.js';
 import { LockDashboardModule } from '../../../lib/dashboard/index.js';
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 
@@ -17,7 +17,14 @@ export type Command =
   | { readonly type: 'leak'; readonly operation: string; readonly keys: readonly string[] }
   /** Begins so many calls for the key, each of which holds it for 20 ms. */
   | { readonly type: 'crowd'; readonly operation: string; readonly key: string; readonly callers: number }
+  /** Asks for the key again and again, and holds it for `holdMs` whenever it gets it. */
+  | ({ readonly type: 'repeat' } & RepeatedCall)
   | { readonly type: 'lead'; readonly key: string }
+  | { readonly type: 'reserve'; readonly key: string }
+  /** Adds a job that ticks every second, and whose runs do not overlap. */
+  | { readonly type: 'schedule'; readonly job: string; readonly hangs: boolean }
+  /** Runs each job once. The last one throws an error with this message. */
+  | { readonly type: 'fail-last'; readonly jobs: readonly string[]; readonly message: string }
   /** Begins a tick of a job, or watches the replica that has begun it. */
   | { readonly type: 'job' }
   /** Answers with what the process has used and lost. */
@@ -25,7 +32,17 @@ export type Command =
   /** Blocks the event loop for so long, again and again. */
   | { readonly type: 'block'; readonly forMs: number };
 
-const [url = '', prefix = ''] = process.argv.slice(2);
+interface RepeatedCall {
+  readonly operation: string;
+  readonly key: string;
+  readonly waitMs: number;
+  readonly holdMs: number;
+  readonly pauseMs: number;
+}
+
+const [url = '', prefix = '', leaseMs = ''] = process.argv.slice(2);
+// The package.json of the repository must not give the application its name.
+process.chdir(import.meta.dirname);
 
 @Injectable()
 class Reports {
@@ -42,7 +59,7 @@ class Reports {
   imports: [
     LockModule.forRoot({
       backend: new RedisBackend({ url, prefix, onWarning: () => undefined }),
-      owner: { application: 'web-shop' },
+      leaseMs: Number(leaseMs),
       waitMs: 120_000,
     }),
     LockDashboardModule.forRoot(),
@@ -67,6 +84,10 @@ async function execute(command: Command): Promise<void> {
   else if (command.type === 'lead')
     await locks.runAsLeader(command.key, () => sleep(3_600_000), { operation: 'Mail.send' });
   else if (command.type === 'job') await app.get(Reports).sendDaily();
+  else if (command.type === 'repeat') await repeat(command);
+  else if (command.type === 'reserve') await locks.reserve(command.key, { owner: 'cart-1', ttlMs: 3_600_000 });
+  else if (command.type === 'schedule') await schedule(command.job, command.hangs);
+  else if (command.type === 'fail-last') await failLast(command.jobs, command.message);
   else if (command.type === 'costs') {
     const { system, user } = process.cpuUsage();
     process.send!({ cpuMs: (system + user) / 1_000, lost });
@@ -89,6 +110,36 @@ async function leak(operation: string, keys: readonly string[]): Promise<void> {
   }
 }
 
+async function repeat({ holdMs, key, operation, pauseMs, waitMs }: RepeatedCall): Promise<void> {
+  for (;;) {
+    try {
+      await locks.run(key, { operation, waitMs }, () => sleep(holdMs));
+      console.log(`${operation} has run`);
+    } catch (error) {
+      if (!(error instanceof LockNotAcquiredError)) throw error;
+    }
+    await sleep(pauseMs);
+  }
+}
+
+async function schedule(job: string, hangs: boolean): Promise<void> {
+  let runCount = 0;
+  await app.get(JobScheduler).set(job, { cron: '* * * * * *', withoutOverlapping: true }, async () => {
+    runCount += 1;
+    if (hangs && runCount === 1) await sleep(3_600_000);
+    console.log(`${job} has run`);
+  });
+}
+
+async function failLast(jobs: readonly string[], message: string): Promise<void> {
+  const cron = new Date();
+  for (const job of jobs) {
+    await app.get(JobScheduler).set(job, { cron }, () => {
+      if (job === jobs.at(-1)) throw new Error(message);
+    });
+  }
+}
+
 function isLocked(key: string): Promise<boolean> {
   return locks.inspect(key).then(
     ({ holders }) => holders.length > 0,
@@ -99,6 +150,7 @@ function isLocked(key: string): Promise<boolean> {
 async function nest(operation: string, [key, ...others]: readonly string[]): Promise<void> {
   if (key === undefined) return sleep(3_600_000);
   await locks.run(key, { operation }, async () => {
+    console.log(`${operation} holds ${key}`);
     const [next] = others;
     if (next !== undefined) while (!(await isLocked(next))) await sleep(20);
     await nest(operation, others);

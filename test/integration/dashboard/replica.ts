@@ -1,27 +1,41 @@
-import { cpSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CompiledSources } from '../../support/compiled-sources.js';
 import { TestProcess } from '../../support/test-process.js';
 import { until } from '../../support/until.js';
 import type { Command } from './replica.process.js';
 
-/** Compiles the replica once, because each process would take a second for that. */
-export function compileReplica(): CompiledSources {
+/**
+ * Compiles the replica once, because each process would take a second for that.
+ *
+ * @param name The name in the package.json of the application, if it has one.
+ */
+export function compileReplica(name: string | undefined): CompiledSources {
   const program = new CompiledSources('lib', 'test/integration/dashboard');
   const page = 'lib/dashboard/public';
   cpSync(join(import.meta.dirname, '../../..', page), program.getOutputPath(page), { recursive: true });
+  const manifest = program.getOutputPath('package.json');
+  writeFileSync(manifest, JSON.stringify({ ...JSON.parse(readFileSync(manifest, 'utf8')), name }));
   return program;
 }
 
-/** A replica of a shop in a process of its own. */
+interface ReplicaOptions {
+  readonly prefix?: string;
+  readonly leaseMs?: number | undefined;
+}
+
+/** A replica of a shop in a process of its own. It is started as by `node main.js`, and not by npm. */
 export class Replica extends TestProcess {
   url = '';
   /** As the diagnosis names it, because all replicas are on one host. */
   name = '';
 
-  static async start(program: CompiledSources, redisPort: number, prefix = 'lock'): Promise<Replica> {
+  static async start(program: CompiledSources, redisPort: number, options: ReplicaOptions = {}): Promise<Replica> {
+    const { leaseMs = 10_000, prefix = 'lock' } = options;
     const path = program.getOutputPath('test/integration/dashboard/replica.process.ts');
-    const replica = new Replica(path, [`redis://127.0.0.1:${redisPort}`, prefix]);
+    const replica = new Replica(path, [`redis://127.0.0.1:${redisPort}`, prefix, String(leaseMs)], {
+      env: { npm_package_name: undefined },
+    });
     replica.onMessage((message) => Object.assign(replica, message));
     await until('the replica listens', () => replica.url !== '' || !replica.isAlive);
     if (!replica.isAlive) throw new Error(`The replica has ended:\n${replica.lines.join('\n')}`);
@@ -30,6 +44,10 @@ export class Replica extends TestProcess {
 
   execute(command: Command): void {
     this.send(command);
+  }
+
+  async untilPrinted(line: string): Promise<void> {
+    await until(`the replica has printed "${line}"`, () => this.lines.includes(line));
   }
 
   /** Returns the CPU time of all its threads in milliseconds, and how many locks it has lost. */

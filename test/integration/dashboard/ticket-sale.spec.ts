@@ -29,7 +29,7 @@ async function changesUnderLoad(page: Page): Promise<void> {
   const seen = { keys: new Set<string>(), waiting: new Set<string>() };
   await until('keys and waiters change', async () => {
     seen.keys.add((await page.locator('#keys a').allTextContents()).join());
-    seen.waiting.add((await page.locator('#keys td:nth-child(2)').allTextContents()).join());
+    seen.waiting.add((await page.locator('#keys td[data-label="Waiting"]').allTextContents()).join());
     return seen.keys.size > 3 && seen.waiting.size > 1;
   });
 }

@@ -144,7 +144,7 @@ export function describeStore(address: () => BackendAddress): void {
       expect(await locks.tryAcquire(key, { backendTimeoutMs: 60_000 })).toBeNull();
       const [holder] = (await locks.inspect(key)).holders;
       expect(holder).toMatchObject({
-        fencingToken: BigInt(token) << 10n,
+        fencingToken: String(BigInt(token) << 10n),
         owner: { pid: process.pid, operation: '@nestjs/locks' },
       });
       const waiting = locks.acquire(key, { waitMs: 60_000 });

@@ -268,7 +268,7 @@ describe('a lock whose release has resolved', () => {
       await sleep(round % 5);
       expect(await lock.release()).toBe(true);
       const { holders, waiters } = await observer.inspect(lock.key);
-      expect([...holders, ...waiters].map(({ fencingToken }) => fencingToken)).not.toContain(lock.fencingToken);
+      expect([...holders, ...waiters].map(({ fencingToken }) => fencingToken)).not.toContain(`${lock.fencingToken}`);
       await other;
     }
   });

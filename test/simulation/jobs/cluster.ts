@@ -2,7 +2,7 @@ import type { CronTime } from 'cron';
 import { type MaybePromise, type LockBackend } from '../../../lib/backends/index.js';
 import { type LockEvent, LockManager } from '../../../lib/core/index.js';
 import { getCurrentRun, Job, type JobTiming } from '../../../lib/scheduling/job.js';
-import { JOB_PREFIX } from '../../../lib/scheduling/job-record.js';
+import { JOB_PREFIX } from '../../../lib/job-records/job-record.js';
 import { createCronSchedule } from '../../../lib/scheduling/cron-schedule.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import type { SeededRandom } from '../kernel/seeded-random.js';

@@ -146,8 +146,12 @@ describe('a reservation', () => {
     const { holders, waiters } = await locks.runWithReservation(ANN, () => locks.inspect('a'));
     expect(holders).toMatchObject([
       { reservation: undefined },
-      { fencingToken, reservation: { owner: 'ann', expiresAt } },
+      { fencingToken: `${fencingToken}`, reservation: { owner: 'ann', expiresAt } },
     ]);
+    expect(JSON.parse(JSON.stringify(holders[1]))).toMatchObject({
+      fencingToken: `${fencingToken}`,
+      reservation: { owner: 'ann', expiresAt: expiresAt.toISOString() },
+    });
     expect(waiters).toEqual([]);
     expect(await locks.forceRelease('a', holders[1]!)).toBe(true);
     expect(await locks.extendReservation(ANN, TTL)).toBeNull();

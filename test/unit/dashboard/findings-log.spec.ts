@@ -30,7 +30,7 @@ it('the log and a channel say once why callers have waited in vain', async () =>
     const refused = expect.any(LockNotAcquiredError);
     expect(waits.map(({ error }) => error)).toEqual([refused, refused, undefined]);
     expect(log.warnings).toEqual([
-      expect.stringMatching(/`Orders\.ship` on .+ has held order:7 for \d+ s, while .+ free the key/),
+      expect.stringMatching(/`Orders\.ship` on .+ has held `order:7` for \d+ s, while .+ free the key/),
     ]);
     // A later round has the same finding, and does not repeat it.
     await module.get(LockDashboardService).scanners[0]!.refresh();
@@ -38,6 +38,27 @@ it('the log and a channel say once why callers have waited in vain', async () =>
     expect(found).toMatchObject([{ service: 'default', keys: ['order:7'], isHanging: true }]);
   } finally {
     unsubscribe('nestjs-locked:finding', collect);
+    await Promise.all([module.close(), advanceSeconds(5)]);
+  }
+});
+
+it('the log names a holder because of which calls are refused at once, although nobody has the page open', async () => {
+  freezeTime();
+  const log = new LogCollector();
+  const imports = [LockModule.forRoot({ drainMs: 0 }), LockDashboardModule.forRoot()];
+  const module = await Test.createTestingModule({ imports }).setLogger(log).compile();
+  await module.init();
+  const locks = module.get(LockService);
+  try {
+    void trackPromise(locks.run('order:7', { operation: 'Orders.ship' }, () => new Promise(() => undefined)));
+    for (let seconds = 0; seconds < 12; seconds += 0.5) {
+      await advanceSeconds(0.5);
+      // The refusals start late, so that a report has confirmed the long hold before they trigger a scan.
+      if (seconds >= 4) void trackPromise(locks.acquire('order:7', { waitMs: 0 }));
+      triggerReporter(locks);
+    }
+    expect(log.warnings).toEqual([expect.stringMatching(/has held `order:7` for \d+ s, and \d+ calls were refused/)]);
+  } finally {
     await Promise.all([module.close(), advanceSeconds(5)]);
   }
 });

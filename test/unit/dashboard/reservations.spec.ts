@@ -1,7 +1,7 @@
 import { expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { LockScanner } from '../../../lib/dashboard/lock-scanner.js';
+import { LockScanner } from '../../../lib/survey/lock-scanner.js';
 import { buildViewModel } from '../../../lib/dashboard/view-model.js';
 import { advanceSeconds, freezeTime } from '../../support/apps.js';
 import { trackPromise } from '../../support/test-cluster.js';
@@ -15,13 +15,22 @@ it('a reservation does not hang, however long callers wait for it, but a run und
     await scanner.refreshForViewer('seat:7');
     return buildViewModel([scanner], '', 'seat:7', 'default');
   };
-  const reservation = { owner: 'ann', expiresAt: new Date(Date.now() + 3_600_000) };
+  const reservation = { owner: 'ann', expiresAt: Date.now() + 3_600_000 };
   await locks.reserve('seat:7', { owner: 'ann', ttlMs: 3_600_000 });
   void trackPromise(locks.acquire('seat:7', { waitMs: 3_600_000 }));
   await viewAfter(0);
   expect(await viewAfter(600)).toMatchObject({
     findings: [],
-    keys: { rows: [{ key: 'seat:7', waiters: 1, isHanging: false, holder: { reservation, durationMs: 600_000 } }] },
+    keys: {
+      rows: [
+        {
+          key: 'seat:7',
+          waiters: 1,
+          isHanging: false,
+          holder: { reservation, canRelease: false, durationMs: 600_000 },
+        },
+      ],
+    },
   });
 
   const hang = (): Promise<void> => new Promise(() => undefined);
@@ -29,7 +38,7 @@ it('a reservation does not hang, however long callers wait for it, but a run und
   // The ten minutes of the reservation do not count against the run.
   expect(await viewAfter(2)).toMatchObject({ findings: [] });
   expect(await viewAfter(6)).toMatchObject({
-    findings: [{ sentence: expect.stringMatching(/^`Seats\.sell` on .+ has held seat:7 for 6 s, while 1 caller/) }],
+    findings: [{ sentence: expect.stringMatching(/^`Seats\.sell` on .+ has held `seat:7` for 6 s, while 1 caller/) }],
     queue: { claims: [{ operation: 'Seats.sell' }, { reservation, isHolder: true }, { isHolder: false }] },
   });
   await Promise.all([locks.close(), advanceSeconds(5)]);

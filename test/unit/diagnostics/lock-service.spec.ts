@@ -3,6 +3,7 @@ import { Test, type TestingModule } from '@nestjs/testing';
 import { LockModule, type LockModuleOptions, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { readReports } from '../../../lib/diagnostics/process-report.js';
+import { jobOperations } from '../../../lib/scheduling/job-operations.js';
 import { LogCollector, advanceSeconds, freezeTime } from '../../support/apps.js';
 import { until } from '../../support/until.js';
 import { trackPromise } from '../../support/test-cluster.js';
@@ -47,6 +48,18 @@ describe('a lock service', () => {
     await app.close();
     expect(await readReports(backend.records)).toEqual([]);
     expect(backend.calls.slice(-2)).toEqual(['delete', 'close']);
+  });
+
+  it('reports a refused call, but not a skipped job', async () => {
+    const backend = new MemoryBackend();
+    const app = await start({ backend, drainMs: 0 });
+    const locks = app.get(LockService);
+    jobOperations.add('Reports.send');
+    await locks.acquire(['order', 'report']);
+    await Promise.all([locks.tryAcquire('order'), locks.tryAcquire('report', { operation: 'Reports.send' })]);
+    triggerReporter(locks);
+    expect(await readReports(backend.records)).toMatchObject([{ refusals: [{ key: 'order', count: 1 }] }]);
+    await app.close();
   });
 
   it('closes in time if the backend does not answer', async () => {

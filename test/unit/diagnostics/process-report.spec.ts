@@ -1,4 +1,5 @@
-import { beforeEach, describe, expect, it } from '@jest/globals';
+import { fileURLToPath } from 'node:url';
+import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { INTERNALS } from '../../../lib/core/internals.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
@@ -22,6 +23,7 @@ class ReportingManager extends LockManager {
   readonly reporter = new ProcessReporter({
     ...this[INTERNALS],
     owner: OWNER,
+    isJobOperation: (operation) => operation === 'Job.run',
     warn: (text) => this.warnings.push(text),
   });
 
@@ -32,6 +34,7 @@ class ReportingManager extends LockManager {
 
   lookRegularly(): void {
     this[INTERNALS].runtime.clock.setTimeout(() => {
+      if (this.isClosing) return;
       this.reporter.poll();
       this.lookRegularly();
     }, POLL_INTERVAL_MS);
@@ -41,6 +44,8 @@ class ReportingManager extends LockManager {
 let clock: VirtualClock;
 let memory: MemoryBackend;
 beforeEach(() => {
+  // Jest's own entry script has no fingerprint, because it is in `node_modules`.
+  jest.replaceProperty(process, 'argv', [process.execPath, fileURLToPath(import.meta.url)]);
   clock = new VirtualClock();
   memory = new MemoryBackend({ clock, expires: true });
 });
@@ -127,14 +132,18 @@ describe('the report of a process', () => {
     await close(locks);
   });
 
-  it('has at most 4,000 bytes, and something of each list', () => {
+  it('has at most 5,000 bytes and something of each list, and counts the rest', () => {
     const key = `${'"'.repeat(200)}🔒`;
     const entries = <T>(entry: T): T[] => Array.from({ length: 40 }, () => entry);
+    const points = Array.from({ length: 30 }, () => 100_000);
     const text = serializeReport({
       version: VERSION,
       owner: OWNER,
       waiting: entries({ key, waitingMs: 1, waiterCount: 1, heldKeys: [key], isLeaderCandidate: false }),
-      holding: entries({ key, heldMs: 1, hasBody: true, hasNoDeadline: false }),
+      holding: entries({ key, heldMs: 1, hasBody: true, isLeader: false }),
+      refusals: entries({ key, count: 1, firstAgoMs: 1, lastAgoMs: 1 }),
+      omitted: { waiting: 1, holding: 2, refusals: 3 },
+      activity: { held: points, waiting: points, refused: points, lost: points, newestAgoMs: 9_999 },
       losses: entries({
         key,
         operation: undefined,
@@ -146,8 +155,188 @@ describe('the report of a process', () => {
       lossCount: 40,
       pauses: { count: 0, longestMs: 0 },
     });
-    expect(Buffer.byteLength(text)).toBeLessThanOrEqual(4_000);
-    const { holding, losses, waiting } = parseReport(text)!;
-    for (const list of [holding, losses, waiting]) expect(list.length).toBeGreaterThan(0);
+    expect(Buffer.byteLength(text)).toBeLessThanOrEqual(5_000);
+    const { holding, losses, omitted, refusals, waiting } = parseReport(text)!;
+    for (const list of [holding, losses, refusals, waiting]) expect(list.length).toBeGreaterThan(0);
+    expect(omitted).toEqual({
+      waiting: 41 - waiting.length,
+      holding: 42 - holding.length,
+      refusals: 43 - refusals.length,
+    });
+  });
+
+  it('lists refused keys and leaders before older holds, and counts what it leaves out', async () => {
+    const locks = open();
+    for (let index = 0; index < 100; index += 1) await locks.acquire(`old:${index}`);
+    void locks.runAsLeader('leader', () => never).catch(() => undefined);
+    await locks.acquire('refused', { waitMs: Infinity });
+    await locks.tryAcquire('refused');
+    const other = open();
+    for (let index = 0; index < 50; index += 1) void other.acquire(`old:${index}`).catch(() => undefined);
+    void other.runAsLeader('leader', () => never).catch(() => undefined);
+    await clock.advance(4_000);
+    const [holder, waiter] = (await reports()).toSorted((a, b) => b!.holding.length - a!.holding.length);
+    expect(holder!.holding.slice(0, 3)).toMatchObject([
+      { key: 'refused', isLeader: false },
+      { key: 'leader', isLeader: true },
+      { key: 'old:0', isLeader: false },
+    ]);
+    expect(holder).toMatchObject({ omitted: { holding: 102 - holder!.holding.length }, activity: { held: [102] } });
+    expect(waiter).toMatchObject({ omitted: { waiting: 50 - waiter!.waiting.length }, activity: { waiting: [50] } });
+    await close(other, locks);
+  });
+
+  it('has the figures of the last five minutes in buckets of ten seconds', async () => {
+    const locks = open();
+    await locks.acquire('a');
+    await locks.acquire('b', { maxHoldMs: 25_000 });
+    await clock.advance(11_000);
+    await Promise.all([locks.tryAcquire('a'), locks.tryAcquire('a'), locks.tryAcquire('b')]);
+    void locks.acquire('a', { waitMs: Infinity }).catch(() => undefined);
+    await clock.advance(24_000);
+    const [report] = await readReports(memory.records);
+    expect(report!.activity).toEqual({
+      held: [2, 2, 1, 1],
+      waiting: [0, 1, 1, 1],
+      refused: [0, 3, 0, 0],
+      lost: [0, 0, 1, 0],
+      newestAgoMs: 5_000 - report!.ageMs,
+    });
+    await clock.advance(300_000);
+    const [ones, zeros] = [1, 0].map((value) => Array.from({ length: 30 }, () => value));
+    expect(await reports()).toMatchObject([{ activity: { held: ones, refused: zeros, lost: zeros } }]);
+    await close(locks);
+  });
+
+  it('is read with its ID, version and fingerprint, and the reader learns of other formats', async () => {
+    const locks = open();
+    await locks.acquire('a');
+    await memory.records.write('report/new', { value: '{"format":2}', ttlMs: 30_000 }, undefined);
+    await clock.advance(3_000);
+    const onUnreadable = jest.fn();
+    const [first] = await readReports(memory.records, { onUnreadable });
+    expect(onUnreadable).toHaveBeenCalledTimes(1);
+    expect(first!.fingerprint).toMatch(/^[\da-f]{12}$/);
+    await clock.advance(3_000);
+    const [second] = await readReports(memory.records);
+    expect(second!.id).toBe(first!.id);
+    expect(second!.recordVersion).not.toBe(first!.recordVersion);
+    await close(locks);
+  });
+});
+
+/** Returns a process that reports, and another one that holds the key `a` and does not report. */
+async function openBehindHolder(): Promise<[ReportingManager, LockManager]> {
+  const holder = new LockManager({ backend: memory, drainMs: 0 }, { clock });
+  await holder.acquire('a');
+  return [open(), holder];
+}
+
+describe('the refusals in a report', () => {
+  it('include calls that try once, wait briefly, or are aborted while they wait', async () => {
+    const [locks, holder] = await openBehindHolder();
+    await locks.tryAcquire('a');
+    const controller = new AbortController();
+    void locks.acquire('a', { waitMs: 200 }).catch(() => undefined);
+    void locks.acquire('a', { signal: controller.signal, operation: 'A.a' }).catch(() => undefined);
+    await clock.advance(800);
+    controller.abort();
+    await clock.advance(2_700);
+    expect(await reports()).toMatchObject([
+      { refusals: [{ key: 'a', operation: 'A.a', count: 3, firstAgoMs: 3_500, lastAgoMs: 2_700 }] },
+    ]);
+    await close(locks, holder);
+  });
+
+  it('leave out skipped jobs, internal keys, reservations, removed waiters and leader candidates', async () => {
+    const [locks, holder] = await openBehindHolder();
+    await locks.tryAcquire('a', { operation: 'Job.run' });
+    await locks.reserve('a', { ttlMs: 1_000 });
+    for (const manager of [holder, locks]) {
+      void manager[INTERNALS].runInternal('nestjs-locked:a', { waitMs: 0 }, () => never).catch(() => undefined);
+    }
+    await clock.advance(500);
+    const removed = locks.acquire('a').catch((error: unknown) => error);
+    await holder.forceRelease('a', (await holder.inspect('a')).waiters[0]!);
+    await clock.advance(500);
+    expect(await removed).toMatchObject({ reason: 'forced' });
+    const controller = new AbortController();
+    const candidate = locks.runAsLeader('a', () => never, { signal: controller.signal });
+    await clock.advance(500);
+    controller.abort();
+    await candidate;
+    await clock.advance(2_000);
+    expect(await reports()).toMatchObject([{ refusals: [], activity: { refused: [0] } }]);
+    await close(locks, holder);
+  });
+
+  it('are reported at the next poll, but at most every two seconds', async () => {
+    const [locks, holder] = await openBehindHolder();
+    const write = jest.spyOn(memory.records, 'write');
+    const writeCounts: number[] = [];
+    for (let index = 0; index < 9; index += 1) {
+      await holder.acquire(`key:${index}`);
+      await locks.tryAcquire(`key:${index}`);
+      await clock.advance(POLL_INTERVAL_MS);
+      writeCounts.push(write.mock.calls.length);
+    }
+    expect(writeCounts).toEqual([1, 1, 1, 1, 2, 2, 2, 2, 3]);
+    await close(locks, holder);
+  });
+
+  it('cause only one early report while a key is refused all the time, and none at the shutdown', async () => {
+    const [locks, holder] = await openBehindHolder();
+    const write = jest.spyOn(memory.records, 'write');
+    for (let index = 0; index < 24; index += 1) {
+      await locks.tryAcquire('a');
+      await clock.advance(POLL_INTERVAL_MS);
+    }
+    await holder.acquire('b');
+    await locks.tryAcquire('b');
+    await close(locks, holder);
+    const kinds = write.mock.calls.map(([, content]) => (content === undefined ? 'delete' : 'write'));
+    expect(kinds).toEqual(['write', 'write', 'write', 'write', 'delete']);
+  });
+
+  it('start a new streak after a minute, and keep an idle process reporting for five minutes', async () => {
+    const [locks, holder] = await openBehindHolder();
+    const counts: number[] = [];
+    for (const quietMs of [59_000, 61_000, 295_000]) {
+      await locks.tryAcquire('a');
+      await clock.advance(quietMs);
+      counts.push((await reports())[0]!.refusals[0]!.count);
+    }
+    expect(counts).toEqual([1, 2, 1]);
+    await clock.advance(10_000);
+    expect(await reports()).toEqual([]);
+    const write = jest.spyOn(memory.records, 'write');
+    await clock.advance(60_000);
+    expect(write).not.toHaveBeenCalled();
+    await close(locks, holder);
+  });
+
+  it('keep the longest streak among 100,000 refused keys, and count the others', async () => {
+    const [locks, holder] = await openBehindHolder();
+    for (let round = 0; round < 2; round += 1) {
+      await locks.tryAcquire('a');
+      await clock.advance(POLL_INTERVAL_MS);
+    }
+    const { refusals } = locks[INTERNALS].runtime;
+    const take = jest.spyOn(refusals, 'take');
+    for (let round = 0; round < 10; round += 1) {
+      for (let index = 0; index < 10_000; index += 1) refusals.record(`${round}:${index}`, undefined, clock.now());
+      await clock.advance(POLL_INTERVAL_MS);
+    }
+    expect(take.mock.results[0]!.value).toMatchObject({ overflowCount: 9_000 });
+    await clock.advance(3_000);
+    const [report] = await reports();
+    expect(report!.refusals[0]).toMatchObject({ key: 'a', count: 2 });
+    expect(report!.refusals.length + report!.omitted.refusals).toBe(100_001);
+    expect(report!.activity.refused).toEqual([100_002]);
+    await clock.advance(300_000);
+    await locks.tryAcquire('a');
+    await clock.advance(POLL_INTERVAL_MS);
+    expect(await reports()).toMatchObject([{ refusals: [{ key: 'a' }], omitted: { refusals: 0 } }]);
+    await close(locks, holder);
   });
 });

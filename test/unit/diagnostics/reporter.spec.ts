@@ -16,6 +16,7 @@ describe('the report of a process', () => {
     readonly reporter = new ProcessReporter({
       ...this[INTERNALS],
       owner: parseOwner('[]'),
+      isJobOperation: () => false,
       warn: () => undefined,
     });
   }

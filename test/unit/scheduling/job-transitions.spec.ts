@@ -1,8 +1,10 @@
 import { describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
+import type { TickOutcome } from '../../../lib/core/lock-event.interface.js';
 import { MAX_RECORD_BYTES } from '../../../lib/core/record-store.interface.js';
+import { MAX_ERROR_BYTES } from '../../../lib/job-records/describe-error.js';
 import type { CronSchedule } from '../../../lib/scheduling/cron-schedule.js';
-import { type JobRecord, parseJobRecord, type RunEntry } from '../../../lib/scheduling/job-record.js';
+import { type JobRecord, parseJobRecord, type RunEntry } from '../../../lib/job-records/job-record.js';
 import {
   cancelRun,
   createRecord,
@@ -116,7 +118,9 @@ describe('startDueTicks', () => {
     for (let outages = 1; outages <= 12; outages += 1)
       record = startDueTicks(record, createPlan(1), Infinity, at(start + 100 * outages, { owner }))!.record;
     expect([record.running.length, record.recent.length]).toEqual([MAX_RUNNING, 8]);
-    expect(Buffer.byteLength(JSON.stringify(record))).toBeLessThan(MAX_RECORD_BYTES);
+    const lastError = { id: randomUUID(), text: 'e'.repeat(MAX_ERROR_BYTES) };
+    const fullRecord = { ...record, lastError, trail: 'f'.repeat(15), nextTick: record.cursor };
+    expect(Buffer.byteLength(JSON.stringify(fullRecord))).toBeLessThan(MAX_RECORD_BYTES);
   });
 });
 
@@ -135,6 +139,35 @@ describe('startSingleTick', () => {
       toleranceMs: 60 * SECOND,
     };
     expect(summarize(startSingleTick(startRun().record, tick, 1, at(now)))).toBe(expected);
+  });
+});
+
+describe('the history of a job', () => {
+  /** Runs one tick for each outcome, and returns the record afterwards. */
+  function runTicks(outcomes: readonly TickOutcome[]): JobRecord {
+    let record = createRecord('every 100 s', 0, at(0));
+    for (const [index, outcome] of outcomes.entries()) {
+      const { record: next, started } = startDueTicks(record, createPlan(100), 1, at(100 * (index + 1)))!;
+      record = finishRun(next, { ...started[0]!, outcome }, outcome === 'failed' ? `error ${index}` : undefined).record;
+    }
+    return record;
+  }
+  const completed = (count: number): TickOutcome[] => Array.from({ length: count }, () => 'completed');
+
+  it('has one letter for each of the 15 outcomes before the latest five', () => {
+    expect(runTicks(['failed', 'skipped', 'crashed', ...completed(6)]).trail).toBe('cxsf');
+    expect(runTicks(['missed', 'failed', ...completed(19)]).trail).toBe(`${'c'.repeat(14)}f`);
+  });
+
+  it('does not grow when an outcome is written again', () => {
+    const record = runTicks(['failed', ...completed(6)]);
+    expect(finishRun(record, record.recent[0]!).record.trail).toBe('cf');
+  });
+
+  it('keeps the error of the latest failed run, also after a repair', () => {
+    const record = runTicks(['failed', 'failed', ...completed(5)]);
+    const lastError = { id: record.recent[5]!.id, text: 'error 1' };
+    expect(repairRecord(record, 0, undefined, at(750)).record).toMatchObject({ lastError, trail: 'ff' });
   });
 });
 

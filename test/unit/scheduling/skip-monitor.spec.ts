@@ -41,6 +41,15 @@ describe('SkipMonitor', () => {
     expect(getRepeated()).toEqual([false, false, ...Array.from({ length: 11 }, () => true)]);
   });
 
+  it('warns from the first skip if the run is older than an hour', async () => {
+    const monitor = createMonitor();
+    for (const minutes of [59, 61]) {
+      await monitor.reportSkip(TICK, { ...createRun(`run-${minutes}`), since: world.clock.wall() - minutes * 60_000 });
+    }
+    expect(getRepeated()).toEqual([false, true]);
+    expect(warnings).toEqual([expect.stringContaining('That run has caused 1 skip.')]);
+  });
+
   it('counts anew for each run', async () => {
     const monitor = createMonitor();
     for (const id of 'aabbcd') await monitor.reportSkip(TICK, createRun(id));

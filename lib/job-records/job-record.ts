@@ -77,6 +77,22 @@ export const HEARTBEAT_TIMEOUT_MS = 30_000;
 export const MAX_CATCH_UP_MS = 7 * 86_400_000;
 /** The longest name of a job, in bytes. The names of its records and the keys of its ticks contain that name. */
 export const MAX_JOB_NAME_BYTES = 800;
+/** A run that has caused this many skips may hang. */
+export const REPEATED_SKIP_COUNT = 3;
+/** A run that is older than this may hang even if it has caused only one skip, because its job may tick rarely. */
+const LONG_RUN_MS = 3_600_000;
+/** How many entries at the start of `JobRecord.recent` are consecutive. */
+export const LATEST_OUTCOME_COUNT = 5;
+
+/** The letter of each outcome in `JobRecord.trail`. */
+export const TRAIL_LETTERS: Readonly<Record<TickOutcome, string>> = {
+  completed: 'c',
+  failed: 'f',
+  skipped: 's',
+  missed: 'm',
+  crashed: 'x',
+  unknown: 'u',
+};
 
 /** The value of `job/<name>`. All times are in milliseconds since 1970. */
 export interface JobRecord {
@@ -96,6 +112,15 @@ export interface JobRecord {
   readonly running: readonly RunEntry[];
   /** The last 5 outcomes, and up to 3 older ones that were not successful. The newest is first. */
   readonly recent: readonly OutcomeEntry[];
+  /** Up to 15 outcomes before the last 5, as one of the `TRAIL_LETTERS` each. The newest is first. */
+  readonly trail?: string | undefined;
+  /** The first tick after the cursor, if the job has a cron expression. It is only shown, and decides nothing. */
+  readonly nextTick?: number | undefined;
+  /**
+   * The ID of the latest failed run, and its error from `describeError`. The record has no room for the errors of all
+   * runs.
+   */
+  readonly lastError?: { readonly id: string; readonly text: string } | undefined;
 }
 
 /** One attempt to run a tick. */
@@ -127,6 +152,11 @@ export interface SkipRecord {
   /** When that run started. */
   readonly since?: number | undefined;
   readonly owner?: LockOwner | undefined;
+}
+
+/** Returns whether the skips of a run count as repeated at the time `now`, which means that the run may hang. */
+export function areSkipsRepeated({ count, since }: Pick<SkipRecord, 'count' | 'since'>, now: number): boolean {
+  return count >= REPEATED_SKIP_COUNT || (since !== undefined && now - since > LONG_RUN_MS);
 }
 
 /** Returns the name of the record that holds the heartbeat of a run. */

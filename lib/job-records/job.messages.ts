@@ -5,6 +5,11 @@ import type { TickOutcome } from '../core/lock-event.interface.js';
 export const SHARED_NAME_REMEDY =
   'If these are different jobs, give one of them another key, or give each application its own prefix in the backend.';
 
+/** What to do about a run that keeps causing skips. Used by the log and the lock dashboard. */
+export const HANGING_RUN_REMEDY =
+  'If it hangs, restart its replica, and look for what it waited for, such as a request without a timeout. ' +
+  'If it is only slow, schedule the job less often.';
+
 interface OutcomeDetails {
   readonly job: string;
   /** The planned time, formatted for display. */

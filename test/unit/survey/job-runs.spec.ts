@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { LockManager } from '../../../lib/core/index.js';
-import { readJobRuns } from '../../../lib/dashboard/job-runs.js';
-import type { JobRecord, RunEntry } from '../../../lib/scheduling/job-record.js';
+import { readJobRuns } from '../../../lib/survey/job-runs.js';
+import type { JobRecord, RunEntry } from '../../../lib/job-records/job-record.js';
 import { SkipMonitor } from '../../../lib/scheduling/skip-monitor.js';
 
 const HOUR = 3_600_000;
@@ -37,7 +37,7 @@ async function skip(id: string, times: number): Promise<void> {
 }
 
 describe('readJobRuns', () => {
-  it('returns the runs of the last 12 days, newest first, and takes a run without a heartbeat for crashed', async () => {
+  it('returns the runs, newest first, and takes a run without a heartbeat for crashed', async () => {
     await storeJob({
       running: [createEntry('silent', 3), createEntry('alive', 1), createEntry('new', -1)],
       recent: [
@@ -47,12 +47,14 @@ describe('readJobRuns', () => {
     });
     await store('run/alive', {});
     await store('job/newer-format', { format: 2 });
-    const { runs } = await readJobRuns(backend);
-    expect(runs.map(({ id, outcome, owner }) => [id, outcome, owner?.host])).toEqual([
+    const { jobs, unreadableJobCount } = await readJobRuns(backend);
+    expect(unreadableJobCount).toBe(1);
+    expect(jobs[0]?.runs.map(({ id, outcome, owner }) => [id, outcome, owner?.host])).toEqual([
       ['new', 'running', 'web-1'],
       ['alive', 'running', 'web-1'],
       ['gap', 'missed', undefined],
       ['silent', 'crashed', 'web-1'],
+      ['old', 'failed', 'web-1'],
     ]);
   });
 
@@ -65,6 +67,15 @@ describe('readJobRuns', () => {
     expect((await readJobRuns(backend)).skips).toMatchObject([{ job: 'import', count: 3 }]);
     await lock.release();
     await locks.run('import', async () => expect((await readJobRuns(backend)).skips).toEqual([]));
+  });
+
+  it('returns the first skip once the run that has caused it is older than an hour', async () => {
+    await storeJob({ running: [createEntry('run', 2)] });
+    await store('run/run', {});
+    await store('skips/import', { blockingRunId: 'run', count: 1, since: Date.now() - HOUR / 2 });
+    expect((await readJobRuns(backend)).skips).toEqual([]);
+    await store('skips/import', { blockingRunId: 'run', count: 1, since: Date.now() - 2 * HOUR });
+    expect((await readJobRuns(backend)).skips).toMatchObject([{ job: 'import', count: 1 }]);
   });
 
   it('returns the skips that a run without that key causes, until it ends', async () => {

@@ -1,0 +1,121 @@
+import { getClaimName, type LockBackend } from '../core/lock-backend.interface.js';
+import type { LockOwner, TickOutcome } from '../core/lock-event.interface.js';
+import { parseOwner } from '../core/lock-owner.js';
+import {
+  areSkipsRepeated,
+  getRunRecordName,
+  HEARTBEAT_TIMEOUT_MS,
+  JOB_PREFIX,
+  type JobRecord,
+  LATEST_OUTCOME_COUNT,
+  type OutcomeEntry,
+  parseJobRecord,
+  parseSkipRecord,
+  RUN_PREFIX,
+  type RunEntry,
+  type SkipRecord,
+  SKIPS_PREFIX,
+} from '../job-records/job-record.js';
+
+/** The status of one run of a job, or of consecutive ticks that did not run, at the time of a scan. */
+export interface RunSnapshot extends Omit<OutcomeEntry, 'outcome' | 'owner'> {
+  readonly outcome: TickOutcome | 'running';
+  /** The process that started the run. */
+  readonly owner: LockOwner | undefined;
+  /** Whether the record keeps the run only because it was unsuccessful. Such a run has already moved to `trail`. */
+  readonly isInTrail?: boolean;
+}
+
+/** What the record of one job says. */
+export interface JobSnapshot extends Pick<JobRecord, 'schedule' | 'nextTick' | 'trail' | 'lastError'> {
+  readonly job: string;
+  /** The most recent runs, newest first. */
+  readonly runs: readonly RunSnapshot[];
+}
+
+/** A run that is still in progress, and has made its job skip repeatedly. */
+export interface SkipSnapshot extends SkipRecord {
+  readonly job: string;
+}
+
+/** What the records say about the jobs of a lock service. */
+export interface JobsSnapshot {
+  /** All jobs, sorted by name. */
+  readonly jobs: readonly JobSnapshot[];
+  readonly skips: readonly SkipSnapshot[];
+  /** The number of records that have an unknown format. */
+  readonly unreadableJobCount: number;
+}
+
+/** A tick is overdue after this time, which is twice as long as it may start late. */
+const OVERDUE_AFTER_MS = 60_000;
+/** A job that has been overdue for this long is assumed to have been removed from the code. */
+export const OVERDUE_LIFETIME_MS = 86_400_000;
+
+export function isOverdue({ nextTick }: JobSnapshot, now: number): boolean {
+  return nextTick !== undefined && now - nextTick > OVERDUE_AFTER_MS;
+}
+
+/** Reads the most recent runs of all jobs, and the repeated skips. */
+export async function readJobRuns(backend: LockBackend): Promise<JobsSnapshot> {
+  const now = Date.now();
+  // Read the heartbeats before the jobs. A run records its outcome before it deletes its heartbeat, so in this order,
+  // a run that has just ended is not taken for crashed.
+  const heartbeats = new Set<string>();
+  for await (const { name, ageMs } of backend.records.list(RUN_PREFIX))
+    if (ageMs < HEARTBEAT_TIMEOUT_MS) heartbeats.add(name);
+  const jobs: JobSnapshot[] = [];
+  let unreadableJobCount = 0;
+  for await (const { name, value } of backend.records.list(JOB_PREFIX)) {
+    const record = parseJobRecord(value);
+    if (record === undefined) {
+      unreadableJobCount += 1;
+      continue;
+    }
+    const { lastError, recent, running, schedule, trail } = record;
+    const runs = [
+      ...running.map((entry) => describeUnfinishedRun(entry, heartbeats.has(getRunRecordName(entry)), now)),
+      ...recent.map((entry, index) => ({ ...describeFinishedRun(entry), isInTrail: index >= LATEST_OUTCOME_COUNT })),
+    ].toSorted((a, b) => b.tick - a.tick || b.attempt - a.attempt);
+    const nextTick = schedule === null ? undefined : record.nextTick;
+    jobs.push({ job: name.slice(JOB_PREFIX.length), schedule, nextTick, trail, lastError, runs });
+  }
+  const skips: SkipSnapshot[] = [];
+  for await (const { name, value } of backend.records.list(SKIPS_PREFIX)) {
+    const record = parseSkipRecord(value);
+    if (record === undefined) unreadableJobCount += 1;
+    if (record === undefined || !areSkipsRepeated(record, now)) continue;
+    const skip = { ...record, job: name.slice(SKIPS_PREFIX.length) };
+    if (await isCauseInProgress(skip, jobs, backend)) skips.push(skip);
+  }
+  return { jobs: jobs.toSorted(compareJobNames), skips: skips.toSorted(compareJobNames), unreadableJobCount };
+}
+
+function compareJobNames(a: { readonly job: string }, b: { readonly job: string }): number {
+  return a.job < b.job ? -1 : 1;
+}
+
+/** Detects a crash here as well, because there may be no replica left to record it. */
+function describeUnfinishedRun(entry: RunEntry, hasHeartbeat: boolean, now: number): RunSnapshot {
+  const run = { ...entry, owner: parseOwner(entry.owner) };
+  const ranMs = Math.max(0, now - entry.startedAt);
+  const hasCrashed = !hasHeartbeat && ranMs > HEARTBEAT_TIMEOUT_MS;
+  return hasCrashed ? { ...run, outcome: 'crashed' } : { ...run, outcome: 'running', ranMs };
+}
+
+function describeFinishedRun(entry: OutcomeEntry): RunSnapshot {
+  // For these outcomes, the stored owner has only noticed the tick, and has not run it.
+  const hasOwner = entry.outcome !== 'missed' && entry.outcome !== 'unknown';
+  return { ...entry, owner: hasOwner ? parseOwner(entry.owner) : undefined };
+}
+
+/** A skip record outlasts the run that it is about, so it counts only while that run is still in progress. */
+async function isCauseInProgress(
+  { blockingRunId, job }: SkipSnapshot,
+  jobs: readonly JobSnapshot[],
+  backend: LockBackend,
+): Promise<boolean> {
+  const isCause = ({ id }: { readonly id: string }): boolean => getClaimName(id) === blockingRunId;
+  const runs = jobs.find((candidate) => candidate.job === job)?.runs ?? [];
+  return runs.some((run) => run.outcome === 'running' && isCause(run)) || (await backend.inspect(job)).some(isCause);
+}

@@ -1,0 +1,16 @@
+import type { Snapshot } from '../snapshot.interface.js';
+import type { Finding } from '../survey.interface.js';
+
+/** What a rule has found. `diagnose` completes it to a finding. */
+export interface Problem
+  extends
+    Pick<Finding, 'kind' | 'severity' | 'sentence' | 'remedy' | 'job'>,
+    Partial<Pick<Finding, 'keys' | 'isHanging'>> {
+  /** What tells the problem from others of its kind. The default is the job, or else the keys. */
+  readonly subject?: string;
+  /** When the problem began, if the data shows it. */
+  readonly since?: number | undefined;
+}
+
+/** @param history The snapshots of the last few seconds, oldest first. */
+export type Rule = (current: Snapshot, history: readonly Snapshot[]) => readonly Problem[];

@@ -1,0 +1,211 @@
+import type {
+  CallerView,
+  Figure,
+  JobRow,
+  KeyRow,
+  ProcessRow,
+  QueueView,
+  RunView,
+  ViewModel,
+} from '../../../lib/survey/survey.interface.js';
+
+// The states that the tests of the page and tools/screenshots.mjs show.
+
+const NOW = Date.UTC(2026, 2, 12, 3, 12, 8);
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const service = 'default';
+const OUTCOMES: Readonly<Record<string, RunView['outcome']>> = {
+  c: 'completed',
+  f: 'failed',
+  s: 'skipped',
+  m: 'missed',
+  r: 'running',
+};
+
+function createFigure(points: string, kind: 'current' | 'count'): Figure {
+  const numbers = points.split(' ').map(Number);
+  const padded = [...Array.from({ length: 30 - numbers.length }, () => 0), ...numbers];
+  return {
+    points: padded,
+    value: kind === 'count' ? numbers.reduce((sum, point) => sum + point) : (numbers.at(-1) ?? 0),
+  };
+}
+
+function createKey(
+  key: string,
+  operation: string,
+  process: string,
+  durationMs: number,
+  rest?: Partial<CallerView>,
+): KeyRow {
+  const holder = {
+    claim: `claim of ${key}`,
+    operation,
+    process,
+    durationMs,
+    isHolder: true,
+    isLeader: false,
+    canRelease: false,
+    leaseLeftMs: 8_000,
+    token: '48213',
+    ...rest,
+  };
+  return { service, key, isHanging: false, waiters: 0, refused: 0, holder };
+}
+
+/** @param outcomes The first letter of the outcome of each run, oldest first. */
+function createJob(job: string, schedule: string, everyMs: number, outcomes: string, ranMs: number): JobRow {
+  const latestTick = NOW - (NOW % everyMs);
+  const runs = outcomes.split('').map((letter, index) => ({
+    outcome: OUTCOMES[letter] ?? 'unknown',
+    tick: latestTick - everyMs * (outcomes.length - 1 - index),
+    process: `web-${1 + (index % 3)}`,
+    ranMs,
+  }));
+  return { service, job, schedule, nextRunAt: latestTick + everyMs, isOverdue: false, runs };
+}
+
+function createProcess(name: string, ageMs: number, latencyMs: number): ProcessRow {
+  const pauses = { count: 0, longestMs: 0 };
+  return {
+    service,
+    name,
+    application: 'shop',
+    version: '1.0.0',
+    namespace: undefined,
+    ageMs,
+    lastRenewalAgoMs: 900,
+    latencyMs,
+    pauses,
+    lossCount: 0,
+    losses: [],
+    isSilent: false,
+  };
+}
+
+const calmKeys = [
+  { ...createKey('stock:1042', 'Stock.reserve', 'web-2', 84), waiters: 1 },
+  createKey('mail:outbox', 'Outbox.poll', 'web-3', 5 * HOUR, { isLeader: true }),
+  createKey('order:4718', 'Orders.pay', 'web-1', 310),
+  createKey('seat:12a', 'Seats.hold', 'web-2', 3 * MINUTE, {
+    reservation: { owner: 'user:81', expiresAt: NOW + 7 * MINUTE },
+  }),
+];
+const cartJob = createJob('Carts.expire', '*/5 * * * * UTC', 5 * MINUTE, 'cccccccccccccccccccc', 420);
+const reportJob = createJob('Reports.sendDaily', '0 0 * * * UTC', 24 * HOUR, 'cccccccccccc', 48_000);
+
+export const CALM: ViewModel = {
+  state: 'ok',
+  headline: 'Nothing is wrong. 4 keys locked.',
+  findings: [],
+  gaps: [],
+  now: NOW,
+  services: [service],
+  figures: {
+    held: createFigure('4 5 5 6 5 7 8 7 6 6 7 9 8 8 6 5 6 7 7 6 5 5 6 7 6 5 4 5 5 4', 'current'),
+    waiting: createFigure('0 0 1 1 0 1 2 1 0 0 1 3 2 1 0 0 0 1 1 0 0 0 1 2 1 0 0 0 1 1', 'current'),
+    refused: createFigure('0', 'count'),
+    lost: createFigure('0', 'count'),
+  },
+  keys: { matching: 4, total: 4, isTruncated: false, rows: calmKeys },
+  jobs: {
+    total: 3,
+    rows: [cartJob, createJob('Invoices.export', '0 * * * * UTC', HOUR, 'ccccccfccccccccccccc', 6_200), reportJob],
+  },
+  processes: [createProcess('web-1', 1_200, 2), createProcess('web-2', 2_100, 1), createProcess('web-3', 1_400, 2)],
+};
+
+const hangingKey: KeyRow = {
+  ...createKey('order:4711', 'Orders.ship', 'web-1', 128_000, { canRelease: true }),
+  severity: 'critical',
+  isHanging: true,
+  waiters: 3,
+  refused: 291,
+};
+const exportError = 'Error [ECONNREFUSED]: connect ECONNREFUSED 10.0.4.17:22';
+
+export const TROUBLED: ViewModel = {
+  ...CALM,
+  state: 'critical',
+  headline: '2 problems.',
+  findings: [
+    {
+      service,
+      id: 'refusing-holder order:4711',
+      kind: 'refusing-holder',
+      severity: 'critical',
+      since: NOW - 128_000,
+      sentence: '`Orders.ship` on web-1 has held `order:4711` for 2 min, and 291 calls were refused.',
+      remedy:
+        'Look for what it waits for, such as a request without a timeout. If it hangs, free the key: ' +
+        'the next caller gets it, but the code of this one is not stopped.',
+      keys: ['order:4711'],
+      isHanging: true,
+    },
+    {
+      service,
+      id: 'unsuccessful-run Invoices.export',
+      kind: 'unsuccessful-run',
+      severity: 'warning',
+      since: NOW - (NOW % HOUR),
+      sentence: `\`Invoices.export\` of 03:00 UTC failed on web-2 after 1 s. ${exportError}`,
+      remedy: 'The log of that replica has the error.',
+      keys: [],
+      isHanging: false,
+      job: 'Invoices.export',
+    },
+  ],
+  figures: {
+    held: createFigure('4 5 5 6 5 7 8 7 6 6 7 9 8 8 6 5 6 7 8 8 7 7 8 9 8 7 6 7 7 6', 'current'),
+    waiting: createFigure('0 0 1 1 0 1 1 0 0 0 1 1 0 1 0 0 0 1 2 3 3 4 5 4 5 6 5 4 5 4', 'current'),
+    refused: createFigure('4 11 17 21 20 25 28 24 27 31 29 28 26', 'count'),
+    lost: createFigure('0', 'count'),
+  },
+  keys: {
+    matching: 6,
+    total: 6,
+    isTruncated: false,
+    rows: [
+      hangingKey,
+      ...calmKeys.toSpliced(1, 0, createKey('import:catalog', 'Catalog.import', 'web-3', 41_000, { canRelease: true })),
+    ],
+  },
+  jobs: {
+    total: 3,
+    rows: [
+      {
+        ...createJob('Invoices.export', '0 * * * * UTC', HOUR, 'ccccccfccccmccccccff', 1_200),
+        severity: 'warning',
+        error: { text: exportError, tick: NOW - (NOW % HOUR) },
+      },
+      createJob('Carts.expire', '*/5 * * * * UTC', 5 * MINUTE, 'cccccccccscccccccccr', 128_000),
+      reportJob,
+    ],
+  },
+};
+
+export const INCOMPLETE: ViewModel = {
+  ...CALM,
+  state: 'incomplete',
+  headline: 'No problem found so far, but not everything was checked.',
+  gaps: [{ kind: 'unreported', sentence: 'The process that holds `order:4718` has written no report.' }],
+};
+
+/** Returns the state with the queue of the selected key, as the server does. */
+export function selectKey(state: ViewModel, key: string | undefined): ViewModel {
+  const row = state.keys.rows.find((candidate) => candidate.key === key);
+  if (row?.holder === undefined) return state;
+  const waiters = Array.from({ length: row.waiters }, (_, index) => ({
+    claim: `waiter ${index}`,
+    operation: 'Orders.cancel',
+    process: 'web-2',
+    durationMs: 1_900 - 600 * index,
+    isHolder: false,
+    isLeader: false,
+    canRelease: false,
+    leaseLeftMs: null,
+  }));
+  const queue: QueueView = { ...row, claims: [row.holder, ...waiters] };
+  return { ...state, queue };
+}
