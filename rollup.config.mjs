@@ -6,12 +6,13 @@ import { transformSync } from '@swc/core';
 
 /** The `outDir` of tsconfig.build.json. */
 const COMPILED = 'dist-tsc';
-/** The chunks that the main entry shares with other entries, and the modules that each of them contains. */
+/** The chunks that several entries share, and the modules that each of them contains. */
 const SHARED_CHUNKS = {
   core: /^(core|errors)\//,
-  diagnostics: /^diagnostics\//,
+  diagnostics: /^(diagnostics|job-records)\//,
   memory: /^backends\/memory\//,
   nest: /^(lock[^/]+$|(decorators|discovery|filters|interceptors|invocation|scheduling|shutdown)\/)/,
+  survey: /^survey\//,
 };
 /** A private member in a declaration file, with its comment. */
 const PRIVATE_MEMBER = /^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\n)? +private (?!constructor).*;\n/gm;
@@ -20,10 +21,12 @@ const PRIVATE_MEMBER = /^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\n)? +private (?!constru
 const entries = Object.values(JSON.parse(readFileSync('package.json', 'utf8')).exports).flatMap(
   (target) => /^\.\/dist\/(.+)\.js$/.exec(target.default)?.[1] ?? [],
 );
+/** The module that `bin` in package.json names. Nothing imports it, so it needs no types and no CommonJS copy. */
+const COMMAND = 'cli/main';
 const splitPath = (path) => relative(COMPILED, path).split(sep);
 
 export default {
-  input: Object.fromEntries(entries.map((entry) => [entry, resolve(COMPILED, `${entry}.js`)])),
+  input: Object.fromEntries([...entries, COMMAND].map((entry) => [entry, resolve(COMPILED, `${entry}.js`)])),
   external: (name, importer, isResolved) => importer !== undefined && !isResolved && !name.startsWith('.'),
   treeshake: false,
   // The value of a top-level `this`, which TypeScript's decorator helpers read.
@@ -77,8 +80,10 @@ function emitBothModuleFormats() {
     name: 'emit-both-module-formats',
     generateBundle(_, bundle) {
       for (const chunk of Object.values(bundle)) {
-        const source = convert(chunk.code, 'commonjs');
-        this.emitFile({ type: 'asset', fileName: `commonjs/${chunk.fileName}`, source });
+        if (chunk.name !== COMMAND) {
+          const source = convert(chunk.code, 'commonjs');
+          this.emitFile({ type: 'asset', fileName: `commonjs/${chunk.fileName}`, source });
+        }
         chunk.code = convert(chunk.code, 'es6');
       }
       this.emitFile({ type: 'asset', fileName: 'commonjs/package.json', source: '{ "type": "commonjs" }\n' });

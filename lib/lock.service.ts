@@ -4,6 +4,7 @@ import { INTERNALS } from './core/internals.js';
 import { LockManager } from './core/lock-manager.js';
 import { ProcessReporter } from './diagnostics/process-reporter.js';
 import { LOCK_SERVICE_METADATA } from './lock.constants.js';
+import { jobOperations } from './scheduling/job-operations.js';
 
 const logger = new Logger('LockService');
 
@@ -27,6 +28,7 @@ const logger = new Logger('LockService');
 export class LockService extends LockManager {
   private readonly reporter = new ProcessReporter({
     ...this[INTERNALS],
+    isJobOperation: (operation) => jobOperations.has(operation),
     warn: (text) => logger.warn(text),
   }).start();
 

@@ -13,12 +13,17 @@ const NEST_FOLDERS = ['decorators', 'discovery', 'filters', 'interceptors', 'inv
 const CORE = ['core', 'errors'];
 const CAS = [...CORE, 'backends/cas'];
 const NEST = [...CORE, 'nest', ...NEST_PACKAGES];
+const BACKENDS_WITH_URL = ['etcd', 'mongodb', 'mysql', 'postgres', 'redis', 'sqlite', 'zookeeper'].map(
+  (name) => `backends/${name}`,
+);
 
 /** The layers and packages that each layer may import. */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
   errors: [],
   core: ['errors'],
   diagnostics: CORE,
+  'job-records': CORE,
+  survey: [...CORE, 'diagnostics', 'job-records'],
   'backends/memory': CORE,
   'backends/redis': [...CORE, 'ioredis', 'redis'],
   'backends/zookeeper': [...CORE, 'diagnostics', 'zookeeper'],
@@ -32,10 +37,12 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   'backends/shared-memory': CAS,
   'backends/sqlite': [...CAS, 'better-sqlite3'],
   // The memory backend is the default of LockModule.
-  nest: [...CORE, 'backends/memory', 'diagnostics', 'cron', ...NEST_PACKAGES],
+  nest: [...CORE, 'backends/memory', 'diagnostics', 'job-records', 'cron', ...NEST_PACKAGES],
   // Transactions on SQLite are serialized with a lock in memory.
   transactions: [...CORE, 'backends/memory'],
-  dashboard: [...NEST, 'diagnostics'],
+  dashboard: [...NEST, 'diagnostics', 'job-records', 'survey'],
+  // The command runs without Nest. No layer imports it, so it is in no bundle of an application.
+  cli: [...CORE, 'diagnostics', 'survey', 'transactions', ...BACKENDS_WITH_URL, 'mysql2', 'pg', 'redis'],
   'integrations/nestjs-locks': CORE,
   'integrations/opentelemetry': [...NEST, 'diagnostics', '@opentelemetry/api'],
   'integrations/terminus': [...NEST, '@nestjs/terminus'],

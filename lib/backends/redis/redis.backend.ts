@@ -137,6 +137,12 @@ export class RedisBackend implements LockBackend {
     return bucket.call('evict', bucket.getQueueKey(key), id, (reply) => reply === 1);
   }
 
+  /** Checks the server now, which updates `warnings`. Rejects if it does not respond, or forbids what locks need. */
+  async verify(): Promise<void> {
+    const errors = await this.checkServer(this.context);
+    if (errors.length > 0) throw errors[0];
+  }
+
   async close(): Promise<void> {
     this.context.isClosed = true;
     this.context.transport.close();
@@ -151,19 +157,27 @@ export class RedisBackend implements LockBackend {
     return buckets[buckets.length === 1 ? 0 : getClusterBucketIndex(key)]!;
   }
 
-  /** Checks the server settings and the permissions, and reports each new warning to `onWarning`. */
-  private async checkServer(context: RedisContext): Promise<void> {
+  /**
+   * Checks the server settings and the permissions, and reports each new warning to `onWarning`. Returns the errors
+   * that would also make locks fail.
+   */
+  private async checkServer(context: RedisContext): Promise<unknown[]> {
     const { channel, keyPrefix } = context.buckets[0]!;
     // Without a warning about a missing permission, the application would start normally and fail at its first lock. In
     // Redis 7, for example, a new ACL user has no access to channels.
     const { transport } = context;
+    const errors: unknown[] = [];
+    const failAs = (consequence: string) => (error: unknown) => {
+      errors.push(error);
+      return explainAs(consequence)(error);
+    };
     const warnings = await Promise.all([
       transport.info().then((info) => getServerWarnings(info, transport.isCluster), explainAs(NO_INFO_CONSEQUENCE)),
-      transport.verifyPermissions(keyPrefix).then(() => [], explainAs('locks fail, some only when processes compete')),
-      channel.subscribe().then(() => [], explainAs('every lock that may wait fails')),
+      transport.verifyPermissions(keyPrefix).then(() => [], failAs('locks fail, some only when processes compete')),
+      channel.subscribe().then(() => [], failAs('every lock that may wait fails')),
     ]);
     // Closing the backend fails the checks, which says nothing about the server.
-    if (context.isClosed) return;
+    if (context.isClosed) return errors;
     for (const warning of warnings.flat()) {
       if (this.reportedWarnings.has(warning)) continue;
       this.reportedWarnings.add(warning);
@@ -173,6 +187,7 @@ export class RedisBackend implements LockBackend {
         process.emitWarning(error as Error);
       }
     }
+    return errors;
   }
 }
 

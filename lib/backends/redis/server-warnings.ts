@@ -1,3 +1,7 @@
+export const CLUSTER_NODE_WARNING =
+  'the server is a node of a Cluster, but the client is not a Cluster client. ' +
+  'Processes with the other kind of client do not see its locks. Set client to a Cluster client.';
+
 /**
  * Returns a warning for each server setting that can cause locks to fail or be lost.
  *
@@ -20,12 +24,7 @@ export function getServerWarnings(info: string, isCluster: boolean): string[] {
         'goes on granting locks, which a failover forgets. Set min-replicas-to-write and min-replicas-max-lag.',
     );
   }
-  if (fields.get('redis_mode') === 'cluster' && !isCluster) {
-    warnings.push(
-      'the server is a node of a Cluster, but the client is not a Cluster client. ' +
-        'Processes with the other kind of client do not see its locks. Set client to a Cluster client.',
-    );
-  }
+  if (fields.get('redis_mode') === 'cluster' && !isCluster) warnings.push(CLUSTER_NODE_WARNING);
   const version = fields.get('redis_version') ?? '';
   const minVersion = isCluster ? '7.0 in a Cluster' : '6.2';
   if (!fields.has('valkey_version') && parseFloat(version) < parseFloat(minVersion)) {

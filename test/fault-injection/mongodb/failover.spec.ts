@@ -179,7 +179,7 @@ describe('a held lock', () => {
 
     await injectFault();
 
-    expect(await inspect()).toMatchObject({ holders: [{ fencingToken: lock.fencingToken }], waiters: [{}] });
+    expect(await inspect()).toMatchObject({ holders: [{ fencingToken: `${lock.fencingToken}` }], waiters: [{}] });
     expect(await getToken(second)).toBeGreaterThan(tokenBefore);
     expect(lock.held).toBe(true);
     await lock.release();

@@ -19,7 +19,7 @@ describe('a half-open connection to Redis, which loses messages without an error
       const waiting = near.acquire('a');
       await until('the next client is in the queue', async () => {
         const { holders, waiters } = await near.inspect('a');
-        return waiters.length > 0 || holders.some(({ fencingToken }) => fencingToken !== lock.fencingToken);
+        return waiters.length > 0 || holders.some(({ fencingToken }) => fencingToken !== `${lock.fencingToken}`);
       });
       // Each attempt removes the claims whose lease has ended. It must not remove a claim earlier.
       const trying = new AbortController();

@@ -1,6 +1,8 @@
+import { execFile } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import type { Page } from 'playwright-core';
+import type { Locator, Page } from 'playwright-core';
+import type { Verdict } from '../../../lib/survey/survey.interface.js';
 import type { CompiledSources } from '../../support/compiled-sources.js';
 import { limitConcurrency } from '../../support/limit-concurrency.js';
 import { startRedisProxy } from '../../support/redis-proxy.js';
@@ -23,31 +25,56 @@ interface Shop {
   readonly server: RedisServer;
   /** Between the replicas and the server, if the incident asks for it. */
   readonly proxy: Awaited<ReturnType<typeof startRedisProxy>> | undefined;
+  readonly program: CompiledSources;
   readonly replicas: Replica[];
   readonly page: Page;
-  /** Expects that the first sentence says this soon, and that it comes with advice. */
+  /** Expects that the first finding of both the page and `status` says this soon, and that it comes with advice. */
   says(...parts: readonly string[]): Promise<void>;
+  status(): Promise<Status>;
 }
 
-describe('the page of one of three replicas', () => {
+interface ShopOptions {
+  readonly hasProxy?: boolean;
+  readonly leaseMs?: number;
+  /** Whether the package.json of the application has a name. */
+  readonly hasName?: boolean;
+}
+
+/** What `nestjs-locked status --json` prints, and its exit code. */
+interface Status extends Verdict {
+  readonly exitCode: number | null;
+}
+
+describe('the page of one of three replicas, and the command status', () => {
   const browser = useBrowser();
   /** An incident waits most of the time. */
   const inLane = limitConcurrency(2);
-  let program: CompiledSources;
-  beforeAll(() => void (program = compileReplica()));
-  afterAll(() => program[Symbol.dispose]());
+  let namedProgram: CompiledSources;
+  let namelessProgram: CompiledSources;
+  beforeAll(() => {
+    namedProgram = compileReplica('web-shop');
+    namelessProgram = compileReplica(undefined);
+  });
+  afterAll(() => {
+    namedProgram[Symbol.dispose]();
+    namelessProgram[Symbol.dispose]();
+  });
 
-  function incident(name: string, test: (shop: Shop) => Promise<void>, { hasProxy = false } = {}): void {
-    it.concurrent(name, () => inLane(() => withShop(test, hasProxy)));
+  function incident(name: string, test: (shop: Shop) => Promise<void>, options: ShopOptions = {}): void {
+    it.concurrent(name, () => inLane(() => withShop(test, options)));
   }
 
-  async function withShop(test: (shop: Shop) => Promise<void>, hasProxy = false): Promise<void> {
+  async function withShop(test: (shop: Shop) => Promise<void>, options: ShopOptions = {}): Promise<void> {
+    const { hasName = true, hasProxy = false, leaseMs } = options;
+    const program = hasName ? namedProgram : namelessProgram;
     const server = await startRedisServer();
     const proxy = hasProxy ? await startRedisProxy(server) : undefined;
     const replicas: Replica[] = [];
     let open: OpenPage | undefined;
     try {
-      replicas.push(...(await Promise.all([0, 1, 2].map(() => Replica.start(program, (proxy ?? server).port)))));
+      replicas.push(
+        ...(await Promise.all([0, 1, 2].map(() => Replica.start(program, (proxy ?? server).port, { leaseMs })))),
+      );
       for (const [index, replica] of replicas.entries()) {
         replica.execute({ type: 'nest', operation: 'Jobs.work', keys: [`job:${index}`] });
       }
@@ -55,7 +82,12 @@ describe('the page of one of three replicas', () => {
       await page.getByText(/^Nothing is wrong\. 3 keys locked\./).waitFor();
       // A process writes its first report three seconds after its first lock.
       await page.locator('#processes tbody tr').nth(2).waitFor();
-      await test({ server, proxy, replicas, page, says: (...parts) => expectFirstFinding(page, parts) });
+      const status = (): Promise<Status> => runStatus(program, server);
+      const says = async (...parts: readonly string[]): Promise<void> => {
+        await expectFirstFinding(page, parts);
+        await expectFirstFindingOfStatus(status, parts);
+      };
+      await test({ server, proxy, program, replicas, page, says, status });
       expect(consoleProblems).toEqual([]);
     } finally {
       await open?.close();
@@ -69,27 +101,48 @@ describe('the page of one of three replicas', () => {
     replicas[1]!.execute({ type: 'nest', operation: 'Payments.capture', keys: ['payment:1'] });
     await untilLocked(server, 'payment:1');
     replicas[2]!.execute({ type: 'nest', operation: 'Orders.cancel', keys: ['payment:1'] });
-    await says('`Payments.capture` on', replicas[1]!.name, 'has held payment:1 for', 'while 1 caller waits');
+    await says('Payments.capture on', replicas[1]!.name, 'has held payment:1 for', 'while 1 caller waits');
+  });
+
+  for (const waitMs of [2_000, 0]) {
+    const name = `names a holder that hangs while callers give up after ${waitMs} ms, and frees its key`;
+    incident(name, async ({ page, replicas, says, server }) => {
+      replicas[1]!.execute({ type: 'nest', operation: 'Orders.ship', keys: ['order:7'] });
+      await untilLocked(server, 'order:7');
+      const call = { operation: 'Orders.cancel', key: 'order:7', waitMs, holdMs: 0, pauseMs: 500 };
+      replicas[2]!.execute({ type: 'repeat', ...call });
+      await says('Orders.ship on', replicas[1]!.name, 'has held order:7 for', 'refused');
+      expect(replicas[2]!.lines).not.toContain('Orders.cancel has run');
+      await freeKey(page.locator('.finding').first());
+      await replicas[2]!.untilPrinted('Orders.cancel has run');
+    });
+  }
+
+  incident('frees a key that is held for long, although nobody asks for it', async ({ page, server, status }) => {
+    expect(await status()).toMatchObject({ exitCode: 0, state: 'ok', findings: [], gaps: [] });
+    await freeKey(getKeyRow(page, 'job:1'));
+    await until('only job:1 is free', async () => (await server.admin.keys('*:queue:job:*')).length === 2);
+    expect(await server.admin.keys('*:queue:job:1')).toEqual([]);
   });
 
   incident('names a lock that is never released', async ({ replicas, says, server }) => {
     replicas[1]!.execute({ type: 'leak', operation: 'Payments.capture', keys: ['payment:1'] });
     await untilLocked(server, 'payment:1');
     replicas[2]!.execute({ type: 'nest', operation: 'Orders.cancel', keys: ['payment:1'] });
-    await says('has not released it', '`Payments.capture` on', replicas[1]!.name, 'acquired payment:1');
+    await says('has not released it', 'Payments.capture on', replicas[1]!.name, 'acquired payment:1');
   });
 
   incident('names a deadlock between two processes', async ({ replicas, says }) => {
     replicas[1]!.execute({ type: 'nest', operation: 'Orders.ship', keys: ['order:7', 'stock:3'] });
     replicas[2]!.execute({ type: 'nest', operation: 'Stock.move', keys: ['stock:3', 'order:7'] });
-    await says('Deadlock: ', `${replicas[1]!.name} holds order:7 and waits for stock:3`, '`Stock.move` on');
+    await says('Deadlock: ', `${replicas[1]!.name} holds order:7 and waits for stock:3`, 'Stock.move on');
   });
 
   incident('names a deadlock among three processes', async ({ replicas, says }) => {
     for (const [index, replica] of replicas.entries()) {
       replica.execute({ type: 'nest', operation: 'Rooms.swap', keys: [`room:${index}`, `room:${(index + 1) % 3}`] });
     }
-    await says('Deadlock: `Rooms.swap`', 'waits for room:0', 'waits for room:1', 'waits for room:2');
+    await says('Deadlock: Rooms.swap', 'waits for room:0', 'waits for room:1', 'waits for room:2');
   });
 
   incident('names a blocked event loop', async ({ replicas, says }) => {
@@ -97,9 +150,21 @@ describe('the page of one of three replicas', () => {
     await says('did not run for', replicas[1]!.name);
   });
 
-  incident('names a paused process', async ({ replicas, says }) => {
+  const pausedProcess = async ({ replicas, says }: Shop): Promise<void> => {
     replicas[1]!.pause();
     await says('has been silent for', replicas[1]!.name, 'job:1');
+  };
+  // The process is a problem only as long as it holds its key.
+  incident('names a paused process', pausedProcess, { leaseMs: 120_000 });
+
+  incident('names the next holder that hangs, and not the dead one before it', async ({ replicas, says, status }) => {
+    await replicas[1]!.stop();
+    replicas[2]!.execute({ type: 'nest', operation: 'Jobs.resume', keys: ['job:1'] });
+    await replicas[2]!.untilPrinted('Jobs.resume holds job:1');
+    replicas[0]!.execute({ type: 'nest', operation: 'Jobs.cancel', keys: ['job:1'] });
+    await says('Jobs.resume on', replicas[2]!.name, 'has held job:1 for');
+    const problems = (await status()).findings.filter(({ severity }) => severity !== 'notice');
+    expect(problems.filter(({ sentence }) => sentence.includes(replicas[1]!.name))).toEqual([]);
   });
 
   incident('names a Redis server that restarted without its data', async ({ says, server }) => {
@@ -115,20 +180,42 @@ describe('the page of one of three replicas', () => {
       .waitFor();
   });
 
-  incident('names a replica with another prefix', async ({ replicas, says, server }) => {
-    const other = await Replica.start(program, server.port, 'other');
+  const otherPrefix = async ({ program, replicas, says, server }: Shop): Promise<void> => {
+    const other = await Replica.start(program, server.port, { prefix: 'other' });
     replicas.push(other);
     other.execute({ type: 'nest', operation: 'Jobs.work', keys: ['job:1'] });
     await says('keeps its locks elsewhere (prefix other)', other.name);
+  };
+  incident('names a replica with another prefix', otherPrefix);
+  incident('names a replica with another prefix if the application has no name', otherPrefix, { hasName: false });
+
+  incident('names a job that hangs, so that its ticks are skipped, and frees its key', async (shop) => {
+    const { page, replicas, says, server } = shop;
+    replicas[1]!.execute({ type: 'schedule', job: 'import', hangs: true });
+    await untilLocked(server, 'import');
+    await says('import was skipped', replicas[1]!.name);
+    expect(replicas[1]!.lines).not.toContain('import has run');
+    await freeKey(page.locator('.finding').first());
+    await replicas[1]!.untilPrinted('import has run');
+  });
+
+  incident('names the last of 120 jobs, which has failed, without the password in its error', async (shop) => {
+    const { page, replicas, says, status } = shop;
+    const jobs = Array.from({ length: 120 }, (_, index) => `report:${101 + index}`);
+    replicas[1]!.execute({ type: 'fail-last', jobs, message: 'Cannot reach postgres://shop:sesame@db/shop' });
+    await says('report:220', 'failed', 'Cannot reach');
+    await page.locator('#jobs tbody tr').first().filter({ hasText: 'report:220' }).getByText('Cannot reach').waitFor();
+    expect(await page.content()).not.toContain('sesame');
+    expect(JSON.stringify(await status())).not.toContain('sesame');
   });
 
   incident('shows a job that runs, and names the replica with which it has died', async ({ page, replicas, says }) => {
     replicas[1]!.execute({ type: 'job' });
-    await page.locator('#jobs').getByRole('cell', { name: 'running' }).waitFor();
+    await page.locator('#jobs').getByRole('img', { name: 'running' }).waitFor();
     replicas[2]!.execute({ type: 'job' });
     await replicas[1]!.stop();
     await page.locator('#jobs').getByText('crashed with its replica').waitFor();
-    await says('`Reports.sendDaily` of 00:00 UTC crashed with', replicas[1]!.name);
+    await says('Reports.sendDaily of 00:00 UTC crashed with', replicas[1]!.name);
   });
 
   const slowRedis = async ({ proxy, says }: Shop): Promise<void> => {
@@ -139,17 +226,31 @@ describe('the page of one of three replicas', () => {
 
   // Alone, because a replica that waits for the processor is a true alarm.
   it(
-    'raises no alarm for a leader and 20,000 keys, and 200 viewers cost little',
+    'raises no alarm for a leader, a reservation, a job, a busy key and 20,000 keys, and 200 viewers cost little',
     () => withShop(staysCalm),
     600_000 + CALM_MS,
   );
 
-  async function staysCalm({ page, replicas }: Shop): Promise<void> {
+  async function staysCalm({ page, replicas, status }: Shop): Promise<void> {
     for (const replica of replicas) replica.execute({ type: 'lead', key: 'mail' });
+    replicas[0]!.execute({ type: 'reserve', key: 'cart:1' });
+    replicas[0]!.execute({ type: 'schedule', job: 'import', hangs: false });
+    // Both replicas are refused again and again, but each hold is short.
+    const call = { operation: 'Stock.count', key: 'stock', waitMs: 0, holdMs: 700, pauseMs: 300 };
+    for (const replica of replicas.slice(0, 2)) replica.execute({ type: 'repeat', ...call });
+    await getKeyRow(page, 'mail').getByText('leader').waitFor();
+    await getKeyRow(page, 'cart:1').getByText('reserved').waitFor();
+    await page
+      .locator('#figures')
+      .getByRole('img', { name: /^Refused: [1-9]/ })
+      .waitFor();
+    expect(await status()).toMatchObject({ exitCode: 0, state: 'ok', findings: [], gaps: [] });
+    // The other keys have been held for long enough to have a button.
+    await getKeyRow(page, 'job:1').getByRole('button').waitFor();
+    for (const key of ['mail', 'cart:1']) expect(await getKeyRow(page, key).getByRole('button').count()).toBe(0);
+
     const keys = Array.from({ length: 20_000 }, (_, number) => `seat:${number}`);
     replicas[1]!.execute({ type: 'leak', operation: 'Seats.keep', keys });
-    await page.getByText('mail', { exact: true }).waitFor();
-    await page.getByText('(leader)').first().waitFor();
     const endsAt = performance.now() + CALM_MS;
     const alarms = new Set<string>();
     const watch = async (): Promise<void> => {
@@ -160,11 +261,45 @@ describe('the page of one of three replicas', () => {
     };
     await Promise.all([watch(), expectCheapViewers(replicas[2]!, endsAt)]);
     expect([...alarms]).toEqual([]);
+
+    // With the keys from before, there are more than a scan reads.
+    await page.locator('#state').getByText('not everything was checked').waitFor();
+    const gaps = expect.arrayContaining([expect.objectContaining({ kind: 'too-many-keys' })]);
+    expect(await status()).toMatchObject({ exitCode: 4, state: 'incomplete', findings: [], gaps });
   }
 });
 
 async function untilLocked({ admin }: RedisServer, key: string): Promise<void> {
   await until(`${key} is locked`, async () => (await admin.keys(`*:queue:${key}`)).length > 0);
+}
+
+function getKeyRow(page: Page, key: string): Locator {
+  return page.locator('#keys tbody tr').filter({ has: page.getByRole('link', { name: key, exact: true }) });
+}
+
+/** Presses the button of a finding or a row, and confirms the dialog. */
+async function freeKey(parent: Locator): Promise<void> {
+  await parent.getByRole('button', { name: 'Free' }).click();
+  await parent.page().getByRole('dialog').getByRole('button', { name: 'Free the key' }).click();
+}
+
+async function runStatus(program: CompiledSources, { port }: RedisServer): Promise<Status> {
+  const args = [program.getOutputPath('lib/cli/main.ts'), 'status', '--json', '--url', `redis://127.0.0.1:${port}`];
+  const { exitCode, output } = await new Promise<{ exitCode: number | null; output: string }>((resolve) => {
+    const child = execFile(process.execPath, args, (_error, stdout, stderr) =>
+      resolve({ exitCode: child.exitCode, output: stdout || stderr }),
+    );
+  });
+  return { ...(JSON.parse(output) as Verdict), exitCode };
+}
+
+async function expectFirstFindingOfStatus(status: Shop['status'], parts: readonly string[]): Promise<void> {
+  const { exitCode, findings } = await status();
+  // The page sets as code what the command has in backticks.
+  const sentence = findings[0]?.sentence.replaceAll('`', '') ?? 'no finding';
+  for (const part of parts) expect(sentence).toContain(part);
+  expect(findings[0]!.remedy.length).toBeGreaterThan(30);
+  expect(exitCode).toBe(1);
 }
 
 async function expectFirstFinding(page: Page, parts: readonly string[]): Promise<void> {
@@ -173,7 +308,7 @@ async function expectFirstFinding(page: Page, parts: readonly string[]): Promise
   try {
     await cause.waitFor({ timeout: WITHIN_MS });
   } catch (error) {
-    throw new Error(`The page says: ${await page.locator('#diagnosis').textContent()}`, { cause: error });
+    throw new Error(`The page says: ${await page.locator('#state, #diagnosis').allTextContents()}`, { cause: error });
   }
   expect((await first.locator('p').textContent())!.length).toBeGreaterThan(30);
 }

@@ -130,8 +130,13 @@ describe('NoopLockService outside of tests', () => {
     for (const [, text] of others) expect(text).not.toMatch(/testing\/|Unlocked[A-Z]\w*Service/);
   });
 
-  it('cannot be enabled by the environment, because the package reads only NODE_ENV and npm_package_name', () => {
-    const read = [...readSourceFiles('lib').values()].flatMap((text) => text.match(/process\.env\W*\w*/g) ?? []);
+  it('cannot be enabled by the environment, because the library reads only NODE_ENV and npm_package_name', () => {
+    const read = [...readSourceFiles('lib')].flatMap(([path, text]) => {
+      const names = text.match(/process\.env\W*\w*/g) ?? [];
+      // The command has variables of its own, and runs in no application.
+      const ofCommand = /\b(NESTJS_LOCKED_(URL|PREFIX|TABLE)|NO_COLOR)$/;
+      return path === 'cli/main.ts' ? names.filter((name) => !ofCommand.test(name)) : names;
+    });
     expect(read.length).toBeGreaterThan(0);
     expect(read.filter((name) => !/\b(NODE_ENV|npm_package_name)$/.test(name))).toEqual([]);
   });

@@ -1,0 +1,33 @@
+import type { Command } from '../command.interface.js';
+import { ExitCode } from '../exit-code.js';
+import { type CheckResult, runChecks } from '../run-checks.js';
+
+const RESULT_COLORS = { passed: 'green', warning: 'yellow', failed: 'red' } as const;
+
+export const checkCommand: Command = {
+  name: 'check',
+  summary: 'Check that the server is set up for locks, for example before a deploy',
+  options: ['strict', 'fence-table'],
+  acceptsEmptyFile: true,
+
+  async run({ target, locks, options: { url, fenceTable, strict } }) {
+    const checks = await runChecks(target, locks, { url, fenceTable });
+    return {
+      exitCode: getExitCode(checks, strict),
+      json: { checks },
+      print(output) {
+        for (const { name, result, message } of checks) {
+          output.printLine(`${result.padEnd(7)}  ${name}`, RESULT_COLORS[result]);
+          for (const line of message === undefined ? [] : output.redact(message).split('\n'))
+            output.printLine(`         ${line}`);
+        }
+      },
+    };
+  },
+};
+
+function getExitCode(checks: readonly CheckResult[], isStrict: boolean): ExitCode {
+  if (checks.some(({ isUnreachable }) => isUnreachable)) return ExitCode.unreachable;
+  const hasFailed = checks.some(({ result }) => result === 'failed' || (isStrict && result === 'warning'));
+  return hasFailed ? ExitCode.problem : ExitCode.ok;
+}

@@ -1,0 +1,33 @@
+import type { Command } from '../command.interface.js';
+import { ExitCode } from '../exit-code.js';
+import { formatAge, formatCallerView, NO_VALUE } from '../format.js';
+import { readQueue } from '../read-backend.js';
+
+export const inspectCommand: Command = {
+  name: 'inspect',
+  argument: { name: 'KEY', isRequired: true },
+  summary: 'Show who holds a key, and who waits for it',
+  options: [],
+
+  async run({ locks, argument: key }) {
+    const { info, claims } = await readQueue(locks, key);
+    return {
+      exitCode: ExitCode.ok,
+      json: info,
+      print(output) {
+        const rows = claims.map((claim) => ({
+          cells: [
+            claim.claim,
+            claim.isHolder ? 'holds' : 'waits',
+            formatCallerView(claim),
+            formatAge(claim.durationMs),
+            formatAge(claim.leaseLeftMs),
+            claim.token ?? NO_VALUE,
+          ],
+        }));
+        if (rows.length === 0) output.printLine('The key is free.');
+        else output.printTable(['CLAIM', 'STATE', 'CALLER', 'FOR', 'LEASE LEFT', 'TOKEN'], rows);
+      },
+    };
+  },
+};

@@ -1,0 +1,67 @@
+import type { JobRow, RunView } from '../../survey/survey.interface.js';
+import { buildJobRows } from '../../survey/views.js';
+import type { Command } from '../command.interface.js';
+import { getListingExitCode } from '../exit-code.js';
+import { formatAge, getSeverityColor, NO_VALUE, printGaps } from '../format.js';
+import { surveyBackend } from '../read-backend.js';
+
+const OUTCOME_SYMBOLS: Readonly<Record<RunView['outcome'], string>> = {
+  completed: '+',
+  failed: 'F',
+  crashed: 'X',
+  skipped: 's',
+  missed: 'm',
+  unknown: '?',
+  running: '>',
+};
+
+export const jobsCommand: Command = {
+  name: 'jobs',
+  summary: 'List the jobs, with their next run and their last outcomes',
+  options: [],
+
+  async run(context) {
+    const { scanner, error } = await surveyBackend(context);
+    if (error !== undefined) throw error;
+    const jobs = buildJobRows(scanner).map((job) => ({
+      ...job,
+      error: job.error && { ...job.error, text: context.redact(job.error.text) },
+    }));
+    const { gaps } = scanner;
+    return {
+      exitCode: getListingExitCode(gaps),
+      json: { jobs, gaps },
+      print(output) {
+        if (jobs.length === 0) {
+          output.printLine('No job was found.');
+        } else {
+          const rows = jobs.map((job) => ({ cells: formatCells(job), color: getSeverityColor(job.severity) }));
+          const legend = Object.entries(OUTCOME_SYMBOLS).map(([outcome, symbol]) => `${symbol} ${outcome}`);
+          output.printTable(['JOB', 'SCHEDULE', 'NEXT RUN', 'LAST RUNS', 'LAST OUTCOME', 'ERROR'], rows);
+          output.printLine();
+          output.printLine(`Last runs, oldest first: ${legend.join(', ')}`, 'dim');
+        }
+        printGaps(output, gaps);
+      },
+    };
+  },
+};
+
+function formatCells(row: JobRow): string[] {
+  const { job, schedule, runs, error } = row;
+  return [
+    job,
+    schedule ?? NO_VALUE,
+    formatNextRun(row),
+    runs.map(({ outcome }) => OUTCOME_SYMBOLS[outcome]).join('') || NO_VALUE,
+    runs.at(-1)?.outcome ?? NO_VALUE,
+    error?.text ?? NO_VALUE,
+  ];
+}
+
+function formatNextRun({ nextRunAt, isOverdue }: JobRow): string {
+  if (nextRunAt === undefined) return NO_VALUE;
+  const remainingMs = nextRunAt - Date.now();
+  if (isOverdue) return `overdue by ${formatAge(-remainingMs)}`;
+  return remainingMs > 0 ? `in ${formatAge(remainingMs)}` : 'due';
+}

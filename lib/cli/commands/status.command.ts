@@ -1,0 +1,48 @@
+import { buildFigures, buildVerdict } from '../../survey/views.js';
+import type { Command } from '../command.interface.js';
+import { ExitCode } from '../exit-code.js';
+import { formatAge, formatTime, getSeverityColor, printGaps } from '../format.js';
+import { surveyBackend } from '../read-backend.js';
+
+const STATES = {
+  critical: { exitCode: ExitCode.problem, color: 'red' },
+  warning: { exitCode: ExitCode.problem, color: 'yellow' },
+  incomplete: { exitCode: ExitCode.incomplete, color: undefined },
+  ok: { exitCode: ExitCode.ok, color: 'green' },
+} as const;
+
+export const statusCommand: Command = {
+  name: 'status',
+  summary: 'Say what is wrong, as the dashboard does',
+  options: [],
+
+  async run(context) {
+    const { scanner, error } = await surveyBackend(context, { watch: true });
+    const verdict = buildVerdict([scanner]);
+    const figures = buildFigures([scanner]);
+    const { exitCode, color } = STATES[verdict.state];
+    return {
+      exitCode: error === undefined ? exitCode : ExitCode.unreachable,
+      json: { ...verdict, figures, error: error && { code: error.code, message: error.message } },
+      print(output) {
+        const { held, waiting, refused, lost } = figures;
+        output.printLine(verdict.headline, color);
+        // Without an answer from the backend, the figures would be zeros that nobody has measured.
+        if (error === undefined) {
+          output.printLine(
+            `Now: ${held.value} held, ${waiting.value} waiting. ` +
+              `Last 5 minutes: ${refused.value} refused, ${lost.value} lost.`,
+          );
+        }
+        for (const { severity, since, sentence, remedy } of verdict.findings) {
+          const age = formatAge(Date.now() - since);
+          output.printLine();
+          output.printLine(`${severity.toUpperCase()} since ${formatTime(since)} (${age})`, getSeverityColor(severity));
+          output.printLine(`  ${sentence}`);
+          output.printLine(`  ${remedy}`);
+        }
+        printGaps(output, verdict.gaps);
+      },
+    };
+  },
+};

@@ -1,0 +1,216 @@
+import { statSync } from 'node:fs';
+import { unescape } from 'node:querystring';
+import type { RedisConnection } from '../backends/redis/redis.options.js';
+import { normalizeRedisUrl } from '../backends/redis/redis-url.js';
+import { CLUSTER_NODE_WARNING } from '../backends/redis/server-warnings.js';
+import type { LockBackend } from '../core/lock-backend.interface.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+
+/** The backend that a command works on. */
+export interface Target {
+  readonly backend: LockBackend;
+  /** The server and the namespace without credentials, such as `redis host:6379, prefix lock`. */
+  readonly description: string;
+}
+
+export interface OpenBackendOptions {
+  readonly url: string;
+  readonly prefix?: string | undefined;
+  readonly table?: string | undefined;
+  readonly acceptsEmptyFile?: boolean | undefined;
+}
+
+/** The parts of a URL. The class `URL` cannot be used, because it refuses a list of hosts. */
+interface Address {
+  readonly url: string;
+  /** The scheme in lowercase, without its colon. */
+  readonly scheme: string;
+  /** The decoded credentials. */
+  readonly auth: { readonly user: string; readonly password: string } | undefined;
+  /** One or more hosts with optional ports, separated by commas. It is empty for a file or a Unix socket. */
+  readonly hosts: string;
+  readonly path: string;
+  readonly hasQuery: boolean;
+}
+
+interface ServerType {
+  readonly schemes: readonly string[];
+  /** The option that selects the namespace of the locks, and the default of the backend. */
+  readonly namespace?: { readonly option: 'prefix' | 'table'; readonly defaultValue: string };
+  /** Imports the backend only when it is needed, because some backends import their driver at once. */
+  open(address: Address, namespace: string | undefined, options: OpenBackendOptions): Promise<LockBackend>;
+}
+
+const TABLE = { option: 'table', defaultValue: 'nestjs_locks' } as const;
+
+const SERVER_TYPES: readonly ServerType[] = [
+  {
+    schemes: ['redis', 'rediss', 'redis+unix'],
+    namespace: { option: 'prefix', defaultValue: 'lock' },
+    open: openRedis,
+  },
+  {
+    schemes: ['postgres', 'postgresql'],
+    namespace: TABLE,
+    async open({ url }, table) {
+      findDriver('pg');
+      const { PostgresBackend } = await import('../backends/postgres/index.js');
+      return new PostgresBackend({ url, table });
+    },
+  },
+  {
+    schemes: ['mysql', 'mariadb'],
+    namespace: TABLE,
+    async open({ url }, table) {
+      findDriver('mysql2');
+      const { MysqlBackend } = await import('../backends/mysql/index.js');
+      return new MysqlBackend({ url, table });
+    },
+  },
+  {
+    schemes: ['mongodb', 'mongodb+srv'],
+    namespace: TABLE,
+    async open({ url }, collection) {
+      findDriver('mongodb');
+      const { MongoBackend } = await import('../backends/mongodb/index.js');
+      return new MongoBackend({ url, collection });
+    },
+  },
+  {
+    schemes: ['zookeeper'],
+    namespace: { option: 'prefix', defaultValue: '/nestjs-locked' },
+    async open({ auth, hosts, path, hasQuery }, root) {
+      if (hasQuery) throw createFormatError('zookeeper://user:password@host:2181,host:2181/chroot');
+      findDriver('zookeeper');
+      const { ZooKeeperBackend } = await import('../backends/zookeeper/index.js');
+      return new ZooKeeperBackend({ connect: `${hosts}${path}`, root, auth });
+    },
+  },
+  {
+    schemes: ['etcd', 'etcds'],
+    namespace: { option: 'prefix', defaultValue: 'lock/' },
+    async open({ scheme, auth, hosts, path, hasQuery }, prefix) {
+      if (hosts === '' || path.length > 1 || hasQuery) throw createFormatError('etcd://user:password@a:2379,b:2379');
+      const { EtcdBackend } = await import('../backends/etcd/index.js');
+      const protocol = scheme === 'etcds' ? 'https' : 'http';
+      const url = hosts.split(',').map((host) => `${protocol}://${/:\d+$/.test(host) ? host : `${host}:2379`}`);
+      return new EtcdBackend({ url, prefix, username: auth?.user, password: auth?.password });
+    },
+  },
+  {
+    schemes: ['sqlite'],
+    async open({ hosts, path }, _, { acceptsEmptyFile }) {
+      const file = unescape(`${hosts}${path}`);
+      // The backend would create the file, and a mistyped path would then look like an application without locks.
+      const stats = statSync(file, { throwIfNoEntry: false });
+      if (stats?.isFile() !== true) {
+        throw new LockConfigError('The SQLite file does not exist. Check the URL, such as sqlite:/data/locks.sqlite.');
+      }
+      if (stats.size === 0 && !acceptsEmptyFile) {
+        throw new LockConfigError('The SQLite file is empty. Check the URL, or start the application first.');
+      }
+      const { SqliteBackend } = await import('../backends/sqlite/index.js');
+      return new SqliteBackend({ file });
+    },
+  },
+];
+
+/** Matches no `@` after the hosts, because it would be the end of a password with an unencoded `/` or `?`. */
+const URL_PARTS = /^[^:]+:(?:\/\/(?:([^/?#]*)@)?([^/?#@]*))?([^?#@]*)(\?[^#@]*)?$/;
+const HOST = /^(\[[\da-f:.]+\]|[^\s:]*)(:\d+)?$/i;
+
+/**
+ * Creates the backend that a URL names. The caller must close it.
+ *
+ * @throws LockConfigError if the URL or an option is invalid, or the driver is not installed. The message never quotes
+ * the URL.
+ */
+export async function openBackend(options: OpenBackendOptions): Promise<Target> {
+  const url = options.url.trim();
+  const scheme = /^([^:]+):/.exec(url)?.[1]?.toLowerCase() ?? '';
+  const type = SERVER_TYPES.find(({ schemes }) => schemes.includes(scheme));
+  if (type === undefined) {
+    const known = SERVER_TYPES.flatMap(({ schemes }) => schemes.map((name) => `${name}:`));
+    throw new LockConfigError(`The URL must start with one of ${known.join(' ')}`);
+  }
+  const { namespace } = type;
+  for (const option of ['prefix', 'table'] as const) {
+    if (options[option] === undefined || option === namespace?.option) continue;
+    const remedy = namespace === undefined ? 'Remove it' : `Use --${namespace.option} instead`;
+    throw new LockConfigError(`--${option} does not apply to ${scheme}. ${remedy}.`);
+  }
+  const address = parseAddress(url, scheme);
+  const backend = await type.open(address, namespace && options[namespace.option], options);
+  const scope = namespace && `, ${namespace.option} ${options[namespace.option] ?? namespace.defaultValue}`;
+  const description = `${backend.name} ${address.hosts}${address.path}${scope ?? ''}`;
+  return { backend, description };
+}
+
+/**
+ * Splits the URL. It rejects a malformed one, because a driver would take a part of a malformed password for a host or
+ * a database, and print it.
+ */
+function parseAddress(url: string, scheme: string): Address {
+  const match = URL_PARTS.exec(url);
+  const [, userInfo, hosts = '', path = '', query] = match ?? [];
+  if (match === null || !hosts.split(',').every((host) => HOST.test(host))) {
+    throw new LockConfigError(
+      `The URL is malformed. It must look like ${scheme}://user:password@host:port, with special characters ` +
+        'encoded: / is %2F, ? is %3F, # is %23 and @ is %40.',
+    );
+  }
+  const [user = '', ...password] = userInfo?.split(':').map((part) => unescape(part)) ?? [];
+  const auth = userInfo === undefined ? undefined : { user, password: password.join(':') };
+  return { url, scheme, auth, hosts, path, hasQuery: query !== undefined };
+}
+
+async function openRedis({ url }: Address, prefix: string | undefined): Promise<LockBackend> {
+  const connection = findDriver('ioredis', 'redis') === 'ioredis' ? { url } : await createNodeRedisConnection(url);
+  const { RedisBackend } = await import('../backends/redis/index.js');
+  // Only the command `check` prints warnings.
+  const backend = new RedisBackend({ ...connection, prefix, onWarning: () => undefined });
+  // A node of a Cluster may respond without an error, and show a held key as free. So the server is checked first. If
+  // that fails, the command fails too, with its own message.
+  await backend.verify().catch(() => undefined);
+  if (!backend.warnings.includes(CLUSTER_NODE_WARNING)) return backend;
+  await backend.close();
+  throw new LockConfigError(
+    'The server is a node of a Redis Cluster, which the command does not support. Use the dashboard instead.',
+  );
+}
+
+async function createNodeRedisConnection(url: string): Promise<RedisConnection> {
+  const { createClient } = await import('redis');
+  const normalized = normalizeRedisUrl(url);
+  if (!normalized.startsWith('/')) return { client: createClient({ url: normalized }) };
+  const [path = '', query] = normalized.split('?');
+  const { db = '0', username = '', password = '' } = Object.fromEntries(new URLSearchParams(query));
+  return { client: createClient({ socket: { path, tls: false }, database: Number(db), username, password }) };
+}
+
+/**
+ * Returns the first of the packages that is installed.
+ *
+ * @throws LockConfigError if none is installed.
+ */
+function findDriver(...names: readonly [string, ...string[]]): string {
+  const driver = names.find(isInstalled);
+  if (driver !== undefined) return driver;
+  throw new LockConfigError(
+    `The package ${names.join(' or ')} is not installed. Run the command in the folder of your application, or run ` +
+      `npm install nestjs-locked ${names[0]} in this one.`,
+  );
+}
+
+function isInstalled(name: string): boolean {
+  try {
+    import.meta.resolve(name);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function createFormatError(example: string): LockConfigError {
+  return new LockConfigError(`The URL must look like ${example}, where the user and the password are optional.`);
+}

@@ -1,0 +1,73 @@
+import { INTERNAL_KEY_PREFIX } from '../core/keys.js';
+import type { ClaimInfo, LockInfo } from '../core/lock-info.js';
+import type { LockManager } from '../core/lock-manager.js';
+import { LockBackendError } from '../errors/lock-backend.error.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { escapeText } from '../survey/format.js';
+import type { LockScanner } from '../survey/lock-scanner.js';
+import { surveyOnce, type SurveyOptions } from '../survey/survey-once.js';
+import type { CallerView } from '../survey/survey.interface.js';
+import { buildQueueView } from '../survey/views.js';
+import type { CommandContext } from './command.interface.js';
+
+/**
+ * Surveys the backend. A survey turns every error into a finding, so this function also reads one key itself.
+ *
+ * @throws LockConfigError if the backend is not set up, for example because its table is missing.
+ */
+export async function surveyBackend(
+  { deadline, locks, redact }: CommandContext,
+  options?: Pick<SurveyOptions, 'prefix' | 'watch'>,
+): Promise<{ scanner: LockScanner; error: LockBackendError | undefined }> {
+  const probe = locks.backend.inspect(`${INTERNAL_KEY_PREFIX}probe`).catch((error: unknown) => {
+    if (error instanceof LockConfigError) throw error;
+  });
+  const [scanner] = await Promise.all([surveyOnce(locks, { ...options, deadline }), probe]);
+  redactQuotedErrors(scanner, redact);
+  const { backendError } = scanner.snapshot;
+  return { scanner, error: backendError === undefined ? undefined : new LockBackendError(undefined, backendError) };
+}
+
+/** Redacts the errors that the findings and the gaps quote, and leaves the rest of each sentence as it is. */
+function redactQuotedErrors(scanner: LockScanner, redact: CommandContext['redact']): void {
+  const { backendError, jobs } = scanner.snapshot;
+  const errors = [backendError, ...jobs.map(({ lastError }) => lastError?.text)].filter((error) => error !== undefined);
+  scanner.findings = scanner.findings.map((finding) => ({
+    ...finding,
+    sentence: errors.reduce((sentence, error) => sentence.replace(escapeText(error), redact), finding.sentence),
+  }));
+  scanner.gaps = scanner.gaps.map((gap) =>
+    // The gap of a failed listing quotes the error after a colon.
+    gap.kind === 'unread-keys' || gap.kind === 'unread-jobs'
+      ? { ...gap, sentence: gap.sentence.replace(/(?<=: ).*/s, redact) }
+      : gap,
+  );
+}
+
+/** Reads the queue of a key, and describes each of its claims as the dashboard does. */
+export async function readQueue(locks: LockManager, key: string): Promise<{ info: LockInfo; claims: CallerView[] }> {
+  // The key is inspected apart from the survey, which neither throws an error nor shows all claims of a long queue.
+  const [info, scanner] = await Promise.all([locks.inspect(key), surveyOnce(locks, { key })]);
+  const views = buildQueueView(scanner, key)?.claims ?? [];
+  const describe = (claim: ClaimInfo, isHolder: boolean): CallerView =>
+    views.find((view) => view.claim === claim.claim && view.isHolder === isHolder) ?? toCallerView(claim, isHolder);
+  const holders = info.holders.map((claim) => describe(claim, true));
+  return { info, claims: [...holders, ...info.waiters.map((claim) => describe(claim, false))] };
+}
+
+/** Describes a claim without the help of the process reports. */
+function toCallerView(info: ClaimInfo, isHolder: boolean): CallerView {
+  const { claim, owner, since, leaseLeftMs, fencingToken, reservation } = info;
+  return {
+    claim,
+    process: owner?.host,
+    operation: owner?.operation,
+    durationMs: since === undefined ? undefined : Date.now() - since,
+    isHolder,
+    isLeader: false,
+    canRelease: false,
+    leaseLeftMs: leaseLeftMs === Infinity ? null : leaseLeftMs,
+    token: fencingToken,
+    reservation: reservation && { owner: reservation.owner, expiresAt: reservation.expiresAt.getTime() },
+  };
+}
