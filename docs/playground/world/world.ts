@@ -16,9 +16,9 @@ export class World {
   private readonly processes = new Map<ProcessName, Process>();
   private readonly surroundings: Surroundings;
   /** Numbers the fencing tokens from 1, in the order of the grants, because people cannot compare 19 digits. */
-  private readonly tokenNumbers = new Map<bigint, number>();
+  private readonly tokenNumbers = new Map<string, number>();
   /** Fencing token of the present holder, by the account of Redis. */
-  private holder: bigint | undefined;
+  private holder: string | undefined;
 
   constructor(seed = 1) {
     const { simulation } = this;
@@ -26,7 +26,7 @@ export class World {
     this.redis = new Redis(simulation, this.chronicle);
     this.account = new Account(this.chronicle);
     const { chronicle, redis, account } = this;
-    const tokenNumber = (token: bigint): number => this.tokenNumbers.get(token)!;
+    const tokenNumber = (token: bigint): number => this.tokenNumbers.get(String(token))!;
     this.surroundings = { simulation, rng: new SeededRandom(seed), chronicle, redis, account, tokenNumber };
     for (const name of PROCESSES) this.start(name);
   }
