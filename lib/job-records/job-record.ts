@@ -20,9 +20,10 @@
  *
  * WHAT A REPLICA DOES
  *
- * It reads the job's record at its start, a minute before a tick, at the tick, 4 s and 8 s after its own run, and every
- * 5 s while other replicas have runs in progress. If it has never seen a record and finds none, it creates one. The
- * cursor then starts when the replica got the schedule, or now if a request has failed, or at 0 without an expression.
+ * It reads the job's record at its start, a minute before a tick, at the tick, 4 s and 8 s after its own run (unless
+ * the job ticks that often), and every 5 s while other replicas have runs in progress. If it has never seen a record
+ * and finds none, it creates one. The cursor then starts when the replica got the schedule, or now if a request has
+ * failed, or at 0 without an expression.
  *
  * A tick has a deadline: it may start up to 30 s late. The latest tick may also start within `catchUpMs`, which ends at
  * the next tick. If the timer fires late, the latest tick gets 30 s from then, but not beyond the next tick.

@@ -4,8 +4,8 @@ import { GRACE_PERIOD_MS, HEARTBEAT_TIMEOUT_MS, type RunEntry } from '../job-rec
 import type { JobStore } from './job-store.js';
 import { readHeartbeat } from './run-heartbeat.js';
 
-export /** How often the runs of other replicas are checked. */
-const POLL_INTERVAL_MS = 5_000;
+/** How often the runs of other replicas are checked. */
+export const POLL_INTERVAL_MS = 5_000;
 /**
  * A run counts as crashed after this many consecutive polls that find no heartbeat. The normal limit is low, because
  * the polling replica may soon stop too. The extended limit applies after a failed poll, because the replica that runs

@@ -14,7 +14,8 @@ import type { CronSchedule } from './cron-schedule.js';
 import type { ScheduledJobOptions } from './job-options.interface.js';
 import { SCHEDULED_JOB_RULES, validateJobName } from './job-options.js';
 import { jobOperations } from './job-operations.js';
-import { getCurrentRun, Job, type JobDefinition, type JobTiming } from './job.js';
+import type { JobDefinition, JobTiming } from './job-definition.interface.js';
+import { getCurrentRun, Job } from './job.js';
 import { OverlapGuard } from './overlap-guard.js';
 import { parseCronExpression } from './parse-cron-expression.js';
 

@@ -5,6 +5,7 @@ import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { sleep } from '../core/utils/sleep.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { JOB_PREFIX, type JobRecord, parseJobRecord, type RunEntry } from '../job-records/job-record.js';
+import { isConfigError } from './job-reporter.js';
 import { findWrittenPart, isOlder, type Transition, type Writer } from './job-transitions.js';
 
 /** Each conflict means that another replica has made progress, so this limit only guards against a faulty backend. */
@@ -129,6 +130,8 @@ export class JobStore {
       try {
         return await this.write(transition, version);
       } catch (error) {
+        // A permanent error ends the retries, unless an earlier write may have taken effect.
+        if (failures === 1 && isConfigError(error)) throw error;
         if (hasNewEntries) await sleep(runtime, getRetryDelayMs(runtime, failures));
         if (!hasNewEntries || runtime.stage === 'closed') throw error;
       }

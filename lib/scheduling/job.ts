@@ -30,8 +30,6 @@ import {
 import { createDateSchedule, createIntervalSchedule } from './simple-schedules.js';
 import { TickRunner } from './tick-runner.js';
 
-export type { JobDefinition, JobTiming } from './job-definition.interface.js';
-
 const DAY_MS = 86_400_000;
 const RECORD_TTL_MS = { stopped: DAY_MS, normal: 35 * DAY_MS, rare: 400 * DAY_MS };
 /** A job is rare if its next tick is further away than this. */
@@ -59,6 +57,8 @@ export interface Run {
    * | dispatching | `JobDefinition.call` was called, and the call has not reached the method yet     |
    * | running     | the call has reached the method, or came from the scheduler                      |
    * | skipped     | `@WithoutOverlapping` skipped the method, because an earlier run is still active |
+   *
+   * A cron job of `JobScheduler.set` has no decorated method, and never reaches the state `running`.
    */
   state: 'dispatching' | 'running' | 'skipped';
 }

@@ -16,7 +16,7 @@
  */
 import type { ModulesContainer } from '@nestjs/core';
 import { GRACE_PERIOD_MS } from '../job-records/job-record.js';
-import type { JobTiming } from './job.js';
+import type { JobTiming } from './job-definition.interface.js';
 import { type CronTime, type CronSchedule, createCronSchedule, getTimeZone } from './cron-schedule.js';
 import { onAbort } from '../core/utils/abort.js';
 import type { InstanceWrapper } from '../discovery/adapters/nest-core.adapter.js';

@@ -14,7 +14,8 @@ import { createKeyResolver } from './create-key-resolver.js';
 import type { OnOneInstanceOptions } from './job-options.interface.js';
 import { ON_ONE_INSTANCE_RULES, validateJobName, WITHOUT_OVERLAPPING_RULES } from './job-options.js';
 import { JobScheduler } from './job-scheduler.js';
-import { getCurrentRun, type Job, type JobTiming, type Run } from './job.js';
+import type { JobTiming } from './job-definition.interface.js';
+import { getCurrentRun, type Job, type Run } from './job.js';
 import { isMock, OverlapGuard } from './overlap-guard.js';
 import {
   hasSchedule,

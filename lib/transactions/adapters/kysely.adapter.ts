@@ -3,7 +3,7 @@ import type { SqlDialect } from '../fence.sql.js';
 import type { FencedTransactions } from '../fenced-transactions.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
 import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
-import { TransactionScope, wrapMethod } from './transaction-scope.js';
+import { TransactionScope, wrapOwnMethod } from './transaction-scope.js';
 
 /** The members by which an instance of `Kysely` is recognized. */
 export interface KyselyLike {
@@ -66,7 +66,7 @@ function detectDialect(db: Kysely): SqlDialect | undefined {
 
 /** Wraps a method that returns a transaction builder. Each setter of a builder returns a new builder. */
 function trackBuilders(scope: TransactionScope, target: object, method: string): void {
-  wrapMethod(target, method, (call, args) => {
+  wrapOwnMethod(target, method, (call, args) => {
     const builder: object = Object(call(args));
     scope.track(builder, 'execute');
     for (const setter of ['setIsolationLevel', 'setAccessMode'])

@@ -20,7 +20,7 @@ import {
   isWriteConcernError,
   MongoFence,
 } from './mongo-fence.js';
-import { TransactionScope, wrapMethod } from './transaction-scope.js';
+import { TransactionScope, wrapOwnMethod } from './transaction-scope.js';
 
 /** The members of a Mongoose `Connection` that `fromMongoose` uses. */
 export interface MongooseClientLike {
@@ -119,7 +119,7 @@ function trackSessions(connection: MongooseClientLike): TransactionSource {
     );
   }
   return TransactionScope.of(connection, (scope) => {
-    wrapMethod(connection, 'startSession', async (call, args) => {
+    wrapOwnMethod(connection, 'startSession', async (call, args) => {
       const session = (await call(args)) as Session;
       scope.track(session, 'withTransaction');
       return session;
@@ -224,7 +224,7 @@ class MongooseTransactions extends BaseTransactionRunner {
       try {
         const session = this.getSession();
         // Record the error of the commit, because the driver does not pass on a transient one.
-        wrapMethod(session, 'commitTransaction', async (call, args) => {
+        wrapOwnMethod(session, 'commitTransaction', async (call, args) => {
           try {
             return await call(args);
           } catch (error) {

@@ -42,7 +42,7 @@ export class TransactionScope implements TransactionSource {
    * scope. All other arguments, `this` and the result are passed on.
    */
   track(target: object, method: string): void {
-    wrapMethod(target, method, (call, args) => call(this.trackCallbacks(args)));
+    wrapOwnMethod(target, method, (call, args) => call(this.trackCallbacks(args)));
   }
 
   /** Returns the arguments of a call, in which each function is replaced with one that runs in the scope. */
@@ -79,7 +79,7 @@ export class TransactionScope implements TransactionSource {
  *
  * @internal
  */
-export function wrapMethod(
+export function wrapOwnMethod(
   target: object,
   method: string,
   wrapper: (call: (args: readonly unknown[]) => unknown, args: readonly unknown[]) => unknown,

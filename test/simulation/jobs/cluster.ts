@@ -1,7 +1,8 @@
 import type { CronTime } from 'cron';
 import { type MaybePromise, type LockBackend } from '../../../lib/backends/index.js';
-import { type LockEvent, LockManager } from '../../../lib/core/index.js';
-import { getCurrentRun, Job, type JobTiming } from '../../../lib/scheduling/job.js';
+import { LockConfigError, type LockEvent, LockManager } from '../../../lib/core/index.js';
+import type { JobTiming } from '../../../lib/scheduling/job-definition.interface.js';
+import { getCurrentRun, Job } from '../../../lib/scheduling/job.js';
 import { JOB_PREFIX } from '../../../lib/job-records/job-record.js';
 import { createCronSchedule } from '../../../lib/scheduling/cron-schedule.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
@@ -52,6 +53,8 @@ export class Cluster {
   losesLockResponses = false;
   /** Whether withdrawals fail, so that claims stay in the backend, as in a ZooKeeper session that has yet to expire. */
   failsWithdrawals = false;
+  /** Whether the backend refuses to write records, as it does if a permission is missing. */
+  refusesWrites = false;
   private readonly trueClock: Machine;
   private memory: MemoryBackend;
   private ids = 0;
@@ -194,10 +197,12 @@ export class Cluster {
       records: {
         read: (name) => send(() => this.memory.records.read(name)),
         write: (name, next, version) =>
-          send(
-            () => this.memory.records.write(name, next, version),
-            ({ ok }) => ok && this.responsesToLose > 0 && (this.responsesToLose -= 1) >= 0,
-          ),
+          this.refusesWrites
+            ? Promise.reject(new LockConfigError('no permission'))
+            : send(
+                () => this.memory.records.write(name, next, version),
+                ({ ok }) => ok && this.responsesToLose > 0 && (this.responsesToLose -= 1) >= 0,
+              ),
         list: (prefix) => this.memory.records.list(prefix),
       },
     };

@@ -112,6 +112,17 @@ describe('a job whose backend loses data', () => {
   });
 });
 
+describe('a job whose backend refuses to write its record', () => {
+  it('reports each tick instead of retrying forever', async () => {
+    const { cluster, pass } = startCluster('* * * * *', [0]);
+    await pass(90 * SECOND);
+    cluster.refusesWrites = true;
+    await pass(MINUTE);
+    expect(getOutcomes(cluster)).toEqual(['completed', 'unknown']);
+    expect(cluster.runs).toHaveLength(1);
+  });
+});
+
 describe('an interval', () => {
   it('reports the tick that a loss of data costs as unknown', async () => {
     const { cluster, pass } = startCluster(EVERY_SECOND, []);
