@@ -44,7 +44,7 @@ describe('an application that is bundled into one file', () => {
       symlinkSync(join(ROOT, path), join(deployed, path));
     }
     servers = await startServers();
-  }, 300_000);
+  });
   afterAll(async () => {
     await servers?.stop();
     installed.remove();

@@ -63,7 +63,7 @@ beforeAll(async () => {
   await redis.admin.acl('SETUSER', 'shop', 'on', `>${PASSWORD}`, '~*', '&*', '+@all');
   await postgres.admin.query(`CREATE ROLE "needs a password" SUPERUSER LOGIN PASSWORD '${PASSWORD}'`);
   await postgres.admin.query(postgresTableSql('shop'));
-}, 300_000);
+});
 afterAll(async () => {
   await Promise.all(servers.map((server) => server.stop()));
   for (const installation of [full, withNodeRedis, withoutDrivers]) installation.remove();
@@ -73,7 +73,7 @@ const getRedisUrl = (credentials = `shop:${ENCODED}`): string => redis.url.repla
 const getPostgresUrl = (password = ENCODED): string =>
   postgres.url.replace('postgres@', `needs%20a%20password:${password}@`);
 
-// These tests are not concurrent, because Jest refuses to load a driver after any concurrent test has ended.
+// No test of this file is concurrent, because Jest refuses to load a driver after any concurrent test has ended.
 describe('the installed command beside an application', () => {
   it.each<[string, () => { backend: LockBackend; env: NodeJS.ProcessEnv }]>([
     [
@@ -166,14 +166,14 @@ describe('the installed command beside an application', () => {
 });
 
 describe('the installed command', () => {
-  it.concurrent('checks an SQLite file', async () => {
+  it('checks an SQLite file', async () => {
     const file = join(full.folder, 'locks.sqlite');
     writeFileSync(file, '');
     const env = { PATH: dirname(requireNodeWithSqlite()) };
     expect(await run(['check', '--url', `sqlite:${file}`], { env })).toMatchObject({ code: 0 });
   });
 
-  it.concurrent('works with the package redis instead of ioredis, also on a Unix socket', async () => {
+  it('works with the package redis instead of ioredis, also on a Unix socket', async () => {
     const socketUrl = `redis+unix://${join(full.folder, 'redis.sock')}?username=shop&password=${ENCODED}`;
     for (const url of [getRedisUrl(), socketUrl]) {
       expect(await run(['check', '--strict', '--url', url], { installation: withNodeRedis })).toMatchObject({
@@ -182,7 +182,7 @@ describe('the installed command', () => {
     }
   });
 
-  it.concurrent('has its help without Nest and without drivers, and says which driver to install', async () => {
+  it('has its help without Nest and without drivers, and says which driver to install', async () => {
     const installation = withoutDrivers;
     expect(readdirSync(join(installation.folder, 'node_modules')).filter((name) => !name.startsWith('.'))).toEqual([
       'nestjs-locked',
@@ -197,7 +197,7 @@ describe('the installed command', () => {
     }
   });
 
-  it.concurrent('warns about a Redis that evicts keys, and fails for a missing permission', async () => {
+  it('warns about a Redis that evicts keys, and fails for a missing permission', async () => {
     const config = { maxmemory: '100mb', 'maxmemory-policy': 'allkeys-lru' };
     const { url, admin } = await stopLater(startRedisServer({ config }));
     expect(await check(['--url', url])).toEqual({ code: 0, problems: [expect.stringMatching(/^warning.*noeviction/)] });
@@ -208,7 +208,7 @@ describe('the installed command', () => {
     expect(await check(['--url', url])).toEqual({ code: 1, problems: [expect.stringMatching(/^failed.*\+pubsub/)] });
   });
 
-  it.concurrent('refuses a node of a Redis Cluster, on which a held key could look free', async () => {
+  it('refuses a node of a Redis Cluster, on which a held key could look free', async () => {
     const config = async () => ({ 'cluster-enabled': 'yes', 'cluster-port': await findFreePort() });
     const { url } = await stopLater(startRedisServer({ config }));
     expect(await run(['inspect', 'order:7', '--url', url])).toMatchObject({
@@ -217,7 +217,7 @@ describe('the installed command', () => {
     });
   });
 
-  it.concurrent('fails for a missing table and an unsafe fence table, and changes neither', async () => {
+  it('fails for a missing table and an unsafe fence table, and changes neither', async () => {
     const { url, admin } = postgres;
     expect(await check(['--url', url])).toEqual({
       code: 1,
@@ -231,7 +231,7 @@ describe('the installed command', () => {
     expect(await check(args)).toEqual({ code: 1, problems: [expect.stringMatching(/^failed.*primary key/)] });
   });
 
-  it.concurrent('prints no wrong or malformed password', async () => {
+  it('prints no wrong or malformed password', async () => {
     for (const [url, message] of [
       [getRedisUrl(`shop:${ENCODED}x`), 'login refused'],
       [getPostgresUrl(`${ENCODED}x`), 'login refused'],
@@ -249,7 +249,7 @@ describe('the installed command', () => {
     }
   });
 
-  it.concurrent.each(['redis', 'postgres', 'zookeeper'])('exits with 3 if %s does not respond', async (scheme) => {
+  it.each(['redis', 'postgres', 'zookeeper'])('exits with 3 if %s does not respond', async (scheme) => {
     const url = `${scheme}://shop:${ENCODED}@127.0.0.1:1`;
     const outputs = await Promise.all(['status', 'check'].map((command) => run([command, '--url', url])));
     expect(outputs).toMatchObject([{ code: 3 }, { code: 3 }]);

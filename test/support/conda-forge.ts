@@ -15,7 +15,10 @@ export function installFromCondaForge(name: string, version: string): string {
   const lockFile = `${folder}.lock`;
   mkdirSync(CONDA_ROOT, { recursive: true });
   // Several specs may need the package at once, and micromamba deletes a folder that another process is filling.
+  const deadline = Date.now() + 1_200_000;
   while (!existsSync(stamp)) {
+    if (Date.now() > deadline)
+      throw new Error(`Another process has locked ${lockFile} for too long. Delete that file.`);
     if (!tryLock(lockFile)) {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
       continue;

@@ -9,7 +9,10 @@ import { PrismaClient } from './generated/prisma/client.js';
 @Injectable()
 export class PrismaService extends PrismaClient {
   constructor() {
-    super({ adapter: new PrismaPg({ connectionString: process.env['DATABASE_URL'] }) });
+    super({
+      adapter: new PrismaPg({ connectionString: process.env['DATABASE_URL'] }),
+      transactionOptions: { maxWait: 20_000, timeout: 60_000 }, // by default, a locked method has only 5 seconds
+    });
   }
 }
 

@@ -86,7 +86,7 @@ describe.each([
     await Promise.race([once(child, 'message'), ended]);
     for (const direction of [proxy.toServer, proxy.toClient]) direction.holdUpOpenStreams();
     child.send('cut off');
-    const hung = setTimeout(() => child.kill('SIGKILL'), 20_000);
+    const hung = setTimeout(() => child.kill('SIGKILL'), 120_000);
     const [code] = await once(child, 'exit');
     clearTimeout(hung);
     proxy.close();

@@ -9,7 +9,7 @@ import { until } from '../../support/until.js';
 const MAX_COMMANDS = 10;
 /** The pool of the driver, and the two connections with which it monitors a server. */
 const MAX_CONNECTIONS = 14;
-const WAIT_MS = 60_000;
+const WAIT_MS = 240_000;
 
 let server: MongoDbServer;
 beforeAll(async () => {

@@ -23,7 +23,7 @@ describe('two replicas of the Mongoose application of docs/backends/mongodb.md',
     const start = () => NestFactory.create(AppModule, { logger, abortOnError: false });
     apps.push(await start(), await start());
     for (const app of apps) await app.listen(0, '127.0.0.1');
-  }, 300_000);
+  });
   afterAll(async () => {
     await Promise.all(apps.map((app) => app.close()));
     await server?.stop();

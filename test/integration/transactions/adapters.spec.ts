@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { MongoClient } from 'mongodb';
 import { createConnection } from 'mysql2/promise';
 import { Client } from 'pg';
@@ -65,6 +65,9 @@ let mariaDb: MariaDbServer;
 let mongoDb: MongoDbServer;
 let redis: RedisServer;
 let databases = 0;
+
+// The installations are large, and the time of a test includes its wait for the other tests.
+jest.setTimeout(1_800_000);
 
 beforeAll(async () => {
   const own = { 'nestjs-locked': `file:${pack(orms.folder)}` };
