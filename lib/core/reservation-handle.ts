@@ -12,7 +12,7 @@ const FORMAT_VERSION = 'r1';
 
 /**
  * Returns the handle of a reservation, which is safe to put into a URL. Its checksum detects damage. The checksum is no
- * signature, because whoever knows the key and the owner can use the reservation anyway.
+ * signature, because any caller that knows the key and the owner can use the reservation anyway.
  */
 export function encodeHandle({ key, owner, sequence }: ReservationIdentity): string {
   const payload = Buffer.from(JSON.stringify([key, owner, String(sequence)])).toString('base64url');

@@ -19,7 +19,7 @@ export interface ExtendReservationOptions extends ReservationCallOptions {
 export interface ReserveOptions extends ExtendReservationOptions {
   /**
    * Who the key is reserved for, such as the ID of a user or a cart, in at most 256 bytes. The owner is no secret:
-   * other callers see it, and whoever passes it can release the reservation. Default: a random ID, so that a second
+   * other callers see it, and any caller with it can release the reservation. Default: a random ID, so that a second
    * call is always refused.
    */
   readonly owner?: string | undefined;

@@ -45,7 +45,7 @@ const EMPTY_QUEUE: CachedQueue = { version: null, entries: [], observations: new
  *   claim's `leaseMs`.
  *
  * A queue that contains only a reservation is not cached, so that a reservation costs no memory. There are two
- * exceptions, in which the reservation would age too slowly or not at all if each call observed it anew:
+ * exceptions, in which the reservation would age too slowly or not at all without a cached observation:
  * - This process finds the reservation in a store that reports no ages.
  * - This process confirms the reservation for a repeated `reserve`. The write restarts the age that the store reports,
  *   and the age in the written value lacks the time that the requests took.
