@@ -7,7 +7,7 @@
 // Without a file, it checks README.md and all pages in docs that have such a line. It reports the blocks that differ,
 // and `--write` updates them. A block of code without a source is an error.
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 
 const root = dirname(import.meta.dirname);
 const { write, files } = readArguments(process.argv.slice(2));
@@ -97,7 +97,7 @@ function getExpectedBlock(start, indent, block) {
 }
 
 function parseSourceComment(line) {
-  return /^\s*<!-- from (?<path>\S+?)#(?<region>\S+) -->\s*$/.exec(line)?.groups;
+  return /^\s*<!-- from (?<path>[^\s#]+)(?:#(?<region>\S+))? -->\s*$/.exec(line)?.groups;
 }
 
 function findPreviousLine(index) {
@@ -115,6 +115,7 @@ function readRegion(path, name) {
     throw new Error(`${where}: only what is under sample/, docs/snippets/ and test/package/migration/ is run`);
   if (!existsSync(join(root, path))) throw new Error(`${where}: there is no such file`);
   const lines = readFileSync(join(root, path), 'utf8').split('\n');
+  if (name === undefined) return [`// ${basename(path)}`, ...lines.slice(0, -1)];
   const starts = lines.flatMap((line, index) => (line.trim() === `// #region ${name}` ? [index + 1] : []));
   if (starts.length === 0) throw new Error(`${where}: the file has no "// #region ${name}"`);
   if (starts.length > 1) throw new Error(`${where}: the file has more than one region of that name`);

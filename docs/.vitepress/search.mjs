@@ -12,8 +12,8 @@ const TOPICS = {
   'recipes/call-a-partner': 'semaphore throttle',
   'recipes/cool-down': 'cooldown debounce',
   reservations: 'reservation reserve ttl',
-  jobs: 'cron scheduler',
-  keys: 'deadlock mutex',
+  'task-scheduling': 'cron scheduler',
+  locking: 'deadlock mutex',
   failures: 'crash fencing',
 };
 

@@ -155,8 +155,8 @@ describe('the site of the documentation', () => {
     await page.getByRole('button', { name: 'Search' }).click();
     for (const [words, path] of [
       ['double booking', '/recipes/book-a-room.html'],
-      ['run cron once', '/jobs.html'],
-      ['deadlock', '/keys.html'],
+      ['run cron once', '/task-scheduling.html'],
+      ['deadlock', '/locking.html'],
       ['idempotency', '/recipes/charge-once.html'],
       ['LockLostError', '/errors.html'],
     ] as const) {

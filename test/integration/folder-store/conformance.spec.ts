@@ -5,7 +5,7 @@ import { afterAll } from '@jest/globals';
 import { describeFolderStore } from '../../../docs/snippets/folder-store/conformance.js';
 import { TYPESCRIPT_OPTIONS } from '../../support/conformance-process-args.js';
 
-// Runs the example of docs/backends/store.md in one mode only, because the cases wait for leases in real time.
+// Runs the example of docs/backends/custom.md in one mode only, because the cases wait for leases in real time.
 const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-folder-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 

@@ -15,7 +15,7 @@ function folderOf(key: string): string {
   return folder;
 }
 
-describe('the store of docs/backends/store.md, after an error of the disk', () => {
+describe('the store of docs/backends/custom.md, after an error of the disk', () => {
   const store = new FolderStore(root);
 
   it('rejects if a rename fails, and does not report a conflict', async () => {

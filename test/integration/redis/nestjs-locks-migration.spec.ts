@@ -15,7 +15,7 @@ let redis: RedisServer;
 beforeAll(async () => void (redis = await startRedisServer()));
 afterAll(() => redis.stop());
 
-it('the store of docs/moving/nestjs-locks.md registers itself, shows on the dashboard, and keeps a moved method waiting', async () => {
+it('the store of docs/migration/nestjs-locks.md registers itself, shows on the dashboard, and keeps a moved method waiting', async () => {
   // The method waits for two seconds, and the dashboard as long. Neither may run out because Redis is slow.
   freezeTime();
   const imports = [
