@@ -31,6 +31,12 @@ export class RawZooKeeperClient {
     return String(data ?? '');
   }
 
+  /** Returns the id of the transaction that has created a node. */
+  async getCreationZxid(path: string): Promise<bigint> {
+    const [stat] = await this.request<[{ czxid: number }]>((done) => this.driver.a_get(path, false, done));
+    return BigInt(stat.czxid);
+  }
+
   async create(path: string): Promise<void> {
     await this.request((done) => this.driver.a_create(path, '', 0, done));
   }

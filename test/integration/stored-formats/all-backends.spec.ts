@@ -1,0 +1,194 @@
+// The stored formats of version 1.0 that are the same on all backends. A failure means a breaking change: processes with
+// different versions would misread each other in a rolling deploy. Change the code, not the expected values.
+import { hostname } from 'node:os';
+import { beforeEach, expect, it, jest } from '@jest/globals';
+import { Injectable } from '@nestjs/common';
+import { Cron, ScheduleModule } from '@nestjs/schedule';
+import { currentTick, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
+import { INTERNALS } from '../../../lib/core/internals.js';
+import { DeviceCookies } from '../../../lib/dashboard/guards/device-cookies.js';
+import { readReports } from '../../../lib/diagnostics/process-report.js';
+import { advanceSeconds, freezeTime, startApp } from '../../support/apps.js';
+import { until } from '../../support/until.js';
+import { OTHER_OWNER, OWN_OWNER, PARSED_OTHER_OWNER } from './version-1.js';
+
+const NOON = Date.parse('2030-01-01T12:00:00Z');
+const [FIRST_TICK, SECOND_TICK] = [NOON + 60_000, NOON + 120_000];
+const JOB = 'ReportsService.send';
+const OTHER_RUN = { id: 'other', tick: FIRST_TICK, attempt: 1, startedAt: FIRST_TICK, owner: OTHER_OWNER };
+const JOB_RECORD = {
+  format: 1,
+  epoch: 'epoch',
+  revision: 3,
+  schedule: '0 * * * * * UTC',
+  epochStartedAt: NOON - 600_000,
+  cursor: NOON,
+  running: [],
+  recent: [],
+};
+const REPORT = {
+  format: 1,
+  version: '1.0.0',
+  owner: PARSED_OTHER_OWNER,
+  waiting: [],
+  holding: [{ key: 'order:1', heldMs: 3_000, hasBody: false, isLeader: false }],
+  refusals: [],
+  omitted: { waiting: 0, holding: 0, refusals: 0 },
+  activity: { newestAgoMs: 0, held: [1], waiting: [], refused: [], lost: [] },
+  losses: [],
+  lossCount: 0,
+  pauses: { count: 0, longestMs: 0 },
+};
+
+let backend: MemoryBackend;
+let ticks: unknown[];
+
+@Injectable()
+class ReportsService {
+  @Cron('0 * * * * *', { timeZone: 'UTC' })
+  @OnOneInstance({ crashRetries: 1 })
+  @WithoutOverlapping()
+  async send(): Promise<void> {
+    ticks.push(currentTick()?.getTime());
+    await new Promise((resolve) => setTimeout(resolve, 5_000));
+  }
+}
+
+beforeEach(() => {
+  freezeTime();
+  jest.setSystemTime(NOON + 1_000);
+  backend = new MemoryBackend();
+  ticks = [];
+});
+
+async function startReplica(providers = [ReportsService]): Promise<LockService> {
+  const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend, owner: { application: 'shop' } })];
+  return (await startApp({ imports, providers })).get(LockService);
+}
+
+async function plant(name: string, value: unknown): Promise<void> {
+  await backend.records.write(name, { value: JSON.stringify(value), ttlMs: 3_600_000 }, undefined);
+}
+
+async function read(name: string) {
+  return JSON.parse((await backend.records.read(name))?.value ?? 'null');
+}
+
+async function holdAsOther(key: string): Promise<void> {
+  const request = { key, id: 'other', maxHolders: 1, leaseMs: 3_600_000, owner: OTHER_OWNER };
+  await backend.claim(request).attempt({ enqueue: false });
+}
+
+it('writes the record of a job, the heartbeat of a run, and the keys of a run', async () => {
+  await startReplica();
+  await advanceSeconds(62);
+  const run = { id: expect.any(String), tick: FIRST_TICK, attempt: 1, startedAt: expect.any(Number), owner: OWN_OWNER };
+  const record = {
+    ...JOB_RECORD,
+    epoch: expect.any(String),
+    revision: expect.any(Number),
+    epochStartedAt: expect.any(Number),
+    cursor: FIRST_TICK,
+    trail: '',
+    nextTick: SECOND_TICK,
+  };
+  const stored = await read(`job/${JOB}`);
+  expect(stored).toEqual({ ...record, running: [run] });
+  expect(await read(`run/${stored.running[0].id}`)).toBe(2_500);
+  expect(await backend.inspect('nestjs-locked:tick:ReportsService.send@2030-01-01T12:01:00Z')).toHaveLength(1);
+  expect(await backend.inspect(JOB)).toHaveLength(1);
+
+  await advanceSeconds(5);
+  expect(await read(`job/${JOB}`)).toEqual({ ...record, recent: [{ ...run, outcome: 'completed', ranMs: 5_000 }] });
+});
+
+it('does not repeat a tick that the stored record covers, and keeps the fields of a later version', async () => {
+  const recent = [{ ...OTHER_RUN, outcome: 'completed', ranMs: 1 }];
+  await plant(`job/${JOB}`, { ...JOB_RECORD, cursor: FIRST_TICK, recent, later: true });
+  await startReplica();
+  await advanceSeconds(130);
+  expect(ticks).toEqual([SECOND_TICK]);
+  expect(await read(`job/${JOB}`)).toMatchObject({ epoch: 'epoch', cursor: SECOND_TICK, later: true });
+});
+
+it('repeats a stored run that has crashed, under the key of a retry', async () => {
+  await plant(`job/${JOB}`, { ...JOB_RECORD, running: [{ ...OTHER_RUN, tick: NOON, startedAt: NOON }] });
+  await startReplica();
+  for (let seconds = 0; seconds < 200 && !ticks.includes(NOON); seconds += 1) await advanceSeconds(1);
+  expect(await backend.inspect('nestjs-locked:tick:ReportsService.send@2030-01-01T12:00:00Z#2')).toHaveLength(1);
+  expect((await read(`job/${JOB}`)).recent).toContainEqual(expect.objectContaining({ tick: NOON, outcome: 'crashed' }));
+  await advanceSeconds(15);
+});
+
+it('continues the stored count of skipped ticks', async () => {
+  await holdAsOther(JOB);
+  await plant(`skips/${JOB}`, { blockingRunId: 'other', count: 4 });
+  await startReplica();
+  await advanceSeconds(62);
+  expect(ticks).toEqual([]);
+  expect(await read(`skips/${JOB}`)).toEqual({
+    blockingRunId: 'other',
+    count: 5,
+    since: expect.any(Number),
+    owner: PARSED_OTHER_OWNER,
+  });
+});
+
+it('writes the report of a process', async () => {
+  // Fake timers do not control the interval of the reports.
+  jest.useRealTimers();
+  const lock = await (await startReplica([])).acquire('order:1');
+  const report = await until('the process has written a report', async () => {
+    for await (const { value } of backend.records.list('report/')) return JSON.parse(value);
+  });
+  const counts = expect.any(Array);
+  expect(report).toMatchObject({
+    ...REPORT,
+    holding: [{ key: 'order:1', heldMs: expect.any(Number), hasBody: false, isLeader: false }],
+    version: expect.stringMatching(/^1\./),
+    owner: { application: 'shop', host: hostname(), pid: process.pid },
+    activity: { newestAgoMs: expect.any(Number), held: counts, waiting: counts, refused: counts, lost: counts },
+  });
+  await lock.release();
+});
+
+it('reads the report of a process, also with a field of a later version', async () => {
+  await plant('report/other', { ...REPORT, later: true });
+  expect(await readReports(backend.records)).toMatchObject([{ ...REPORT, id: 'other' }]);
+});
+
+it('elects a leader under the key as it is given', async () => {
+  const stop = new AbortController();
+  let holders: readonly unknown[] = [];
+  const lead = async (): Promise<void> => {
+    holders = await backend.inspect('invoices');
+    stop.abort();
+  };
+  await (await startReplica()).runAsLeader('invoices', lead, { signal: stop.signal });
+  expect(holders).toMatchObject([{ held: true, maxHolders: 1 }]);
+});
+
+it('stores the locks of @nestjs/locks as reservations, and hashes a key that it cannot store', async () => {
+  const store = new NestLocksStore(backend);
+  await store.acquire('order:1', 'alice', 60_000);
+  await store.acquire('nestjs-locked:a', 'alice', 60_000);
+  for (const key of ['order:1', '\0sha256:jkoKYShqLebrzTJ-8mGsEQNPaGXANnJERKXbX_QkKcM']) {
+    expect(await backend.inspect(key)).toMatchObject([{ reservation: { reservedBy: 'alice' } }]);
+  }
+});
+
+it('writes the login key of the dashboard', async () => {
+  await new DeviceCookies(Buffer.from('digest')).refreshKey((await startReplica())[INTERNALS].runtime);
+  expect((await backend.records.read('dashboard/login-key'))?.value).toMatch(/^[\da-f]{64}$/);
+});
+
+it('signs and accepts the cookie of the dashboard with the stored login key', async () => {
+  await backend.records.write('dashboard/login-key', { value: 'ab'.repeat(32), ttlMs: 60_000 }, undefined);
+  const cookies = new DeviceCookies(Buffer.from('digest'));
+  await cookies.refreshKey((await startReplica())[INTERNALS].runtime);
+  const cookie = 'nestjs-locked-device=1894104001000.3d86534819be0e4c52534ddc5c6b154047727c1f9f9966bcd7d9ecae51a38aa5';
+  expect(cookies.create(false).split(';')[0]).toBe(cookie);
+  expect(cookies.findDevice(cookie)).toBeDefined();
+});

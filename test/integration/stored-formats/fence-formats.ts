@@ -1,0 +1,47 @@
+// The stored formats of version 1.0 for the table of fencing tokens. A failure means a breaking change: processes with
+// different versions would misread each other in a rolling deploy. Change the code, not the expected values.
+import { expect, it } from '@jest/globals';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { fence, fenceTableSql, type SqlDialect } from 'nestjs-locked/transactions';
+import { openLocks } from './version-1.js';
+
+interface RawDatabase {
+  query(sql: string, values?: string[]): Promise<unknown[]>;
+  /** Returns the definition of a table as the database reports it, without the name of the table. */
+  describeTable(table: string): Promise<unknown>;
+}
+
+export function testFenceFormats(dialect: SqlDialect, { query, describeTable }: RawDatabase): void {
+  const keyType = dialect === 'mysql' ? 'varchar(1375) CHARACTER SET ascii COLLATE ascii_bin' : 'text';
+  const createTable = (table: string) =>
+    query(`CREATE TABLE IF NOT EXISTS ${table} (lock_key ${keyType} NOT NULL, mode varchar(9) NOT NULL,
+      token bigint NOT NULL, writer varchar(36), PRIMARY KEY (lock_key, mode))`);
+  const runFenced = (key: string): Promise<bigint> =>
+    openLocks(new MemoryBackend()).run(key, async (lock) => {
+      await fence(lock, query, { dialect });
+      return lock.fencingToken;
+    });
+
+  it('creates the table of fencing tokens', async () => {
+    await createTable('frozen_fences');
+    await query(fenceTableSql(dialect, 'current_fences'));
+    expect(await describeTable('current_fences')).toEqual(await describeTable('frozen_fences'));
+  });
+
+  it.each([
+    ['order:1', 'order:1'],
+    ['café', 'base64:Y2Fmw6k='],
+  ])('writes the fencing token of %s, and obeys a larger stored token', async (key, storedKey) => {
+    await createTable('nestjs_locked_fences');
+    const token = await runFenced(key);
+    const where = `WHERE lock_key = '${storedKey}'`;
+    const digits = `CAST(token AS ${dialect === 'mysql' ? 'CHAR' : 'text'}) AS digits`;
+    expect(await query(`SELECT mode, ${digits} FROM nestjs_locked_fences ${where} ORDER BY mode`)).toEqual([
+      { mode: 'exclusive', digits: String(token) },
+      { mode: 'shared', digits: String(token - 1n) },
+    ]);
+
+    await query(`UPDATE nestjs_locked_fences SET token = 9000000000000000000 ${where} AND mode = 'exclusive'`);
+    await expect(runFenced(key)).rejects.toMatchObject({ code: 'LOCK_LOST', reason: 'fenced' });
+  });
+}

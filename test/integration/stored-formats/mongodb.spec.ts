@@ -1,0 +1,82 @@
+// The stored formats of version 1.0 on MongoDB. A failure means a breaking change: processes with
+// different versions would misread each other in a rolling deploy. Change the code, not the expected values.
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { Binary } from 'mongodb';
+import { Mongoose } from 'mongoose';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { MongoBackend } from 'nestjs-locked/mongodb';
+import { fromMongoose } from 'nestjs-locked/transactions';
+import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
+import { closeAfterTest } from '../../support/store-setup.js';
+import { testCasFormats } from './cas-formats.js';
+import { FUTURE_SEQUENCE, openLocks } from './version-1.js';
+
+interface StoredDocument {
+  readonly _id: string | number | { key: string; token: bigint; writer: string };
+  readonly [field: string]: unknown;
+}
+
+let server: MongoDbServer;
+const openBackend = () => new MongoBackend({ url: server.url, commandTimeoutMs: 30_000 });
+const getCollection = (name = 'nestjs_locks') =>
+  server.client.db().collection<StoredDocument>(name, { useBigInt64: true });
+
+beforeAll(async () => {
+  server = await startMongoDb();
+});
+afterAll(() => server?.stop());
+
+testCasFormats({
+  openBackend,
+  async read(key) {
+    const { value, version } = { ...(await getCollection().findOne({ _id: key })) };
+    if (!(value instanceof Binary)) return undefined;
+    return { value: Buffer.from(value.value()).toString(), version: BigInt(String(version)) };
+  },
+  async plant(key, value) {
+    await getCollection().insertOne({ _id: key, value: Buffer.from(value), version: 1_000n, writtenAt: new Date() });
+    return 1_000n;
+  },
+  async advanceCounter() {
+    await getCollection().updateOne({ _id: 0 }, { $set: { block: FUTURE_SEQUENCE } }, { upsert: true });
+    // The process that has allocated a block may use all of its 100 versions.
+    return FUTURE_SEQUENCE + 99n;
+  },
+});
+
+it('writes the fields of a document, its index, and the field that announces a release', async () => {
+  const locks = openLocks(openBackend());
+  const lock = await locks.acquire('abc');
+  const fields = Object.keys({ ...(await getCollection().findOne({ _id: 'abc' })) });
+  expect(fields.toSorted()).toEqual(['_id', 'expiresAt', 'value', 'version', 'writtenAt']);
+  expect(await getCollection().indexes()).toContainEqual(expect.objectContaining({ name: 'expiresAt_1' }));
+  await lock.release();
+
+  const queue = ['holder', 'waiter'].map((id) => [id, 1, 600_000, Date.now(), 1, 0, 1, '          0', 0]);
+  const value = Buffer.from(JSON.stringify(queue));
+  await getCollection().insertOne({ _id: 'xyz', value, version: 1_000n, writtenAt: new Date() });
+  await locks.forceRelease('xyz', { claim: 'holder' });
+  expect(await getCollection().findOne({ _id: 'xyz' })).toMatchObject({ version: 1_001n, notifyVersion: 1_001n });
+});
+
+it('takes a key whose document is a placeholder with a negative version', async () => {
+  await getCollection().insertOne({ _id: 'placeholder', version: -5n, expiresAt: new Date(Date.now() + 600_000) });
+  expect(await openLocks(openBackend()).run('placeholder', { waitMs: 0 }, () => 'ran')).toBe('ran');
+});
+
+it('writes a fencing token, deletes the tickets of earlier shared holders, and obeys a larger token', async () => {
+  const mongoose = new Mongoose().set('transactionAsyncLocalStorage', true);
+  const connection = closeAfterTest(await mongoose.createConnection(server.url).asPromise());
+  const locks = openLocks(new MemoryBackend(), { transactions: fromMongoose(connection) });
+  const runFenced = () => locks.run('order:1', { transaction: true }, (lock) => lock.fencingToken);
+  const fences = getCollection('nestjs_locked_fences');
+  await fences.insertOne({ _id: { key: 'order:1', token: 1n, writer: 'other' } });
+
+  const token = await runFenced();
+  expect(await fences.find().toArray()).toEqual([
+    { _id: 'order:1', exclusive: token, shared: token - 1n, writer: expect.any(String) },
+  ]);
+
+  await fences.updateOne({ _id: 'order:1' }, { $set: { exclusive: 9_000_000_000_000_000_000n } });
+  await expect(runFenced()).rejects.toMatchObject({ code: 'LOCK_LOST', reason: 'fenced' });
+});

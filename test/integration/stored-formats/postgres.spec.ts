@@ -1,0 +1,86 @@
+// The stored formats of version 1.0 on PostgreSQL. A failure means a breaking change: processes with
+// different versions would misread each other in a rolling deploy. Change the code, not the expected values.
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { PostgresBackend } from 'nestjs-locked/postgres';
+import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
+import { afterTest } from '../../support/store-setup.js';
+import { until } from '../../support/until.js';
+import { testCasFormats } from './cas-formats.js';
+import { testFenceFormats } from './fence-formats.js';
+import { FUTURE_SEQUENCE, openLocks } from './version-1.js';
+
+let server: PostgresServer;
+const query = async (sql: string, values: unknown[] = []) => (await server.admin.query(sql, values)).rows;
+const openBackend = (table?: string) =>
+  new PostgresBackend({ url: server.url, commandTimeoutMs: 30_000, table, createTable: table !== undefined });
+const describeTable = (table: string) =>
+  query(
+    `SELECT attname, format_type(atttypid, atttypmod), attnotnull, atthasdef, attnum = ANY (indkey) AS is_key
+      FROM pg_attribute JOIN pg_index ON indrelid = attrelid WHERE attrelid = $1::regclass AND attnum > 0 ORDER BY attnum`,
+    [table],
+  );
+
+beforeAll(async () => {
+  server = await startPostgres();
+  await query('CREATE SEQUENCE nestjs_locks_version AS bigint MAXVALUE 9007199254740991 CACHE 1');
+  await query("SELECT setval('nestjs_locks_version', 1700000000000000)");
+  await query(`CREATE TABLE nestjs_locks (key bytea PRIMARY KEY, value bytea NOT NULL, version bigint NOT NULL,
+    written_at timestamptz NOT NULL DEFAULT clock_timestamp())`);
+});
+afterAll(() => server?.stop());
+
+testCasFormats({
+  openBackend,
+  async read(key) {
+    const [row] = await query('SELECT value, version FROM nestjs_locks WHERE key = $1', [Buffer.from(key)]);
+    return row && { value: String(row.value), version: BigInt(row.version) };
+  },
+  async plant(key, value) {
+    const sql = "INSERT INTO nestjs_locks VALUES ($1, $2, nextval('nestjs_locks_version')) RETURNING version";
+    const [row] = await query(sql, [Buffer.from(key), Buffer.from(value)]);
+    return BigInt(row.version);
+  },
+  async advanceCounter() {
+    await query(`SELECT setval('nestjs_locks_version', ${FUTURE_SEQUENCE})`);
+    return FUTURE_SEQUENCE;
+  },
+});
+
+testFenceFormats('postgres', { query, describeTable });
+
+it('creates the table and its sequence', async () => {
+  await openLocks(openBackend('created')).run('a', () => undefined);
+  expect(await describeTable('created')).toEqual(await describeTable('nestjs_locks'));
+  expect(await query("SELECT cache_size FROM pg_sequences WHERE sequencename = 'created_version'")).toEqual([
+    { cache_size: '1' },
+  ]);
+});
+
+it('announces a release on the notification channel, with the key in hexadecimal', async () => {
+  const listener = await server.admin.connect();
+  afterTest(() => listener.release(true));
+  const payloads: unknown[] = [];
+  listener.on('notification', ({ payload }) => payloads.push(payload));
+  await listener.query('LISTEN "nestjs-lock:nestjs_locks"');
+
+  const locks = openLocks(openBackend());
+  const lock = await locks.acquire('abc');
+  const waiting = openLocks(openBackend()).run('abc', () => undefined);
+  await until('the second caller waits', async () => (await locks.inspect('abc')).waiters.length === 1);
+  await lock.release();
+  await waiting;
+  await until('the notifications arrive', () => payloads.includes('616263'), 30_000);
+  expect(payloads.filter((payload) => payload !== '616263' && payload !== 'probe')).toEqual([]);
+});
+
+it('takes the advisory lock of a key before it inserts the key', async () => {
+  const other = await server.admin.connect();
+  afterTest(() => other.release(true));
+  const lockId = `hashtextextended('nestjs-locked "public"."nestjs_locks" 78797a', 0)`;
+  await other.query(`SELECT pg_advisory_lock(${lockId})`);
+  const running = openLocks(openBackend()).run('xyz', () => undefined);
+  const findBlocked = () => query("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted");
+  await until('the insertion waits', async () => (await findBlocked()).length > 0, 30_000);
+  await other.query(`SELECT pg_advisory_unlock(${lockId})`);
+  await running;
+});
