@@ -3,7 +3,7 @@ import type { RecordStore } from '../core/record-store.interface.js';
 import type { Loss } from '../core/runtime.js';
 
 /** The version of this package. Reports include it for display only. */
-export const VERSION = '0.1.0';
+export const VERSION = '1.0.0';
 
 /** Each lock service stores its report in the record `report/<random ID>`. */
 export const REPORT_PREFIX = 'report/';

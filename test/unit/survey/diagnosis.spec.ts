@@ -56,7 +56,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
     ['web-2 runs shop, too'],
   ],
   [
-    'a run that died',
+    'a run that crashed',
     { jobs: [job([run(25, 'running'), run(24, 'crashed'), run(23, 'completed')])] },
     ['`Reports.sendDaily` of 2020-12-24 06:00 UTC crashed with web-3 after 40 s.'],
   ],
@@ -81,7 +81,11 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
     ['The applications blog and shop share the ticks of `Reports.sendDaily`.'],
   ],
   ['an application that was renamed', { jobs: [job([run(25, 'completed', blog), run(24, 'completed')])] }, []],
-  ['a run that died and was repeated', { jobs: [job([run(24, 'completed', { attempt: 2 }), run(24, 'crashed')])] }, []],
+  [
+    'a run that crashed and was repeated',
+    { jobs: [job([run(24, 'completed', { attempt: 2 }), run(24, 'crashed')])] },
+    [],
+  ],
   ['a run that failed long before one that is done', { jobs: [job([run(25, 'completed'), run(24, 'failed')])] }, []],
   [
     'a holder that hangs',
@@ -184,8 +188,8 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   ],
   [
     'another version with the same prefix',
-    { processes: [process('web-1'), process('web-2', { version: '1.4.0' })] },
-    ['Several versions of nestjs-locked share these locks: 0.1.0 on web-1, 1.4.0 on web-2.'],
+    { processes: [process('web-1'), process('web-2', { version: '2.0.0' })] },
+    ['Several versions of nestjs-locked share these locks: 1.0.0 on web-1, 2.0.0 on web-2.'],
   ],
 ];
 

@@ -25,7 +25,7 @@ export const calm: Snapshot = {
 
 export function process(host: string, facts: Partial<ProcessSnapshot> = {}): ProcessSnapshot {
   return {
-    version: '0.1.0',
+    version: '1.0.0',
     owner: { application: 'shop', host, pid: 1, operation: undefined },
     waiting: [],
     holding: [],
