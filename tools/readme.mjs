@@ -1,6 +1,6 @@
-// Checks that each code block of the documentation is a copy of a region of a file that CI compiles and runs. The line
-// above the block names the region, `<!-- from docs/snippets/a.ts#name -->`. In the file, the region is between the
-// lines `// #region name` and `// #endregion`.
+// Checks that each code block of the documentation is a copy of a whole file that CI compiles and runs. The line above
+// the block names the file: `<!-- from docs/snippets/locking/orders.service.ts -->`. The first line of the block is a
+// comment with the name of the file.
 //
 //   node tools/readme.mjs [--write] [file]
 //
@@ -24,7 +24,8 @@ for (const file of files) {
   for (const problem of problems) console.error(`${file}:${problem}`);
   if (problems.length > 0) process.exitCode = 1;
 }
-if (process.exitCode !== 1) console.log(`${blocks} blocks ${write ? 'are cut' : 'are as cut'} from files that CI runs`);
+if (process.exitCode !== 1)
+  console.log(`${blocks} blocks ${write ? 'were copied from' : 'are copies of'} files that CI runs`);
 
 /** Returns the lines of the page with updated blocks. */
 function updateBlocks() {
@@ -80,14 +81,13 @@ function getExpectedBlock(start, indent, block) {
   blocks += 1;
   const source = parseSourceComment(findPreviousLine(start - 1));
   if (!source) {
-    problems.push(`${start}: a block of code without a source: put <!-- from a-file#a-region --> above it`);
+    problems.push(`${start}: a block of code without a source: put <!-- from path/of/a/file --> above it`);
     return block;
   }
   try {
-    const expected = readRegion(source.path, source.region).map((line) => (line === '' ? '' : indent + line));
+    const expected = readBlock(source).map((line) => (line === '' ? '' : indent + line));
     if (!write && expected.join('\n') !== block.join('\n')) {
-      const where = `${source.path}#${source.region}`;
-      problems.push(`${start}: the block differs from ${where}: run node tools/readme.mjs --write`);
+      problems.push(`${start}: the block differs from ${source}: run node tools/readme.mjs --write`);
     }
     return expected;
   } catch (error) {
@@ -96,8 +96,9 @@ function getExpectedBlock(start, indent, block) {
   }
 }
 
+/** Returns the path that a line names as the source of a block, if it is such a line. */
 function parseSourceComment(line) {
-  return /^\s*<!-- from (?<path>[^\s#]+)(?:#(?<region>\S+))? -->\s*$/.exec(line)?.groups;
+  return /^\s*<!-- from (\S+) -->\s*$/.exec(line)?.[1];
 }
 
 function findPreviousLine(index) {
@@ -108,22 +109,10 @@ function findNextLine(index) {
   return pageLines.slice(index + 1).find((line) => line.trim() !== '') ?? '';
 }
 
-/** Returns the lines of a region without their common indentation. */
-function readRegion(path, name) {
-  const where = `${path}#${name}`;
+/** Returns the lines of the block that shows a file. */
+function readBlock(path) {
   if (!/^(sample|docs\/snippets|test\/package\/migration)\//.test(path) || path.includes('..'))
-    throw new Error(`${where}: only what is under sample/, docs/snippets/ and test/package/migration/ is run`);
-  if (!existsSync(join(root, path))) throw new Error(`${where}: there is no such file`);
-  const lines = readFileSync(join(root, path), 'utf8').split('\n');
-  if (name === undefined) return [`// ${basename(path)}`, ...lines.slice(0, -1)];
-  const starts = lines.flatMap((line, index) => (line.trim() === `// #region ${name}` ? [index + 1] : []));
-  if (starts.length === 0) throw new Error(`${where}: the file has no "// #region ${name}"`);
-  if (starts.length > 1) throw new Error(`${where}: the file has more than one region of that name`);
-  const length = lines.slice(starts[0]).findIndex((line) => line.trim() === '// #endregion');
-  if (length === -1) throw new Error(`${where}: no "// #endregion" follows`);
-
-  const region = lines.slice(starts[0], starts[0] + length);
-  if (region.some((line) => line.trim().startsWith('// #region'))) throw new Error(`${where}: regions do not nest`);
-  const margin = Math.min(...region.filter((line) => line.trim() !== '').map((line) => line.search(/\S/)));
-  return region.map((line) => line.slice(margin));
+    throw new Error(`${path}: CI runs only the files in sample/, docs/snippets/ and test/package/migration/`);
+  if (!existsSync(join(root, path))) throw new Error(`${path}: there is no such file`);
+  return [`// ${basename(path)}`, ...readFileSync(join(root, path), 'utf8').trimEnd().split('\n')];
 }

@@ -70,6 +70,7 @@ const REQUIREMENTS = {
   Chromium: { isMet: () => hasPrograms('chromium'), apt: ['chromium'] },
   Spin: { isMet: () => hasPrograms('spin'), apt: ['spin'], brew: ['spin'] },
   OpenSSL: { isMet: () => hasPrograms('openssl'), apt: ['openssl'] },
+  curl: { isMet: () => hasPrograms('curl'), apt: ['curl'] },
   micromamba: {
     isMet: () => hasPrograms('micromamba'),
     brew: ['micromamba'],

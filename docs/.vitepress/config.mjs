@@ -1,5 +1,6 @@
 // The site of the documentation. `npm run docs` builds it from the same files that are read in the repository.
 import { defineConfig } from 'vitepress';
+import { showFileNames } from './file-names.mjs';
 import { anchorOf, linkToPages } from './links.mjs';
 import { search } from './search.mjs';
 import { readSidebar } from './sidebar.mjs';
@@ -26,13 +27,13 @@ export default defineConfig({
     anchor: { slugify: anchorOf },
     theme: { light: 'github-light-high-contrast', dark: 'github-dark-high-contrast' },
     config: (markdown) => {
-      markdown.use(linkToPages).use(nameCells);
+      markdown.use(linkToPages).use(nameCells).use(showFileNames);
     },
   },
   themeConfig: {
     nav: [
-      { text: 'Start', link: '/start' },
-      { text: 'Try it', link: '/try' },
+      { text: 'Quick start', link: '/start' },
+      { text: 'Demo', link: '/try' },
       { text: 'All pages', link: '/pages' },
     ],
     search,

@@ -6,19 +6,29 @@ import { join } from 'node:path';
  * the first result when its sentences change. Leave out words that fit many pages, such as "lock" or "run".
  */
 const TOPICS = {
+  'backends/mongodb': 'mongodb mongo',
+  failures: 'crash fencing',
+  'going-to-production': 'production checklist',
+  'graceful-shutdown': 'sigterm kubernetes',
+  'leader-election': 'leader election',
+  'lock-modes': 'semaphore throttle',
+  locking: 'deadlock mutex',
+  'migration/index': 'migration',
   'recipes/book-a-room': 'double booking',
   'recipes/charge-once': 'idempotency idempotent payment duplicate',
-  'recipes/last-seat': 'oversell inventory',
-  'recipes/call-a-partner': 'semaphore throttle',
   'recipes/cool-down': 'cooldown debounce',
-  reservations: 'reservation reserve ttl',
+  'recipes/last-seat': 'oversell inventory',
+  'recipes/run-migrations': 'boot startup',
+  'recipes/single-flight': 'cache stampede refresh oauth',
+  reservations: 'reservation reserve',
   'task-scheduling': 'cron scheduler',
-  locking: 'deadlock mutex',
-  failures: 'crash fencing',
+  versions: 'semver',
+  waiting: 'timeout ttl',
 };
 
 for (const page of Object.keys(TOPICS)) {
-  if (!existsSync(join(import.meta.dirname, `../${page}.md`))) throw new Error(`TOPICS names a missing page: ${page}`);
+  const file = `../${page.replace(/index$/, 'README')}.md`;
+  if (!existsSync(join(import.meta.dirname, file))) throw new Error(`TOPICS names a missing page: ${page}`);
 }
 
 /** The decisions and the lists of pages would hide the pages that answer. */

@@ -1,31 +1,31 @@
-import { Module } from '@nestjs/common';
+import { Logger, Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
 import { LockModule } from 'nestjs-locked';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { Pool } from 'pg';
 import { PaymentsController } from './payments.controller.js';
-import { Payments } from './payments.js';
+import { PaymentsService } from './payments.service.js';
+import { SchemaService } from './schema.service.js';
 
-/** Called at start-up, so that a test can import AppModule before it sets the variable. */
-const databaseUrl = (): string => process.env['DATABASE_URL'] ?? 'postgres://postgres@127.0.0.1/postgres';
+const getUrl = (config: ConfigService) => config.get('DATABASE_URL', 'postgres://postgres@127.0.0.1/postgres');
+
+function createPool(config: ConfigService) {
+  // Without an error listener, the process crashes when PostgreSQL closes an idle connection.
+  return new Pool({ connectionString: getUrl(config) }).on('error', (error) => Logger.error(error.message));
+}
 
 @Module({
   imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
     LockModule.forRootAsync({
-      useFactory: () => ({
-        backend: new PostgresBackend({ url: databaseUrl(), createTable: true }),
-        // If a replica crashes or is paused, its bookings stay locked for up to this time.
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        backend: new PostgresBackend({ url: getUrl(config), createTable: true }),
         leaseMs: 3_000,
       }),
     }),
   ],
   controllers: [PaymentsController],
-  providers: [Payments, { provide: Pool, useFactory: openPool }],
+  providers: [PaymentsService, SchemaService, { provide: Pool, inject: [ConfigService], useFactory: createPool }],
 })
 export class AppModule {}
-
-function openPool(): Pool {
-  const pool = new Pool({ connectionString: databaseUrl() });
-  // Without these listeners, the process would end when PostgreSQL ends a connection.
-  const report = (error: Error): void => console.error(error.message);
-  return pool.on('error', report).on('connect', (client) => client.on('error', report));
-}

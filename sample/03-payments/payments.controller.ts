@@ -1,19 +1,13 @@
 import { BadRequestException, Body, Controller, Headers, Param, ParseIntPipe, Post } from '@nestjs/common';
-import { type Payment, Payments } from './payments.js';
+import { PaymentsService } from './payments.service.js';
 
 @Controller('bookings')
 export class PaymentsController {
-  constructor(private readonly payments: Payments) {}
+  constructor(private readonly paymentsService: PaymentsService) {}
 
-  // #region controller
   @Post(':id/pay')
-  async pay(
-    @Param('id') id: string,
-    @Body('amount', ParseIntPipe) amount: number,
-    @Headers('idempotency-key') key?: string,
-  ): Promise<Payment> {
+  pay(@Param('id') id: string, @Body('amount', ParseIntPipe) amount: number, @Headers('idempotency-key') key?: string) {
     if (!key || amount <= 0) throw new BadRequestException('Send an Idempotency-Key header and a positive amount');
-    return this.payments.pay(id, key, amount);
+    return this.paymentsService.pay(id, key, amount);
   }
-  // #endregion
 }

@@ -1,12 +1,12 @@
 import { Controller, Get, Param } from '@nestjs/common';
-import { Quotes } from './quotes.js';
+import { QuotesService } from './quotes.service.js';
 
 @Controller('quotes')
 export class QuotesController {
-  constructor(private readonly quotes: Quotes) {}
+  constructor(private readonly quotes: QuotesService) {}
 
   @Get(':symbol')
   async quote(@Param('symbol') symbol: string): Promise<{ symbol: string; price: number }> {
-    return { symbol, price: await this.quotes.priceOf(symbol) };
+    return { symbol, price: await this.quotes.getPrice(symbol) };
   }
 }

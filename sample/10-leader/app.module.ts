@@ -1,14 +1,19 @@
 import { Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { InvoiceSender } from './invoice-sender.js';
+import { InvoicesService } from './invoices.service.js';
 
 @Module({
   imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
     LockModule.forRootAsync({
-      useFactory: () => ({ backend: new RedisBackend({ url: process.env['REDIS_URL'] ?? 'redis://127.0.0.1:6379' }) }),
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
+      }),
     }),
   ],
-  providers: [InvoiceSender],
+  providers: [InvoicesService],
 })
 export class AppModule {}

@@ -1,13 +1,13 @@
 import { BadRequestException, Controller, Headers, Param, Post } from '@nestjs/common';
-import { type Ticket, Tickets } from './tickets.js';
+import { type Ticket, TicketsService } from './tickets.service.js';
 
 @Controller('concerts')
 export class TicketsController {
-  constructor(private readonly tickets: Tickets) {}
+  constructor(private readonly ticketsService: TicketsService) {}
 
   @Post(':concert/tickets')
   async buy(@Param('concert') concert: string, @Headers('idempotency-key') key?: string): Promise<Ticket> {
-    if (!key) throw new BadRequestException('Send an Idempotency-Key, the same one when you repeat this request');
-    return this.tickets.buy(concert, key);
+    if (!key) throw new BadRequestException('Send an Idempotency-Key header');
+    return this.ticketsService.buy(concert, key);
   }
 }

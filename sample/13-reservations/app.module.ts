@@ -1,15 +1,21 @@
 import { Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { AppController } from './app.controller.js';
-import { Documents } from './documents.js';
-import { Seats } from './seats.js';
-
-const url = process.env['REDIS_URL'] ?? 'redis://127.0.0.1:6379';
+import { SeatsController } from './seats.controller.js';
+import { SeatsRepository } from './seats.repository.js';
 
 @Module({
-  imports: [LockModule.forRootAsync({ useFactory: () => ({ backend: new RedisBackend({ url }) }) })],
-  controllers: [AppController],
-  providers: [Documents, Seats],
+  imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
+    LockModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
+      }),
+    }),
+  ],
+  controllers: [SeatsController],
+  providers: [SeatsRepository],
 })
 export class AppModule {}

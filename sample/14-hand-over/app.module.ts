@@ -1,21 +1,33 @@
 import { BullModule } from '@nestjs/bullmq';
 import { Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { ExportProcessor } from './export.processor.js';
 import { ExportsController } from './exports.controller.js';
-
-const url = process.env['REDIS_URL'] ?? 'redis://127.0.0.1:6379';
+import { ExportsProcessor } from './exports.processor.js';
+import { StorageService } from './storage.service.js';
 
 @Module({
   imports: [
-    BullModule.forRoot({ connection: { url } }),
-    // #region retries
-    BullModule.registerQueue({ name: 'exports', defaultJobOptions: { attempts: 3, backoff: 30_000 } }),
-    // #endregion
-    LockModule.forRootAsync({ useFactory: () => ({ backend: new RedisBackend({ url }) }) }),
+    ConfigModule.forRoot({ isGlobal: true }),
+    BullModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        connection: { url: config.get('REDIS_URL', 'redis://localhost:6379') },
+      }),
+    }),
+    BullModule.registerQueue({
+      name: 'exports',
+      defaultJobOptions: { attempts: 3, backoff: 30_000 },
+    }),
+    LockModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
+      }),
+    }),
   ],
   controllers: [ExportsController],
-  providers: [ExportProcessor],
+  providers: [ExportsProcessor, StorageService],
 })
 export class AppModule {}

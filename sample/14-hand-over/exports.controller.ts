@@ -2,21 +2,18 @@ import { InjectQueue } from '@nestjs/bullmq';
 import { ConflictException, Controller, Param, Post } from '@nestjs/common';
 import type { Queue } from 'bullmq';
 import { LockService } from 'nestjs-locked';
-import type { ExportJob } from './export.processor.js';
 
-@Controller('accounts')
+@Controller('accounts/:account/export')
 export class ExportsController {
   constructor(
-    private readonly locks: LockService,
-    @InjectQueue('exports') private readonly queue: Queue<ExportJob>,
+    private readonly lockService: LockService,
+    @InjectQueue('exports') private readonly queue: Queue,
   ) {}
 
-  // #region start
-  @Post(':account/export')
-  async start(@Param('account') account: string): Promise<void> {
-    const result = await this.locks.reserve(`export:${account}`, { ttlMs: 60 * 60_000 });
+  @Post()
+  async start(@Param('account') account: string) {
+    const result = await this.lockService.reserve(`export:${account}`, { ttlMs: 60 * 60_000 });
     if (!result.reserved) throw new ConflictException('An export is in progress');
     await this.queue.add('export', { account, handle: result.reservation.handle });
   }
-  // #endregion
 }

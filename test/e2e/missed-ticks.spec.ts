@@ -15,8 +15,8 @@ import {
 import type { RecordStore } from 'nestjs-locked/backend';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService } from 'nestjs-locked/testing';
-import { NightlyImport } from '../../docs/snippets/nightly-import.js';
-import { OrderArchive } from '../../docs/snippets/orders.js';
+import { ImportsService } from '../../docs/snippets/nightly-import/imports.service.js';
+import { OrdersRepository } from '../../docs/snippets/nightly-import/orders.repository.js';
 import { FaultyNetwork } from '../support/test-cluster.js';
 import { createApp, LogCollector } from '../support/apps.js';
 import { cacheCronDates } from '../support/cron-cache.js';
@@ -222,8 +222,8 @@ describe('a job with @OnOneInstance', () => {
   it('catches up on the latest tick once, and reports those before (recipe "import each night")', async () => {
     const days: string[] = [];
     const providers = [
-      NightlyImport,
-      { provide: OrderArchive, useValue: { replaceDay: async (day: string) => days.push(day) } },
+      ImportsService,
+      { provide: OrdersRepository, useValue: { replaceDay: async (day: string) => days.push(day) } },
     ];
     await shop.start(...providers);
     await shop.stop('crash');
@@ -273,7 +273,7 @@ describe('a job with @OnOneInstance', () => {
     ]);
   });
 
-  it('repeats a run that died, although its lock of @WithoutOverlapping outlives it', async () => {
+  it('repeats a run that crashed, although its lock of @WithoutOverlapping outlives it', async () => {
     shop.leaseMs = 2 * MINUTE;
     const job = () => shop.job({ crashRetries: 1 }, '0 6 * * *', WithoutOverlapping() as MethodDecorator);
     await shop.start(job());
@@ -286,7 +286,7 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.outcomes).toEqual(['24 06:00:00 crashed', '24 06:00:00 completed']);
   });
 
-  it('reports a run that died, although no replica lives for half a minute', async () => {
+  it('reports a run that crashed, although no replica runs for half a minute', async () => {
     await shop.start(shop.job());
     shop.work = () => new Promise(() => undefined);
     await passUntil('24 06:00:10');
@@ -320,7 +320,7 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.outcomes).toEqual(['24 06:00:00 completed']);
   });
 
-  it('does not repeat a run that died long ago, or while the application has stopped the job', async () => {
+  it('does not repeat a run that crashed long ago, or while the application has stopped the job', async () => {
     await shop.start(shop.job({ crashRetries: 1 }));
     const app = await shop.start(shop.job({ crashRetries: 1 }));
     shop.work = () => new Promise(() => undefined);

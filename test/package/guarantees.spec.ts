@@ -10,7 +10,8 @@ describe.each(['guarantees.md', 'simulation.md'])('docs/%s', (page) => {
   const links = textOf(page).matchAll(/\]\((?<path>[^\s)]+?)(?:\s+'(?<title>[^']+)')?\)/g);
 
   it.each(Array.from(links, ({ groups }) => groups!))('links to $path with the title $title', ({ path, title }) => {
-    const file = join(docs, path!);
+    // docs.spec.ts checks the anchors.
+    const file = join(docs, path!.replace(/#.*/, ''));
     expect(existsSync(file)).toBe(true);
     if (title !== undefined) expect(readFileSync(file, 'utf8').replace(/\s+/g, ' ')).toContain(title);
   });

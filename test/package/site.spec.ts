@@ -96,7 +96,7 @@ describe('the site of the documentation', () => {
     await page.locator('pre', { hasText: 'npm install nestjs-locked' }).first().waitFor();
     await page.waitForFunction('[...document.images].every((image) => image.naturalWidth > 0)');
     const groups = await page.locator('.VPSidebar h2').allTextContents();
-    expect([groups[0], groups.at(-1), consoleProblems]).toEqual(['Recipes', 'Reference', []]);
+    expect([groups[0], groups.at(-1), consoleProblems]).toEqual(['Getting started', 'Contributing', []]);
     await close();
   });
 
@@ -158,6 +158,16 @@ describe('the site of the documentation', () => {
       ['run cron once', '/task-scheduling.html'],
       ['deadlock', '/locking.html'],
       ['idempotency', '/recipes/charge-once.html'],
+      ['mongodb', '/backends/mongodb.html'],
+      ['cache', '/recipes/single-flight.html'],
+      ['refresh token', '/recipes/single-flight.html'],
+      ['ttl', '/waiting.html'],
+      ['timeout', '/waiting.html'],
+      ['migration', '/migration/index.html'],
+      ['run migrations', '/recipes/run-migrations.html'],
+      ['fencing token', '/failures.html'],
+      ['mutex', '/locking.html'],
+      ['semaphore', '/lock-modes.html'],
       ['LockLostError', '/errors.html'],
     ] as const) {
       await page.getByRole('searchbox').clear();

@@ -3,7 +3,6 @@ import { expect } from '@jest/globals';
 import type { DynamicModule, INestApplication, Type } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { LockService } from 'nestjs-locked';
-import { Wallets } from '../../docs/snippets/quick-start.js';
 
 /** Starts an application from a module of the documentation, runs the body, and closes the application. */
 export async function withApplication(
@@ -21,16 +20,16 @@ export async function withApplication(
   }
 }
 
-/** Expects two applications to exclude each other, as two processes do. The module must provide `Wallets`. */
-export async function expectExclusion(module: Type): Promise<void> {
+/** Expects two applications to exclude each other, as two replicas do. */
+export async function expectExclusion(module: Type | DynamicModule, otherModule = module): Promise<void> {
   // A busy machine may need long for the first connection.
   const patient = { waitMs: 120_000 };
   await withApplication(module, (app) =>
-    withApplication(module, async (other) => {
+    withApplication(otherModule, async (other) => {
       const lock = await app.get(LockService).acquire('wallet:ann', patient);
       expect(await other.get(LockService).tryAcquire('wallet:ann', { backendTimeoutMs: 120_000 })).toBeNull();
       await lock.release();
-      await Promise.all([app, other].map((each) => each.get(Wallets).deposit('ann', 5)));
+      await Promise.all([app, other].map((each) => each.get(LockService).run('wallet:ann', patient, () => undefined)));
       // The application releases this lock before it closes its connections.
       await other.get(LockService).acquire('wallet:ben', patient);
     }),

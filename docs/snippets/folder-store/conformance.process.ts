@@ -1,7 +1,7 @@
-// #region process
 import { CasBackend } from 'nestjs-locked/backend';
 import { runConformanceProcess } from 'nestjs-locked/conformance';
 import { FolderStore } from './folder.store.js';
 
-await runConformanceProcess(new CasBackend({ store: new FolderStore(process.argv[2]!) }));
-// #endregion
+const [folder = 'locks'] = process.argv.slice(2);
+
+await runConformanceProcess(new CasBackend({ store: new FolderStore(folder) }));

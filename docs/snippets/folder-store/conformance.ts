@@ -1,4 +1,3 @@
-// #region conformance
 import { CasBackend } from 'nestjs-locked/backend';
 import { describeBackendConformance } from 'nestjs-locked/conformance';
 import { FolderStore } from './folder.store.js';
@@ -17,4 +16,3 @@ export function describeFolderStore(folder: string, nodeArgs: string[], only = /
   };
   describeBackendConformance(fixture, { only });
 }
-// #endregion

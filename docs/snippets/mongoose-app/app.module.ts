@@ -1,5 +1,5 @@
-// #region module
 import { Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
 import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
 import { ScheduleModule } from '@nestjs/schedule';
 import mongoose, { type Connection } from 'mongoose';
@@ -15,7 +15,13 @@ mongoose.set('transactionAsyncLocalStorage', true);
 
 @Module({
   imports: [
-    MongooseModule.forRoot(process.env['MONGODB_URL'] ?? 'mongodb://127.0.0.1:27017/shop'),
+    ConfigModule.forRoot({ isGlobal: true }),
+    MongooseModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        uri: config.get<string>('MONGODB_URL', 'mongodb://127.0.0.1:27017/shop'),
+      }),
+    }),
     MongooseModule.forFeature([{ name: Wallet.name, schema: WalletSchema }]),
     ScheduleModule.forRoot(),
     LockModule.forRootAsync({
@@ -30,4 +36,3 @@ mongoose.set('transactionAsyncLocalStorage', true);
   providers: [ReportsService],
 })
 export class AppModule {}
-// #endregion

@@ -1,4 +1,3 @@
-// #region job
 import { Injectable, Logger } from '@nestjs/common';
 import { InjectModel } from '@nestjs/mongoose';
 import { Cron } from '@nestjs/schedule';
@@ -18,4 +17,3 @@ export class ReportsService {
     this.logger.log(`Wallets: ${await this.wallets.countDocuments()}`);
   }
 }
-// #endregion

@@ -1,4 +1,3 @@
-// #region controller
 import { Body, Controller, Param, ParseIntPipe, Post } from '@nestjs/common';
 import { InjectModel } from '@nestjs/mongoose';
 import type { Model } from 'mongoose';
@@ -11,11 +10,13 @@ export class WalletsController {
 
   @Post(':owner/deposits')
   @Locked((owner: string) => `wallet:${owner}`, { transaction: true })
-  async deposit(@Param('owner') owner: string, @Body('amount', ParseIntPipe) amount: number): Promise<number> {
+  async deposit(
+    @Param('owner') owner: string,
+    @Body('amount', ParseIntPipe) amount: number,
+  ): Promise<number> {
     const wallet = (await this.wallets.findOne({ owner })) ?? new this.wallets({ owner });
     wallet.balance += amount;
     await wallet.save();
     return wallet.balance;
   }
 }
-// #endregion

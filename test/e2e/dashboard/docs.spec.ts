@@ -1,16 +1,32 @@
 import { describe, expect, it } from '@jest/globals';
-import type { INestApplication } from '@nestjs/common';
-import { AppModule as GuardedModule } from '../../../docs/snippets/dashboard-global-guard.js';
-import { OperatedModule } from '../../../docs/snippets/dashboard.js';
+import { type CanActivate, type ExecutionContext, type INestApplication, Injectable } from '@nestjs/common';
+import { APP_GUARD, Reflector } from '@nestjs/core';
+import { LockModule } from 'nestjs-locked';
+import { LockDashboardModule } from 'nestjs-locked/dashboard';
+import { DashboardModule as PublicDashboardModule } from '../../../docs/snippets/dashboard/global-guard/dashboard.module.js';
+import { IS_PUBLIC_KEY } from '../../../docs/snippets/dashboard/global-guard/public.decorator.js';
+import { OperatorGuard } from '../../../docs/snippets/dashboard/operator.guard.js';
 import { startApp } from './applications.js';
+
+/** Rejects every request to a route that is not public, as a guard for bearer tokens does with a browser. */
+@Injectable()
+class BearerGuard implements CanActivate {
+  constructor(private readonly reflector: Reflector) {}
+
+  canActivate(context: ExecutionContext): boolean {
+    return this.reflector.getAllAndOverride(IS_PUBLIC_KEY, [context.getHandler(), context.getClass()]) === true;
+  }
+}
 
 describe('docs/dashboard.md', () => {
   it('shows an application that reads its password at start-up, and not when it is imported', async () => {
     delete process.env['LOCKS_PASSWORD'];
-    const { AppModule } = await import('../../../docs/snippets/dashboard-password.js');
-    await expect(startApp({ imports: [AppModule] })).rejects.toThrow(/"LOCKS_PASSWORD" does not exist/);
+    const { DashboardModule } = await import('../../../docs/snippets/dashboard/dashboard.module.js');
+    await expect(startApp({ imports: [LockModule.forRoot(), DashboardModule] })).rejects.toThrow(
+      /"LOCKS_PASSWORD" does not exist/,
+    );
     process.env['LOCKS_PASSWORD'] = 'sesame';
-    const { url } = await startApp({ imports: [AppModule] });
+    const { url } = await startApp({ imports: [LockModule.forRoot(), DashboardModule] });
     const authorization = `Basic ${Buffer.from('ops:sesame').toString('base64')}`;
     expect((await fetch(`${url}/locks`)).status).toBe(401);
     expect((await fetch(`${url}/locks`, { headers: { authorization } })).status).toBe(200);
@@ -18,7 +34,10 @@ describe('docs/dashboard.md', () => {
 
   it('shows a dashboard behind a global guard for bearer tokens', async () => {
     process.env['LOCKS_PASSWORD'] = 'sesame';
-    const { url } = await startApp({ imports: [GuardedModule] });
+    const { url } = await startApp({
+      imports: [LockModule.forRoot(), PublicDashboardModule],
+      providers: [{ provide: APP_GUARD, useClass: BearerGuard }],
+    });
     expect((await fetch(`${url}/locks`)).status).toBe(401);
     const authorization = `Basic ${btoa('ops:sesame')}`;
     expect((await fetch(`${url}/locks`, { headers: { authorization } })).status).toBe(200);
@@ -31,7 +50,15 @@ describe('docs/dashboard.md', () => {
         request.user = user;
         next();
       });
-    const { url } = await startApp({ imports: [OperatedModule] }, { prepare });
+    const { url } = await startApp(
+      {
+        imports: [
+          LockModule.forRoot(),
+          LockDashboardModule.forRoot({ guard: OperatorGuard, hosts: ['shop.example.com'] }),
+        ],
+      },
+      { prepare },
+    );
     const statusFor = async (visitor?: object): Promise<number> => {
       user = visitor;
       return (await fetch(`${url}/locks`)).status;

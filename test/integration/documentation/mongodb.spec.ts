@@ -17,7 +17,6 @@ describe('two replicas of the Mongoose application of docs/backends/mongodb.md',
 
   beforeAll(async () => {
     server = await startMongoDb();
-    // The module reads this variable when it is imported.
     process.env['MONGODB_URL'] = server.url;
     const { AppModule } = await import('../../../docs/snippets/mongoose-app/app.module.js');
     const start = () => NestFactory.create(AppModule, { logger, abortOnError: false });

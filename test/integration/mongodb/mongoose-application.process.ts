@@ -4,7 +4,8 @@ import { Controller, Injectable, Module, Param, Post } from '@nestjs/common';
 import { ModuleRef, NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { currentTick, LockService, OnOneInstance } from 'nestjs-locked';
-import { AppModule, WalletsService } from '../../../docs/snippets/orms/mongoose.js';
+import { AppModule } from '../../../docs/snippets/orms/mongoose/app.module.js';
+import { WalletsService } from '../../../docs/snippets/orms/mongoose/wallets.service.js';
 
 @Controller()
 class WalletsController {
@@ -14,8 +15,8 @@ class WalletsController {
   ) {}
 
   @Post('deposit/:id')
-  deposit(@Param('id') id: string): Promise<void> {
-    return this.moduleRef.get(WalletsService, { strict: false }).deposit(id, 1);
+  async deposit(@Param('id') id: string): Promise<void> {
+    await this.moduleRef.get(WalletsService, { strict: false }).deposit(Number(id), 1);
   }
 
   /** Takes a lock that only the shutdown releases. */

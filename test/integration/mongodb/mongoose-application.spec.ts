@@ -28,9 +28,9 @@ describe('the Mongoose application of the documentation, on two replicas', () =>
   }
 
   it('loses no concurrent deposit', async () => {
-    const wallets = server.client.db().collection('wallets');
-    const { insertedId } = await wallets.insertOne({ balance: 0 });
-    const calls = Array.from({ length: 20 }, (_, index) => post(index % 2, `deposit/${insertedId.toHexString()}`));
+    const wallets = server.client.db().collection<{ _id: number; balance: number }>('wallets');
+    await wallets.insertOne({ _id: 1, balance: 0 });
+    const calls = Array.from({ length: 20 }, (_, index) => post(index % 2, 'deposit/1'));
     expect(new Set(await Promise.all(calls))).toEqual(new Set([201]));
     expect(await wallets.findOne()).toMatchObject({ balance: 20 });
   });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from '@jest/globals';
-import { StoredWalletModule } from '../../../docs/snippets/postgres.js';
+import { AppModule } from '../../../docs/snippets/postgres/app.module.js';
 import { expectExclusion } from '../../support/documentation.js';
 import { startPostgres } from '../../support/postgres-server.js';
 
@@ -8,7 +8,7 @@ describe('the code of the documentation', () => {
     const postgres = await startPostgres();
     process.env['DATABASE_URL'] = postgres.url;
     try {
-      await expectExclusion(StoredWalletModule);
+      await expectExclusion(AppModule);
       const { rows } = await postgres.admin.query('SELECT * FROM nestjs_locks');
       expect(rows).toEqual([]);
     } finally {

@@ -1,11 +1,11 @@
 import { expect, it } from '@jest/globals';
 import { LockService } from 'nestjs-locked';
 import { TestingBackend } from 'nestjs-locked/testing';
-import { expectOneAfterTheOther } from '../../../docs/snippets/one-after-the-other.js';
+import { expectNoRace } from '../../../docs/snippets/testing/expect-no-race.js';
 import { startPostgres } from '../../support/postgres-server.js';
 import { until } from '../../support/until.js';
 
-it('the test of docs/find-races.md finds a lock that ends before the commit', async () => {
+it('the test of docs/testing.md finds a lock that ends before the commit', async () => {
   const postgres = await startPostgres();
   const { admin } = postgres;
   const locks = new LockService({ backend: new TestingBackend() });
@@ -33,8 +33,8 @@ it('the test of docs/find-races.md finds a lock that ends before the commit', as
       await query('UPDATE wallet SET balance = $1', [rows[0]!.balance + 5]);
     };
     const compare = (call: () => Promise<void>): Promise<void> =>
-      expectOneAfterTheOther({
-        restore: () => admin.query('UPDATE wallet SET balance = 0'),
+      expectNoRace({
+        reset: () => admin.query('UPDATE wallet SET balance = 0'),
         calls: [call, call],
         read: async () => (await admin.query('SELECT balance FROM wallet')).rows,
       });

@@ -1,18 +1,22 @@
 import { readFileSync } from 'node:fs';
-import { afterEach, describe, expect, it } from '@jest/globals';
-import { LockModule, LockService } from 'nestjs-locked';
-import { RedisBackend } from 'nestjs-locked/redis';
-import { Test } from '@nestjs/testing';
-import * as nodeRedis from '../../../docs/snippets/node-redis.js';
-import * as ioredis from '../../../docs/snippets/redis-servers.js';
+import { afterEach, describe, it } from '@jest/globals';
+import type { DynamicModule } from '@nestjs/common';
+import { LockModule } from 'nestjs-locked';
+import { RedisBackend, type RedisBackendOptions } from 'nestjs-locked/redis';
+import { createCluster, createSentinel } from 'redis';
+import * as cluster from '../../../docs/snippets/redis/cluster/app.module.js';
+import * as nodeRedis from '../../../docs/snippets/redis/node-redis/app.module.js';
+import * as sentinel from '../../../docs/snippets/redis/sentinel/app.module.js';
 import { readClusterPermissions, readMinimalPermissions } from '../../support/suites/redis-conformance.js';
 import { createCertificates } from '../../support/certificates.js';
+import { expectExclusion } from '../../support/documentation.js';
 import { findFreePort } from '../../support/free-port.js';
 import { startRedisCluster } from '../../support/redis-cluster.js';
 import { startRedisSentinel } from '../../support/redis-sentinel.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 
 const login = { username: 'locks', password: 'password' };
+Object.assign(process.env, { REDIS_USERNAME: login.username, REDIS_PASSWORD: login.password });
 
 /** What stops the servers of a test. */
 const stops: (() => unknown)[] = [];
@@ -30,8 +34,9 @@ describe('the code of docs/backends/redis.md', () => {
     });
     stops.push(() => server.stop());
     await permit([server]);
-    const backend = ioredis.withTls({ host: '127.0.0.1', port: tlsPort }, login, readFileSync(ca, 'utf8'));
-    await expectExclusion(backend, nodeRedis.withServer(`redis://locks:password@127.0.0.1:${server.port}`));
+    process.env['REDIS_URL'] = `redis://locks:password@127.0.0.1:${server.port}`;
+    const options = { host: '127.0.0.1', port: tlsPort, ...login, tls: { ca: readFileSync(ca, 'utf8') } };
+    await expectExclusion(createModule({ options }), nodeRedis.AppModule);
   });
 
   it('locks on the primary that Sentinel finds', async () => {
@@ -39,16 +44,21 @@ describe('the code of docs/backends/redis.md', () => {
     stops.push(() => setUp.stop());
     await permit([setUp.master]);
     const { sentinels } = setUp.options;
-    const client = await nodeRedis.connectWithSentinel(sentinels, login);
+    Object.assign(process.env, { SENTINEL_HOST: sentinels[0]?.host, SENTINEL_PORT: String(sentinels[0]?.port) });
+    const client = createSentinel({ name: 'locks', sentinelRootNodes: sentinels, nodeClientOptions: login });
+    client.on('error', () => undefined);
+    await client.connect();
     stops.push(() => client.destroy());
-    await expectExclusion(ioredis.withSentinel(sentinels, login), new RedisBackend({ client }));
+    await expectExclusion(sentinel.AppModule, createModule({ client }));
   });
 
   it('locks on a Cluster', async () => {
     const { nodes, startupNodes, stop } = await startRedisCluster();
     stops.push(stop);
     await permit(nodes, readClusterPermissions());
-    await expectExclusion(ioredis.withCluster(startupNodes, login), nodeRedis.withCluster(startupNodes, login));
+    Object.assign(process.env, { REDIS_HOST: startupNodes[0]?.host, REDIS_PORT: String(startupNodes[0]?.port) });
+    const client = createCluster({ rootNodes: startupNodes.map((socket) => ({ socket })), defaults: login });
+    await expectExclusion(cluster.AppModule, createModule({ client }));
   });
 });
 
@@ -57,18 +67,7 @@ async function permit(servers: readonly RedisServer[], more: readonly string[] =
   await Promise.all(servers.map(({ admin }) => admin.call('ACL', ...readMinimalPermissions(), ...more)));
 }
 
-/** Expects two applications to exclude each other, as two replicas do. */
-async function expectExclusion(...backends: readonly RedisBackend[]): Promise<void> {
-  const [one, other] = await Promise.all(
-    backends.map((backend) => Test.createTestingModule({ imports: [LockModule.forRoot({ backend })] }).compile()),
-  );
-  try {
-    const lock = await one!.get(LockService).acquire('order:7');
-    // A busy machine may need long for the first connection.
-    expect(await other!.get(LockService).tryAcquire('order:7', { backendTimeoutMs: 60_000 })).toBeNull();
-    await lock.release();
-    await other!.get(LockService).run('order:7', () => undefined);
-  } finally {
-    await Promise.all([one!.close(), other!.close()]);
-  }
+/** Returns a module for options that the page describes without a block of code. */
+function createModule(options: RedisBackendOptions): DynamicModule {
+  return LockModule.forRoot({ backend: new RedisBackend(options) });
 }

@@ -1,77 +1,45 @@
-import { clearInterval, setInterval } from 'node:timers';
-import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import type { INestApplication } from '@nestjs/common';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { LockService } from 'nestjs-locked';
-import { AppModule } from '../../../docs/snippets/redis.js';
-import { withApplication } from '../../support/documentation.js';
+import * as multipleBackends from '../../../docs/snippets/multiple-backends/app.module.js';
+import { ThumbnailsService } from '../../../docs/snippets/multiple-backends/thumbnails.service.js';
+import { AppModule } from '../../../docs/snippets/redis/app.module.js';
+import { expectExclusion, withApplication } from '../../support/documentation.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
-import { trackPromise } from '../../support/test-cluster.js';
 
-const KEY = 'order:7';
-
+const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-docs-'));
 let redis: RedisServer | undefined;
-/** Lets the fake time follow the real time, while the applications start and close. */
-let ticker: NodeJS.Timeout | undefined;
 
 beforeAll(async () => {
   redis = await startRedisServer();
   process.env['REDIS_URL'] = redis.url;
-  jest.useFakeTimers({ doNotFake: ['setImmediate', 'nextTick', 'queueMicrotask'] });
-  startTicker();
 });
 
 afterAll(async () => {
-  clearInterval(ticker);
-  jest.useRealTimers();
+  rmSync(folder, { recursive: true });
   await redis?.stop();
 });
 
 describe('the code of the documentation', () => {
-  it('Redis: a request waits for the lock of another application, and gets 423 after waitMs', async () => {
-    await withApplication(AppModule, (app) =>
-      withApplication(AppModule, async (other) => {
-        const url = `${await app.getUrl()}/orders/7/ship`;
-        const locks = other.get(LockService);
-        await until('both applications are connected', () => askRedis([app, other]));
-        clearInterval(ticker);
-        try {
-          const lock = await locks.acquire(KEY);
-          const first = fetch(url, { method: 'POST' });
-          await until('the request waits', async () => (await locks.inspect(KEY)).waiters.length > 0);
-          await lock.release();
-          expect(await (await fastForward(first, [app, other])).text()).toBe('order 7 shipped');
+  it('Redis: two applications exclude each other', async () => {
+    await expectExclusion(AppModule);
+  });
 
-          await fastForward(locks.acquire(KEY), [app, other]);
-          const second = await fastForward(fetch(url, { method: 'POST' }), [app, other]);
-          // Retry-After is the time that the request has waited, and the default of waitMs is 20 s.
-          expect([second.status, second.headers.get('Retry-After')]).toEqual([423, expect.stringMatching(/^2[01]$/)]);
-        } finally {
-          startTicker();
-        }
-      }),
-    );
+  it('multiple backends: the same key is a separate lock in each module', async () => {
+    await withApplication(multipleBackends.AppModule, async (app) => {
+      const thumbnails = app.get(ThumbnailsService);
+      const path = join(folder, 'cat.png');
+      await app.get(LockService).acquire(`thumbnail:${path}`, { waitMs: 120_000 });
+      expect(await thumbnails.isBeingSaved(path)).toBe(false);
+
+      // A write to a file takes several turns of the event loop, and the memory backend needs none.
+      const saved = thumbnails.save(path, Buffer.from('cat'));
+      await new Promise((resolve) => setImmediate(resolve));
+      expect(await thumbnails.isBeingSaved(path)).toBe(true);
+      await saved;
+      expect(readFileSync(path, 'utf8')).toBe('cat');
+    });
   });
 });
-
-function startTicker(): void {
-  ticker = setInterval(() => jest.advanceTimersByTime(10), 10);
-}
-
-/**
- * Advances the fake time in steps of 50 ms until the promise has settled. Redis answers each application between two
- * steps, so that no command times out, however slow the machine is.
- */
-async function fastForward<T>(promise: Promise<T>, apps: readonly INestApplication[]): Promise<T> {
-  const result = trackPromise(promise);
-  while (result.state === 'pending') {
-    await askRedis(apps);
-    await jest.advanceTimersByTimeAsync(50);
-  }
-  return promise;
-}
-
-/** Resolves when Redis has answered a command of each application, and so all commands that were sent before. */
-function askRedis(apps: readonly INestApplication[]): Promise<unknown> {
-  return Promise.all(apps.map((app) => app.get(LockService).inspect(KEY)));
-}

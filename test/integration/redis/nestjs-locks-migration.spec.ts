@@ -1,15 +1,29 @@
-import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
+import { ConfigService } from '@nestjs/config';
 import { type LockBackend } from 'nestjs-locked/backend';
 import { LockModule, LockService } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { converted, LocksStorage, lockStoreAt, Stock } from '../../../docs/snippets/nestjs-locks.js';
+import { convertToken } from '../../../docs/snippets/nestjs-locks/convert-token.js';
+import { StockService } from '../../../docs/snippets/nestjs-locks/stock.service.js';
 import { FaultyNetwork } from '../../support/test-cluster.js';
 import { captureError, advanceSeconds, getQueueCounts, startHttpApp, freezeTime } from '../../support/apps.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { until } from '../../support/until.js';
+
+/** Stands for the class of `@nestjs/locks`, which is not installed here. */
+class LocksStorage {
+  source: NestLocksStore | undefined;
+
+  registerSource(source: NestLocksStore): void {
+    this.source = source;
+  }
+}
+
+jest.unstable_mockModule('@nestjs/locks', () => ({ LocksStorage }), { virtual: true });
+const { lockStoreProvider } = await import('../../../docs/snippets/nestjs-locks/lock-store.provider.js');
 
 let redis: RedisServer;
 beforeAll(async () => void (redis = await startRedisServer()));
@@ -22,12 +36,13 @@ it('the store of docs/migration/nestjs-locks.md registers itself, shows on the d
     LockModule.forRoot({ backend: new RedisBackend({ url: redis.url }) }),
     LockDashboardModule.forRoot(),
   ];
-  const request = await startHttpApp({ imports, providers: [LocksStorage, lockStoreAt(redis.url), Stock] });
+  const config = { provide: ConfigService, useValue: new ConfigService({ REDIS_URL: redis.url }) };
+  const request = await startHttpApp({ imports, providers: [config, LocksStorage, lockStoreProvider, StockService] });
   const store = request.app.get(LocksStorage).source!;
   const { fencingToken } = (await store.acquire('stock:7', 'a', 60_000)) as { fencingToken: number };
   const locks = request.app.get(LockService);
   const queued = new Promise<void>((resolve) => locks.subscribe(({ type }) => type === 'queued' && resolve()));
-  const refused = captureError(request.app.get(Stock).count('7'));
+  const refused = captureError(request.app.get(StockService).count('7'));
   await Promise.race([queued, refused]);
   await advanceSeconds(2);
   expect(await refused).toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
@@ -36,8 +51,8 @@ it('the store of docs/migration/nestjs-locks.md registers itself, shows on the d
   const page = await request('/locks/state', { method: 'POST', headers, body: '{"prefix":"","key":"stock:7"}' });
   expect(await page.json()).toMatchObject({ state: { queue: { holder: { operation: '@nestjs/locks' } } } });
   await store.release('stock:7', 'a');
-  const token = (await request.app.get(Stock).count('7')).split(' ').at(-1)!;
-  expect(BigInt(token)).toBeGreaterThan(converted(fencingToken));
+  const token = (await request.app.get(StockService).count('7')).split(' ').at(-1)!;
+  expect(BigInt(token)).toBeGreaterThan(convertToken(fencingToken));
 });
 
 it('tokens rise after Redis has lost its data', async () => {

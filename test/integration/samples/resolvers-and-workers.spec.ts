@@ -116,13 +116,14 @@ describe('sample 10-leader with two replicas', () => {
   const replicas = useTwoReplicas('10-leader', onRedis);
 
   it('sends invoices from one replica, and from the other one when the first has stopped', async () => {
-    const sends = (replica: SampleProcess): boolean => replica.lines.some((line) => line.startsWith('sent an invoice'));
+    const sends = (replica: SampleProcess): boolean =>
+      replica.lines.some((line) => line === 'Sending the next invoice');
     const leader = await until('one replica sends', () => replicas.find(sends));
     const [other] = replicas.filter((replica) => replica !== leader);
     expect(other!.lines).toEqual(['ready']);
     await leader.stop();
     // The output of a process may arrive after its end.
-    await until('the leader has stepped down', () => leader.lines.at(-1) === 'no longer leads');
+    await until('the leader has stepped down', () => leader.lines.at(-1) === 'Stopped sending invoices');
     await until('the other one sends', () => sends(other!));
   });
 });

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { readdirSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
@@ -16,14 +16,14 @@ import { type RedisServer, startRedisServer } from '../../support/redis-server.j
 import { readPackageJson, ROOT } from '../../support/source.js';
 
 const IDS = Array.from({ length: 50 }, (_, n) => n + 1);
-const CREATE_WALLETS = [
-  'CREATE TABLE wallet (id int PRIMARY KEY, balance int NOT NULL)',
-  `INSERT INTO wallet VALUES ${IDS.map((id) => `(${id}, 0)`).join(', ')}`,
-];
+const CREATE_TABLE = 'CREATE TABLE wallet (id int PRIMARY KEY, balance int NOT NULL)';
+const CREATE_WALLETS = [CREATE_TABLE, `INSERT INTO wallet VALUES ${IDS.map((id) => `(${id}, 0)`).join(', ')}`];
 
 const COMMON = getPinnedVersions(
   '@nestjs/common',
+  '@nestjs/config',
   '@nestjs/core',
+  '@nestjs/platform-express',
   '@types/node',
   'ioredis',
   'reflect-metadata',
@@ -54,7 +54,14 @@ const MIKRO_ORM_7 = {
   '@mikro-orm/postgresql': '7.2.5',
 };
 
-const SNIPPETS = readdirSync(join(ROOT, 'docs/snippets/orms')).map((file) => file.replace(/\.ts$/, ''));
+const SNIPPETS_FOLDER = join(ROOT, 'docs/snippets/orms');
+const SNIPPETS = readdirSync(SNIPPETS_FOLDER);
+/** A variant has only the files in which it differs from the application that it is based on. */
+const BASE_OF_VARIANT: Readonly<Record<string, string>> = {
+  'mongoose-cls': 'mongoose',
+  'prisma-cls': 'prisma',
+  'typeorm-transactional': 'typeorm',
+};
 
 // Installations of their own, because Prisma and its tools are larger than all other dependencies.
 const orms = new Installation();
@@ -122,18 +129,29 @@ describe('the adapter passes all cases of the suite with', () => {
   });
 });
 
-// The tests of MongoDB run the snippet for Mongoose.
-it.concurrent.each(SNIPPETS.filter((name) => !name.startsWith('mongoose')))(
-  'the application in the documentation stores all deposits: %s',
-  async (name) => {
-    const url = await createPostgresDatabase('read committed');
-    const env = { DATABASE_URL: url, REDIS_URL: redis.url };
-    // Each has another key, because all of them use the same Redis.
-    const id = String(SNIPPETS.indexOf(name) + 1);
-    await runScript(name === 'mikro-orm' ? mikroOrm7 : orms, ['run-snippet.mjs', name, id], env);
-    expect(await queryPostgres(url, `SELECT balance FROM wallet WHERE id = ${id}`)).toEqual([{ balance: 5 }]);
-  },
-);
+describe('the application in the documentation stores all deposits', () => {
+  it.concurrent.each(SNIPPETS.filter((name) => !name.startsWith('mongoose')))('%s', async (name) => {
+    // `prisma db push` needs a program that Prisma downloads. The other applications create their tables.
+    const url = await createPostgresDatabase('read committed', name.startsWith('prisma') ? [CREATE_TABLE] : []);
+    await expectDeposits(name, { DATABASE_URL: url, REDIS_URL: redis.url });
+    expect(await queryPostgres(url, 'SELECT balance FROM wallet')).toEqual([{ balance: 5 }]);
+  });
+
+  it.concurrent.each(SNIPPETS.filter((name) => name.startsWith('mongoose')))('%s', async (name) => {
+    const url = mongoDb.url.replace(/(?<=\/\/[^/]+\/)[^?]*/, name);
+    await expectDeposits(name, { MONGODB_URL: url });
+    const client = new MongoClient(url);
+    const wallets = client.db(name).collection('wallets').find().toArray();
+    expect(await wallets.finally(() => client.close())).toMatchObject([{ balance: 5 }]);
+  });
+});
+
+async function expectDeposits(name: string, env: NodeJS.ProcessEnv): Promise<void> {
+  // Each application has another key, because all of them use the same Redis.
+  const id = String(SNIPPETS.indexOf(name) + 1);
+  const output = await runScript(name === 'mikro-orm' ? mikroOrm7 : orms, ['run-snippet.mjs', name, id], env);
+  expect(output.trim()).toBe('1 2 3 4 5');
+}
 
 function expectPassed(output: string, setups: readonly string[]): void {
   const report = JSON.parse(output) as Record<string, Record<string, string>>;
@@ -170,12 +188,24 @@ function generatePrismaClient(provider: string, folder: string): void {
   orms.run('node_modules/prisma/build/index.js', 'generate');
 }
 
+/** Puts the files of a snippet where its page tells the reader to put them. */
+function createProject(installation: Installation, name: string): void {
+  const project = join(installation.folder, 'projects', name);
+  const base = BASE_OF_VARIANT[name] ?? name;
+  for (const folder of new Set([base, name]))
+    cpSync(join(SNIPPETS_FOLDER, folder), join(project, 'src'), { recursive: true });
+  if (base !== 'prisma') return;
+  mkdirSync(join(project, 'prisma'));
+  renameSync(join(project, 'src/schema.prisma'), join(project, 'prisma/schema.prisma'));
+  renameSync(join(project, 'src/prisma.config.ts'), join(project, 'prisma.config.ts'));
+  installation.run('node_modules/prisma/build/index.js', 'generate', '--config', join(project, 'prisma.config.ts'));
+}
+
 /** Copies the suite and the snippets, and compiles the snippets against the real types of the ORMs. */
 function compile(installation: Installation, snippets: readonly string[]): void {
   const suite = join(import.meta.dirname, 'adapters');
   for (const file of readdirSync(suite)) installation.copy(join(suite, file), file);
-  const files = snippets.map((name) => `${name}.ts`);
-  for (const file of files) installation.copy(join(ROOT, 'docs/snippets/orms', file), file);
+  for (const name of snippets) createProject(installation, name);
   installation.copy(join(ROOT, 'sample/09-transactions/broken.backend.ts'), 'broken.backend.ts');
   const compilerOptions = {
     module: 'nodenext',
@@ -183,10 +213,11 @@ function compile(installation: Installation, snippets: readonly string[]): void 
     types: ['node'],
     strict: true,
     skipLibCheck: true,
+    isolatedModules: true,
     experimentalDecorators: true,
     emitDecoratorMetadata: true,
   };
-  installation.write('tsconfig.json', JSON.stringify({ compilerOptions, files: [...files, 'broken.backend.ts'] }));
+  installation.write('tsconfig.json', JSON.stringify({ compilerOptions, include: ['projects', 'broken.backend.ts'] }));
   installation.run(join(ROOT, 'node_modules/typescript/bin/tsc'), '--checkers', '1');
 }
 
@@ -197,13 +228,13 @@ async function runScript(installation: Installation, args: string[], env: NodeJS
   return (await limit(() => promisify(execFile)(node, args, options))).stdout;
 }
 
-/** Creates a database with wallets, and returns its URL. */
-async function createPostgresDatabase(isolation: string): Promise<string> {
+/** Creates a database, by default with wallets, and returns its URL. */
+async function createPostgresDatabase(isolation: string, statements = CREATE_WALLETS): Promise<string> {
   const name = `wallets${(databases += 1)}`;
   await postgres.admin.query(`CREATE DATABASE ${name}`);
   await postgres.admin.query(`ALTER DATABASE ${name} SET default_transaction_isolation TO '${isolation}'`);
   const url = new URL(name, postgres.url).href;
-  for (const sql of CREATE_WALLETS) await queryPostgres(url, sql);
+  for (const sql of statements) await queryPostgres(url, sql);
   return url;
 }
 

@@ -1,5 +1,5 @@
 import { describe, it } from '@jest/globals';
-import { ConsensusWalletModule } from '../../../docs/snippets/zookeeper.js';
+import { AppModule } from '../../../docs/snippets/zookeeper/app.module.js';
 import { expectExclusion } from '../../support/documentation.js';
 import { startZooKeeperServer } from '../../support/zookeeper-server.js';
 
@@ -8,7 +8,7 @@ describe('the code of the documentation', () => {
     const server = await startZooKeeperServer();
     process.env['ZOOKEEPER_CONNECT'] = server.connect;
     try {
-      await expectExclusion(ConsensusWalletModule);
+      await expectExclusion(AppModule);
     } finally {
       await server.stop();
     }

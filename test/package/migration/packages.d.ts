@@ -26,3 +26,9 @@ declare module '@verrou/core/drivers/redis';
 declare module '@verrou/core/types' {
   export type SerializedLock = object;
 }
+// No test installs this package. test/integration/redis/nestjs-locks-migration.spec.ts provides a substitute.
+declare module '@nestjs/locks' {
+  export class LocksStorage {
+    registerSource(source: object): void;
+  }
+}

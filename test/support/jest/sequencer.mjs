@@ -8,6 +8,7 @@ const LONGEST = [
   'simulation/planted/planted-bugs',
   'fault-injection/random-faults/fault',
   'integration/transactions/break-the-lock',
+  'package/quick-start',
   'package/site',
   'package/node-versions',
   'package/migration/migration',

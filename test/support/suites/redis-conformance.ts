@@ -65,7 +65,7 @@ export function readMinimalPermissions(): string[] {
 
 /** Returns the additional permissions that the documentation gives for a Cluster. */
 export function readClusterPermissions(): string[] {
-  return readDocumentedWords(/a Cluster\s+`([^`]+)`/);
+  return readDocumentedWords(/For a cluster, add\s+`([^`]+)`/);
 }
 
 function readDocumentedWords(pattern: RegExp): string[] {

@@ -9,7 +9,7 @@ import { Redis } from 'ioredis';
 import { MurLockModule } from 'murlock';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
-import { Balances } from './balances.js';
+import { BalancesRepository } from './balances.repository.js';
 import { Partner } from './partner.js';
 
 interface Depositor {
@@ -17,19 +17,27 @@ interface Depositor {
 }
 
 /** A replica of an application: deposits 1 again and again until it is told to stop, and reports each deposit. */
-const [file, redlockPackage = '@sesamecare-oss/redlock'] = process.argv.slice(2);
+const [version, redlockPackage = '@sesamecare-oss/redlock'] = process.argv.slice(2);
 const url = process.env['REDIS_URL']!;
-const { Wallets } = (await import(`./${file}.js`)) as { readonly Wallets: Type<Depositor> };
+const { WalletsService } = (await import(`./${version}/wallets.service.js`)) as {
+  readonly WalletsService: Type<Depositor>;
+};
 
 @Module({
   imports: [
     LockModule.forRootAsync({ useFactory: () => ({ backend: new RedisBackend({ url }) }) }),
     // With `blocking`, a busy machine does not make it give up.
-    MurLockModule.forRoot({ redisOptions: { url }, wait: 10, maxAttempts: 1, blocking: true, logLevel: 'none' }),
+    MurLockModule.forRoot({
+      redisOptions: { url },
+      wait: 10,
+      maxAttempts: 1,
+      blocking: true,
+      logLevel: 'none',
+    }),
   ],
   providers: [
-    Wallets,
-    Balances,
+    WalletsService,
+    BalancesRepository,
     Partner,
     { provide: Redis, useFactory: () => new Redis(url) },
     { provide: Redlock, inject: [Redis], useFactory: openRedlock },
@@ -39,7 +47,7 @@ const { Wallets } = (await import(`./${file}.js`)) as { readonly Wallets: Type<D
 class AppModule {}
 
 const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
-const wallets = app.get<Depositor>(Wallets);
+const wallets = app.get<Depositor>(WalletsService);
 const stop = new AbortController();
 process.on('message', () => stop.abort());
 process.on('disconnect', () => process.exit());
@@ -61,7 +69,10 @@ function openVerrou(connection: Redis): LockFactory {
 /** The packages with the Redlock algorithm have the same class under different names. */
 function openRedlock(redis: Redis): unknown {
   const loaded = createRequire(import.meta.url)(redlockPackage);
-  const redlock = new (loaded.Redlock ?? loaded.default ?? loaded)([redis], { retryCount: -1, retryDelay: 10 });
+  const redlock = new (loaded.Redlock ?? loaded.default ?? loaded)([redis], {
+    retryCount: -1,
+    retryDelay: 10,
+  });
   if (redlockPackage !== 'redlock4') return redlock;
   return {
     // redlock 4 has no `using`.

@@ -1,0 +1,17 @@
+import { Column, Entity, PrimaryColumn } from 'typeorm';
+
+@Entity()
+export class Booking {
+  @PrimaryColumn('varchar', { length: 100 })
+  room!: string;
+
+  /** The idempotency key of the client. */
+  @PrimaryColumn('varchar', { length: 100 })
+  key!: string;
+
+  @Column('datetime')
+  from!: Date;
+
+  @Column('datetime')
+  to!: Date;
+}

@@ -1,0 +1,25 @@
+import { ConflictException, Injectable } from '@nestjs/common';
+import { Locked } from 'nestjs-locked';
+import { currentTransaction } from 'nestjs-locked/transactions';
+import { DataSource, LessThan, MoreThan } from 'typeorm';
+import { Booking } from './booking.entity.js';
+
+@Injectable()
+export class BookingsService {
+  constructor(private readonly dataSource: DataSource) {}
+
+  @Locked((room: string) => `room:${room}`, { transaction: true })
+  async book(room: string, from: Date, to: Date, key: string): Promise<Booking> {
+    const bookings = currentTransaction(this.dataSource).getRepository(Booking);
+    // A retried request gets the booking that its first attempt created.
+    const existing = await bookings.findOneBy({ room, key });
+    if (existing) return existing;
+
+    const overlaps = await bookings.existsBy({ room, from: LessThan(to), to: MoreThan(from) });
+    if (overlaps) throw new ConflictException(`Room ${room} is taken at that time`);
+
+    const booking = { room, key, from, to };
+    await bookings.insert(booking);
+    return booking;
+  }
+}

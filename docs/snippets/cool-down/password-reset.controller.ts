@@ -1,0 +1,15 @@
+import { Controller, Logger, Param, Post } from '@nestjs/common';
+import { LockService } from 'nestjs-locked';
+
+@Controller('users/:id/password-reset')
+export class PasswordResetController {
+  private readonly logger = new Logger(PasswordResetController.name);
+
+  constructor(private readonly lockService: LockService) {}
+
+  @Post()
+  async sendEmail(@Param('id') id: string) {
+    const result = await this.lockService.reserve(`reset-email:${id}`, { ttlMs: 5 * 60_000 });
+    if (result.reserved) this.logger.log(`Sending an email to user ${id}`);
+  }
+}

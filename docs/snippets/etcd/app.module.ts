@@ -1,0 +1,19 @@
+import { Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
+import { LockModule } from 'nestjs-locked';
+import { EtcdBackend } from 'nestjs-locked/etcd';
+
+@Module({
+  imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
+    LockModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        backend: new EtcdBackend({
+          url: config.get<string>('ETCD_URL', 'http://localhost:2379'),
+        }),
+      }),
+    }),
+  ],
+})
+export class AppModule {}

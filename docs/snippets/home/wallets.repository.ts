@@ -1,0 +1,15 @@
+import { Injectable } from '@nestjs/common';
+
+/** Stands for the data access of an application. */
+@Injectable()
+export class WalletsRepository {
+  private readonly balances = new Map<string, number>();
+
+  async getBalance(id: string): Promise<number> {
+    return this.balances.get(id) ?? 0;
+  }
+
+  async setBalance(id: string, balance: number): Promise<void> {
+    this.balances.set(id, balance);
+  }
+}

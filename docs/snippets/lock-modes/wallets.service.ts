@@ -1,0 +1,19 @@
+import { Injectable } from '@nestjs/common';
+import { Locked } from 'nestjs-locked';
+import { WalletsRepository } from './wallets.repository.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(private readonly wallets: WalletsRepository) {}
+
+  @Locked((id: string) => `wallet:${id}`, { mode: 'shared' })
+  async getBalance(id: string): Promise<number> {
+    return this.wallets.getBalance(id);
+  }
+
+  @Locked((id: string) => `wallet:${id}`)
+  async deposit(id: string, amount: number): Promise<void> {
+    const balance = await this.wallets.getBalance(id);
+    await this.wallets.setBalance(id, balance + amount);
+  }
+}

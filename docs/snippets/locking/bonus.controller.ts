@@ -1,0 +1,25 @@
+import { Controller, type ExecutionContext, Post, Req, UseInterceptors } from '@nestjs/common';
+import { LockInterceptor } from 'nestjs-locked';
+import { WalletsRepository } from './wallets.repository.js';
+
+interface AuthenticatedRequest {
+  user: { id: string };
+}
+
+function getWalletKey(context: ExecutionContext): string {
+  const { user } = context.switchToHttp().getRequest<AuthenticatedRequest>();
+  return `wallet:${user.id}`;
+}
+
+@Controller('bonus')
+export class BonusController {
+  constructor(private readonly wallets: WalletsRepository) {}
+
+  @Post()
+  @UseInterceptors(LockInterceptor(getWalletKey))
+  async collect(@Req() { user }: AuthenticatedRequest): Promise<number> {
+    const balance = (await this.wallets.getBalance(user.id)) + 1;
+    await this.wallets.setBalance(user.id, balance);
+    return balance;
+  }
+}

@@ -1,0 +1,22 @@
+import { ConflictException, Injectable } from '@nestjs/common';
+import { Locked } from 'nestjs-locked';
+import { OrdersRepository } from './orders.repository.js';
+
+@Injectable()
+export class OrdersService {
+  constructor(private readonly orders: OrdersRepository) {}
+
+  @Locked((id: string) => `order:${id}`)
+  async ship(id: string): Promise<void> {
+    const status = await this.orders.getStatus(id);
+    if (status !== 'paid') throw new ConflictException(`The order is already ${status}`);
+    await this.orders.setStatus(id, 'shipped');
+  }
+
+  @Locked((id: string) => `order:${id}`)
+  async cancel(id: string): Promise<void> {
+    const status = await this.orders.getStatus(id);
+    if (status !== 'paid') throw new ConflictException(`The order is already ${status}`);
+    await this.orders.setStatus(id, 'canceled');
+  }
+}

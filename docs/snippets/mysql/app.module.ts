@@ -1,0 +1,20 @@
+import { Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
+import { LockModule } from 'nestjs-locked';
+import { MysqlBackend } from 'nestjs-locked/mysql';
+
+@Module({
+  imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
+    LockModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        backend: new MysqlBackend({
+          url: config.getOrThrow<string>('DATABASE_URL'),
+          createTable: true,
+        }),
+      }),
+    }),
+  ],
+})
+export class AppModule {}

@@ -1,0 +1,22 @@
+import { Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
+import { ScheduleModule } from '@nestjs/schedule';
+import { LockModule } from 'nestjs-locked';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { ImportsService } from './imports.service.js';
+import { OrdersRepository } from './orders.repository.js';
+
+@Module({
+  imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
+    ScheduleModule.forRoot(),
+    LockModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
+      }),
+    }),
+  ],
+  providers: [ImportsService, OrdersRepository],
+})
+export class AppModule {}

@@ -1,0 +1,23 @@
+import { Injectable } from '@nestjs/common';
+import { eq } from 'drizzle-orm';
+import { Locked } from 'nestjs-locked';
+import { currentTransaction } from 'nestjs-locked/transactions';
+import { DatabaseService } from './database.service.js';
+import { wallets } from './schema.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(private readonly database: DatabaseService) {}
+
+  @Locked((id: number) => `wallet:${id}`, { transaction: true })
+  async deposit(id: number, amount: number): Promise<number> {
+    const tx = currentTransaction(this.database.db);
+    const [wallet] = await tx.select().from(wallets).where(eq(wallets.id, id));
+    const balance = (wallet?.balance ?? 0) + amount;
+    await tx
+      .insert(wallets)
+      .values({ id, balance })
+      .onConflictDoUpdate({ target: wallets.id, set: { balance } });
+    return balance;
+  }
+}

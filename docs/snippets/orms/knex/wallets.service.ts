@@ -1,0 +1,18 @@
+import { Injectable } from '@nestjs/common';
+import { Locked } from 'nestjs-locked';
+import { currentTransaction } from 'nestjs-locked/transactions';
+import { DatabaseService } from './database.service.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(private readonly database: DatabaseService) {}
+
+  @Locked((id: number) => `wallet:${id}`, { transaction: true })
+  async deposit(id: number, amount: number): Promise<number> {
+    const tx = currentTransaction(this.database.db);
+    const wallet = await tx('wallet').where({ id }).first();
+    const balance = (wallet?.balance ?? 0) + amount;
+    await tx('wallet').insert({ id, balance }).onConflict('id').merge();
+    return balance;
+  }
+}

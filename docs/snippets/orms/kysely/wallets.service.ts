@@ -1,0 +1,26 @@
+import { Injectable } from '@nestjs/common';
+import { Locked } from 'nestjs-locked';
+import { currentTransaction } from 'nestjs-locked/transactions';
+import { DatabaseService } from './database.service.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(private readonly database: DatabaseService) {}
+
+  @Locked((id: number) => `wallet:${id}`, { transaction: true })
+  async deposit(id: number, amount: number): Promise<number> {
+    const tx = currentTransaction(this.database.db);
+    const wallet = await tx
+      .selectFrom('wallet')
+      .select('balance')
+      .where('id', '=', id)
+      .executeTakeFirst();
+    const balance = (wallet?.balance ?? 0) + amount;
+    await tx
+      .insertInto('wallet')
+      .values({ id, balance })
+      .onConflict((conflict) => conflict.column('id').doUpdateSet({ balance }))
+      .execute();
+    return balance;
+  }
+}

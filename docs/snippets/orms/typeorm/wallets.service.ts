@@ -1,0 +1,19 @@
+import { Injectable } from '@nestjs/common';
+import { Locked } from 'nestjs-locked';
+import { currentTransaction } from 'nestjs-locked/transactions';
+import { DataSource } from 'typeorm';
+import { Wallet } from './wallet.entity.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(private readonly dataSource: DataSource) {}
+
+  @Locked((id: number) => `wallet:${id}`, { transaction: true })
+  async deposit(id: number, amount: number): Promise<number> {
+    const manager = currentTransaction(this.dataSource);
+    const wallet = await manager.findOneBy(Wallet, { id });
+    const balance = (wallet?.balance ?? 0) + amount;
+    await manager.save(Wallet, { id, balance });
+    return balance;
+  }
+}

@@ -1,0 +1,19 @@
+import { Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
+import { LockModule } from 'nestjs-locked';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { RentalsController } from './rentals.controller.js';
+
+@Module({
+  imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
+    LockModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
+      }),
+    }),
+  ],
+  controllers: [RentalsController],
+})
+export class AppModule {}

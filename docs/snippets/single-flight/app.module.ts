@@ -1,0 +1,21 @@
+import { Module } from '@nestjs/common';
+import { ConfigModule, ConfigService } from '@nestjs/config';
+import { LockModule } from 'nestjs-locked';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { RatesController } from './rates.controller.js';
+import { SingleFlightService } from './single-flight.service.js';
+
+@Module({
+  imports: [
+    ConfigModule.forRoot({ isGlobal: true }),
+    LockModule.forRootAsync({
+      inject: [ConfigService],
+      useFactory: (config: ConfigService) => ({
+        backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
+      }),
+    }),
+  ],
+  controllers: [RatesController],
+  providers: [SingleFlightService],
+})
+export class AppModule {}

@@ -1,0 +1,15 @@
+import { Injectable } from '@nestjs/common';
+import { Locked } from 'nestjs-locked';
+import { WalletsRepository } from './wallets.repository.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(private readonly repository: WalletsRepository) {}
+
+  @Locked((id: string) => `wallet:${id}`)
+  async deposit(id: string, amount: number): Promise<number> {
+    const balance = (await this.repository.getBalance(id)) + amount;
+    await this.repository.setBalance(id, balance);
+    return balance;
+  }
+}

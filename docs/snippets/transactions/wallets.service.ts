@@ -1,0 +1,32 @@
+import { Injectable } from '@nestjs/common';
+import { LockService } from 'nestjs-locked';
+import { fence } from 'nestjs-locked/transactions';
+import { DatabaseService } from './database.service.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(
+    private readonly locks: LockService,
+    private readonly database: DatabaseService,
+  ) {}
+
+  async deposit(id: number, amount: number): Promise<void> {
+    await this.locks.run(`wallet:${id}`, async (lock) => {
+      const client = await this.database.pool.connect();
+      try {
+        await client.query('BEGIN');
+        await fence(lock, (sql, values) => client.query(sql, values));
+        await client.query('UPDATE wallet SET balance = balance + $2 WHERE id = $1', [
+          id,
+          amount,
+        ]);
+        await client.query('COMMIT');
+      } catch (error) {
+        await client.query('ROLLBACK');
+        throw error;
+      } finally {
+        client.release();
+      }
+    });
+  }
+}

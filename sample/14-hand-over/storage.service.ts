@@ -1,0 +1,19 @@
+import { Injectable } from '@nestjs/common';
+import { ConfigService } from '@nestjs/config';
+import type { Lock } from 'nestjs-locked';
+
+@Injectable()
+export class StorageService {
+  constructor(private readonly config: ConfigService) {}
+
+  async upload(account: string, lock: Lock) {
+    console.log(`Exporting ${account} with token ${lock.fencingToken}`);
+    const response = await fetch(this.config.getOrThrow<string>('STORAGE_URL'), {
+      method: 'POST',
+      headers: { 'Fencing-Token': String(lock.fencingToken) },
+      body: `The export of ${account}`,
+      signal: lock.signal,
+    });
+    if (!response.ok) throw new Error(`The storage responded with ${response.status}`);
+  }
+}

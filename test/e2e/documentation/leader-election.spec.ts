@@ -1,0 +1,32 @@
+import { expect, it } from '@jest/globals';
+import { LockModule, LockService } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { LeaderController } from '../../../docs/snippets/leader-election/leader.controller.js';
+import { MailboxService } from '../../../docs/snippets/leader-election/mailbox.service.js';
+import { closeApp, startApp, startHttpApp, until } from '../../support/apps.js';
+import { MessageCollector } from '../../support/message-collector.js';
+import { FaultyNetwork } from '../../support/test-cluster.js';
+
+it('names the leader, or null if there is none', async () => {
+  const request = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [LeaderController] });
+  expect(await (await request('/leader')).json()).toEqual({ leader: null });
+  const lock = await request.app.get(LockService).acquire('invoices');
+  expect(await (await request('/leader')).json()).toMatchObject({ leader: { pid: process.pid } });
+  await lock.release();
+});
+
+it('polls the mailbox only as the leader, and until the application closes', async () => {
+  const memory = new MemoryBackend();
+  const log = new MessageCollector();
+  const imports = () => [LockModule.forRoot({ backend: new FaultyNetwork(memory) })];
+  const otherLocks = (await startApp({ imports: imports() })).get(LockService);
+  const leadership = await otherLocks.acquire('mailbox');
+  const app = await startApp({ imports: imports(), providers: [MailboxService] }, log);
+  await until(async () => (await otherLocks.inspect('mailbox')).waiters.length === 1);
+  expect(log.getMessages(MailboxService)).toEqual([]);
+
+  await leadership.release();
+  await until(() => log.getMessages(MailboxService).length > 1);
+  await closeApp(app);
+  expect([(await otherLocks.inspect('mailbox')).holders, log.errors]).toEqual([[], []]);
+});

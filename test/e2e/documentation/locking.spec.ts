@@ -1,0 +1,65 @@
+import { setImmediate } from 'node:timers/promises';
+import { describe, expect, it, jest } from '@jest/globals';
+import type { ExecutionContext } from '@nestjs/common';
+import { APP_GUARD } from '@nestjs/core';
+import { LockService } from 'nestjs-locked';
+import { BonusController } from '../../../docs/snippets/locking/bonus.controller.js';
+import { InterestService } from '../../../docs/snippets/locking/interest.service.js';
+import { OrdersRepository } from '../../../docs/snippets/locking/orders.repository.js';
+import { OrdersService } from '../../../docs/snippets/locking/orders.service.js';
+import { TransfersService } from '../../../docs/snippets/locking/transfers.service.js';
+import { WalletsRepository } from '../../../docs/snippets/locking/wallets.repository.js';
+import { createRootModule } from '../../support/create-root-module.js';
+import { withApplication } from '../../support/documentation.js';
+import { until } from '../../support/until.js';
+
+describe('docs/locking.md', () => {
+  it('does not both ship and cancel an order', async () => {
+    await withApplication(createRootModule({ providers: [OrdersService, OrdersRepository] }), async (app) => {
+      const orders = app.get(OrdersService);
+      const results = await Promise.allSettled([orders.ship('7'), orders.cancel('7'), orders.cancel('8')]);
+      expect(results.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
+    });
+  });
+
+  it('loses no money and does not deadlock with opposite transfers', async () => {
+    await withApplication(createRootModule({ providers: [TransfersService, WalletsRepository] }), async (app) => {
+      const [transfers, wallets] = [app.get(TransfersService), app.get(WalletsRepository)];
+      await wallets.setBalance('ann', 100);
+      const there = Array.from({ length: 10 }, () => transfers.transfer('ann', 'ben', 3));
+      const back = Array.from({ length: 10 }, () => transfers.transfer('ben', 'ann', 1));
+      await Promise.all([...there, ...back]);
+      expect([await wallets.getBalance('ann'), await wallets.getBalance('ben')]).toEqual([80, 20]);
+    });
+  });
+
+  it('adds interest only to a wallet that is not locked, and releases the lock', async () => {
+    await withApplication(createRootModule({ providers: [InterestService, WalletsRepository] }), async (app) => {
+      const add = (): Promise<boolean> => app.get(InterestService).addInterestIfIdle('ann');
+      await app.get(WalletsRepository).setBalance('ann', 100);
+      const lock = await app.get(LockService).acquire('wallet:ann');
+      expect(await add()).toBe(false);
+      await lock.release();
+      expect([await add(), await add()]).toEqual([true, true]);
+      expect(await app.get(WalletsRepository).getBalance('ann')).toBe(102);
+    });
+  });
+
+  it('runs the requests of one user one at a time, with the user that a guard has set', async () => {
+    const canActivate = jest.fn((context: ExecutionContext) => {
+      Object.assign(context.switchToHttp().getRequest<object>(), { user: { id: 'ann' } });
+      return true;
+    });
+    const providers = [WalletsRepository, { provide: APP_GUARD, useValue: { canActivate } }];
+    await withApplication(createRootModule({ controllers: [BonusController], providers }), async (app) => {
+      const url = `${await app.getUrl()}/bonus`;
+      const lock = await app.get(LockService).acquire('wallet:ann');
+      const balances = Array.from({ length: 5 }, async () => (await fetch(url, { method: 'POST' })).json());
+      await until('all requests have passed the guard', () => canActivate.mock.calls.length === 5);
+      await setImmediate();
+      expect(await app.get(WalletsRepository).getBalance('ann')).toBe(0);
+      await lock.release();
+      expect((await Promise.all(balances)).toSorted()).toEqual([1, 2, 3, 4, 5]);
+    });
+  });
+});

@@ -1,0 +1,76 @@
+import { beforeEach, expect, it, jest } from '@jest/globals';
+import type { INestApplication, ModuleMetadata } from '@nestjs/common';
+import { ConfigModule } from '@nestjs/config';
+import { ScheduleModule } from '@nestjs/schedule';
+import { LockModule } from 'nestjs-locked';
+import { MemoryBackend } from 'nestjs-locked/memory';
+import { BackupsService } from '../../../docs/snippets/task-scheduling/backups.service.js';
+import { ImportsService } from '../../../docs/snippets/task-scheduling/imports.service.js';
+import { NewsletterService } from '../../../docs/snippets/task-scheduling/newsletter.service.js';
+import { ReportsService } from '../../../docs/snippets/task-scheduling/reports.service.js';
+import { SchedulesRepository } from '../../../docs/snippets/task-scheduling/schedules.repository.js';
+import { SyncModule, SyncService } from '../../../docs/snippets/task-scheduling/sync.module.js';
+import { advanceSeconds, freezeTime, startApp } from '../../support/apps.js';
+import { cacheCronDates } from '../../support/cron-cache.js';
+import { MessageCollector } from '../../support/message-collector.js';
+import { FaultyNetwork } from '../../support/test-cluster.js';
+
+let log: MessageCollector;
+
+cacheCronDates();
+beforeEach(() => {
+  log = new MessageCollector();
+  freezeTime();
+  jest.setSystemTime(new Date('2026-01-01T00:00:01Z'));
+});
+
+async function startTwoReplicas({ imports = [], providers = [] }: ModuleMetadata): Promise<INestApplication> {
+  const memory = new MemoryBackend({ expires: true });
+  const start = (): Promise<INestApplication> =>
+    startApp({ imports: [...imports, LockModule.forRoot({ backend: new FaultyNetwork(memory) })], providers }, log);
+  await start();
+  return start();
+}
+
+it('runs each tick of a cron job on one replica, and a manual call without a tick', async () => {
+  const app = await startTwoReplicas({ imports: [ScheduleModule.forRoot()], providers: [ReportsService] });
+  await advanceSeconds(12);
+  await app.get(ReportsService).sendReport();
+  expect(log.getMessages(ReportsService)).toEqual([
+    'Sending the report for 2026-01-01T00:00:05.000Z',
+    'Sending the report for 2026-01-01T00:00:10.000Z',
+    'Sending the report for undefined',
+  ]);
+});
+
+it('runs each tick of a configured schedule on one replica, without ScheduleModule', async () => {
+  const config = ConfigModule.forRoot({ load: [() => ({ NEWSLETTER_CRON: '*/5 * * * * *' })] });
+  await startTwoReplicas({ imports: [config], providers: [NewsletterService] });
+  await advanceSeconds(12);
+  expect(log.getMessages(NewsletterService)).toHaveLength(2);
+});
+
+it('skips a tick during an earlier run, and a manual call too', async () => {
+  const app = await startTwoReplicas({ imports: [ScheduleModule.forRoot()], providers: [ImportsService] });
+  await advanceSeconds(125);
+  await app.get(ImportsService).importOrders();
+  await advanceSeconds(30);
+  expect(log.getMessages(ImportsService).filter((message) => message === 'Importing orders')).toHaveLength(1);
+});
+
+it('adds and removes the jobs of a database on all replicas', async () => {
+  const schedules = new SchedulesRepository();
+  const providers = [BackupsService, { provide: SchedulesRepository, useValue: schedules }];
+  await startTwoReplicas({ imports: [ScheduleModule.forRoot()], providers });
+  await schedules.save('acme', '* * * * *');
+  await advanceSeconds(65);
+  await schedules.delete('acme');
+  await advanceSeconds(65);
+  expect(log.getMessages(BackupsService)).toEqual(['Backing up acme']);
+});
+
+it('runs the job of each instance of a class on one replica', async () => {
+  await startTwoReplicas({ imports: [ScheduleModule.forRoot(), SyncModule.register('eu'), SyncModule.register('us')] });
+  await advanceSeconds(65);
+  expect(log.getMessages(SyncService).toSorted()).toEqual(['Synchronizing eu', 'Synchronizing us']);
+});

@@ -1,0 +1,36 @@
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it, jest } from '@jest/globals';
+import { LockService } from 'nestjs-locked';
+import { attachLockService, NoopLockService, TestingBackend } from 'nestjs-locked/testing';
+import { expectNoRace } from '../../../docs/snippets/testing/expect-no-race.js';
+import { WalletsRepository } from '../../../docs/snippets/testing/wallets.repository.js';
+import { WalletsService } from '../../../docs/snippets/testing/wallets.service.js';
+
+// The page shows tests for Vitest, and says that they run in Jest with `jest` in place of `vi`.
+Object.assign(globalThis, { vi: jest });
+
+const folder = join(import.meta.dirname, '../../../docs/snippets/testing');
+for (const file of readdirSync(folder).filter((name) => name.endsWith('.spec.ts'))) {
+  await import(join(folder, file));
+}
+
+describe('expectNoRace of docs/testing.md', () => {
+  it.each([
+    ['without locks', () => new NoopLockService()],
+    ['if each replica has its own locks', () => new LockService({ backend: new TestingBackend() })],
+  ])('finds a lost deposit in the first round, %s', async (_name, createLockService) => {
+    const repository = new WalletsRepository();
+    const startReplica = (): WalletsService => attachLockService(new WalletsService(repository), createLockService());
+    const [first, second] = [startReplica(), startReplica()];
+    const comparison = expectNoRace(
+      {
+        reset: () => repository.setBalance('ann', 100),
+        calls: [() => first.deposit('ann', 10), () => second.deposit('ann', 5)],
+        read: () => repository.getBalance('ann'),
+      },
+      1,
+    );
+    await expect(comparison).rejects.toThrow('toContainEqual');
+  });
+});

@@ -1,0 +1,82 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import type { HttpException, INestApplication } from '@nestjs/common';
+import { LockModule } from 'nestjs-locked';
+import { PostgresBackend } from 'nestjs-locked/postgres';
+import { Pool } from 'pg';
+import { AppModule } from '../../../docs/snippets/single-use-link/app.module.js';
+import { GiftsService } from '../../../docs/snippets/single-use-link/gifts.service.js';
+import { LinksService } from '../../../docs/snippets/single-use-link/links.service.js';
+import { HttpProvider } from '../../support/http-provider.js';
+import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
+import { Replicas } from '../../support/replicas.js';
+import { ROOT } from '../../support/source.js';
+
+const CLICKS = 20;
+
+describe('the recipe "Single-use links"', () => {
+  const provider = new HttpProvider();
+  let postgres: PostgresServer;
+  let replicas: Replicas;
+
+  beforeAll(async () => {
+    postgres = await startPostgres();
+    Object.assign(process.env, { DATABASE_URL: postgres.url, GIFTS_URL: await provider.start() });
+    const page = readFileSync(join(ROOT, 'docs/recipes/single-use-link.md'), 'utf8');
+    await postgres.admin.query(/```sql\n(.*?)```/s.exec(page)![1]!);
+    const lockModule = LockModule.forRootAsync({
+      useFactory: () => ({ backend: new PostgresBackend({ url: postgres.url, createTable: true }), waitMs: Infinity }),
+    });
+    // The page adds GiftsService to the providers of AppModule, which does not export its pool.
+    const providers: unknown[] = Reflect.getMetadata('providers', AppModule);
+    providers.push(GiftsService);
+    replicas = await Replicas.start(AppModule, { imports: [lockModule] });
+  });
+  afterAll(async () => {
+    for (const app of replicas?.apps ?? []) await app.get(Pool).end();
+    await replicas?.stop();
+    await Promise.all([postgres?.stop(), provider.stop()]);
+  });
+
+  it('accepts one of many concurrent clicks', async () => {
+    const token = await createLink();
+    const statuses = await replicas.callConcurrently(CLICKS, (app) => click(app, token));
+    expect(statuses.toSorted()).toEqual([201, ...Array<number>(CLICKS - 1).fill(410)]);
+  });
+
+  it('rejects an unknown and an expired link, and does not store the token', async () => {
+    const token = await createLink();
+    const { rows } = await postgres.admin.query('UPDATE link SET expires_at = now() RETURNING *');
+    expect(JSON.stringify(rows)).not.toContain(token);
+    const [app] = replicas.apps;
+    expect([await click(app, token), await click(app, 'unknown'), await redeem(app, token)]).toEqual([410, 410, 410]);
+  });
+
+  it('keeps the link valid when the side effect fails, and runs the side effect successfully once', async () => {
+    const token = await createLink();
+    provider.respond = async () => [provider.requests.length === 1 ? 500 : 200, {}];
+    const statuses = await replicas.callConcurrently(CLICKS, (app) => redeem(app, token));
+    expect(statuses.toSorted()).toEqual([201, ...Array<number>(CLICKS - 2).fill(410), 502]);
+    const keys = provider.requests.map(({ headers }) => headers['idempotency-key']);
+    expect(keys).toEqual([expect.any(String), keys[0]]);
+  });
+
+  function createLink(): Promise<string> {
+    return replicas.apps[0].get(LinksService).create('ann');
+  }
+});
+
+async function click(app: INestApplication, token: string): Promise<number> {
+  return (await fetch(`${await app.getUrl()}/links/${token}`, { method: 'POST' })).status;
+}
+
+function redeem(app: INestApplication, token: string): Promise<number> {
+  return app
+    .get(GiftsService)
+    .redeem(token)
+    .then(
+      () => 201,
+      (error: HttpException) => error.getStatus(),
+    );
+}

@@ -1,0 +1,84 @@
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { Body, Controller, type ExecutionContext, ParseUUIDPipe, Post, UseInterceptors } from '@nestjs/common';
+import { LockInterceptor, LockService } from 'nestjs-locked';
+import { AppModule } from '../../../docs/snippets/key-from-input/app.module.js';
+import { CouponsController } from '../../../docs/snippets/key-from-input/coupons.controller.js';
+import { DraftsController } from '../../../docs/snippets/key-from-input/drafts.controller.js';
+import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { Replicas } from '../../support/replicas.js';
+import { until } from '../../support/until.js';
+
+const ID = '0b9f6c1e-3a52-4d7b-9c0e-5f2a8d41e7ab';
+const INVALID_VALUES = [undefined, null, '', 'A'.repeat(2_000), '\ud800', 7, [ID], { toString: 1 }];
+
+const getUncheckedKey = (context: ExecutionContext): string => `cart:${context.switchToHttp().getRequest().body.id}`;
+
+@Controller('unchecked')
+class UncheckedController {
+  @Post()
+  @UseInterceptors(LockInterceptor(getUncheckedKey))
+  async checkOut(@Body('id', ParseUUIDPipe) id: string): Promise<string> {
+    return id;
+  }
+}
+
+describe('the recipe "Keys from client input"', () => {
+  let redis: RedisServer;
+  let replicas: Replicas;
+
+  beforeAll(async () => {
+    redis = await startRedisServer();
+    process.env['REDIS_URL'] = redis.url;
+    const controllers = [CouponsController, DraftsController, UncheckedController];
+    replicas = await Replicas.start(AppModule, { controllers });
+  });
+  afterAll(async () => {
+    await replicas?.stop();
+    await redis?.stop();
+  });
+
+  it.each([
+    ['carts/checkout', 'cartId', 400],
+    ['coupons/redeem', 'code', 400],
+    ['drafts/save', 'draftId', 422],
+  ])('%s responds to a missing or invalid %s with %d', async (path, field, status) => {
+    const bodies = [undefined, ...INVALID_VALUES.map((value) => ({ [field]: value }))];
+    const responses = await Promise.all(bodies.map((body) => post(path, body)));
+    expect(responses.map((response) => response.status)).toEqual(bodies.map(() => status));
+  });
+
+  it('is needed: a pipe does not protect the key function of LockInterceptor', async () => {
+    for (const body of [{}, { id: 'A'.repeat(2_000) }]) {
+      expect(await (await post('unchecked', body)).json()).toMatchObject({ statusCode: 500, code: 'LOCK_CONFIG' });
+    }
+  });
+
+  it.each([
+    ['carts/checkout', { cartId: ID.toUpperCase() }, `cart:${ID}`],
+    ['coupons/redeem', { code: 'SUMMER' }, 'coupon:SUMMER'],
+    ['drafts/save', { draftId: ID.toUpperCase() }, `user:ann:draft:${ID}`],
+  ])('%s waits for the lock of another replica', async (path, body, key) => {
+    const locks = replicas.apps[1].get(LockService);
+    const lock = await locks.acquire(key);
+    const response = post(path, body);
+    await until('the request waits', async () => (await locks.inspect(key)).waiters.length > 0);
+    await lock.release();
+    expect(await (await response).json()).toEqual(body);
+  });
+
+  it('does not let a user wait for the keys of another user', async () => {
+    const locks = replicas.apps[1].get(LockService);
+    await locks.run([`user:ann:draft:${ID}`, 'user:ann:draft:invalid'], async () => {
+      expect((await post('drafts/save', { draftId: ID }, 'ben')).status).toBe(201);
+      expect((await post('drafts/save', {}, 'ben')).status).toBe(422);
+    });
+  });
+
+  async function post(path: string, body: object | undefined, user = 'ann'): Promise<Response> {
+    return fetch(`${await replicas.apps[0].getUrl()}/${path}`, {
+      method: 'POST',
+      headers: { 'x-user-id': user, ...(body && { 'Content-Type': 'application/json' }) },
+      body: body ? JSON.stringify(body) : null,
+    });
+  }
+});

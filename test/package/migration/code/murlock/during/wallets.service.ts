@@ -1,0 +1,16 @@
+import { Injectable } from '@nestjs/common';
+import { MurLock } from 'murlock';
+import { Locked } from 'nestjs-locked';
+import { BalancesRepository } from '../../balances.repository.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(private readonly balances: BalancesRepository) {}
+
+  @Locked((wallet: string) => `wallet:${wallet}`)
+  @MurLock(5_000, 'wallet')
+  async deposit(wallet: string, amount: number): Promise<void> {
+    const balance = await this.balances.read(wallet);
+    await this.balances.write(wallet, balance + amount);
+  }
+}

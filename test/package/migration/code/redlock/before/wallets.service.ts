@@ -1,0 +1,18 @@
+import { Injectable } from '@nestjs/common';
+import { Redlock } from '@sesamecare-oss/redlock';
+import { BalancesRepository } from '../../balances.repository.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(
+    private readonly redlock: Redlock,
+    private readonly balances: BalancesRepository,
+  ) {}
+
+  async deposit(wallet: string, amount: number): Promise<void> {
+    await this.redlock.using([`wallet:${wallet}`], 5_000, async () => {
+      const balance = await this.balances.read(wallet);
+      await this.balances.write(wallet, balance + amount);
+    });
+  }
+}

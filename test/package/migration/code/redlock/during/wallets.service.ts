@@ -1,0 +1,22 @@
+import { Injectable } from '@nestjs/common';
+import { Redlock } from '@sesamecare-oss/redlock';
+import { LockService } from 'nestjs-locked';
+import { BalancesRepository } from '../../balances.repository.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(
+    private readonly locks: LockService,
+    private readonly redlock: Redlock,
+    private readonly balances: BalancesRepository,
+  ) {}
+
+  async deposit(wallet: string, amount: number): Promise<void> {
+    await this.locks.run(`wallet:${wallet}`, () =>
+      this.redlock.using([`wallet:${wallet}`], 5_000, async () => {
+        const balance = await this.balances.read(wallet);
+        await this.balances.write(wallet, balance + amount);
+      }),
+    );
+  }
+}

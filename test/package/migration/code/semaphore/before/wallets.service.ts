@@ -1,0 +1,22 @@
+import { Injectable } from '@nestjs/common';
+import { Redis } from 'ioredis';
+import { Semaphore } from 'redis-semaphore';
+import { Partner } from '../../partner.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(
+    private readonly redis: Redis,
+    private readonly partner: Partner,
+  ) {}
+
+  async deposit(): Promise<void> {
+    const semaphore = new Semaphore(this.redis, 'partner', 2);
+    await semaphore.acquire();
+    try {
+      await this.partner.request();
+    } finally {
+      await semaphore.release();
+    }
+  }
+}

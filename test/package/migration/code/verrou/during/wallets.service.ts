@@ -1,0 +1,20 @@
+import { Injectable } from '@nestjs/common';
+import { LockFactory } from '@verrou/core';
+import { Locked } from 'nestjs-locked';
+import { BalancesRepository } from '../../balances.repository.js';
+
+@Injectable()
+export class WalletsService {
+  constructor(
+    private readonly verrou: LockFactory,
+    private readonly balances: BalancesRepository,
+  ) {}
+
+  @Locked((wallet: string) => `wallet:${wallet}`)
+  async deposit(wallet: string, amount: number): Promise<void> {
+    await this.verrou.createLock(`wallet:${wallet}`).run(async () => {
+      const balance = await this.balances.read(wallet);
+      await this.balances.write(wallet, balance + amount);
+    });
+  }
+}
