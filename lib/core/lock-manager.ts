@@ -188,7 +188,7 @@ export class LockManager {
 
   /**
    * Runs `body` on one process at a time, the leader. Another process takes over immediately after a graceful
-   * shutdown, and within `leaseMs` after a crash.
+   * shutdown, and within twice `leaseMs` after a crash.
    *
    * `lock.signal` aborts when the leader has to stop: the lock was lost, `options.signal` aborted, or the lock manager
    * is closing. Stop your work then, and return from `body`. The next leader starts when `body` has returned or the

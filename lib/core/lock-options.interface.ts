@@ -44,8 +44,8 @@ export interface AcquireOptions {
 export interface RunOptions extends AcquireOptions {
   /**
    * Keeps the key locked for at least this time after it was acquired, in milliseconds, even if the code ends sooner.
-   * Use this option for a cron job that replicas start at nearly the same time. If `leaseMs` is shorter than
-   * `minHoldMs`, it is raised to `minHoldMs`. Default: 0.
+   * Use this option to keep calls a minimum time apart. To run a cron job on one replica, use `@OnOneInstance` instead.
+   * If `leaseMs` is shorter than `minHoldMs`, it is raised to `minHoldMs`. Default: 0.
    */
   readonly minHoldMs?: number | undefined;
   /**

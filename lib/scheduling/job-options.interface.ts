@@ -22,7 +22,8 @@ export interface OnOneInstanceOptions<Instance = unknown> extends JobOptions<Ins
    * How late the latest missed tick of a cron expression may still start, in milliseconds, up to 7 days. Ticks can be
    * missed during a deployment, a crash of all replicas or a backend outage.
    *
-   * A delay of up to 30 seconds is always allowed. Set this option to allow a longer delay. Default: 30,000.
+   * Every tick may start up to 30 seconds late, so a frequent job can run several times at once after an outage. Set
+   * this option to allow a longer delay for the latest tick. Default: 30,000.
    */
   readonly catchUpMs?: number | undefined;
   /**

@@ -70,7 +70,7 @@ export abstract class BaseTransactionRunner implements TransactionRunner {
     if (this.isActive()) {
       throw new LockConfigError(
         `Lock ${quote(lock.key)} with transaction: true was requested inside an open transaction ` +
-          'that does not begin with its fencing token, so the database could not refuse a late writer. ' +
+          'that does not begin with its fencing token, so the database could not reject a stale write. ' +
           'Lock this key in the method that opens the transaction: ' +
           `set transaction: true in its @Locked, and remove @Transactional(). ${ADVICE_FOR_LISTENERS}`,
         lock.key,

@@ -148,7 +148,7 @@ export class FencedTransactions extends BaseTransactionRunner {
       await create().catch(create);
     } catch (error) {
       if (!isDatabaseError(error, 'denied')) throw error;
-      throw createMissingTableError(this.options, 'Grant the user of the database the right to create tables', error);
+      throw createMissingTableError(this.options, 'Grant the user of the database permission to create tables', error);
     }
   }
 }

@@ -236,6 +236,17 @@ describe('a job with @OnOneInstance', () => {
     expect([days, shop.outcomes.toSorted()]).toEqual([['2026-12-25'], ['25 03:00:00 missed', '26 03:00:00 completed']]);
   });
 
+  it('runs each tick of the last 30 seconds after an outage, and reports the older ticks', async () => {
+    const job = shop.job({}, '*/10 * * * * *');
+    await shop.start(job);
+    await shop.stop();
+    await passUntil('24 06:01:05');
+    shop.runs.length = 0;
+    await shop.start(job);
+    expect(shop.runs).toEqual(['24 06:00:40', '24 06:00:50', '24 06:01:00']);
+    expect(shop.outcomes).toContainEqual(expect.stringMatching(/ missed \(\d+ ticks\)$/));
+  });
+
   it.each([
     { what: 'a changed expression', expression: '30 6 * * *' },
     { what: 'a new name', key: 'other' },

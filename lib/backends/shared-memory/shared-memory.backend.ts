@@ -19,7 +19,7 @@ export class SharedMemoryBackend extends CasBackend {
 
   /**
    * Allocates the shared buffer. Call this method once, and pass the result to all threads. With the default size, the
-   * buffer takes 17 MB of address space, but the operating system commits only the pages that are used.
+   * buffer takes 30 MB of address space, but the operating system commits only the pages that are used.
    *
    * @throws LockConfigError if a size is out of range.
    */

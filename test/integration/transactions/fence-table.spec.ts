@@ -162,7 +162,7 @@ describeDatabases('the table of fencing tokens', (current, url) => {
       const error = await locks.run('wallet', inTransaction(mode), () => 'done').catch((reason: unknown) => reason);
       expect(error).toBeInstanceOf(LockConfigError);
       expect(error).toMatchObject({
-        message: expect.stringMatching(/does not exist\. Grant .* the right to create tables, or .*CREATE TABLE/),
+        message: expect.stringMatching(/does not exist\. Grant .* permission to create tables, or .*CREATE TABLE/),
         cause: { message: expect.stringMatching(/denied/) },
       });
     }
