@@ -14,6 +14,8 @@ export class Replicas {
       const imports = [module, ...(additions.imports ?? [])];
       const compiled = await Test.createTestingModule({ ...additions, imports }).compile();
       const app = compiled.createNestApplication({ logger: false });
+      // Only the client closes an idle connection. The server could do it just when the next request is on its way.
+      (app.getHttpServer() as Server).keepAliveTimeout = 0;
       await app.listen(0, '127.0.0.1');
       await until('the backend responds', () => app.get(LockService).inspect('any'));
       return app;

@@ -1,15 +1,11 @@
 import { expect, it } from '@jest/globals';
-import { Module } from '@nestjs/common';
-import { LockModule } from 'nestjs-locked';
 import { WalletsRepository } from '../../../docs/snippets/home/wallets.repository.js';
 import { WalletsService } from '../../../docs/snippets/home/wallets.service.js';
+import { createRootModule } from '../../support/create-root-module.js';
 import { withApplication } from '../../support/documentation.js';
 
-@Module({ imports: [LockModule.forRoot()], providers: [WalletsService, WalletsRepository] })
-class AppModule {}
-
 it('the service of docs/index.md loses none of 20 concurrent deposits', async () => {
-  await withApplication(AppModule, async (app) => {
+  await withApplication(createRootModule({ providers: [WalletsService, WalletsRepository] }), async (app) => {
     await Promise.all(Array.from({ length: 20 }, () => app.get(WalletsService).deposit('ann', 5)));
     expect(await app.get(WalletsRepository).getBalance('ann')).toBe(100);
   });

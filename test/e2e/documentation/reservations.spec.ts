@@ -21,6 +21,8 @@ it('lets only the owner extend, use and release a reservation', async () => {
   expect((await send('POST', 'reservation', 'ben')).status).toBe(409);
   expect((await send('POST', 'extension', 'ben')).status).toBe(410);
   expect((await send('POST', 'pickup', 'ben')).status).toBe(423);
+  const notOwned = request.app.get(PickupsController).pickUp('7', 'ben');
+  await expect(notOwned).rejects.toMatchObject({ reason: 'not-reserved' });
   expect(await (await send('DELETE', 'reservation', 'ben')).json()).toEqual({ released: false });
   expect(await (await send('POST', 'extension', 'ann')).json()).toEqual({ expiresAt: expect.any(String) });
   expect(await findCar()).toEqual({ reservedBy: 'ann' });

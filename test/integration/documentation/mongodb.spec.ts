@@ -1,6 +1,7 @@
 import { type INestApplication, type LoggerService } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { AppModule } from '../../../docs/snippets/mongoose-app/app.module.js';
 import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
 import { until } from '../../support/until.js';
 
@@ -18,7 +19,6 @@ describe('two replicas of the Mongoose application of docs/backends/mongodb.md',
   beforeAll(async () => {
     server = await startMongoDb();
     process.env['MONGODB_URL'] = server.url;
-    const { AppModule } = await import('../../../docs/snippets/mongoose-app/app.module.js');
     const start = () => NestFactory.create(AppModule, { logger, abortOnError: false });
     apps.push(await start(), await start());
     for (const app of apps) await app.listen(0, '127.0.0.1');

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Injectable, type Type } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
@@ -7,6 +8,7 @@ import { WalletsService } from '../../../docs/snippets/failures/wallets.service.
 import { createRootModule } from '../../support/create-root-module.js';
 import { withApplication } from '../../support/documentation.js';
 import { server } from '../../support/postgres-setup.js';
+import { ROOT } from '../../support/source.js';
 import { until } from '../../support/until.js';
 
 /** Makes the mistake that the page warns of: it checks the token only on the write. */
@@ -31,7 +33,7 @@ class WriteOnlyCheckService {
 
 describe('the fencing tokens of docs/failures.md', () => {
   beforeEach(async () => {
-    const [, addColumn] = /^```sql\n(.+?)^```/ms.exec(readFileSync('docs/failures.md', 'utf8')) ?? [];
+    const [, addColumn] = /^```sql\n(.+?)^```/ms.exec(readFileSync(join(ROOT, 'docs/failures.md'), 'utf8')) ?? [];
     await server.admin.query(`
       DROP TABLE IF EXISTS wallet;
       CREATE TABLE wallet (id text PRIMARY KEY, balance integer NOT NULL);

@@ -22,7 +22,8 @@ describe('the recipe "Single-use links"', () => {
 
   beforeAll(async () => {
     postgres = await startPostgres();
-    Object.assign(process.env, { DATABASE_URL: postgres.url, GIFTS_URL: await provider.start() });
+    await provider.start();
+    Object.assign(process.env, { DATABASE_URL: postgres.url, GIFTS_URL: provider.url });
     const page = readFileSync(join(ROOT, 'docs/recipes/single-use-link.md'), 'utf8');
     await postgres.admin.query(/```sql\n(.*?)```/s.exec(page)![1]!);
     const lockModule = LockModule.forRootAsync({

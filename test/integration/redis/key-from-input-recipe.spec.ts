@@ -47,7 +47,7 @@ describe('the recipe "Keys from client input"', () => {
     expect(responses.map((response) => response.status)).toEqual(bodies.map(() => status));
   });
 
-  it('is needed: a pipe does not protect the key function of LockInterceptor', async () => {
+  it('responds with 500 if only a pipe validates the input, because the key function runs before the pipe', async () => {
     for (const body of [{}, { id: 'A'.repeat(2_000) }]) {
       expect(await (await post('unchecked', body)).json()).toMatchObject({ statusCode: 500, code: 'LOCK_CONFIG' });
     }

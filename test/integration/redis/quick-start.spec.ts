@@ -5,8 +5,8 @@ import { LockService } from 'nestjs-locked';
 import { AppModule } from '../../../docs/snippets/quick-start/app.module.js';
 import { withApplication } from '../../support/documentation.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
-import { until } from '../../support/until.js';
 import { trackPromise } from '../../support/test-cluster.js';
+import { until } from '../../support/until.js';
 
 const KEY = 'order:7';
 

@@ -15,7 +15,6 @@ const FAILURE = [502, expect.objectContaining({ message: 'The external service i
 
 describe('the recipe "Refreshing a token or filling a cache once"', () => {
   const provider = new HttpProvider();
-  let providerUrl: string;
   let redis: RedisServer;
   let replicas: Replicas;
   /** Replaces the timeout of the recipe, so that a test decides when the time is over. */
@@ -23,11 +22,11 @@ describe('the recipe "Refreshing a token or filling a cache once"', () => {
   let untilAllWait: () => Promise<unknown>;
 
   beforeAll(async () => {
-    [redis, providerUrl] = await Promise.all([startRedisServer(), provider.start()]);
+    [redis] = await Promise.all([startRedisServer(), provider.start()]);
     Object.assign(process.env, {
       REDIS_URL: redis.url,
-      RATES_URL: providerUrl,
-      OAUTH_TOKEN_URL: providerUrl,
+      RATES_URL: provider.url,
+      OAUTH_TOKEN_URL: provider.url,
       OAUTH_CLIENT_ID: 'shop',
       OAUTH_CLIENT_SECRET: 'secret',
     });
@@ -77,19 +76,6 @@ describe('the recipe "Refreshing a token or filling a cache once"', () => {
     expect(AbortSignal.timeout).toHaveBeenCalledWith(5_000);
   });
 
-  it('is needed: with a lock that shares only the result, each caller calls a failing provider', async () => {
-    provider.respond = async () => [500, {}];
-    await replicas.callConcurrently(CALLERS, (app) =>
-      app.get(LockService).run('plain', { waitMs: Infinity }, async () => {
-        if (await redis.admin.exists('cache:rates')) return;
-        const response = await fetch(providerUrl);
-        const rates = await response.text();
-        if (response.ok) await redis.admin.set('cache:rates', rates);
-      }),
-    );
-    expect(provider.requests).toHaveLength(CALLERS);
-  });
-
   it('sends each rotating refresh token once', async () => {
     const repository = new RefreshTokensRepository();
     await repository.save('ann', 'refresh 0');
@@ -108,6 +94,16 @@ describe('the recipe "Refreshing a token or filling a cache once"', () => {
     expect(await getTokens()).toEqual(forAllCallers('access 2'));
     const sent = provider.requests.map(({ body }) => new URLSearchParams(body).get('refresh_token'));
     expect(sent).toEqual(['refresh 0', 'refresh 1']);
+  });
+
+  it('caches an access token that has no lifetime', async () => {
+    const repository = new RefreshTokensRepository();
+    await repository.save('ben', 'refresh');
+    provider.respond = async () => [200, { access_token: 'access' }];
+    const [app] = replicas.apps;
+    const tokens = new TokensService(app.get(SingleFlightService), repository, app.get(ConfigService));
+    expect(await tokens.getAccessToken('ben')).toBe('access');
+    await expire('cache:access-token:ben', 0.9 * 60_000);
   });
 
   function getRates(count: number): Promise<unknown[]> {

@@ -10,9 +10,10 @@ import { AppModule as RentalsModule } from '../../../docs/snippets/reservations/
 import { AppModule as ReportsModule } from '../../../docs/snippets/task-scheduling/app.module.js';
 import { ReportsService } from '../../../docs/snippets/task-scheduling/reports.service.js';
 import { AppModule as DocumentsModule } from '../../../docs/snippets/who-is-editing/app.module.js';
-import { closeApp, type HttpClient, startHttpApp, until } from '../../support/apps.js';
+import { closeApp, type HttpClient, startHttpApp } from '../../support/apps.js';
 import { MessageCollector } from '../../support/message-collector.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { until } from '../../support/until.js';
 
 // These tests run the root modules of the pages about jobs and reservations, with several replicas on one Redis.
 let redis: RedisServer;
@@ -26,13 +27,19 @@ beforeEach(() => {
 });
 afterAll(() => redis?.stop());
 
-const start = (module: Type): Promise<HttpClient> => startHttpApp({ imports: [module] }, log);
-const as = (user: string, method = 'POST'): RequestInit => ({ method, headers: { 'x-user': user } });
+/** Starts a replica, and waits until it has reached Redis, because a busy machine may need long for that. */
+async function start(module: Type): Promise<HttpClient> {
+  const replica = await startHttpApp({ imports: [module] }, log);
+  await until('Redis responds', () => replica.app.get(LockService).inspect('any'));
+  return replica;
+}
+
+const asUser = (user: string, method = 'POST'): RequestInit => ({ method, headers: { 'x-user': user } });
 
 it('task scheduling: sends no report twice', async () => {
   const replicas = [await start(ReportsModule), await start(ReportsModule)];
   const earlierCount = log.getMessages(ReportsService).length;
-  await until(() => log.getMessages(ReportsService).length > earlierCount);
+  await until('a report is sent', () => log.getMessages(ReportsService).length > earlierCount);
   await Promise.all(replicas.map(({ app }) => closeApp(app)));
   const reports = log.getMessages(ReportsService);
   expect(reports).toEqual([...new Set(reports)]);
@@ -46,14 +53,14 @@ it('nightly import: imports a day when the method is called', async () => {
 
 it('reservations: one replica respects and releases the reservation of another', async () => {
   const [a, b] = [await start(RentalsModule), await start(RentalsModule)];
-  expect((await a('/cars/7/reservation', as('ann'))).status).toBe(201);
-  expect((await b('/cars/7/reservation', as('ben'))).status).toBe(409);
-  expect(await (await b('/cars/7/reservation', as('ann', 'DELETE'))).json()).toEqual({ released: true });
+  expect((await a('/cars/7/reservation', asUser('ann'))).status).toBe(201);
+  expect((await b('/cars/7/reservation', asUser('ben'))).status).toBe(409);
+  expect(await (await b('/cars/7/reservation', asUser('ann', 'DELETE'))).json()).toEqual({ released: true });
 });
 
 it('who is editing: names the editor after a restart, and lets only her extend and release the document', async () => {
   const editor = async (replica: HttpClient, method: string, user: string): Promise<unknown> =>
-    (await replica('/documents/1/editor', as(user, method))).json();
+    (await replica('/documents/1/editor', asUser(user, method))).json();
   const [stopped, b] = [await start(DocumentsModule), await start(DocumentsModule)];
   /** Lets Ann's reservation last for an hour, so that it outlasts a slow restart. Returns its end. */
   const prolong = async (): Promise<Date> =>

@@ -11,6 +11,7 @@ import { INTERNALS } from '../../../lib/core/internals.js';
 import { DeviceCookies } from '../../../lib/dashboard/guards/device-cookies.js';
 import { readReports } from '../../../lib/diagnostics/process-report.js';
 import { advanceSeconds, freezeTime, startApp } from '../../support/apps.js';
+import { FaultyNetwork, trackPromise } from '../../support/test-cluster.js';
 import { until } from '../../support/until.js';
 import { OTHER_OWNER, OWN_OWNER, PARSED_OTHER_OWNER } from './version-1.js';
 
@@ -154,9 +155,50 @@ it('writes the report of a process', async () => {
   await lock.release();
 });
 
+it('writes the waiters, refusals and losses in the report of a process', async () => {
+  backend = new MemoryBackend({ expires: true });
+  await holdAsOther('order:2');
+  const network = new FaultyNetwork(backend);
+  const locks = (await startApp({ imports: [LockModule.forRoot({ backend: network })] })).get(LockService);
+  const operation = 'OrdersService.pay';
+
+  await locks.acquire('order:3', { operation, leaseMs: 1_000 });
+  network.fault = (call) => (call === 'renew' ? 'not sent' : 'none');
+  await advanceSeconds(2);
+  network.fault = () => 'none';
+  await locks.tryAcquire('order:2', { operation });
+  const waiting = trackPromise(locks.run('order:1', () => locks.run('order:2', { operation }, () => undefined)));
+  await advanceSeconds(2);
+
+  const report = await until('the report has the waiter', async () => {
+    for await (const { value } of backend.records.list('report/')) {
+      const stored = JSON.parse(value);
+      if (stored.waiting.length > 0) return stored;
+    }
+  });
+  const ms = expect.any(Number);
+  expect(report.waiting).toEqual([
+    { key: 'order:2', operation, waitingMs: 2_000, waiterCount: 1, heldKeys: ['order:1'], isLeaderCandidate: false },
+  ]);
+  expect(report.refusals).toEqual([{ key: 'order:2', operation, count: 1, firstAgoMs: ms, lastAgoMs: ms }]);
+  expect(report.losses).toEqual([
+    { key: 'order:3', operation, reason: 'lease-expired', lateMs: ms, unconfirmedMs: ms, agoMs: ms },
+  ]);
+  expect(report.lossCount).toBe(1);
+  await locks.forceRelease('order:2', { claim: 'other' });
+  await until('the waiter has run', () => waiting.state !== 'pending');
+});
+
 it('reads the report of a process, also with a field of a later version', async () => {
-  await plant('report/other', { ...REPORT, later: true });
-  expect(await readReports(backend.records)).toMatchObject([{ ...REPORT, id: 'other' }]);
+  const report = {
+    ...REPORT,
+    waiting: [{ key: 'order:2', waitingMs: 2_000, waiterCount: 1, heldKeys: ['order:1'], isLeaderCandidate: false }],
+    refusals: [{ key: 'order:2', count: 3, firstAgoMs: 2_000, lastAgoMs: 1_000 }],
+    losses: [{ key: 'order:3', reason: 'lease-expired', lateMs: 0, unconfirmedMs: 1_000, agoMs: 3_000 }],
+    lossCount: 1,
+  };
+  await plant('report/other', { ...report, later: true });
+  expect(await readReports(backend.records)).toMatchObject([{ ...report, id: 'other' }]);
 });
 
 it('elects a leader under the key as it is given', async () => {

@@ -3,7 +3,7 @@
 import { expect, it } from '@jest/globals';
 import type { LockBackend } from 'nestjs-locked/backend';
 import { until } from '../../support/until.js';
-import { expectHeldByOther, expectReservedForAlice, openLocks, OTHER_OWNER, OWN_OWNER } from './version-1.js';
+import { expectHeldByOther, expectReservedForAlice, openLocks, OTHER_OWNER, OWN_OWNER, PATIENT } from './version-1.js';
 
 /** Reads and writes a store as version 1.0 does, without any code of the package. */
 export interface RawStore {
@@ -18,6 +18,8 @@ export interface RawStore {
 /** Stands for the version of the write that has stored the queue. */
 const THIS_VERSION = 9_007_199_254_740_991;
 const ZERO_AGE = '          0';
+/** Marks a waiter that needs a new sequence number when it gets the lock. */
+const NEEDS_RENUMBERING = 1;
 
 export function testCasFormats(raw: RawStore): void {
   const readQueue = async (key: string): Promise<unknown[][]> => JSON.parse((await raw.read(key))?.value ?? '[]');
@@ -25,14 +27,14 @@ export function testCasFormats(raw: RawStore): void {
 
   it('writes a holder, a shared waiter and an evicted claim', async () => {
     const locks = openLocks(raw.openBackend());
-    const lock = await locks.acquire('order:1');
+    const lock = await locks.acquire('order:1', PATIENT);
     const version = Number((await raw.read('order:1'))?.version);
     expect(lock.fencingToken).toBe(BigInt(version) * 1_024n);
     expect(await readQueue('order:1')).toEqual([
       [id, 1, 600_000, number, THIS_VERSION, 0, THIS_VERSION, ZERO_AGE, OWN_OWNER],
     ]);
 
-    const waiting = openLocks(raw.openBackend()).acquire('order:1', { mode: 'shared' });
+    const waiting = openLocks(raw.openBackend()).acquire('order:1', { ...PATIENT, mode: 'shared' });
     await until('the second caller waits', async () => (await readQueue('order:1')).length === 2);
     expect(await readQueue('order:1')).toEqual([
       [id, 1, 600_000, number, version, 0, version, age, OWN_OWNER],
@@ -58,12 +60,12 @@ export function testCasFormats(raw: RawStore): void {
     await raw.plant('order:4', JSON.stringify([evicted, ['reader', 0, 600_000, Date.now(), 1, 3, 1, ZERO_AGE, 0]]));
     const locks = openLocks(raw.openBackend());
     expect((await locks.inspect('order:4')).holders).toMatchObject([{ claim: 'reader', fencingToken: '1027' }]);
-    expect(await locks.tryAcquire('order:4')).toBeNull();
-    expect(await locks.run('order:4', { mode: 'shared', waitMs: 0 }, () => 'ran')).toBe('ran');
+    expect(await locks.tryAcquire('order:4', PATIENT)).toBeNull();
+    expect(await locks.run('order:4', { ...PATIENT, mode: 'shared', waitMs: 0 }, () => 'ran')).toBe('ran');
   });
 
   it('writes a reservation', async () => {
-    const result = await openLocks(raw.openBackend()).reserve('seat:1', { owner: 'alice', ttlMs: 500_000 });
+    const result = await openLocks(raw.openBackend()).reserve('seat:1', { ...PATIENT, owner: 'alice', ttlMs: 500_000 });
     const reservation = ['alice', 0, result.reserved && result.reservation.expiresAt.getTime()];
     expect(await readQueue('seat:1')).toEqual([
       [id, 1, 500_000, number, THIS_VERSION, 0, THIS_VERSION, ZERO_AGE, OWN_OWNER, reservation],
@@ -75,6 +77,28 @@ export function testCasFormats(raw: RawStore): void {
     const entry = ['other', 1, 500_000, Date.now(), 7, 0, THIS_VERSION, ZERO_AGE, OTHER_OWNER, ['alice', 2, expiresAt]];
     await raw.plant('seat:7', JSON.stringify([entry]));
     await expectReservedForAlice(openLocks(raw.openBackend()), expiresAt);
+  });
+
+  it('marks a waiter for renumbering when a run starts under the reservation ahead of it', async () => {
+    const reservation = ['alice', 0, Date.now() + 500_000];
+    const reserved = ['reserved', 1, 500_000, Date.now(), 7, 0, THIS_VERSION, ZERO_AGE, 0, reservation];
+    const waiter = ['waiter', 1, 600_000, Date.now(), 8, 0, THIS_VERSION, ZERO_AGE, 0];
+    await raw.plant('seat:8', JSON.stringify([reserved, waiter]));
+    const target = { key: 'seat:8', owner: 'alice' };
+    expect(await openLocks(raw.openBackend()).runWithReservation(target, PATIENT, () => readQueue('seat:8'))).toEqual([
+      [id, 1, number, number, THIS_VERSION, 0, THIS_VERSION, ZERO_AGE, OWN_OWNER],
+      ['reserved', 1, 500_000, number, 7, 0, number, age, 0, reservation],
+      ['waiter', 1, 600_000, number, 8, 0, number, age, 0, NEEDS_RENUMBERING],
+    ]);
+  });
+
+  it('keeps the stored mark for renumbering when it rewrites a queue', async () => {
+    const holder = ['holder', 1, 600_000, Date.now(), 9, 0, THIS_VERSION, ZERO_AGE, 0];
+    const waiter = ['waiter', 1, 600_000, Date.now(), 8, 0, THIS_VERSION, ZERO_AGE, 0, NEEDS_RENUMBERING];
+    await raw.plant('seat:9', JSON.stringify([holder, waiter]));
+    await openLocks(raw.openBackend()).forceRelease('seat:9', { claim: 'holder' });
+    const rewritten = ['waiter', 1, 600_000, number, 8, 0, number, age, 0, NEEDS_RENUMBERING];
+    expect(await readQueue('seat:9')).toContainEqual(rewritten);
   });
 
   it('writes and reads records', async () => {

@@ -9,7 +9,7 @@ import { fromMongoose } from 'nestjs-locked/transactions';
 import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
 import { closeAfterTest } from '../../support/store-setup.js';
 import { testCasFormats } from './cas-formats.js';
-import { FUTURE_SEQUENCE, openLocks } from './version-1.js';
+import { FUTURE_SEQUENCE, openLocks, PATIENT } from './version-1.js';
 
 interface StoredDocument {
   readonly _id: string | number | { key: string; token: bigint; writer: string };
@@ -61,7 +61,7 @@ it('writes the fields of a document, its index, and the field that announces a r
 
 it('takes a key whose document is a placeholder with a negative version', async () => {
   await getCollection().insertOne({ _id: 'placeholder', version: -5n, expiresAt: new Date(Date.now() + 600_000) });
-  expect(await openLocks(openBackend()).run('placeholder', { waitMs: 0 }, () => 'ran')).toBe('ran');
+  expect(await openLocks(openBackend()).run('placeholder', { ...PATIENT, waitMs: 0 }, () => 'ran')).toBe('ran');
 });
 
 it('writes a fencing token, deletes the tickets of earlier shared holders, and obeys a larger token', async () => {

@@ -15,8 +15,10 @@ const openBackend = (table?: string) =>
   new PostgresBackend({ url: server.url, commandTimeoutMs: 30_000, table, createTable: table !== undefined });
 const describeTable = (table: string) =>
   query(
-    `SELECT attname, format_type(atttypid, atttypmod), attnotnull, atthasdef, attnum = ANY (indkey) AS is_key
-      FROM pg_attribute JOIN pg_index ON indrelid = attrelid WHERE attrelid = $1::regclass AND attnum > 0 ORDER BY attnum`,
+    `SELECT attname, format_type(atttypid, atttypmod), attnotnull, pg_get_expr(adbin, adrelid) AS default_value,
+      attnum = ANY (indkey) AS is_key FROM pg_attribute JOIN pg_index ON indrelid = attrelid
+      LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+      WHERE attrelid = $1::regclass AND attnum > 0 ORDER BY attnum`,
     [table],
   );
 
@@ -69,7 +71,7 @@ it('announces a release on the notification channel, with the key in hexadecimal
   await until('the second caller waits', async () => (await locks.inspect('abc')).waiters.length === 1);
   await lock.release();
   await waiting;
-  await until('the notifications arrive', () => payloads.includes('616263'), 30_000);
+  await until('the notifications arrive', () => payloads.includes('616263'));
   expect(payloads.filter((payload) => payload !== '616263' && payload !== 'probe')).toEqual([]);
 });
 
@@ -80,7 +82,7 @@ it('takes the advisory lock of a key before it inserts the key', async () => {
   await other.query(`SELECT pg_advisory_lock(${lockId})`);
   const running = openLocks(openBackend()).run('xyz', () => undefined);
   const findBlocked = () => query("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted");
-  await until('the insertion waits', async () => (await findBlocked()).length > 0, 30_000);
+  await until('the insertion waits', async () => (await findBlocked()).length > 0);
   await other.query(`SELECT pg_advisory_unlock(${lockId})`);
   await running;
 });

@@ -14,6 +14,7 @@ import {
   openLocks,
   OTHER_OWNER,
   OWN_OWNER,
+  PATIENT,
 } from './version-1.js';
 
 const QUEUE = 'lock:{0}:queue:order:1';
@@ -76,14 +77,14 @@ it('is blocked by a holder in a sorted set, marks its eviction, and notifies the
   await expectHeldByOther(locks, 'order:1', 5n);
   await locks.forceRelease('order:1', { claim: 'other' });
   expect(await server.admin.get('lock:{0}:evicted:other')).toBe('1');
-  await until('both claims are notified', () => messages.length === 2, 30_000);
+  await until('both claims are notified', () => messages.length === 2);
   expect(messages).toEqual([expect.stringMatching(/^waiter 6 500000 [0-9a-f]{40}$/), 'other']);
 });
 
 it('takes a lock that a message grants', async () => {
   await server.admin.set(QUEUE, `5 ${OTHER_CLAIM}`, 'PX', 600_000);
   const locks = open();
-  const waiting = locks.acquire('order:1', { waitMs: 30_000 });
+  const waiting = locks.acquire('order:1', { waitMs: 120_000 });
   await untilWaiting(locks, 1, 'order:1');
   const [claim = ''] = await server.admin.zrevrange(QUEUE, 0, 0);
   const [, , processId, id] = claim.split(/[: ]/);
@@ -97,7 +98,7 @@ it('takes a lock that a message grants', async () => {
 });
 
 it('writes a reservation', async () => {
-  const result = await open().reserve('seat:1', { owner: 'alice', ttlMs: 500_000 });
+  const result = await open().reserve('seat:1', { ...PATIENT, owner: 'alice', ttlMs: 500_000 });
   if (!result.reserved) throw new Error('The key was not reserved.');
   const sequence = result.reservation.fencingToken / 1_024n;
   expect((await server.admin.get('lock:{0}:queue:seat:1'))?.replace(/(?<=YWxpY2U:)\S+/, '<id>')).toBe(

@@ -19,6 +19,9 @@ export const HANDLE = 'r1.WyJzZWF0OjciLCJhbGljZSIsIjciXQ.2be38821';
 /** A sequence in the year 2200. A backend can only exceed it by reading its stored counter, and not by its clock. */
 export const FUTURE_SEQUENCE = 7_258_118_400_000_000n;
 
+/** By default, a call waits only briefly for a response, and a busy machine may need long for the first connection. */
+export const PATIENT = { backendTimeoutMs: 120_000 };
+
 export function openLocks(backend: LockBackend, options: Partial<LockManagerOptions> = {}): LockManager {
   const locks = new LockManager({
     backend,
@@ -34,7 +37,7 @@ export function openLocks(backend: LockBackend, options: Partial<LockManagerOpti
 
 /** Expects that `OTHER_OWNER` holds the key exclusively. */
 export async function expectHeldByOther(locks: LockManager, key: string, sequence: bigint): Promise<void> {
-  expect(await locks.tryAcquire(key)).toBeNull();
+  expect(await locks.tryAcquire(key, PATIENT)).toBeNull();
   expect((await locks.inspect(key)).holders).toMatchObject([
     { maxHolders: 1, fencingToken: String(sequence * 1_024n), owner: PARSED_OTHER_OWNER },
   ]);
@@ -42,8 +45,8 @@ export async function expectHeldByOther(locks: LockManager, key: string, sequenc
 
 /** Expects that the reservation of `HANDLE` blocks its key, and can be extended and released. */
 export async function expectReservedForAlice(locks: LockManager, expiresAt: number): Promise<void> {
-  const options = { ttlMs: 600_000 };
-  expect(await locks.tryAcquire('seat:7')).toBeNull();
+  const options = { ...PATIENT, ttlMs: 600_000 };
+  expect(await locks.tryAcquire('seat:7', PATIENT)).toBeNull();
   expect(await locks.reserve('seat:7', { ...options, owner: 'bob' })).toEqual({
     reserved: false,
     holder: { owner: 'alice', expiresAt: new Date(expiresAt) },
@@ -51,5 +54,5 @@ export async function expectReservedForAlice(locks: LockManager, expiresAt: numb
   const expected = { key: 'seat:7', owner: 'alice', fencingToken: 7_168n, handle: HANDLE };
   expect(await locks.extendReservation({ key: 'seat:7', owner: 'alice' }, options)).toMatchObject(expected);
   expect(await locks.extendReservation(HANDLE, options)).toMatchObject(expected);
-  expect(await locks.releaseReservation(HANDLE)).toBe(true);
+  expect(await locks.releaseReservation(HANDLE, PATIENT)).toBe(true);
 }

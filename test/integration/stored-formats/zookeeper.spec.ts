@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 import { RawZooKeeperClient } from '../../support/raw-zookeeper-client.js';
 import { startZooKeeperServer, type ZooKeeperServer } from '../../support/zookeeper-server.js';
-import { openLocks, OTHER_OWNER, OWN_OWNER, PARSED_OTHER_OWNER } from './version-1.js';
+import { openLocks, OTHER_OWNER, OWN_OWNER, PARSED_OTHER_OWNER, PATIENT } from './version-1.js';
 
 let server: ZooKeeperServer;
 let raw: RawZooKeeperClient;
@@ -39,7 +39,7 @@ it('is blocked by a stored holder, and continues its fencing tokens', async () =
   await raw.write(path, `10000 ${OTHER_OWNER}`);
   const token = (await raw.getCreationZxid(path)) * 1_024n;
   const locks = open();
-  expect(await locks.tryAcquire('order:2')).toBeNull();
+  expect(await locks.tryAcquire('order:2', PATIENT)).toBeNull();
   expect((await locks.inspect('order:2')).holders).toMatchObject([{ claim: 'other', owner: PARSED_OTHER_OWNER }]);
   await raw.remove(path);
   expect(await locks.run('order:2', (lock) => lock.fencingToken)).toBeGreaterThan(token);

@@ -21,7 +21,7 @@ beforeEach(() => {
   freezeTime();
   jest.setSystemTime(Date.UTC(2030, 0, 1, 3));
   backend = new MemoryBackend();
-  locks = new LockManager({ backend, drainMs: 0 });
+  locks = new LockManager({ backend, drainMs: 0, owner: { application: 'shop' } });
   opened = [];
 });
 
@@ -347,6 +347,142 @@ it('check fails for a failed check, and for a warning only with --strict', async
   expect(await runJson(['check'])).toMatchObject({
     code: 1,
     json: { checks: expect.arrayContaining([{ name: 'records', result: 'failed', message: 'permission denied' }]) },
+  });
+});
+
+// docs/versions.md promises that only a major version renames or removes one of these fields.
+describe('the fields of --json', () => {
+  const anyText = expect.any(String);
+  const anyNumber = expect.any(Number);
+  const anyBoolean = expect.any(Boolean);
+  const gap = { kind: anyText, sentence: anyText };
+  const figure = { value: anyNumber, points: expect.arrayContaining([anyNumber]) };
+  const figures = { held: figure, waiting: figure, refused: figure, lost: figure };
+  const finding = {
+    service: anyText,
+    id: anyText,
+    kind: anyText,
+    severity: anyText,
+    since: anyNumber,
+    sentence: anyText,
+    remedy: anyText,
+    keys: expect.any(Array),
+    isHanging: anyBoolean,
+  };
+  const holder = {
+    claim: anyText,
+    process: anyText,
+    operation: anyText,
+    durationMs: anyNumber,
+    isHolder: true,
+    isLeader: false,
+    canRelease: anyBoolean,
+    // A lock in memory has no lease, and JSON prints Infinity as null.
+    leaseLeftMs: null,
+    token: anyText,
+  };
+
+  async function getJson(...argv: string[]): Promise<unknown> {
+    return (await runJson(argv)).json;
+  }
+
+  beforeEach(async () => {
+    await hang('order:7');
+    await locks.reserve('seat:7', { owner: 'ann', ttlMs: 3_600_000 });
+    const now = Date.now();
+    const record: JobRecord = {
+      format: 1,
+      epoch: 'e',
+      revision: 1,
+      schedule: '0 * * * *',
+      epochStartedAt: 0,
+      cursor: now,
+      nextTick: now + 3_600_000,
+      running: [],
+      recent: [{ id: 'a', tick: now, attempt: 1, startedAt: now, outcome: 'failed', ranMs: 5 }],
+      lastError: { id: 'a', text: 'Error: disk full' },
+    };
+    await backend.records.write('job/Reports.send', { value: JSON.stringify(record), ttlMs: 600_000 }, undefined);
+    // A record in an unknown format causes a gap.
+    await backend.records.write('job/future', { value: '{"format":99}', ttlMs: 600_000 }, undefined);
+  });
+
+  it('status', async () => {
+    expect(await getJson('status')).toEqual({
+      state: 'critical',
+      headline: anyText,
+      findings: [finding, { ...finding, job: 'Reports.send' }],
+      gaps: [gap],
+      figures,
+    });
+  });
+
+  it('list', async () => {
+    const row = { service: anyText, key: 'order:7', isHanging: anyBoolean, waiters: 1, refused: 0, holder };
+    expect(await getJson('list', 'order:')).toEqual({ keys: [row], matching: 1, gaps: [gap] });
+  });
+
+  it('inspect', async () => {
+    const claim = {
+      claim: anyText,
+      position: anyNumber,
+      maxHolders: 1,
+      fencingToken: anyText,
+      leaseLeftMs: null,
+      since: anyNumber,
+      owner: { application: anyText, host: anyText, pid: anyNumber, operation: anyText },
+      callersBehind: anyNumber,
+    };
+    expect(await getJson('inspect', 'order:7')).toEqual({
+      key: 'order:7',
+      holders: [claim],
+      waiters: [{ ...claim, maxHolders: null }],
+    });
+    expect(await getJson('inspect', 'seat:7')).toHaveProperty('holders.0.reservation', {
+      owner: 'ann',
+      expiresAt: anyText,
+    });
+  });
+
+  it('release', async () => {
+    expect(await getJson('release', 'order:7', '--yes')).toEqual({ released: true, holder });
+    expect(await getJson('release', 'seat:7', '--yes')).toHaveProperty('holder.reservation', {
+      owner: 'ann',
+      expiresAt: anyNumber,
+    });
+  });
+
+  it('jobs', async () => {
+    const job = {
+      service: anyText,
+      job: 'Reports.send',
+      severity: anyText,
+      schedule: anyText,
+      nextRunAt: anyNumber,
+      isOverdue: false,
+      runs: [{ outcome: 'failed', tick: anyNumber, attempt: 1, ranMs: 5 }],
+      error: { text: anyText, tick: anyNumber },
+    };
+    expect(await getJson('jobs')).toEqual({ jobs: [job], gaps: [gap] });
+  });
+
+  it('check', async () => {
+    const passed = { name: anyText, result: 'passed' };
+    expect(await getJson('check')).toEqual({ checks: [passed, passed, passed, passed] });
+    jest.spyOn(backend, 'inspect').mockRejectedValue(new Error('refused'));
+    expect(await getJson('check')).toEqual({
+      checks: [{ name: 'connection', result: 'failed', message: anyText, isUnreachable: true }],
+    });
+  });
+
+  it('a command that fails', async () => {
+    const error = { code: anyText, message: anyText };
+    expect(await getJson('release')).toEqual({ error });
+    jest.spyOn(backend, 'inspect').mockRejectedValue(new Error('refused'));
+    jest.spyOn(backend.records, 'list').mockImplementation(() => {
+      throw new Error('refused');
+    });
+    expect(await getJson('status')).toHaveProperty('error', error);
   });
 });
 
