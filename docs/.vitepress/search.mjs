@@ -7,6 +7,7 @@ import { join } from 'node:path';
  */
 const TOPICS = {
   'backends/mongodb': 'mongodb mongo',
+  'backends/postgres': 'postgres postgresql',
   failures: 'crash fencing',
   'going-to-production': 'production checklist',
   'graceful-shutdown': 'sigterm kubernetes',
@@ -14,6 +15,9 @@ const TOPICS = {
   'lock-modes': 'semaphore throttle',
   locking: 'deadlock mutex',
   'migration/index': 'migration',
+  'orms/drizzle': 'drizzle',
+  'orms/mongoose': 'mongoose',
+  'orms/prisma': 'prisma',
   'recipes/book-a-room': 'double booking',
   'recipes/charge-once': 'idempotency idempotent payment duplicate',
   'recipes/cool-down': 'cooldown debounce',
@@ -22,6 +26,7 @@ const TOPICS = {
   'recipes/single-flight': 'cache stampede refresh oauth',
   reservations: 'reservation reserve',
   'task-scheduling': 'cron scheduler',
+  transactions: 'typeorm',
   versions: 'semver',
   waiting: 'timeout ttl',
 };

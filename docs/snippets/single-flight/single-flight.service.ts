@@ -55,7 +55,7 @@ export class SingleFlightService implements OnApplicationShutdown {
     } catch (error) {
       this.logger.error(`Loading ${key} failed: ${String(error)}`);
     }
-    // With NX, a caller that has lost its lock cannot overwrite a newer outcome.
+    // NX keeps an existing entry, so a caller whose lock has expired overwrites nothing.
     await this.redis.set(`cache:${key}`, JSON.stringify(outcome), 'PX', ttlMs, 'NX');
     return outcome;
   }

@@ -5,7 +5,7 @@ import { SingleFlightService } from './single-flight.service.js';
 
 interface TokenResponse {
   access_token: string;
-  expires_in: number;
+  expires_in?: number;
   refresh_token?: string;
 }
 
@@ -31,8 +31,9 @@ export class TokensService {
 
       const tokens = (await response.json()) as TokenResponse;
       if (tokens.refresh_token) await this.refreshTokens.save(accountId, tokens.refresh_token);
-      // Cache the access token for 90% of its lifetime, which is given in seconds.
-      return { value: tokens.access_token, ttlMs: tokens.expires_in * 900 };
+      // Cache the access token for 90% of its lifetime. Not every server sends the lifetime.
+      const lifetimeMs = (tokens.expires_in ?? 60) * 1000;
+      return { value: tokens.access_token, ttlMs: Math.floor(lifetimeMs * 0.9) };
     });
   }
 }

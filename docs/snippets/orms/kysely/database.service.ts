@@ -1,4 +1,9 @@
-import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import {
+  Injectable,
+  Logger,
+  type OnApplicationShutdown,
+  type OnModuleInit,
+} from '@nestjs/common';
 import { ConfigService } from '@nestjs/config';
 import { Kysely, PostgresDialect } from 'kysely';
 import { Pool } from 'pg';
@@ -9,11 +14,15 @@ export interface Tables {
 
 @Injectable()
 export class DatabaseService implements OnModuleInit, OnApplicationShutdown {
+  private readonly logger = new Logger(DatabaseService.name);
   readonly db: Kysely<Tables>;
 
   constructor(config: ConfigService) {
     const connectionString = config.getOrThrow<string>('DATABASE_URL');
     const pool = new Pool({ connectionString });
+    const report = (error: Error) => this.logger.error(error.message);
+    pool.on('error', report);
+    pool.on('connect', (client) => client.on('error', report));
     this.db = new Kysely<Tables>({ dialect: new PostgresDialect({ pool }) });
   }
 
