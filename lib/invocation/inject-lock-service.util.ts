@@ -52,7 +52,7 @@ export function setLockService(instance: object, name: string, service: LockMana
 /** Returns the error message for a locked method whose instance has no lock service. */
 export function describeMissingService(operation: string, name: string): string {
   return (
-    `${operation} needs the lock service '${name}', but its instance has none. Import ${formatModuleImport(name)} in the root module, ` +
+    `${operation} needs the lock service '${name}', but that service was not injected. Import ${formatModuleImport(name)} in the root module, ` +
     'or with isGlobal: false in the module of the class. Its options must not depend on the class, and Nest must create ' +
     'the instance: with new, useFactory or useValue it does not.'
   );
