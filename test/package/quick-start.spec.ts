@@ -53,8 +53,8 @@ describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, opt
     installation.run(nest, 'new', 'shop', '--skip-git', '--skip-install', '--package-manager=npm', ...options);
 
     const [, packages] = /^npm install nestjs-locked (.+)$/m.exec(readme)!;
-    const [, olderConfig] = /with NestJS 10, write `(.+?)`/.exec(readme)!;
-    const names = cli.startsWith('10.') ? packages!.replace('@nestjs/config', olderConfig!) : packages!;
+    const [, olderConfig] = /with NestJS 10 or 11, write `(.+?)`/.exec(readme)!;
+    const names = /^1[01]\./.test(cli) ? packages!.replace('@nestjs/config', olderConfig!) : packages!;
     npm(project, 'install', '--prefer-offline', '--no-audit', '--no-fund', pack(installation.folder), names);
     for (const [, code, name] of readme.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)) {
       installation.write(`shop/src/${name}`, code!);

@@ -16,7 +16,7 @@ export class DocumentsController {
     const reservation = result.isNew
       ? result.reservation
       : await this.lockService.extendReservation(result.reservation, { ttlMs });
-    // The existing reservation has expired in the meantime, so start again.
+    // If the reservation expired between the two calls, start again.
     if (reservation === null) return this.open(id, user);
     return { owner: reservation.owner, expiresAt: reservation.expiresAt };
   }
