@@ -110,11 +110,13 @@ export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
   };
   // PostgreSQL and SQLite reject the statement if the table lacks its primary key, but MySQL inserts the rows again in
   // each transaction. The statement therefore inserts one row twice there, which shows as a duplicate without the key.
+  // The repeated row must be a shared row. MySQL 5.7 locks a repeated row again, and deadlocks if another statement is
+  // already waiting for that row. Other statements wait at the exclusive row of a key, which comes first.
   const upsert = (keyCount: number, update: string): string =>
     `INSERT INTO ${table} (lock_key, mode, token, writer) VALUES ` +
     repeatForKeys(keyCount, "(?, 'exclusive', ?, ?), (?, 'shared', ?, ?)", ', ') +
     (isMySql
-      ? `, (?, 'exclusive', 0, ?) ON DUPLICATE KEY UPDATE ${update}`
+      ? `, (?, 'shared', 0, ?) ON DUPLICATE KEY UPDATE ${update}`
       : ` ON CONFLICT (lock_key, mode) DO UPDATE SET ${update}`);
   // Tokens are read as text, because clients convert a bigint to a number or lose its digits in other ways.
   const columns = `lock_key, mode, CAST(token AS ${isMySql ? 'CHAR' : 'text'}) AS digits, writer`;

@@ -204,7 +204,7 @@ export class Fence {
   private upsert(buildSql: (keyCount: number) => string, raised: readonly RowTokens[]): Promise<unknown> {
     const { writerId } = this;
     const values = raised.flatMap(([key, exclusive, shared]) => [key, exclusive, writerId, key, shared, writerId]);
-    // On MySQL, the statement inserts the first row twice, so that a table without its primary key is noticed.
+    // On MySQL, the statement inserts one row twice, so that a table without its primary key is noticed.
     const repeatedRowValues = this.options.dialect === 'mysql' ? [values[0], writerId] : [];
     return this.query(buildSql(raised.length), [...values, ...repeatedRowValues].map(String));
   }

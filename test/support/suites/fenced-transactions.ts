@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, it } from '@jest/globals';
 import { LockConfigError, LockLostError, LockManager, type RunOptions } from 'nestjs-locked';
-import { fence, FencedTransactions, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
+import { fence, FencedTransactions, fenceTableSql, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
 import { readBalance, createAccount, createTransactions } from '../../../sample/09-transactions/break-the-lock.js';
 import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
 import { type Database } from '../../../sample/09-transactions/database.js';
@@ -119,6 +119,19 @@ export function testFencedTransactions(start: StartServer): void {
         await Promise.all(readers);
       }
     }
+  });
+
+  it('of a reader does not deadlock with other readers of a new key', async () => {
+    const table = 'slow_fences';
+    await database.query(fenceTableSql(database.dialect, table));
+    // The delay makes the statements of the readers overlap. Only MySQL has deadlocked in that case.
+    if (database.dialect === 'mysql')
+      await database.query(`CREATE TRIGGER delay BEFORE INSERT ON ${table} FOR EACH ROW SET @delay = SLEEP(0.1)`);
+    const read = (): Promise<string> => {
+      const locks = new LockManager({ backend: broken, transactions: transactions({ table }) });
+      return locks.run('new', { ...inTransaction, mode: 'shared' }, () => 'read');
+    };
+    expect(await Promise.all([read(), read(), read()])).toEqual(['read', 'read', 'read']);
   });
 
   it('waits for no transaction of another key', async () => {
