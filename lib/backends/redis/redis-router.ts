@@ -181,7 +181,9 @@ export class RedisRouter implements RedisTransport {
   /** Picks a primary for a bucket whose server is unknown. In a Cluster, a wrong guess results in a redirect. */
   private async assignRandomPrimary(bucket: string): Promise<string> {
     const addresses = await this.findPrimaries();
-    const address = addresses[Math.floor(Math.random() * addresses.length)]!;
+    // Keep the address if a concurrent request has already chosen one. Otherwise a response from the right node would
+    // not confirm the stored address, and `subscribe` could use a wrong node.
+    const address = this.addressByBucket.get(bucket) ?? addresses[Math.floor(Math.random() * addresses.length)]!;
     this.addressByBucket.set(bucket, address);
     return address;
   }

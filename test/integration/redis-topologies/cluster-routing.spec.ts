@@ -1,0 +1,34 @@
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import { Cluster } from 'ioredis';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { type RedisCluster, startRedisCluster } from '../../support/redis-cluster.js';
+
+let cluster: RedisCluster;
+let client: Cluster;
+
+beforeAll(async () => {
+  cluster = await startRedisCluster();
+  client = new Cluster([...cluster.startupNodes]);
+});
+
+afterAll(async () => {
+  client?.disconnect();
+  await cluster?.stop();
+});
+
+it('subscribes on the right node while other first requests for the same keys are in flight', async () => {
+  // Each new backend has to find the nodes again.
+  for (let round = 0; round < 5; round += 1) {
+    const backend = new RedisBackend({ client, commandTimeoutMs: 60_000, onWarning: () => undefined });
+    try {
+      const requests = Array.from({ length: 100 }, (_, index) => `key:${round}:${index}`).flatMap((key) => [
+        backend.claim({ key, id: 'holder', maxHolders: 1, leaseMs: 60_000 }).attempt({ enqueue: true }),
+        backend.inspect(key),
+      ]);
+      const results = await Promise.allSettled(requests);
+      expect(results.filter(({ status }) => status === 'rejected')).toEqual([]);
+    } finally {
+      await backend.close();
+    }
+  }
+});
