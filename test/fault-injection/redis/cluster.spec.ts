@@ -178,5 +178,12 @@ async function startReplica(primary: RedisServer): Promise<RedisServer> {
   await until('the replica follows', async () =>
     (await replica.admin.info('replication')).includes('master_link_status:up'),
   );
+  // The other nodes learn of the replica by gossip. If the primary is killed before that, the Cluster stays down.
+  for (const { admin } of [replica, ...setUp.nodes]) {
+    await until('each node knows the replica and all slots', async () => {
+      const [known, info] = [String(await admin.cluster('NODES')), String(await admin.cluster('INFO'))];
+      return known.includes(`slave ${id}`) && info.includes('cluster_state:ok');
+    });
+  }
   return replica;
 }

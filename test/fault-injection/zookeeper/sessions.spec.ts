@@ -16,7 +16,9 @@ describe('sessions on ZooKeeper with many paths', () => {
   const zooKeeper = new TestZooKeeper();
 
   it('are as many as the nodes need, because the end of one with too many nodes is too large a transaction', async () => {
-    const manager = zooKeeper.manager({ sessionTimeoutMs: 10_000, leaseMs: 60_000 });
+    const manager = zooKeeper.manager({ sessionTimeoutMs: 30_000, leaseMs: 60_000 });
+    // This lock keeps the first session open. Without any lock, the backend would end all its sessions after 5 s.
+    const firstLock = await manager.acquire('first');
     // Each byte of such a key takes three bytes in the path.
     const keys = Array.from({ length: 400 }, (_, n) => `${'é'.repeat(500)}${n}`);
     const locks = await inBatches(keys, (key) => manager.acquire(key));
@@ -26,6 +28,7 @@ describe('sessions on ZooKeeper with many paths', () => {
     await Promise.all(locks.map((lock) => lock.release()));
     await until('the sessions that are no longer needed have ended', async () => (await sessions()) === 1);
     expect(await (await manager.acquire('a')).release()).toBe(true);
+    expect(await firstLock.release()).toBe(true);
   });
 
   it('are as many as the watches need, so that a client can reconnect and keeps its locks', async () => {
