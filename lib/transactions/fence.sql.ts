@@ -118,8 +118,10 @@ export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
     (isMySql
       ? `, (?, 'shared', 0, ?) ON DUPLICATE KEY UPDATE ${update}`
       : ` ON CONFLICT (lock_key, mode) DO UPDATE SET ${update}`);
+  // The MariaDB adapter of Prisma 6 cannot read a text column with a binary collation, so the cast removes it.
+  const keyColumn = isMySql ? 'CAST(lock_key AS CHAR) AS lock_key' : 'lock_key';
   // Tokens are read as text, because clients convert a bigint to a number or lose its digits in other ways.
-  const columns = `lock_key, mode, CAST(token AS ${isMySql ? 'CHAR' : 'text'}) AS digits, writer`;
+  const columns = `${keyColumn}, mode, CAST(token AS ${isMySql ? 'CHAR' : 'text'}) AS digits, writer`;
   const columnsWithEngine = isMySql ? `${columns}, (${selectEngine(table)}) AS engine` : columns;
   // MySQL prefers to scan a small table. With SERIALIZABLE or LOCK IN SHARE MODE, that would lock the rows of all keys.
   const source = isMySql ? `${table} FORCE INDEX (PRIMARY)` : table;

@@ -17,7 +17,7 @@ import {
 import { DataSource } from 'typeorm';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 
-// The ORMs that are no development dependencies have stand-ins here. test/integration/transactions has the real ones.
+// The ORMs that are no development dependencies have stand-ins here. test/compat/packages/orms has the real ones.
 
 type Callback = (transaction: object) => unknown;
 
@@ -84,7 +84,7 @@ async function getDialect(transactions: FencedTransactions): Promise<string> {
   const sql = await createLocks(transactions)
     .run('a', { transaction: true, mode: 'shared' }, () => '')
     .catch(String);
-  expect(sql).toContain('SELECT lock_key');
+  expect(sql).toContain('AS digits');
   if (sql.includes('AS CHAR')) return 'mysql';
   return sql.includes('$1') ? 'postgres' : 'question marks';
 }
