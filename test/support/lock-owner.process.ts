@@ -1,5 +1,5 @@
 import { setInterval } from 'node:timers';
-import { type Lock, type LockEvent, LockManager } from '../../lib/index.js';
+import { type Lock, type LockEvent, LockManager } from '../../lib/core/index.js';
 import { type BackendAddress, openBackend } from './backend-address.js';
 
 /** Arguments of a process that acquires and releases a lock on request, and reports how it sees the lock meanwhile. */

@@ -22,6 +22,9 @@ export async function startRedisCluster(): Promise<RedisCluster> {
     await Promise.all(
       started.map(({ server: { admin } }, index) => admin.call('CLUSTER', 'ADDSLOTSRANGE', ...getSlotRange(index))),
     );
+    // Nodes with equal epochs raise them at random times, and the epoch that a replica picks for a takeover could then
+    // be too small. The other nodes would ignore that takeover.
+    await Promise.all(started.map(({ server }, index) => server.admin.call('CLUSTER', 'SET-CONFIG-EPOCH', index + 1)));
     // Every node meets every other node, because the gossip of the nodes would take seconds to introduce them.
     for (const { server } of started) {
       for (const { server: other, busPort } of started) {

@@ -1,4 +1,4 @@
-import { type LockError, LockManager } from '../../../lib/index.js';
+import { type LockError, LockManager } from '../../../lib/core/index.js';
 import { type BackendAddress, openBackend } from '../../support/backend-address.js';
 import { until } from '../../support/until.js';
 

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
+import { type Clock, systemClock } from '../../../lib/core/clock.js';
 import { LockBackendError, LockManager } from '../../../lib/core/index.js';
 import { type BackendAddress, openBackend } from '../../support/backend-address.js';
 import { type EtcdServer, startEtcd } from '../../support/etcd-server.js';
@@ -48,11 +49,18 @@ describe.each([
   afterAll(() => server.stop());
 
   it('a manager closes at once if its requests were never sent, because no server listens', async () => {
-    const locks = new LockManager({ backend: await openBackend(addressOf(await findFreePort()), 30_000) });
+    let areTimersStopped = false;
+    const clock: Clock = {
+      now: () => systemClock.now(),
+      wall: () => systemClock.wall(),
+      setTimeout: (callback, delayMs) => systemClock.setTimeout(() => areTimersStopped || callback(), delayMs),
+      setImmediate: (callback) => systemClock.setImmediate(callback),
+    };
+    const locks = new LockManager({ backend: await openBackend(addressOf(await findFreePort()), 30_000) }, { clock });
     await expect(locks.acquire('a', { waitMs: 0 })).rejects.toThrow(/ECONNREFUSED/);
-    const startedAt = performance.now();
-    await locks.close();
-    expect(performance.now() - startedAt).toBeLessThan(3_000);
+    // A manager that waited for a retry or for a timeout would now never close.
+    areTimersStopped = true;
+    await expect(locks.close()).resolves.toBeUndefined();
   });
 
   it('a manager closes without an error while its first request still connects, and no server listens', async () => {
@@ -86,7 +94,7 @@ describe.each([
     await Promise.race([once(child, 'message'), ended]);
     for (const direction of [proxy.toServer, proxy.toClient]) direction.holdUpOpenStreams();
     child.send('cut off');
-    const hung = setTimeout(() => child.kill('SIGKILL'), 120_000);
+    const hung = setTimeout(() => child.kill('SIGKILL'), 100_000);
     const [code] = await once(child, 'exit');
     clearTimeout(hung);
     proxy.close();
@@ -98,7 +106,7 @@ async function run(options: Arguments): Promise<{ code: number | null; reports: 
   const child = forked('closing', options);
   const reports: Report[] = [];
   child.on('message', (report) => reports.push(report as Report));
-  const hung = setTimeout(() => child.kill('SIGKILL'), 120_000);
+  const hung = setTimeout(() => child.kill('SIGKILL'), 100_000);
   const [code] = (await once(child, 'exit')) as [number | null];
   clearTimeout(hung);
   return { code, reports };

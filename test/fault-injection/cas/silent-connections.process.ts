@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { LockManager } from '../../../lib/index.js';
+import { LockManager } from '../../../lib/core/index.js';
 import { type BackendAddress, openBackend } from '../../support/backend-address.js';
 
 // Opens several connections. The parent cuts them off, and waits for the end of this process.

@@ -9,7 +9,6 @@ import { until } from '../../support/until.js';
 const MAX_COMMANDS = 10;
 /** The pool of the driver, and the two connections with which it monitors a server. */
 const MAX_CONNECTIONS = 14;
-const WAIT_MS = 240_000;
 
 let server: MongoDbServer;
 beforeAll(async () => {
@@ -31,7 +30,7 @@ function readKeys(backend: MongoBackend, count: number): Promise<unknown>[] {
 }
 
 async function expectRecovery(backend: MongoBackend): Promise<void> {
-  await until('the backend works', () => Promise.all(readKeys(backend, MAX_COMMANDS)), WAIT_MS);
+  await until('the backend works', () => Promise.all(readKeys(backend, MAX_COMMANDS)));
 }
 
 /** Counts the commands of the backend that the server is running, apart from those that monitor it. */
@@ -55,9 +54,9 @@ describe('a MongoDB server that takes no writes', () => {
           return results;
         });
         expect(settled.filter(({ status }) => status === 'fulfilled')).toEqual([]);
-        await until('the connections are few', () => proxy.connections <= MAX_CONNECTIONS, WAIT_MS);
+        await until('the connections are few', () => proxy.connections <= MAX_CONNECTIONS);
       }
-      await until('the server has ended the commands', async () => (await countCommands()) === 0, WAIT_MS);
+      await until('the server has ended the commands', async () => (await countCommands()) === 0);
     } finally {
       await server.admin.command({ fsyncUnlock: 1 });
     }
@@ -78,7 +77,7 @@ describe('connections to MongoDB that have died in silence', () => {
   it('do not keep a manager or its backend from closing', async () => {
     const { backend, proxy } = await openBackend();
     const locks = new LockManager({ backend, drainMs: 0 });
-    await until('the lock is acquired', () => locks.acquire('held'), WAIT_MS);
+    await until('the lock is acquired', () => locks.acquire('held'));
     // A manager that fails this test can close once its connections are gone.
     afterTest(() => proxy.close());
     for (const direction of [proxy.toServer, proxy.toClient]) direction.blackHole();

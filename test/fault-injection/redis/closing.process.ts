@@ -1,6 +1,6 @@
 import { Cluster } from 'ioredis';
 import { createClient } from 'redis';
-import { LockManager } from '../../../lib/index.js';
+import { LockManager } from '../../../lib/core/index.js';
 import { RedisBackend, type RedisConnection } from '../../../lib/backends/redis/index.js';
 
 /**

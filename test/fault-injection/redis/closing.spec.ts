@@ -91,7 +91,7 @@ async function run(scenario: Scenario, whenHolding: () => Promise<unknown> = asy
         .then(() => child.send('close'));
   });
   // On a busy machine, a process may need many seconds to start.
-  const hung = setTimeout(() => child.kill('SIGKILL'), 120_000);
+  const hung = setTimeout(() => child.kill('SIGKILL'), 100_000);
   const [code] = (await once(child, 'exit')) as [number | null];
   clearTimeout(hung);
   return { code, left };

@@ -108,6 +108,8 @@ describe('a primary of a Cluster that is killed, and replaced by its replica', (
     const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
     const handOverAll = () => Promise.all(keys.map((key) => handOver(both, { key })));
     await handOverAll();
+    // A replica that missed a release would keep the key locked for a whole lease.
+    await untilReplicated(setUp.nodes[0]!, replica);
     await setUp.nodes[0]!.kill();
     await replica.admin.call('CLUSTER', 'FAILOVER', 'TAKEOVER');
     await handOverAll();
@@ -169,8 +171,18 @@ function inBucketOf(key: string): string {
   return `during ${number}`;
 }
 
+/** Waits until the replica has all writes that the primary has made so far. */
+async function untilReplicated(primary: RedisServer, replica: RedisServer): Promise<void> {
+  const readOffset = async ({ admin }: RedisServer): Promise<number> =>
+    Number(/master_repl_offset:(\d+)/.exec(await admin.info('replication'))![1]);
+  const offset = await readOffset(primary);
+  await until('the replica has all writes', async () => (await readOffset(replica)) >= offset);
+}
+
 async function startReplica(primary: RedisServer): Promise<RedisServer> {
-  const replica = await startClusterNode(redis, { 'repl-diskless-sync': 'no' });
+  // A primary waits for 5 s before it starts a diskless synchronization.
+  await primary.admin.config('SET', 'repl-diskless-sync', 'no');
+  const replica = await startClusterNode(redis);
   const nodes = String(await primary.admin.call('CLUSTER', 'NODES'));
   const [, id, busPort] = /^(\w+) \S+@(\d+)\S* myself/m.exec(nodes)!;
   await replica.admin.call('CLUSTER', 'MEET', '127.0.0.1', primary.port, busPort!);

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect } from '@jest/globals';
 import { MovableClock } from '../../support/movable-clock.js';
 import { startRedisServer } from '../../support/redis-server.js';
@@ -37,6 +38,7 @@ describe('locks on Redis when the clock of the server is set', () => {
     const third = open();
     while (performance.now() - since < 1.5 * LEASE_MS) {
       expect(await third.tryAcquire('a', { backendTimeoutMs: 60_000 })).toBeNull();
+      await sleep(10);
     }
     expect(lock.held).toBe(true);
     expect(await lock.release()).toBe(true);

@@ -6,9 +6,10 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
-import { isLockError, LockManager } from '../../../lib/index.js';
+import { isLockError, LockManager } from '../../../lib/core/index.js';
 import { CLOSE_INHERITED } from '../../support/close-inherited.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
+import { until } from '../../support/until.js';
 import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
 import { createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
@@ -55,7 +56,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const keys = ['e', 'f', 'g'];
     await holder.acquire(keys);
     const through = await startProxy(server);
-    const backend = new ZooKeeperBackend({ connect: getAddress(through), sessionTimeoutMs: 3_000 });
+    const backend = new ZooKeeperBackend({ connect: getAddress(through), sessionTimeoutMs: LONG_SESSION_MS });
     for (const key of keys) {
       const claim = backend.claim({ key, id: `of ${key}`, maxHolders: 1, leaseMs: 1_000 });
       claim.watch!(() => void backend.close());
@@ -75,7 +76,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const others: ZooKeeperBackend[] = [];
     for (let n = 0; n < 5; n += 1) {
       const through = await startProxy(server);
-      const backend = new ZooKeeperBackend({ connect: getAddress(through), sessionTimeoutMs: 3_000 });
+      const backend = new ZooKeeperBackend({ connect: getAddress(through), sessionTimeoutMs: LONG_SESSION_MS });
       await backend.inspect('before');
       through.toServer.blackHole();
       const claim = backend.claim({ key: 'lost', id: `of ${n}`, maxHolders: 1, leaseMs: 1_000 });
@@ -103,7 +104,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const watching = open(server, 10_000);
     const awaited = await watching.acquire('awaited');
     const waiting = manager.acquire('awaited');
-    await sleep(200);
+    await until('the manager waits', async () => (await watching.inspect('awaited')).waiters.length === 1);
     for (let n = 0; n < 3; n += 1) {
       // No lease outlasts a reset that comes just before its renewal.
       while (lock.held && lock.remainingMs < 4_700) await sleep(20);
@@ -165,7 +166,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     );
     await backend.inspect('before');
     await proxies.setMode(proxy, 'blackHole');
-    for (let tries = 0; others.length === 0 && tries < 500; tries += 1) await sleep(20);
+    await until('the driver has closed its socket', () => others.length > 0);
     const answered = await countEchoing(others.slice(0, 3), 40);
     others.forEach((other) => other.destroy());
     echo.stop();
@@ -181,7 +182,7 @@ const scenarios: Readonly<Record<string, (server: string) => Promise<unknown>>> 
     const backend = new ZooKeeperBackend({ connect: server, sessionTimeoutMs: 3_000 });
     for (let times = 0; times < 3; times += 1) {
       await backend.inspect('before');
-      for (const until = performance.now() + 2_400; performance.now() < until;);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_400);
       await sleep(5);
       for (let n = 0; n < 3; n += 1) others.push(connect(echo.port, '127.0.0.1'));
       await sleep(1_500);

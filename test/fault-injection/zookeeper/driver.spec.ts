@@ -75,7 +75,7 @@ async function run(name: string, server: string) {
   let errors = '';
   child.on('message', (message) => (result = (message as { result: unknown }).result));
   child.stderr!.on('data', (text) => (errors += String(text)));
-  const hung = setTimeout(() => child.kill('SIGKILL'), 120_000);
+  const hung = setTimeout(() => child.kill('SIGKILL'), 100_000);
   const [code, signal] = (await once(child, 'close')) as [number | null, NodeJS.Signals | null];
   clearTimeout(hung);
   return { code, signal, result, errors };

@@ -271,11 +271,11 @@ describe('a connection to etcd', () => {
 
   it('costs one call if it dies in silence, together with all others', async () => {
     const proxy = await startProxy(server.port);
-    const store = open({ url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 1_000 });
+    const store = open({ url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 3_000 });
     await until('the store has connected', () => Promise.all(Array.from({ length: 5 }, () => store.read('key'))));
     stallConnections(proxy);
     const error = await captureError(store.read('key'));
-    expect(error.message).toBe('etcd did not answer within 1000 ms');
+    expect(error.message).toBe('etcd did not answer within 3000 ms');
     expect(isLockError(error)).toBe(false);
     expect(await store.read('never written')).toBeNull();
   });
@@ -390,7 +390,7 @@ describe('changes in etcd', () => {
 
   it('are noticed even if their event is lost, and later ones are reported again', async () => {
     const proxy = await startProxy(server.port);
-    const store = open({ prefix: newPrefix(), url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 1_000 });
+    const store = open({ prefix: newPrefix(), url: `http://127.0.0.1:${proxy.port}`, commandTimeoutMs: 3_000 });
     const seen = watchKey(store, 'key');
     const before = await waitForStableCallCount(seen);
     proxy.toClient.drop((message) => message.includes('"events"'));

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import { describe, expect, jest } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, jest } from '@jest/globals';
 import { type Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { LockConfigError } from '../../../lib/index.js';
@@ -12,6 +12,15 @@ const CLIENTS: Record<string, (url: string) => RedisConnection> = {
   ioredis: (url) => ({ url }),
   'node-redis': (url) => ({ client: createClient({ url }) }),
 };
+
+// ioredis warns on the console if a user lacks the permission for INFO. The ACL in the documentation grants it. The
+// tests of this file run concurrently, so they share one spy.
+const consoleWarnings: unknown[] = [];
+beforeAll(() => void jest.spyOn(console, 'warn').mockImplementation((text) => void consoleWarnings.push(text)));
+afterAll(() => {
+  jest.restoreAllMocks();
+  for (const text of consoleWarnings) expect(text).toMatch(/^Skipping the ready check because INFO command fails/);
+});
 
 describe.each(Object.entries(CLIENTS))('the Redis backend with %s', (_name, connectTo) => {
   it('names each missing permission in a warning when it connects', async (redis) => {

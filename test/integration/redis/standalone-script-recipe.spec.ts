@@ -26,7 +26,7 @@ it('the standalone script and a locked method exclude each other, and the script
   class AppModule {}
 
   const args = ['--import', './test/support/typescript.mjs', 'docs/snippets/standalone-script/reindex.mjs'];
-  const options = { cwd: ROOT, env: { ...process.env, REDIS_URL: redis.url }, timeout: 300_000 };
+  const options = { cwd: ROOT, env: { ...process.env, REDIS_URL: redis.url }, timeout: 100_000 };
   try {
     await withApplication(AppModule, async (app) => {
       const search = app.get(SearchService);
