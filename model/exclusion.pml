@@ -6,7 +6,7 @@
  * loses any request that may be repeated. A process may stop at any step, for a while or for good. The clocks agree
  * only on their speed, to one tick in a lease. The writes under the lock are in fencing.pml.
  *
- * A model that cannot fail shows nothing. So each of these mistakes, given as -D, must be found (test/model):
+ * A model that cannot fail shows nothing. So each of these mistakes, given as -D, must be found by models.spec.ts:
  * LEASE_FROM_REPLY, NO_MARGIN, HAND_OFF_LEASE_FROM_ARRIVAL, HAND_OFF_OF_AN_EARLIER_STAY, RELEASE_OF_ANOTHER_CLAIM, and
  * with ALIVE HAND_OFF_TO_A_DEAD_PROCESS.
  */

@@ -6,7 +6,7 @@
  * act as holders for any time. A write may be under way for any time, while its process goes on and hands the key to
  * its next caller. Mutual exclusion is in exclusion.pml.
  *
- * A model that cannot fail shows nothing. So each of these mistakes, given as -D, must be found (test/model):
+ * A model that cannot fail shows nothing. So each of these mistakes, given as -D, must be found by models.spec.ts:
  * NO_FENCING, COUNTER_RESET, FENCE_FOR_WRITES_ONLY, HANDED_OVER_WITH_ITS_TOKEN.
  */
 

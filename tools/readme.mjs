@@ -111,8 +111,8 @@ function findNextLine(index) {
 
 /** Returns the lines of the block that shows a file. */
 function readBlock(path) {
-  if (!/^(sample|docs\/snippets|test\/package\/migration)\//.test(path) || path.includes('..'))
-    throw new Error(`${path}: CI runs only the files in sample/, docs/snippets/ and test/package/migration/`);
+  if (!/^(sample|docs\/snippets|test\/compat\/packages\/migration)\//.test(path) || path.includes('..'))
+    throw new Error(`${path}: CI runs only the files in sample/, docs/snippets/ and test/compat/packages/migration/`);
   if (!existsSync(join(root, path))) throw new Error(`${path}: there is no such file`);
   return [`// ${basename(path)}`, ...readFileSync(join(root, path), 'utf8').trimEnd().split('\n')];
 }

@@ -2,6 +2,7 @@
 // tools/setup.mjs does that.
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, realpathSync } from 'node:fs';
+import { homedir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 
 // This is the first module that every command loads, and the next statement already needs a recent version.
@@ -12,13 +13,29 @@ if (process.versions.node.localeCompare('20.19', 'en', { numeric: true }) < 0) {
 
 export const ROOT = dirname(import.meta.dirname);
 
-/** The folder for everything that the set-up downloads or creates. `npm ci` removes it. */
+/** The folder for the state of the set-up in this clone. `npm ci` removes it. */
 export const SETUP_FOLDER = join(ROOT, 'node_modules/.cache/setup');
+
+/** The folder for what the set-up and the tests download or compile. All clones share it, and it is safe to delete. */
+export const CACHE_FOLDER = join(
+  process.env.XDG_CACHE_HOME || join(homedir(), '.cache'),
+  'nestjs-locked',
+  `${process.platform}-${process.arch}`,
+);
+
+/** The versions of the programs that the set-up downloads. */
+export const ETCD_VERSION = '3.5.16';
+export const MONGODB_VERSION = '8.3.7';
+export const MYSQL_VERSION = '8.4.2';
+export const SQLITE_NODE_VERSION = '24.24.0';
 
 /**
  * The folder of a second Node.js, for the tests of `node:sqlite` when the running version does not have that module.
  */
-export const SQLITE_NODE_FOLDER = join(SETUP_FOLDER, 'node-with-sqlite');
+export const SQLITE_NODE_FOLDER = join(CACHE_FOLDER, `node-${SQLITE_NODE_VERSION}`);
+
+/** The folder with the files of the etcd package of Debian 13. Debian 12 and conda-forge have only etcd 3.4. */
+export const ETCD_FOLDER = join(CACHE_FOLDER, `etcd-${ETCD_VERSION}`);
 
 /** The output of a failed compilation of the ZooKeeper driver. While this file exists, the set-up does not retry. */
 export const DRIVER_FAILURE_LOG = join(SETUP_FOLDER, `zookeeper-driver-${process.version}.log`);
@@ -31,6 +48,9 @@ export const zooKeeperClassPath =
 export const isCi = !['', '0', 'false'].includes(process.env.CI ?? '');
 
 // The names of the requirements that the set-up treats specially.
+export const ETCD = 'etcd 3.5 or newer';
+export const MONGODB = `MongoDB ${MONGODB_VERSION}`;
+export const MYSQL = `MySQL ${MYSQL_VERSION}`;
 export const SQLITE_NODE = 'Node.js with node:sqlite';
 export const ZOOKEEPER_DRIVER = 'the native ZooKeeper driver';
 export const ZOOKEEPER_SERVER = 'ZooKeeper 3.6 or newer with Java';
@@ -42,7 +62,7 @@ export const ZOOKEEPER_SERVER = 'ZooKeeper 3.6 or newer with Java';
 const REQUIREMENTS = {
   bash: { isMet: () => hasPrograms('bash'), apt: ['bash'], hint: 'On Windows, run the tests in WSL.' },
   'Redis 7 or newer': {
-    isMet: () => readMajorVersion('redis-server') >= 7,
+    isMet: () => hasVersion('redis-server', '7.0'),
     apt: ['redis-server'],
     brew: ['redis'],
     hint: 'Debian 12 and Ubuntu 24.04 are the first releases that have Redis 7.',
@@ -63,7 +83,13 @@ const REQUIREMENTS = {
   'a C compiler': { isMet: () => hasPrograms('cc'), apt: ['g++'] },
   [SQLITE_NODE]: { isMet: () => findNodeWithSqlite() !== undefined, hint: 'Use Node.js 22.13 or newer.' },
   MariaDB: { isMet: () => hasPrograms('mariadbd'), apt: ['mariadb-server'], brew: ['mariadb'] },
-  etcd: { isMet: () => hasPrograms('etcd'), apt: ['etcd-server'], brew: ['etcd'] },
+  [ETCD]: {
+    isMet: () => hasVersion('etcd', '3.5'),
+    brew: ['etcd'],
+    hint: 'On Debian, the set-up downloads etcd. On other systems, put etcd 3.5 or newer on the PATH.',
+  },
+  [MONGODB]: { isMet: () => existsSync(getCondaFolder('mongodb', MONGODB_VERSION)) },
+  [MYSQL]: { isMet: () => existsSync(getCondaFolder('mysql-server', MYSQL_VERSION)) },
   PgBouncer: { isMet: () => hasPrograms('pgbouncer'), apt: ['pgbouncer'], brew: ['pgbouncer'] },
   nginx: { isMet: () => hasPrograms('nginx'), apt: ['nginx-light'], brew: ['nginx'] },
   Prometheus: { isMet: () => hasPrograms('prometheus'), apt: ['prometheus'], brew: ['prometheus'] },
@@ -74,11 +100,11 @@ const REQUIREMENTS = {
   micromamba: {
     isMet: () => hasPrograms('micromamba'),
     brew: ['micromamba'],
-    hint: 'The tests use micromamba to get MongoDB, actionlint and other versions of the servers from conda-forge.',
+    hint: 'The tests use micromamba to get MongoDB, MySQL, actionlint and other versions of the servers from conda-forge.',
   },
 };
 
-/** The requirements of `npm run test:all`. */
+/** The requirements of all tests. */
 export const ALL_REQUIREMENTS = Object.keys(REQUIREMENTS);
 
 /** The requirements of the jest projects of `npm test` that need a server. */
@@ -125,6 +151,11 @@ export function requireNodeWithSqlite() {
   return path;
 }
 
+/** Returns the folder of a conda-forge package, which exists as soon as the package is completely installed. */
+export function getCondaFolder(name, version) {
+  return join(CACHE_FOLDER, `${name}-${version}`);
+}
+
 /** Returns whether all of these programs are installed. */
 export function hasPrograms(...names) {
   return names.every((name) => findProgram(name) !== undefined);
@@ -139,7 +170,12 @@ function findProgram(name) {
     pgbouncer: ['/usr/sbin'],
     nginx: ['/usr/sbin'],
   };
-  const folders = [...(process.env.PATH ?? '').split(delimiter), ...(otherFolders[name] ?? [])];
+  // The downloaded etcd comes first, because the one on the PATH may be too old.
+  const folders = [
+    join(ETCD_FOLDER, 'usr/bin'),
+    ...(process.env.PATH ?? '').split(delimiter),
+    ...(otherFolders[name] ?? []),
+  ];
   const path = folders.map((folder) => join(folder, name)).find((candidate) => existsSync(candidate));
   // PostgreSQL's initdb is beside the real file. Other programs, such as redis-server, depend on the name of their
   // link.
@@ -156,16 +192,17 @@ function listPostgresFolders() {
   );
 }
 
-/** Returns the major version that a program reports, or 0 if the program is not installed. */
-function readMajorVersion(name) {
+/** Returns whether a program is installed, and reports this version or a newer one. */
+function hasVersion(name, oldest) {
   const path = findProgram(name);
-  if (path === undefined) return 0;
+  if (path === undefined) return false;
   const { stdout } = spawnSync(path, ['--version'], { encoding: 'utf8' });
-  return Number(/(\d+)\.\d+/.exec(stdout ?? '')?.[1] ?? 0);
+  const [version = '0'] = /\d+\.\d+/.exec(stdout ?? '') ?? [];
+  return version.localeCompare(oldest, 'en', { numeric: true }) >= 0;
 }
 
 function hasPostgres() {
-  if (readMajorVersion('postgres') < 14) return false;
+  if (!hasVersion('postgres', '14.0')) return false;
   // PostgreSQL refuses to run as root, so root starts it as the user that the Debian package creates.
   return process.getuid?.() !== 0 || succeeds('/usr/bin/id', 'postgres');
 }

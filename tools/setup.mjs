@@ -3,26 +3,36 @@
 //   node tools/setup.mjs packages    the npm packages
 //   node tools/setup.mjs zookeeper   also ZooKeeper and its native driver
 //   node tools/setup.mjs test        also the servers of "npm test"
-//   node tools/setup.mjs all         also the servers and programs of "npm run test:all"
+//   node tools/setup.mjs all         also the servers and programs of all other tests
 //
 // Only root on Debian or Ubuntu gets system packages installed. A missing server is an error only in CI.
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
+import { installFromCondaForge } from './conda-forge.mjs';
 import {
   ALL_REQUIREMENTS,
+  CACHE_FOLDER,
   describeInstallation,
   DRIVER_FAILURE_LOG,
+  ETCD,
+  ETCD_FOLDER,
+  ETCD_VERSION,
   findMissing,
   hasPrograms,
   isCi,
   listPackages,
+  MONGODB,
+  MONGODB_VERSION,
+  MYSQL,
+  MYSQL_VERSION,
   PROJECT_REQUIREMENTS,
   ROOT,
   SETUP_FOLDER,
   SQLITE_NODE,
   SQLITE_NODE_FOLDER,
+  SQLITE_NODE_VERSION,
   ZOOKEEPER_DRIVER,
   ZOOKEEPER_SERVER,
 } from './requirements.mjs';
@@ -48,7 +58,9 @@ if (!Object.hasOwn(TARGETS, target)) {
 const required = TARGETS[target];
 const [hasPackages] = await Promise.all([installNpmPackages(), installSystemPackages(findMissing(required))]);
 if (!hasPackages) process.exit(1);
-await Promise.all([compileZooKeeperDriver(), installNodeWithSqlite()]);
+await Promise.all([installZooKeeperDriver(), installNodeWithSqlite(), downloadEtcd()]);
+installCondaServer(MONGODB, 'mongodb', MONGODB_VERSION);
+installCondaServer(MYSQL, 'mysql-server', MYSQL_VERSION);
 
 const missing = findMissing(required);
 if (missing.length > 0) {
@@ -94,22 +106,84 @@ function isDebianPackageInstalled(name) {
   return stdout === 'installed';
 }
 
-async function compileZooKeeperDriver() {
+/** Compiles the native part of the driver, or copies it from the cache if another clone has compiled it. */
+async function installZooKeeperDriver() {
   if (!isRequiredAndMissing(ZOOKEEPER_DRIVER) || existsSync(DRIVER_FAILURE_LOG)) return;
+  const driver = join(ROOT, 'node_modules/zookeeper');
+  const { version } = JSON.parse(readFileSync(join(driver, 'package.json'), 'utf8'));
+  const cached = join(CACHE_FOLDER, `zookeeper-driver-${version}-node-${process.version}`);
+  const binary = 'build/Release/zookeeper.node';
+  if (existsSync(cached)) cpSync(join(cached, binary), join(driver, binary));
+  if (!isRequiredAndMissing(ZOOKEEPER_DRIVER)) return;
   if (!hasPrograms('python3', 'make', 'g++') || isRequiredAndMissing(ZOOKEEPER_SERVER)) return;
   const command = 'npm rebuild zookeeper --foreground-scripts --ignore-scripts=false';
   const parallel = { JOBS: 'max', MAKEFLAGS: `-j${availableParallelism()}` };
   const { isSuccess, output } = await runStep('compiling the ZooKeeper driver', command, parallel);
-  if (!isSuccess) writeFileSync(DRIVER_FAILURE_LOG, output);
+  if (!isSuccess) return writeFileSync(DRIVER_FAILURE_LOG, output);
+  await addToCache(cached, (folder) => {
+    cpSync(join(driver, binary), join(folder, binary));
+    return true;
+  });
 }
 
 async function installNodeWithSqlite() {
   if (!isRequiredAndMissing(SQLITE_NODE)) return;
-  mkdirSync(SQLITE_NODE_FOLDER, { recursive: true });
   // The npm packages with these names contain the Node.js binaries.
-  const name = `node@npm:node-${process.platform}-${process.arch}@24`;
-  const command = `npm install --prefix="${SQLITE_NODE_FOLDER}" --no-save ${NPM_OPTIONS} ${name}`;
-  await runStep('installing Node.js 24 for the tests on SQLite', command);
+  const name = `node@npm:node-${process.platform}-${process.arch}@${SQLITE_NODE_VERSION}`;
+  await addToCache(SQLITE_NODE_FOLDER, async (folder) => {
+    const command = `npm install --prefix="${folder}" --no-save ${NPM_OPTIONS} ${name}`;
+    return (await runStep(`installing Node.js ${SQLITE_NODE_VERSION} for the tests on SQLite`, command)).isSuccess;
+  });
+}
+
+/**
+ * Unpacks the etcd of Debian 13 from the Debian mirror of this machine. apt checks the signature of the package. It
+ * works with its own lists here, so this needs no root and changes nothing on the system.
+ */
+async function downloadEtcd() {
+  if (!isRequiredAndMissing(ETCD) || !hasPrograms('apt-get')) return;
+  const query = ['indextargets', '--no-release-info', '--format', '$(REPO_URI)'];
+  const mirror = /^\S+\/debian\/$/m.exec(spawnSync('apt-get', query, { encoding: 'utf8' }).stdout)?.[0];
+  if (mirror === undefined) return;
+  await addToCache(ETCD_FOLDER, async (folder) => {
+    const state = join(folder, 'apt');
+    mkdirSync(join(state, 'lists/partial'), { recursive: true });
+    const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg';
+    writeFileSync(join(state, 'sources.list'), `deb [signed-by=${keyring}] ${mirror} trixie main\n`);
+    const apt =
+      'apt-get -o Dir::Etc::SourceList="$STATE/sources.list" -o Dir::Etc::SourceParts=- -o Dir::Cache="$STATE" ' +
+      '-o Dir::State::Lists="$STATE/lists" -o Dir::State::Status=/dev/null';
+    const download = `${apt} download 'etcd-server=${ETCD_VERSION}-*'`;
+    const command = `cd "$STATE" && ${apt} update && ${download} && dpkg-deb --extract *.deb ..`;
+    const { isSuccess } = await runStep(`downloading etcd ${ETCD_VERSION}`, command, { STATE: state });
+    rmSync(state, { recursive: true });
+    return isSuccess;
+  });
+}
+
+function installCondaServer(requirement, name, version) {
+  if (!isRequiredAndMissing(requirement) || !hasPrograms('micromamba')) return;
+  console.error(`setup: installing ${requirement}`);
+  try {
+    installFromCondaForge(name, version);
+  } catch (error) {
+    // The end of the set-up reports the server as missing.
+    console.error(`setup: ${error.message}`);
+  }
+}
+
+/**
+ * Lets `fill` write into a temporary folder, and renames that folder to `target` if `fill` returns true. The cache
+ * therefore has no incomplete entries, even if the set-up is interrupted or runs in two clones at once.
+ */
+async function addToCache(target, fill) {
+  mkdirSync(CACHE_FOLDER, { recursive: true });
+  const folder = mkdtempSync(`${target}-partial-`);
+  try {
+    if ((await fill(folder)) && !existsSync(target)) renameSync(folder, target);
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
 }
 
 /** Runs a shell command, and resolves to its success and its output. Prints its output only if it fails. */

@@ -11,10 +11,10 @@ permissions:
   contents: read
 
 jobs:
-  all:
-    name: All checks and tests
+  gate:
+    name: Checks and tests
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 40
     # The tests run as root on Debian 12, so they install the server versions that docs/versions.md lists.
     container:
       image: node:20-bookworm
@@ -24,6 +24,12 @@ jobs:
       # The workspace belongs to another user than the container's root, so git would refuse to read it.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.npm
+            ~/.cache/nestjs-locked
+          key: gate-${{ hashFiles('package-lock.json', 'tools/requirements.mjs') }}
       - run: bash .ci/run
 
   first-run:

@@ -1,5 +1,6 @@
 import { startMariaDb } from '../../test/support/mariadb-server.js';
-import { MONGODB_VERSION, startMongoDb } from '../../test/support/mongodb-server.js';
+import { startMongoDb } from '../../test/support/mongodb-server.js';
+import { MONGODB_VERSION } from '../../tools/requirements.mjs';
 import { startPostgres } from '../../test/support/postgres-server.js';
 import { createHttpSection } from '../http/create-http-section.js';
 import { measureApplications } from '../http/measure-applications.js';

@@ -27,7 +27,7 @@ import { ROOT } from '../support/source.js';
 import type { TestServer } from '../support/test-server.js';
 import { until } from '../support/until.js';
 import { startZooKeeperServer } from '../support/zookeeper-server.js';
-import { Installation, pack } from './installation.js';
+import { Installation, pack } from '../support/installation.js';
 
 /** Each form of a password contains `hunter2`, and every output is checked for that text. */
 const PASSWORD = 'hunter2/@:#';

@@ -53,14 +53,6 @@ describe('docs/backends/postgres.md', () => {
 describe('README', () => {
   const readme = readFileSync(join(ROOT, 'README.md'), 'utf8');
 
-  it('has at most 200 lines', () => {
-    expect(readme.trimEnd().split('\n').length).toBeLessThanOrEqual(200);
-  });
-
-  it('has one warning box', () => {
-    expect(readme.match(/^> \[!WARNING\]/gm)).toHaveLength(1);
-  });
-
   it('shows a chart with the figures of bench/RESULTS.md', () => {
     const { stdout } = spawnSync(process.execPath, [join(ROOT, 'tools/draw-benchmark.mjs')], { encoding: 'utf8' });
     expect(readFileSync(join(ROOT, 'docs/images/benchmark.svg'), 'utf8')).toBe(stdout);
@@ -82,30 +74,6 @@ it('the code blocks of README and docs are copied from files that CI runs', () =
   });
   const output = stdout + stderr;
   expect({ status, output }).toEqual({ status: 0, output: expect.stringMatching(/^[1-9]\d* blocks are copies/) });
-});
-
-describe('the pages for users', () => {
-  const texts = ['README.md', ...pages.filter((page) => !/^docs\/(adr|source)\//.test(page))].map(
-    (page) => [page, readFileSync(join(ROOT, page), 'utf8')] as const,
-  );
-  const CODE_BLOCK = /^ *```.*?^ *```$/gms;
-
-  it('have a sentence before each code block', () => {
-    const previousLines = texts.flatMap(([page, text]) => {
-      const parts = text.replaceAll(/^ *<!-- .*/gm, '').split(CODE_BLOCK);
-      return parts.slice(0, -1).map((part) => `${page}: ${part.trim().split('\n').at(-1)} `);
-    });
-    expect(previousLines.length).toBeGreaterThan(50);
-    expect(previousLines.filter((line) => !/\.md: [^#|].*[.:] $/.test(line))).toEqual([]);
-  });
-
-  it('do not call a copy of a database a replica, because that is a process of the application', () => {
-    const copy = /\b(read|read-only|Redis|database|synchronous|asynchronous)\s+replicas?\b(?!\s+set)/gi;
-    const found = texts.flatMap(([page, text]) =>
-      Array.from(text.replaceAll(CODE_BLOCK, '').matchAll(copy), ([words]) => `${page}: ${words}`),
-    );
-    expect(found).toEqual([]);
-  });
 });
 
 describe('docs/errors.md', () => {

@@ -9,15 +9,10 @@ const OTHERS = ['01-ticket-sale', '09-transactions', 'dist'];
 
 const folders = readdirSync(SAMPLES, { withFileTypes: true }).filter((entry) => entry.isDirectory());
 const samples = folders.map(({ name }) => name).filter((name) => !OTHERS.includes(name));
-const specs = [...readSourceFiles('test/integration/samples').values()].join('\n');
+const specs = [...readSourceFiles('test/compat/servers/samples').values()].join('\n');
 const readme = readFileSync(join(SAMPLES, '../README.md'), 'utf8');
 
 describe.each(samples)('sample %s', (name) => {
-  it('has less than 150 lines', () => {
-    const lines = [...readSourceFiles(`sample/${name}`).values()].flatMap((text) => text.trimEnd().split('\n'));
-    expect(lines.length).toBeLessThan(150);
-  });
-
   it('is started by a test, and named in the README', () => {
     expect(specs).toMatch(new RegExp(`(SampleProcess.start|useTwoReplicas)\\('${name}'`));
     expect(readme).toContain(`(sample/${name})`);

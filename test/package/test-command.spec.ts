@@ -6,6 +6,8 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { requireProgram } from '../../tools/requirements.mjs';
 import { ROOT } from '../support/source.js';
 
+const JEST = join(ROOT, 'node_modules/jest/bin/jest.js');
+
 describe('npm test with only Node.js, npm and a shell on the PATH', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-path-'));
   beforeAll(() => {
@@ -16,7 +18,7 @@ describe('npm test with only Node.js, npm and a shell on the PATH', () => {
 
   function runNpmTest(ci: string, ...args: string[]): { status: number | null; output: string } {
     const env = { PATH: folder, HOME: folder, CI: ci };
-    const options = { cwd: ROOT, env, encoding: 'utf8', timeout: 540_000 } as const;
+    const options = { cwd: ROOT, env, encoding: 'utf8', timeout: 100_000 } as const;
     const { status, stdout, stderr } = spawnSync('npm', ['test', '--', ...args], options);
     return { status, output: stdout + stderr };
   }
@@ -43,9 +45,15 @@ describe('npm test with only Node.js, npm and a shell on the PATH', () => {
   });
 });
 
-it('each spec file belongs to a jest project, because jest would silently ignore the others', () => {
-  const args = ['node_modules/jest/bin/jest.js', '--config', 'jest.all.config.js', '--listTests'];
-  const listed = execFileSync(process.execPath, args, { cwd: ROOT, encoding: 'utf8' }).trim().split('\n');
+it('each spec file belongs to exactly one test command, because jest would silently ignore the others', () => {
+  const configs = [
+    'jest.config.js',
+    ...['integration', 'stress', 'compat'].map((name) => `test/jest.${name}.config.js`),
+  ];
+  const listed = configs.flatMap((config) => {
+    const options = { cwd: ROOT, env: { ...process.env, CI: 'true' }, encoding: 'utf8' } as const;
+    return execFileSync(process.execPath, [JEST, '--config', config, '--listTests'], options).trim().split('\n');
+  });
   const specs = readdirSync(join(ROOT, 'test'), { recursive: true, encoding: 'utf8' }).filter((path) =>
     /\.(spec|test)\.[^./]+$/.test(path),
   );

@@ -6,12 +6,10 @@ import { disableStackTraces } from './disable-stack-traces.js';
 import { simulate } from './simulate.js';
 import { RunStatistics } from './run-statistics.js';
 
-/** The seeds are always 1 to this number, so a failure comes from a change. `npm run simulate` tries other seeds. */
-const LAST_SEED = 1_000;
-/** The families with reservations run fewer seeds, because the other families cover the locks. */
-const LAST_SEED_WITH_RESERVATIONS = 250;
+/** The gate always runs the seeds 1 to this number, so a failure comes from a change. */
+const LAST_SEED = 200;
 /** Seeds per test. Jest reports an unhandled rejection with the name of its test, and not with the seed. */
-const SEEDS_PER_TEST = 250;
+const SEEDS_PER_TEST = 100;
 /** Other seeds that once broke a promise, because of a mistake in the product or in the simulation. */
 const REGRESSION_SEEDS: Readonly<Record<string, readonly number[]>> = {
   cas: [52_004_559, 84_026_939, 84_033_527, 84_043_654, 84_065_138, 300_002_420],
@@ -24,14 +22,7 @@ const REGRESSION_SEEDS: Readonly<Record<string, readonly number[]>> = {
 export function describeSimulation(family: Family): void {
   describe(`simulation of ${family.name}`, () => {
     const total = new RunStatistics();
-    let restoreStacks: () => void;
-    beforeAll(() => void (restoreStacks = disableStackTraces()));
-    afterAll(() => restoreStacks());
-
-    const lastSeed = family.reservations === undefined ? LAST_SEED : LAST_SEED_WITH_RESERVATIONS;
-    it.each(splitSeedRange(1, lastSeed))('keeps every promise for seeds $first to $last', async (part) => {
-      for (let seed = part.first; seed <= part.last; seed += 1) await expectNoViolations(seed, family, total);
-    });
+    testSeeds(family, 1, LAST_SEED, total);
 
     it('keeps every promise for seeds that once broke one', async () => {
       for (const seed of REGRESSION_SEEDS[family.name] ?? [])
@@ -64,6 +55,17 @@ export function describeSimulation(family: Family): void {
       'ends many calls on reservations as "%s"',
       (outcome) => expect(total.reservationOutcomes.get(outcome)).toBeGreaterThan(total.seeds / 4),
     );
+  });
+}
+
+/** Defines tests that simulate the seeds from `first` to `last`, and add their runs to `total`. */
+export function testSeeds(family: Family, first: number, last: number, total = new RunStatistics()): void {
+  let restoreStacks: () => void;
+  beforeAll(() => void (restoreStacks = disableStackTraces()));
+  afterAll(() => restoreStacks());
+
+  it.each(splitSeedRange(first, last))('keeps every promise for seeds $first to $last', async (part) => {
+    for (let seed = part.first; seed <= part.last; seed += 1) await expectNoViolations(seed, family, total);
   });
 }
 

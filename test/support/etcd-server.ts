@@ -21,11 +21,16 @@ interface Member {
  * Starts an etcd server on free loopback ports. With `tls`, it uses TLS and requires a client certificate.
  *
  * @param flags Further command-line options, without their dashes.
+ * @param program The path of another version of etcd.
  */
-export function startEtcd(tls?: EtcdFiles, flags: Readonly<Record<string, string>> = {}): Promise<EtcdServer> {
+export function startEtcd(
+  tls?: EtcdFiles,
+  flags: Readonly<Record<string, string>> = {},
+  program?: string,
+): Promise<EtcdServer> {
   return startWithRetry(async () => {
     const member = await createMember('one');
-    return new EtcdServer(member, [member], tls, flags);
+    return new EtcdServer(member, [member], tls, flags, program);
   });
 }
 
@@ -47,13 +52,13 @@ export async function startEtcdCluster(): Promise<readonly EtcdServer[]> {
 
 export class EtcdServer extends TestServer {
   readonly url: string;
-  private readonly program = requireProgram('etcd');
 
   constructor(
     private readonly member: Member,
     private readonly cluster: readonly Member[],
     private readonly tls?: EtcdFiles,
     private readonly flags: Readonly<Record<string, string>> = {},
+    private readonly program = requireProgram('etcd'),
   ) {
     super('etcd');
     this.url = `${tls === undefined ? 'http' : 'https'}://127.0.0.1:${member.port}`;

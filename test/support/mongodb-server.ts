@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Db, MongoClient } from 'mongodb';
-import { installFromCondaForge } from './conda-forge.js';
+import { installFromCondaForge } from '../../tools/conda-forge.mjs';
+import { MONGODB_VERSION } from '../../tools/requirements.mjs';
 import { findFreePort } from './free-port.js';
 import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 import { until } from './until.js';
 
-export const MONGODB_VERSION = '8.3.7';
 export const REPLICA_SET_NAME = 'rs';
 
 export interface MongoDbOptions {

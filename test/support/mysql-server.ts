@@ -1,12 +1,23 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { createConnection, type RowDataPacket } from 'mysql2/promise';
+import { installFromCondaForge } from '../../tools/conda-forge.mjs';
+import { MYSQL_VERSION } from '../../tools/requirements.mjs';
 import { findFreePort } from './free-port.js';
 import { createInitialData } from './initial-data.js';
 import { type ServerCommand, TestServer, startWithRetry } from './test-server.js';
 
-/** Starts this `mysqld` on a free loopback port, with a user `root` without a password and a database `test`. */
-export function startMySql(program: string): Promise<MySqlServer> {
+/**
+ * Starts MySQL on a free loopback port, with a user `root` without a password and a database `test`.
+ *
+ * @param version A version that conda-forge has.
+ */
+export function startMySql(version = MYSQL_VERSION): Promise<MySqlServer> {
+  // Before MySQL 8, the server was in the same package as the client.
+  const program = join(
+    installFromCondaForge(version.startsWith('5.') ? 'mysql' : 'mysql-server', version),
+    'bin/mysqld',
+  );
   return startWithRetry(async () => new MySqlServer(await findFreePort(), program));
 }
 

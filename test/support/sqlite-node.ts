@@ -1,8 +1,10 @@
-import { spawn } from 'node:child_process';
-import { join } from 'node:path';
-import { text } from 'node:stream/consumers';
+import { execFile } from 'node:child_process';
+import { join, relative, sep } from 'node:path';
+import { promisify } from 'node:util';
 import { describe, expect, it } from '@jest/globals';
 import { requireNodeWithSqlite } from '../../tools/requirements.mjs';
+import { COMMAND_TIMEOUT_MS } from './command-timeout.js';
+import { ROOT } from './source.js';
 
 const JEST = ['--experimental-vm-modules', '--disable-warning=ExperimentalWarning', 'node_modules/jest/bin/jest.js'];
 
@@ -16,9 +18,13 @@ export function describeWithSqlite(specFile: string, name: string, define: () =>
     return;
   }
   it(`${name}: passes with a Node that has node:sqlite`, async () => {
-    const args = [...JEST, '--config', 'jest.all.config.js', '--runTestsByPath', specFile];
-    const child = spawn(requireNodeWithSqlite(), args, { cwd: join(import.meta.dirname, '../..'), timeout: 540_000 });
-    const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
-    expect(stdout + stderr).toMatch(/^Tests: +(\d+) passed, \1 total$/m);
+    // The folder in `test` has the name of the test command that runs the file.
+    const [command] = relative(join(ROOT, 'test'), specFile).split(sep);
+    const args = [...JEST, '--config', `test/jest.${command}.config.js`, '--runInBand', '--runTestsByPath', specFile];
+    const { stderr } = await promisify(execFile)(requireNodeWithSqlite(), args, {
+      cwd: ROOT,
+      timeout: COMMAND_TIMEOUT_MS,
+    });
+    expect(stderr).toMatch(/^Tests: +(\d+) passed, \1 total$/m);
   });
 }

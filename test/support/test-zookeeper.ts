@@ -1,6 +1,7 @@
 import { afterAll, beforeAll } from '@jest/globals';
-import { LockManager, type LockManagerOptions } from '../../lib/core/index.js';
+import { type Lock, LockManager, type LockManagerOptions } from '../../lib/core/index.js';
 import { ZooKeeperBackend, type ZooKeeperBackendOptions } from '../../lib/backends/zookeeper/index.js';
+import { until } from './until.js';
 import { startZooKeeperServer, type ZooKeeperServer, type ZooKeeperServerOptions } from './zookeeper-server.js';
 
 type ManagerOptions = Partial<Omit<LockManagerOptions, 'backend'> & ZooKeeperBackendOptions>;
@@ -10,6 +11,13 @@ export function openManager(connect: string, given: ManagerOptions = {}): LockMa
   const { sessionTimeoutMs = 10_000, root, auth, ...options } = given;
   const backend = new ZooKeeperBackend({ connect, sessionTimeoutMs, root, auth });
   return new LockManager({ drainMs: 500, waitMs: 30_000, ...options, backend });
+}
+
+/** Waits until the manager has made `count` more renewals, or until the lock is lost. */
+export async function untilRenewedOrLost(manager: LockManager, lock: Lock, count: number): Promise<void> {
+  let renewals = 0;
+  manager.subscribe(({ type }) => void (renewals += Number(type === 'renewed')));
+  await until(`the lock is renewed ${count} times, or lost`, () => renewals >= count || lock.signal.aborted);
 }
 
 /** A server for the tests of the enclosing `describe`. Its managers are closed after the last test. */

@@ -4,7 +4,7 @@ import { LockConfigError } from '../../lib/core/index.js';
 import { getMetricsApi } from '../../lib/integrations/opentelemetry/get-metrics-api.js';
 import { RedisBackend, type RedisBackendOptions } from '../../lib/backends/redis/index.js';
 
-// These tests use objects with the shape of an old version. test/package/peer-versions.spec.ts installs real ones.
+// These tests use objects with the shape of an old version. test/compat/packages/peer-versions.spec.ts installs real ones.
 
 function expectRefusal(create: () => unknown, advice: string): void {
   expect(create).toThrow(LockConfigError);

@@ -1,5 +1,6 @@
 import type { LockBackend } from '../../core/lock-backend.interface.js';
 import type { Clock } from '../../core/clock.js';
+import type { CaseSelector } from './conformance-selection.interface.js';
 
 /**
  * Describes a backend to the conformance suite. Only `name` and `connect` are required. The other properties have
@@ -51,7 +52,8 @@ export interface BackendFixture {
 
   /**
    * The lease duration of claims that are meant to expire during a case, in milliseconds. It must be several times as
-   * long as a typical call to the store. Default: 500.
+   * long as a typical call to the store. Cases that need a claim to stay alive use four times this duration or more.
+   * Default: 500.
    */
   readonly leaseMs?: number;
 
@@ -92,11 +94,8 @@ export interface BackendFixture {
 
 /** Selects cases that are skipped for a backend, and gives the reason. */
 export interface SkippedTest {
-  /**
-   * The name of one case, or a regular expression that is matched against `<part>: <title>` of each case. The part is
-   * `claims`, `locks` or `load`. At least one case must match. Example: `/^claims: .*notif/`.
-   */
-  readonly test: string | RegExp;
+  /** A tag such as `'notifications'`, or `{ name }` with the full name of a case. At least one case must match. */
+  readonly test: CaseSelector;
   /** The reason for skipping, which the test report shows. It must not be empty. */
   readonly reason: string;
 }

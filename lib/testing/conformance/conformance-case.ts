@@ -1,3 +1,4 @@
+import type { ConformanceTag } from './conformance-selection.interface.js';
 import type { LockTestContext } from './lock-test-context.js';
 
 /** A test of one requirement that every backend must meet. */
@@ -11,6 +12,8 @@ export interface ConformanceCase {
   readonly modes: 'every mutex' | 'custom';
   /** Whether a slow machine can fail the case by letting a short lease expire. See `defineTimingSensitiveCase`. */
   readonly isTimingSensitive?: boolean;
+  /** The tags of the case, apart from those of its part and its mode. See `addTag`. */
+  readonly tags?: readonly ConformanceTag[];
   /** Runs the case. Rejects if the backend does not meet the requirement. */
   run(context: LockTestContext): Promise<void>;
 }
@@ -23,10 +26,8 @@ export function defineMutexCase(name: string, run: ConformanceCase['run']): Conf
 /**
  * Defines a case like `defineMutexCase`, for cases that fail if a short lease expires unexpectedly.
  *
- * No fixed lease duration is both short enough for a fast test and safe on a busy machine, because a correct backend
- * expires the claim of a process that pauses for too long. So the suite measures all delays during the case: pauses of
- * the process, and the durations of backend calls. If the case fails and a delay could be the cause, the suite retries
- * the case with a longer `context.shortLeaseMs`.
+ * A correct backend expires the claim of a process that pauses for too long. So these cases get a longer
+ * `context.shortLeaseMs` than the others, which outlasts the pauses of a busy machine.
  */
 export function defineTimingSensitiveCase(name: string, run: ConformanceCase['run']): ConformanceCase {
   return { name, modes: 'every mutex', isTimingSensitive: true, run };
@@ -40,4 +41,9 @@ export function defineSingleCase(name: string, run: ConformanceCase['run']): Con
 /** Defines a case like `defineTimingSensitiveCase` that runs only once. */
 export function defineTimingSensitiveSingleCase(name: string, run: ConformanceCase['run']): ConformanceCase {
   return { name, modes: 'custom', isTimingSensitive: true, run };
+}
+
+/** Returns the cases with one more tag. */
+export function addTag(tag: ConformanceTag, ...cases: readonly ConformanceCase[]): ConformanceCase[] {
+  return cases.map((each) => ({ ...each, tags: [...(each.tags ?? []), tag] }));
 }

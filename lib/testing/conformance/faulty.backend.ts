@@ -10,7 +10,6 @@ import type {
 } from '../../core/lock-backend.interface.js';
 import { type Clock, systemClock } from '../../core/clock.js';
 import type { RecordStore } from '../../core/record-store.interface.js';
-import type { DelayMeter } from './delay-meter.js';
 import { type FaultPlan, type FaultyCall, noFaults } from './fault-plan.js';
 
 /** The error with which a {@link FaultyBackend} rejects a call. It does not reveal whether the call was executed. */
@@ -24,8 +23,6 @@ export class InjectedFaultError extends Error {
 interface FaultyBackendOptions {
   readonly plan?: FaultPlan;
   readonly clock?: Clock;
-  /** Records the response times of the wrapped backend. Injected delays are not included. */
-  readonly delayMeter?: DelayMeter;
 }
 
 /**
@@ -45,17 +42,15 @@ export class FaultyBackend implements LockBackend {
   /** The log of all calls and notifications, including those without a fault. */
   readonly calls: FaultyCall[] = [];
   private readonly clock: Clock;
-  private readonly delayMeter: DelayMeter | undefined;
 
   constructor(
     private readonly backend: LockBackend,
-    { plan = noFaults, clock = systemClock, delayMeter }: FaultyBackendOptions = {},
+    { plan = noFaults, clock = systemClock }: FaultyBackendOptions = {},
   ) {
     this.name = backend.name;
     this.records = backend.records;
     this.plan = plan;
     this.clock = clock;
-    this.delayMeter = delayMeter;
     const update = backend.updateReservation?.bind(backend);
     if (update !== undefined) {
       this.updateReservation = (request) =>
@@ -134,7 +129,6 @@ export class FaultyBackend implements LockBackend {
       onSent();
       return fault === 'hang' ? hangForever<T>() : Promise.reject(new InjectedFaultError(call));
     }
-    const sentAt = this.clock.now();
     let responses: MaybePromise<T>[];
     try {
       responses = fault === 'duplicate' ? [execute(), execute()] : [execute()];
@@ -142,7 +136,6 @@ export class FaultyBackend implements LockBackend {
       onSent();
     }
     const [response] = await Promise.allSettled(responses);
-    this.delayMeter?.recordSince(sentAt);
     if (typeof fault === 'object' && 'replyDelayMs' in fault) await this.sleep(fault.replyDelayMs);
     if (fault === 'no-reply') return hangForever<T>();
     if (fault === 'lose-reply') throw new InjectedFaultError(call);

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { assertSafe } from './safety-violation.error.js';
 import type { TestContext } from './test-context.js';
 
 /**
@@ -29,14 +28,14 @@ export class GuardedCounter {
 
   /** Asserts that no two callers added at the same time, and that no addition was lost. */
   assertExact(additionCount: number): void {
-    assertSafe(this.maxCallsInFlight <= 1, `${this.maxCallsInFlight} callers added at the same time`);
+    assert.ok(this.maxCallsInFlight <= 1, `${this.maxCallsInFlight} callers added at the same time`);
     assert.equal(this.additionCount, additionCount, 'number of additions');
     assert.equal(this.value, additionCount, 'counter after the additions');
   }
 
   private recordToken(token: bigint): void {
     if (this.lastToken !== undefined)
-      assertSafe(token > this.lastToken, `fencing token ${token} after ${this.lastToken}`);
+      assert.ok(token > this.lastToken, `fencing token ${token} after ${this.lastToken}`);
     this.lastToken = token;
   }
 }

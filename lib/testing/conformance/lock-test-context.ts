@@ -49,7 +49,7 @@ export class LockTestContext extends TestContext {
     plan: FaultPlan = noFaults,
   ): Promise<FaultyProcess> {
     const backend = await this.openClient(options.leaseMs ?? this.stableLeaseMs);
-    const faults = new FaultyBackend(backend, { plan, clock: this.clock, delayMeter: this.delayMeter });
+    const faults = new FaultyBackend(backend, { plan, clock: this.clock });
     const manager = await this.createManager({ ...options, backend: faults });
     const disconnect = async (): Promise<() => Promise<void>> => {
       const previousPlan = faults.plan;

@@ -10,7 +10,6 @@ import { type Timeouts, getTimeouts } from './timeouts.js';
 import { CheckedClaim } from './checked-claim.js';
 import { CheckedReservation, type ReservationSettings } from './checked-reservation.js';
 import type { MutexMode } from './mutex-modes.js';
-import { DelayMeter } from './delay-meter.js';
 
 /** A random prefix for keys and IDs, so that they differ from those of other processes that use the same store. */
 const PROCESS_PREFIX = randomUUID().slice(0, 8);
@@ -36,7 +35,6 @@ export class TestContext implements Timeouts {
   readonly waitTimeoutMs: number;
   readonly caseTimeoutMs: number;
   readonly longLeaseMs: number;
-  readonly delayMeter: DelayMeter;
   protected readonly clock: Clock;
   private readonly namePrefix = `${PROCESS_PREFIX}-${(contextCount += 1)}`;
   private nameCount = 0;
@@ -77,7 +75,6 @@ export class TestContext implements Timeouts {
     this.caseTimeoutMs = caseTimeoutMs;
     this.longLeaseMs = longLeaseMs;
     this.clock = fixture.clock ?? systemClock;
-    this.delayMeter = new DelayMeter(this.clock);
   }
 
   // Time
@@ -302,8 +299,6 @@ export class TestContext implements Timeouts {
       } catch (error) {
         canRetry ||= this.now() - sentAt >= MIN_CALL_TIMEOUT_MS;
         if (!canRetry || failures === 100 || isForcedRelease(error)) throw error;
-      } finally {
-        this.delayMeter.recordSince(sentAt);
       }
       await this.sleep(5);
     }

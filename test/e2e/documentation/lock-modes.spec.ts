@@ -5,7 +5,7 @@ import { WalletsService } from '../../../docs/snippets/lock-modes/wallets.servic
 import { createRootModule } from '../../support/create-root-module.js';
 import { withApplication } from '../../support/documentation.js';
 
-// The semaphore of the page is tested in test/integration/samples/rate-limited-api.spec.ts.
+// The semaphore of the page is tested in test/compat/servers/samples/rate-limited-api.spec.ts.
 describe('docs/lock-modes.md', () => {
   it('lets readers share the lock, and queues a new reader behind waiting writers', async () => {
     await withApplication(createRootModule({ providers: [WalletsService, WalletsRepository] }), async (app) => {

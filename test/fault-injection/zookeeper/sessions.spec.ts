@@ -5,61 +5,11 @@ import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { type DriverHandle, createDriverHandle } from '../../../lib/backends/zookeeper/zookeeper.driver.js';
 import { until } from '../../support/until.js';
-import { ZooKeeperProxies } from '../../support/zookeeper-proxies.js';
 import { readOperation, startZooKeeperProxy } from '../../support/zookeeper-proxy.js';
-import { TestZooKeeper } from '../../support/test-zookeeper.js';
+import { TestZooKeeper, untilRenewedOrLost } from '../../support/test-zookeeper.js';
 
 /** A single attempt may have to connect first, which takes long on a busy machine. */
 const PATIENT = { backendTimeoutMs: 60_000 };
-
-describe('sessions on ZooKeeper with many paths', () => {
-  const zooKeeper = new TestZooKeeper();
-
-  it('are as many as the nodes need, because the end of one with too many nodes is too large a transaction', async () => {
-    const manager = zooKeeper.manager({ sessionTimeoutMs: 30_000, leaseMs: 60_000 });
-    // This lock keeps the first session open. Without any lock, the backend would end all its sessions after 5 s.
-    const firstLock = await manager.acquire('first');
-    // Each byte of such a key takes three bytes in the path.
-    const keys = Array.from({ length: 400 }, (_, n) => `${'é'.repeat(500)}${n}`);
-    const locks = await inBatches(keys, (key) => manager.acquire(key));
-    // The paths have 1.2 MB, and a session may have 0.5 MB.
-    expect(await sessions()).toBeGreaterThanOrEqual(2);
-    expect(await sessions()).toBeLessThanOrEqual(5);
-    await Promise.all(locks.map((lock) => lock.release()));
-    await until('the sessions that are no longer needed have ended', async () => (await sessions()) === 1);
-    expect(await (await manager.acquire('a')).release()).toBe(true);
-    expect(await firstLock.release()).toBe(true);
-  });
-
-  it('are as many as the watches need, so that a client can reconnect and keeps its locks', async () => {
-    const proxies = new ZooKeeperProxies();
-    try {
-      const port = await proxies.open(zooKeeper.server.port);
-      const holder = zooKeeper.manager({ sessionTimeoutMs: 30_000, maxLocalHandOffs: 0 });
-      const manager = zooKeeper.manager({ connect: `127.0.0.1:${port}`, sessionTimeoutMs: 15_000 });
-      const lock = await manager.acquire('held');
-      // The manager watches 1.5 MB of paths, for callers that have timed out.
-      const keys = Array.from({ length: 1_500 }, (_, n) => `${'x'.repeat(950)}${n}`);
-      await inBatches(keys, (key) => holder.acquire(key));
-      await inBatches(keys, (key) => manager.acquire(key, { waitMs: 100 }).catch(() => undefined));
-      await proxies.setMode(port, 'resetConnections');
-      // The first one may have been answered before the cut.
-      let renewals = 0;
-      manager.subscribe(({ type }) => void (renewals += Number(type === 'renewed')));
-      await until('the lock is renewed twice, or lost', () => renewals >= 2 || lock.signal.aborted);
-      expect(lock.held).toBe(true);
-      expect(await lock.release()).toBe(true);
-      await manager.close();
-    } finally {
-      await proxies.stop();
-    }
-  });
-
-  /** Returns the number of open sessions, without the connection of this request. */
-  async function sessions(): Promise<number> {
-    return (await zooKeeper.server.readMetric('zk_num_alive_connections')) - 1;
-  }
-});
 
 describe('a session on ZooKeeper with a long timeout', () => {
   const zooKeeper = new TestZooKeeper();
@@ -83,15 +33,17 @@ describe('a session on ZooKeeper with a long timeout', () => {
 });
 
 describe('sessions on ZooKeeper', () => {
-  // The server grants sessions of 20 ticks at most: 4 s.
-  const zooKeeper = new TestZooKeeper({ tickMs: 200 });
+  // The server grants sessions of 20 ticks at most: 8 s. A lease lasts for half of that.
+  const zooKeeper = new TestZooKeeper({ tickMs: 400 });
 
   it.concurrent('are kept alive if the server grants a shorter timeout than requested', async () => {
-    const manager = zooKeeper.manager({ sessionTimeoutMs: 60_000 });
+    const manager = zooKeeper.manager({ sessionTimeoutMs: 600_000 });
     await (await manager.acquire('idle')).release();
+    // Without heartbeats, a session grants no lock after 7/16 of its timeout.
     await sleep(3_900);
     const lock = await manager.tryAcquire('idle', PATIENT);
-    await sleep(3_900);
+    // These renewals take longer than a lease, and end after the timeout of the session.
+    await untilRenewedOrLost(manager, lock!, 5);
     expect(lock?.held).toBe(true);
     expect(await lock!.release()).toBe(true);
   });
@@ -104,7 +56,7 @@ describe('sessions on ZooKeeper', () => {
       return silenceable(await createDriverHandle(), state);
     };
     const backend = new ZooKeeperBackend(
-      { connect: zooKeeper.server.connect, sessionTimeoutMs: 4_000 },
+      { connect: zooKeeper.server.connect, sessionTimeoutMs: 6_000 },
       { createDriverHandle: openSilenceable },
     );
     const manager = new LockManager({ backend, drainMs: 500, waitMs: 20_000 });
@@ -150,7 +102,7 @@ describe('sessions on ZooKeeper', () => {
     await manager.close();
     expect(await other.tryAcquire('held for long', PATIENT)).toBeNull();
     await (await other.acquire('held for long')).release();
-    expect(performance.now() - closedAt).toBeGreaterThan(1_500);
+    expect(performance.now() - closedAt).toBeGreaterThan(3_000);
   });
 
   it.concurrent('work below a chroot that does not exist yet', async () => {
@@ -175,15 +127,6 @@ describe('sessions on ZooKeeper', () => {
     },
   );
 });
-
-/** Processes 50 keys at a time, so that a busy machine answers each call in time. */
-async function inBatches<T>(keys: readonly string[], each: (key: string) => Promise<T>): Promise<T[]> {
-  const results: T[] = [];
-  for (let start = 0; start < keys.length; start += 50) {
-    results.push(...(await Promise.all(keys.slice(start, start + 50).map(each))));
-  }
-  return results;
-}
 
 /** Returns a driver that accepts all calls, but answers none while `state.silent` is set. */
 function silenceable(handle: DriverHandle, state: { readonly silent: boolean }): DriverHandle {

@@ -29,7 +29,7 @@ export class TicketSale {
       return sale.url !== undefined;
     };
     try {
-      await until('the ticket sale serves', isUp, 480_000);
+      await until('the ticket sale serves', isUp);
       return sale;
     } catch (error) {
       sale.child.kill('SIGKILL');

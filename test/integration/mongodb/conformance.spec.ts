@@ -1,4 +1,4 @@
 import { describeMongoDbConformance } from '../../support/suites/mongodb-conformance.js';
-import { WITHOUT_LOAD } from '../../support/suites/one-mode.js';
+import { CLAIMS } from '../../support/suites/selections.js';
 
-describeMongoDbConformance({ only: WITHOUT_LOAD, standalone: false });
+describeMongoDbConformance(CLAIMS);

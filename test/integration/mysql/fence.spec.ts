@@ -1,7 +1,13 @@
 import { describe } from '@jest/globals';
 import { startMariaDb } from '../../support/mariadb-server.js';
+import { startMySql } from '../../support/mysql-server.js';
 import { testChangedFenceTables } from '../../support/suites/changed-fence-tables.js';
 import { testFencedTransactions } from '../../support/suites/fenced-transactions.js';
 
-describe('a fenced transaction on MariaDB', () => testFencedTransactions(startMariaDb));
-describe('a changed table of fencing tokens on MariaDB', () => testChangedFenceTables(startMariaDb, 'mysql'));
+describe.each([
+  { name: 'MySQL', start: startMySql },
+  { name: 'MariaDB', start: startMariaDb },
+])('$name', ({ start }) => {
+  describe('a fenced transaction', () => testFencedTransactions(start));
+  describe('a changed table of fencing tokens', () => testChangedFenceTables(start, 'mysql'));
+});

@@ -1,5 +1,4 @@
-import { ONE_MODE_WITHOUT_LOAD } from '../../support/suites/one-mode.js';
 import { describePostgresConformance } from '../../support/suites/postgres-conformance.js';
+import { CLAIMS_AND_LOCKS } from '../../support/suites/selections.js';
 
-// The cases of load run in load/postgres-conformance.spec.ts.
-describePostgresConformance({ only: ONE_MODE_WITHOUT_LOAD, poolSize: 100 });
+describePostgresConformance(CLAIMS_AND_LOCKS);

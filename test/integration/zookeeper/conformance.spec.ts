@@ -1,5 +1,4 @@
-import { ONE_MODE_WITHOUT_LOAD } from '../../support/suites/one-mode.js';
+import { CLAIMS_AND_LOCKS } from '../../support/suites/selections.js';
 import { describeZooKeeperConformance, startSingleServer } from '../../support/suites/zookeeper-conformance.js';
 
-// The cases of load run in load/zookeeper-conformance.spec.ts.
-describeZooKeeperConformance('one server', startSingleServer, ONE_MODE_WITHOUT_LOAD);
+describeZooKeeperConformance('one server', startSingleServer, CLAIMS_AND_LOCKS);

@@ -382,7 +382,7 @@ function withKeys(change: (key: string) => string): BackendOverrides {
 }
 
 describe('the cases of claims in the conformance suite', () => {
-  const only = /^claims: /;
+  const only = ['claims'] as const;
   const unfailed = new Set(
     collectCases(
       createBrokenFixture('correct', () => ({})),

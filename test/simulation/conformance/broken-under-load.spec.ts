@@ -11,12 +11,14 @@ import { createMemoryFixture } from '../../support/memory.fixture.js';
 import { collectCases } from '../../support/suites/collect-cases.js';
 import { type BackendBug, createBrokenFixture } from './broken-backend.js';
 
-const OVERLOAD = /^load: overload/;
-const MANY_LOCKS = /^load: many held locks/;
+const OVERLOAD = 'overload refuses new callers with LockBackendError, and costs no held lock';
+const MANY_LOCKS = 'many held locks are all renewed, and free keys are granted meanwhile';
+const SLICES = 'a job that blocks the event loop in slices keeps its lock';
+const EXIT = 'a process continues after many calls of run, and exits without close';
 
-/** Runs the first case that `only` selects. */
-function runCase(fixture: BackendFixture, only: RegExp): Promise<void> {
-  return collectCases(fixture, { only })[0]!.run();
+/** Runs the case with this name. */
+function runCase(fixture: BackendFixture, name: string): Promise<void> {
+  return collectCases(fixture, { only: [{ name }] })[0]!.run();
 }
 
 /** Returns a function that waits until a server has served the earlier requests, and then this one. */
@@ -26,10 +28,10 @@ function createSerialServer(clock: IdleClock, requestMs: number): () => Promise<
 }
 
 describe('the cases of load in the conformance suite', () => {
-  const runBroken = (bug: BackendBug, only: RegExp): Promise<void> =>
-    runCase({ ...createBrokenFixture('broken', bug), maxHeldLocks: 500 }, only);
+  const runBroken = (bug: BackendBug, name: string): Promise<void> =>
+    runCase({ ...createBrokenFixture('broken', bug), maxHeldLocks: 500 }, name);
 
-  it.each([OVERLOAD, MANY_LOCKS])('pass a correct backend in %s', (only) => runBroken(() => ({}), only));
+  it.each([OVERLOAD, MANY_LOCKS])('pass a correct backend in %s', (name) => runBroken(() => ({}), name));
 
   it('notice that renewals wait behind all attempts', async () => {
     const bug: BackendBug = (_, clock) => {
@@ -127,7 +129,7 @@ describe('the cases of load in the conformance suite', () => {
       list: (options) => store.list(options),
       evict: (key, id) => store.evict(key, id),
     });
-    await expect(runCase({ name: 'broken', connect, leaseMs: 10 }, /in slices/)).rejects.toThrow('locks were lost');
+    await expect(runCase({ name: 'broken', connect, leaseMs: 10 }, SLICES)).rejects.toThrow('locks were lost');
   });
 });
 
@@ -138,12 +140,12 @@ describe('the cases of process exit in the conformance suite', () => {
     getChildProcessArgs: () => [...TYPESCRIPT_OPTIONS, join(import.meta.dirname, 'broken-backend.process.ts'), mistake],
   });
 
-  it.each(collectCases(createFixture('exits'), { only: /^load: a process/ }))(
+  it.each(collectCases(createFixture('exits'), { only: ['process-exit'], except: ['reservations'] }))(
     'notice an exit with code 0 during a release in: $name',
     ({ run }) => expect(run()).rejects.toThrow('exited with code 0 before the end of its task'),
   );
 
   it('notice a process that does not exit', async () => {
-    await expect(runCase(createFixture('stays'), /exits without close/)).rejects.toThrow('the process exits by itself');
+    await expect(runCase(createFixture('stays'), EXIT)).rejects.toThrow('the process exits by itself');
   });
 });

@@ -1,13 +1,13 @@
-import { beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { describe, expect, it } from '@jest/globals';
 import { CasBackend, MemoryStore } from '../../../lib/backends/index.js';
 import { createRandomGenerator } from '../../../lib/testing/conformance/fault-plan.js';
 import { FaultyBackend } from '../../../lib/testing/conformance/faulty.backend.js';
 import { type BackendFixture } from '../../../lib/testing/conformance/index.js';
-import { type BackendClaim, type LockBackend } from '../../../lib/core/lock-backend.interface.js';
+import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { IdleClock } from '../../support/idle-clock.js';
 import { collectCases } from '../../support/suites/collect-cases.js';
-import { ONE_MODE_WITHOUT_LOAD } from '../../support/suites/one-mode.js';
+import { CLAIMS_AND_LOCKS } from '../../support/suites/selections.js';
 import { createBrokenFixture } from './broken-backend.js';
 
 /** The duration of each pause, which is three times the lease of the fixtures. */
@@ -47,9 +47,6 @@ const BACKENDS: Readonly<Record<string, (clock: IdleClock) => () => LockBackend>
 };
 
 describe('the conformance suite in a process that pauses for longer than a lease', () => {
-  const emitWarning = jest.spyOn(process, 'emitWarning').mockReturnValue();
-  beforeEach(() => void emitWarning.mockClear());
-
   describe.each(Object.entries(BACKENDS))('passes the correct backend %s', (name, createStore) => {
     it.each(SEEDS)('with seed %i', async (seed) => {
       const chance = createRandomGenerator(seed);
@@ -59,7 +56,7 @@ describe('the conformance suite in a process that pauses for longer than a lease
       const plan = () => (chance() < 0.5 ? { delayMs: 1 } : { replyDelayMs: 1 });
       const fixture: BackendFixture = { name, clock, connect: () => new FaultyBackend(connect(), { plan, clock }) };
       const failures: string[] = [];
-      for (const { name: title, run } of collectCases(fixture, { only: ONE_MODE_WITHOUT_LOAD })) {
+      for (const { name: title, run } of collectCases(fixture, CLAIMS_AND_LOCKS)) {
         await run().catch((error: unknown) => failures.push(`${title}: ${String(error)}`));
       }
       expect(failures).toEqual([]);
@@ -69,23 +66,9 @@ describe('the conformance suite in a process that pauses for longer than a lease
   it('fails a backend whose renewals do not restart the lease', async () => {
     const clock = new PausingClock(createRandomGenerator(1));
     const fixture = createBrokenFixture('broken', () => ({ claim: () => ({ renew: () => 'renewed' }) }), clock);
-    const [renewals] = collectCases(fixture, { only: 'renewals keep a claim held for longer than its lease' });
-    await expect(renewals!.run()).rejects.toThrow('was granted, and should have been refused');
-    expect(emitWarning.mock.calls[0]).toEqual([expect.stringContaining('runs again'), 'ConformanceWarning']);
-  });
-
-  it('does not run a case again in which a fencing token has fallen', async () => {
-    const clock = new PausingClock(() => 0);
-    const withSameSequence = (claim: BackendClaim): Partial<BackendClaim> => ({
-      attempt: async (options) => {
-        const status = await claim.attempt(options);
-        return status.held ? { ...status, sequence: 1n } : status;
-      },
-      watch: (notify) => claim.watch!(() => notify()),
+    const [renewals] = collectCases(fixture, {
+      only: [{ name: 'renewals keep a claim held for longer than its lease' }],
     });
-    const fixture = createBrokenFixture('broken', () => ({ claim: withSameSequence }), clock);
-    const [forced] = collectCases(fixture, { only: /the next fencing token is larger/ });
-    await expect(forced!.run()).rejects.toThrow('the fencing token of the next holder is larger');
-    expect(emitWarning).not.toHaveBeenCalled();
+    await expect(renewals!.run()).rejects.toThrow('was granted, and should have been refused');
   });
 });

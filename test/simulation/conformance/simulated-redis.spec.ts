@@ -4,7 +4,7 @@ import { describeBackendConformance } from '../../../lib/testing/conformance/ind
 import { RedisConnections } from '../redis/redis-connections.js';
 import { RedisServer } from '../redis/redis-server.js';
 import { IdleClock } from '../../support/idle-clock.js';
-import { WITHOUT_LOAD } from '../../support/suites/one-mode.js';
+import { WITHOUT_LOAD } from '../../support/suites/selections.js';
 
 // Runs the suite that real Redis passes, so that the simulated server is known to behave like it.
 const clock = new IdleClock();
@@ -15,7 +15,7 @@ const nearBy = {
   deliver: (listener: () => void): void => queueMicrotask(listener),
 };
 
-// The cases of load need the real server, and run in integration/load.
+// The cases of load need the real server, and run in test/stress/load.
 describeBackendConformance(
   {
     name: 'redis, simulated, in virtual time',
@@ -27,5 +27,5 @@ describeBackendConformance(
     countLeftovers: () => server.keys().filter((key) => !key.endsWith('}:last')).length,
     clock,
   },
-  { only: WITHOUT_LOAD },
+  WITHOUT_LOAD,
 );

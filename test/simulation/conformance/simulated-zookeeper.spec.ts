@@ -8,5 +8,5 @@ afterAll(() => zooKeeper.stop());
 
 describeBackendConformance(
   { name: 'zookeeper, simulated, in virtual time', connect: () => zooKeeper.connect(), clock: zooKeeper.clock },
-  { only: /\brecords?\b/ },
+  { only: ['records'] },
 );

@@ -6,7 +6,6 @@ import { plantedBugs } from './index.js';
 import { type PlantedBug } from './planted-bug.js';
 
 const MOST_SEEDS = 10_000;
-const LIMIT_MS = 600_000;
 
 let restoreStacks: () => void;
 const seeds: string[] = [];
@@ -44,18 +43,13 @@ describe('planted bugs', () => {
   it.each(plantedBugs.filter(({ byNoOther }) => byNoOther !== true))(
     '$name: caught by $caughtBy',
     async (bug) => void (await catchBug(bug)),
-    LIMIT_MS,
   );
 });
 
 describe('each oracle is needed', () => {
-  it.each(oracles)(
-    '$name is the only oracle that notices one of the planted bugs',
-    async ({ name }) => {
-      const bug = plantedBugs.find(({ caughtBy, byNoOther }) => caughtBy === name && byNoOther === true);
-      expect(bug).toBeDefined();
-      expect(await catchBug(bug!)).toEqual([]);
-    },
-    LIMIT_MS,
-  );
+  it.each(oracles)('$name is the only oracle that notices one of the planted bugs', async ({ name }) => {
+    const bug = plantedBugs.find(({ caughtBy, byNoOther }) => caughtBy === name && byNoOther === true);
+    expect(bug).toBeDefined();
+    expect(await catchBug(bug!)).toEqual([]);
+  });
 });

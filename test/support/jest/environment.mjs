@@ -1,6 +1,9 @@
 import asyncHooks from 'node:async_hooks';
+import { writeSync } from 'node:fs';
+import inspector from 'node:inspector';
 import vm from 'node:vm';
 import { TestEnvironment } from 'jest-environment-node';
+import { Watchdog } from './watchdog.mjs';
 
 /** The storages that the current test file has made. */
 const storages = [];
@@ -13,8 +16,17 @@ class AsyncLocalStorage extends asyncHooks.AsyncLocalStorage {
 }
 Object.defineProperty(asyncHooks, 'AsyncLocalStorage', { value: AsyncLocalStorage });
 
-/** The environment of jest for Node, without two things that make tests several times slower. */
-export default class FastEnvironment extends TestEnvironment {
+/**
+ * The environment of jest for Node, without two things that make tests several times slower. It also fails a test file
+ * whose process hangs or exits.
+ */
+export default class Environment extends TestEnvironment {
+  #testPath;
+  #limits;
+  #watchdog;
+  #startTimes = new WeakMap();
+  #hasHung = false;
+
   /**
    * Makes an ordinary global object. In that of jest, each use of a global such as `Map` or `Infinity` passes an
    * interceptor and a proxy.
@@ -27,6 +39,29 @@ export default class FastEnvironment extends TestEnvironment {
     } finally {
       vm.createContext = createContext;
     }
+    this.#testPath = context.testPath;
+    this.#limits = config.projectConfig.testEnvironmentOptions;
+  }
+
+  async setup() {
+    await super.setup();
+    process.on('exit', this.#preventRetry);
+    // A debugger may stop the process for any length of time.
+    if (this.#limits.watchdogMs !== undefined && inspector.url() === undefined) {
+      this.#watchdog = new Watchdog(this.#testPath, this.#limits.watchdogMs);
+    }
+  }
+
+  /** Skips the rest of a file after a test has hung, because one bug could make each of its tests wait for its timeout. */
+  handleTestEvent({ name, test, hook }) {
+    if (['test_fn_start', 'hook_start'].includes(name)) this.#watchdog?.reportProgress(hook?.type ?? test.name);
+    if (name === 'test_start') {
+      this.#startTimes.set(test, performance.now());
+      if (this.#hasHung) test.mode = 'skip';
+    }
+    if (name === 'test_done' && test.errors.length > 0) {
+      this.#hasHung ||= performance.now() - this.#startTimes.get(test) >= (this.#limits.hangMs ?? Infinity);
+    }
   }
 
   /**
@@ -36,5 +71,14 @@ export default class FastEnvironment extends TestEnvironment {
   async teardown() {
     for (const storage of storages.splice(0)) storage.disable();
     await super.teardown();
+    process.off('exit', this.#preventRetry);
+    await this.#watchdog?.stop();
   }
+
+  /** Jest silently runs a file again if its worker exits with an error code, but not if the worker is killed. */
+  #preventRetry = (exitCode) => {
+    if (exitCode === 0 || process.send === undefined) return;
+    writeSync(2, `The process of ${this.#testPath} has exited with code ${exitCode}.\n`);
+    process.kill(process.pid, 'SIGKILL');
+  };
 }

@@ -2,22 +2,29 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import TestSequencer from '@jest/test-sequencer';
 
-/** The test files that take longest, in descending order. */
+/** The test files that take longest in their phase. */
 const LONGEST = [
-  'package/tarball',
-  'simulation/planted/planted-bugs',
-  'fault-injection/random-faults/fault',
-  'integration/transactions/break-the-lock',
-  'package/quick-start',
-  'package/site',
-  'package/node-versions',
-  'package/migration/migration',
-  'integration/nestjs-locks/servers',
-  'fault-injection/redis/closing',
-  'simulation/jobs/year',
-  'integration/redis/conformance',
+  'integration/postgres/run-migrations-recipe',
   'integration/zookeeper/conformance',
   'integration/postgres/conformance',
+  'integration/redis/conformance',
+  'package/cli',
+  'package/tarball',
+  'simulation/planted/planted-bugs',
+  'simulation/jobs/year',
+  'fault-injection/cas/closing',
+  'fault-injection/zookeeper/driver',
+  'fault-injection/mongodb/failover',
+  'fault-injection/mongodb/stalled-server',
+  'fault-injection/redis/closing',
+  'integration/mysql/mysql-store',
+  'integration/mongodb/mongodb-store',
+  'integration/redis-topologies/cluster-conformance',
+  'compat/servers/nestjs-locks/servers',
+  'compat/packages/orms/adapters',
+  'compat/packages/quick-start',
+  'compat/packages/site',
+  'compat/packages/migration/migration',
 ].map((name) => join(import.meta.dirname, '../..', `${name}.spec.ts`));
 
 for (const path of LONGEST) {

@@ -1,6 +1,8 @@
 import TestRunner from 'jest-runner';
 
-/** Runs the test files of its project one at a time. Jest starts one runner after the other, so no other file runs. */
+/** Runs one test file at a time. It still uses a worker, so that jest can replace a worker that has grown too large. */
 export default class SerialRunner extends TestRunner {
-  isSerial = true;
+  constructor(globalConfig, context) {
+    super({ ...globalConfig, maxWorkers: 1 }, context);
+  }
 }

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { MongoBackend } from '../../../lib/backends/mongodb/index.js';
-import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { type ConformanceSelection, describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { getConformanceProcessArgs } from '../conformance-process-args.js';
 import { type MongoDbServer, startMongoDb } from '../mongodb-server.js';
 
-/** Runs the cases of the conformance suite that `only` selects on MongoDB. */
-export function describeMongoDbConformance({ only, standalone }: { only: RegExp; standalone: boolean }): void {
+/** Runs the cases of a selection on MongoDB. */
+export function describeMongoDbConformance(selection: ConformanceSelection, { standalone = false } = {}): void {
   describe(standalone ? 'a standalone MongoDB server' : 'a MongoDB replica set', () => {
     let server: MongoDbServer;
     beforeAll(async () => void (server = await startMongoDb({ standalone })));
@@ -24,9 +24,9 @@ export function describeMongoDbConformance({ only, standalone }: { only: RegExp;
             .db()
             .collection('nestjs_locks')
             .countDocuments({ value: { $exists: true } }),
-        skip: standalone ? [{ test: /is notified/, reason: 'a standalone server has no change streams' }] : [],
+        skip: standalone ? [{ test: 'notifications', reason: 'a standalone server has no change streams' }] : [],
       },
-      { it: it.concurrent, only },
+      { it: it.concurrent, ...selection },
     );
   });
 }

@@ -1,12 +1,12 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import type pg from 'pg';
 import { PostgresBackend } from '../../../lib/backends/postgres/index.js';
-import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { type ConformanceSelection, describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { getConformanceProcessArgs } from '../conformance-process-args.js';
 import { type PostgresServer, startPostgres } from '../postgres-server.js';
 
-/** Runs the cases of the conformance suite that `only` selects on PostgreSQL. The clients share one pool. */
-export function describePostgresConformance({ only, poolSize }: { only: RegExp; poolSize: number }): void {
+/** Runs the cases of a selection on PostgreSQL. The clients share one pool. */
+export function describePostgresConformance(selection: ConformanceSelection, { poolSize = 100 } = {}): void {
   describe('PostgreSQL', () => {
     let server: PostgresServer;
     let pool: pg.Pool;
@@ -31,7 +31,7 @@ export function describePostgresConformance({ only, poolSize }: { only: RegExp; 
           return rows[0]!.count;
         },
       },
-      { it: it.concurrent, only },
+      { it: it.concurrent, ...selection },
     );
   });
 }

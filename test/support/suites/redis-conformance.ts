@@ -1,11 +1,12 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import { type Redis } from 'ioredis';
+import { Cluster, type Redis } from 'ioredis';
 import { RedisBackend, type RedisConnection } from '../../../lib/backends/redis/index.js';
-import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { type ConformanceSelection, describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { getConformanceProcessArgs } from '../conformance-process-args.js';
 import { limitConcurrency } from '../limit-concurrency.js';
+import { startRedisCluster } from '../redis-cluster.js';
 import { startRedisServer } from '../redis-server.js';
 
 /** The servers of one topology, and how a client connects to them. */
@@ -23,14 +24,30 @@ export async function startRestrictedRedis(): Promise<RedisTopology> {
   return { connection: () => ({ url }), primaries: () => [server.admin], stop: () => server.stop() };
 }
 
+/** Starts a Cluster, to which the clients connect with the least permissions that the documentation allows. */
+export async function startRestrictedCluster(): Promise<RedisTopology> {
+  const cluster = await startRedisCluster();
+  await Promise.all(
+    cluster.nodes.map(({ admin }) => admin.call('ACL', ...readMinimalPermissions(), ...readClusterPermissions())),
+  );
+  const redisOptions = { username: 'locks', password: 'password' };
+  const client = new Cluster([...cluster.startupNodes], { redisOptions });
+  const stop = async (): Promise<void> => {
+    client.disconnect();
+    await cluster.stop();
+  };
+  return { connection: () => ({ client }), primaries: () => cluster.nodes.map(({ admin }) => admin), stop };
+}
+
 /**
- * Runs the conformance suite on the servers that `start` starts. `only` selects the cases, and `atOnce` limits how many
- * of them run concurrently.
+ * Runs the conformance suite on the servers that `start` starts. `atOnce` limits how many of the selected cases run
+ * concurrently.
  */
 export function describeRedisConformance(
   name: string,
   start: () => Promise<RedisTopology>,
-  { only, atOnce = Infinity }: { readonly only: RegExp; readonly atOnce?: number },
+  selection: ConformanceSelection,
+  { atOnce = Infinity } = {},
 ): void {
   describe(`redis, ${name}`, () => {
     const runLimited = limitConcurrency(atOnce);
@@ -53,7 +70,7 @@ export function describeRedisConformance(
           return keys.flat().filter((key) => !key.endsWith('}:last')).length;
         },
       },
-      { it: (title, run) => it.concurrent(title, () => runLimited(run)), only },
+      { it: (title, run) => it.concurrent(title, () => runLimited(run)), ...selection },
     );
   });
 }

@@ -1,9 +1,10 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
 import { type LockBackend } from '../../../lib/core/lock-backend.interface.js';
-import { describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { type ConformanceSelection, describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { ZooKeeperBackend } from '../../../lib/backends/zookeeper/index.js';
 import { getConformanceProcessArgs } from '../conformance-process-args.js';
 import { RawZooKeeperClient } from '../raw-zookeeper-client.js';
+import { startZooKeeperEnsemble } from '../zookeeper-ensemble.js';
 import { ZooKeeperProxies } from '../zookeeper-proxies.js';
 import { startZooKeeperServer, type ZooKeeperServer, type ZooKeeperServerOptions } from '../zookeeper-server.js';
 
@@ -11,7 +12,7 @@ import { startZooKeeperServer, type ZooKeeperServer, type ZooKeeperServerOptions
 const SESSION_MS = { shortest: 1_600, longest: 20_000 };
 
 /** The options of the servers for the suite. */
-export const CONFORMANCE_SERVER = {
+const CONFORMANCE_SERVER = {
   // No case restarts a server, so a write need not wait for the disk.
   config: { maxSessionTimeout: SESSION_MS.longest, forceSync: 'no' },
   properties: {
@@ -34,6 +35,13 @@ export async function startSingleServer(): Promise<ZooKeeperTopology> {
   return { servers: [server], stop: () => server.stop() };
 }
 
+export async function startEnsemble(): Promise<ZooKeeperTopology> {
+  // A busy machine must not cause an election.
+  const config = { ...CONFORMANCE_SERVER.config, syncLimit: 50 };
+  const ensemble = await startZooKeeperEnsemble({ ...CONFORMANCE_SERVER, config });
+  return { servers: ensemble.servers, stop: () => ensemble.stop() };
+}
+
 /** Counts the queues below the root node. Each claim is in a queue. */
 async function countQueues(server: ZooKeeperServer): Promise<number> {
   const client = await RawZooKeeperClient.connect(server.connect);
@@ -45,11 +53,11 @@ async function countQueues(server: ZooKeeperServer): Promise<number> {
   }
 }
 
-/** Runs the cases of the conformance suite that `only` selects on the servers that `start` starts. */
+/** Runs the cases of a selection on the servers that `start` starts. */
 export function describeZooKeeperConformance(
   name: string,
   start: () => Promise<ZooKeeperTopology>,
-  only: RegExp,
+  selection: ConformanceSelection,
 ): void {
   describe(`zookeeper, ${name}`, () => {
     const ports = new Map<LockBackend, readonly number[]>();
@@ -94,9 +102,9 @@ export function describeZooKeeperConformance(
           return async () => void (await Promise.all(own.map((port) => proxies.setMode(port, 'forward'))));
         },
         countLeftovers: () => countQueues(started.servers[0]!),
-        skip: [{ test: /reservation/, reason: 'ZooKeeper has no reservations' }],
+        skip: [{ test: 'reservations', reason: 'ZooKeeper has no reservations' }],
       },
-      { it: it.concurrent, only },
+      { it: it.concurrent, ...selection },
     );
   });
 }

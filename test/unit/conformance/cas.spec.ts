@@ -3,12 +3,12 @@ import { describeBackendConformance } from '../../../lib/testing/conformance/ind
 import { IdleClock } from '../../support/idle-clock.js';
 import { countKeys } from '../../support/memory.fixture.js';
 import { createRepeatableRandom } from '../../support/repeatable-random.js';
-import { WITHOUT_LOAD } from '../../support/suites/one-mode.js';
+import { WITHOUT_LOAD } from '../../support/suites/selections.js';
 
 const clock = new IdleClock();
 const random = createRepeatableRandom();
 const store = new MemoryStore(() => clock.now());
-// The cases of load run in real time, on each store of integration.
+// The cases of load run in real time, in test/stress/load.
 describeBackendConformance(
   {
     name: 'compare-and-swap in memory, in virtual time',
@@ -16,5 +16,5 @@ describeBackendConformance(
     countLeftovers: () => countKeys({ list: () => store.list('') }),
     clock,
   },
-  { only: WITHOUT_LOAD },
+  WITHOUT_LOAD,
 );

@@ -5,16 +5,14 @@ import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { TestingBackend } from '../../../lib/testing/index.js';
 import { countKeys, createMemoryFixture } from '../../support/memory.fixture.js';
 import { IdleClock } from '../../support/idle-clock.js';
-import { WITHOUT_LOAD } from '../../support/suites/one-mode.js';
+import { WITHOUT_LOAD } from '../../support/suites/selections.js';
 
-// The cases of load run in real time, in integration/load/memory-conformance.spec.ts.
-const selection = { only: WITHOUT_LOAD };
+// The cases of load run in real time, in test/stress/load/memory.spec.ts.
+describeBackendConformance(createMemoryFixture('memory, in virtual time', { clock: new IdleClock() }), WITHOUT_LOAD);
 
-describeBackendConformance(createMemoryFixture('memory, in virtual time', { clock: new IdleClock() }), selection);
+describeBackendConformance(ofTesting(), WITHOUT_LOAD);
 
-describeBackendConformance(ofTesting(), selection);
-
-describeBackendConformance(behindFaults(), selection);
+describeBackendConformance(behindFaults(), WITHOUT_LOAD);
 
 function ofTesting(): BackendFixture {
   const clock = new IdleClock();
@@ -40,9 +38,9 @@ function behindFaults(): BackendFixture {
     clock,
     mayReject: true,
     skip: [
-      { test: /is notified/, reason: 'notifications are dropped' },
+      { test: 'notifications', reason: 'notifications are dropped' },
       {
-        test: 'a repeated release withdraws the claim once, and does not affect the next holder',
+        test: { name: 'a repeated release withdraws the claim once, and does not affect the next holder' },
         reason: 'a withdrawal is repeated if its reply is lost',
       },
     ],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { ClaimStatus } from '../../../core/lock-backend.interface.js';
-import { defineMutexCase, defineSingleCase } from '../conformance-case.js';
+import { addTag, defineMutexCase, defineSingleCase } from '../conformance-case.js';
 
 /** Tests `evict`, with which one client removes the claim of another client from the queue. */
 export const evictingCases = [
@@ -111,20 +111,23 @@ export const evictingCases = [
     }
   }),
 
-  defineMutexCase('a waiter is notified when an eviction grants it the key', async (context) => {
-    const key = await context.createMutexKey();
-    const [clientA, clientB] = await context.connectTwo();
-    const holder = context.createClaim(clientA, key);
-    const waiter = context.createClaim(clientB, key);
-    let notificationCount = 0;
-    waiter.watch(() => void (notificationCount += 1));
-    await holder.attemptAndExpectHeld();
-    await waiter.attemptAndExpectWaiting(1);
-    // Wait for notifications that are still in flight.
-    await context.sleep(60);
-    notificationCount = 0;
-    await holder.evictAndExpectRemoved(clientA);
-    await context.waitUntil('the waiter is notified', () => notificationCount > 0);
-    await waiter.attemptAndExpectHeld();
-  }),
+  ...addTag(
+    'notifications',
+    defineMutexCase('a waiter is notified when an eviction grants it the key', async (context) => {
+      const key = await context.createMutexKey();
+      const [clientA, clientB] = await context.connectTwo();
+      const holder = context.createClaim(clientA, key);
+      const waiter = context.createClaim(clientB, key);
+      let notificationCount = 0;
+      waiter.watch(() => void (notificationCount += 1));
+      await holder.attemptAndExpectHeld();
+      await waiter.attemptAndExpectWaiting(1);
+      // Wait for notifications that are still in flight.
+      await context.sleep(60);
+      notificationCount = 0;
+      await holder.evictAndExpectRemoved(clientA);
+      await context.waitUntil('the waiter is notified', () => notificationCount > 0);
+      await waiter.attemptAndExpectHeld();
+    }),
+  ),
 ];

@@ -3,7 +3,6 @@ import { LockLostError } from '../../../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../../../errors/lock-not-acquired.error.js';
 import type { LockManager } from '../../../core/lock-manager.js';
 import { defineTimingSensitiveCase } from '../conformance-case.js';
-import { assertSafe } from '../safety-violation.error.js';
 import { type LockTestContext, captureRejection } from '../lock-test-context.js';
 
 /** Tests `forceRelease`, which revokes the lock of a holder or rejects a waiting caller. */
@@ -22,7 +21,7 @@ export const forceReleaseCases = [
       await context.waitUntil('the lock is lost', () => lock.signal.aborted);
       assert.ok(lock.signal.reason instanceof LockLostError);
       assert.equal(lock.signal.reason.reason, 'forced');
-      assertSafe(nextLock.fencingToken > lock.fencingToken, 'the fencing token of the next holder is larger');
+      assert.ok(nextLock.fencingToken > lock.fencingToken, 'the fencing token of the next holder is larger');
       assert.equal(await lock.release(), false, 'whether the lock was held until its release');
       assert.ok(nextLock.held, 'the next holder keeps the lock');
       await context.waitForQueueCounts(key, { holders: 1, waiters: 0 });

@@ -19,7 +19,8 @@ import { runCases } from './run.cases.js';
 import { sequencesCases } from './sequences.cases.js';
 import { waitingCases } from './waiting.cases.js';
 import { withdrawingCases } from './withdrawing.cases.js';
-import type { ConformanceCase } from '../conformance-case.js';
+import { addTag, type ConformanceCase } from '../conformance-case.js';
+import type { ConformanceTag } from '../conformance-selection.interface.js';
 import { distinctMutexModes, type MutexMode, mutexModes } from '../mutex-modes.js';
 
 /** A conformance case, combined with one of the modes in which it runs. */
@@ -32,6 +33,8 @@ export interface CaseVariant {
   readonly name: string;
   /** `name`, followed by the mode if the case runs in several modes. */
   readonly title: string;
+  /** All tags of the case, including those of its part and its mode. */
+  readonly tags: readonly ConformanceTag[];
   readonly mode: MutexMode;
   readonly isTimingSensitive: boolean;
   readonly run: ConformanceCase['run'];
@@ -47,9 +50,8 @@ const claimCases: readonly ConformanceCase[] = [
   ...notificationsCases,
   ...inspectionCases,
   ...keysCases,
-  ...recordsCases,
-  ...reservationsCases,
-  ...reservationRunsCases,
+  ...addTag('records', ...recordsCases),
+  ...addTag('reservations', ...reservationsCases, ...reservationRunsCases),
 ];
 
 const lockCases: readonly ConformanceCase[] = [
@@ -58,15 +60,15 @@ const lockCases: readonly ConformanceCase[] = [
   ...holdingCases,
   ...forceReleaseCases,
   ...runCases,
-  ...reservingCases,
-  ...faultsCases,
+  ...addTag('reservations', ...reservingCases),
+  ...addTag('faults', ...faultsCases),
 ];
 
 /** All cases of the suite. A mutex case appears once for each mode that behaves like a mutex. */
 export const conformanceCases: readonly CaseVariant[] = [
   ...createVariants('claims', claimCases, distinctMutexModes),
   ...createVariants('locks', lockCases, mutexModes),
-  ...createVariants('load', [...loadCases, ...processExitCases], mutexModes),
+  ...createVariants('load', [...loadCases, ...addTag('process-exit', ...processExitCases)], mutexModes),
 ];
 
 function createVariants(
@@ -74,9 +76,15 @@ function createVariants(
   cases: readonly ConformanceCase[],
   mutexes: readonly MutexMode[],
 ): CaseVariant[] {
-  return cases.flatMap(({ name, modes, isTimingSensitive = false, run }) =>
-    modes === 'every mutex'
-      ? mutexes.map((mode) => ({ part, name, title: `${name} [${mode.name}]`, mode, isTimingSensitive, run }))
-      : [{ part, name, title: name, mode: mutexModes[0], isTimingSensitive, run }],
+  return cases.flatMap(({ name, modes, tags = [], isTimingSensitive = false, run }) =>
+    (modes === 'every mutex' ? mutexes : [mutexModes[0]]).map((mode) => ({
+      part,
+      name,
+      title: modes === 'every mutex' ? `${name} [${mode.name}]` : name,
+      tags: mode.mode === 'exclusive' ? [part, ...tags] : [part, ...tags, 'semaphore'],
+      mode,
+      isTimingSensitive,
+      run,
+    })),
   );
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { LockBackend } from '../../../core/lock-backend.interface.js';
-import { defineMutexCase, defineSingleCase } from '../conformance-case.js';
+import { addTag, defineMutexCase, defineSingleCase } from '../conformance-case.js';
 import type { TestContext } from '../test-context.js';
 
 /** Values of `ClaimRequest.owner` that some stores treat as special or alter. */
@@ -91,29 +91,32 @@ export const inspectionCases = [
     await context.waitForQueue(key);
   }),
 
-  defineSingleCase(
-    'list returns the keys that have a queue, and with a prefix only those that begin with it',
-    async (context) => {
-      const client = await context.connect();
-      const prefix = context.createKey();
-      const [plainKey, starKey, longerStarKey, upperCaseKey] = ['axe', 'a*', 'a*e', 'A*'].map((suffix) =>
-        context.registerKey(`${prefix}:${suffix}`),
-      );
-      const claims = [plainKey!, starKey!, longerStarKey!, upperCaseKey!].map((key) =>
-        context.createClaim(client, key),
-      );
-      for (const claim of claims) await claim.attemptAndExpectHeld();
-      const allKeys = [starKey!, longerStarKey!, plainKey!, upperCaseKey!];
-      await waitForListedKeys(context, client, `${prefix}:`, allKeys);
-      await waitForListedKeys(context, client, `${prefix}:a*`, [starKey!, longerStarKey!]);
-      await waitForListedKeys(context, client, `${prefix}:a*e!`, []);
-      await context.waitUntil('list without a prefix returns all keys', async () => {
-        const listed = await context.listKeys(client);
-        return allKeys.every((key) => listed.has(key));
-      });
-      await claims[1]!.withdrawAndExpectRemoved();
-      await waitForListedKeys(context, client, `${prefix}:a*`, [longerStarKey!]);
-    },
+  ...addTag(
+    'list',
+    defineSingleCase(
+      'list returns the keys that have a queue, and with a prefix only those that begin with it',
+      async (context) => {
+        const client = await context.connect();
+        const prefix = context.createKey();
+        const [plainKey, starKey, longerStarKey, upperCaseKey] = ['axe', 'a*', 'a*e', 'A*'].map((suffix) =>
+          context.registerKey(`${prefix}:${suffix}`),
+        );
+        const claims = [plainKey!, starKey!, longerStarKey!, upperCaseKey!].map((key) =>
+          context.createClaim(client, key),
+        );
+        for (const claim of claims) await claim.attemptAndExpectHeld();
+        const allKeys = [starKey!, longerStarKey!, plainKey!, upperCaseKey!];
+        await waitForListedKeys(context, client, `${prefix}:`, allKeys);
+        await waitForListedKeys(context, client, `${prefix}:a*`, [starKey!, longerStarKey!]);
+        await waitForListedKeys(context, client, `${prefix}:a*e!`, []);
+        await context.waitUntil('list without a prefix returns all keys', async () => {
+          const listed = await context.listKeys(client);
+          return allKeys.every((key) => listed.has(key));
+        });
+        await claims[1]!.withdrawAndExpectRemoved();
+        await waitForListedKeys(context, client, `${prefix}:a*`, [longerStarKey!]);
+      },
+    ),
   ),
 ];
 

@@ -167,14 +167,16 @@ export const joiningCases = [
     'a waiter gets a time after which to retry, and stays in the queue until then',
     async (context) => {
       const key = await context.createMutexKey();
-      const [clientA, clientB] = [await context.connect(), await context.connect(context.shortLeaseMs)];
+      // A waiter may retry when a third of its lease is left, and that third must outlast a pause of the process.
+      const requestedMs = 3 * context.shortLeaseMs;
+      const [clientA, clientB] = [await context.connect(), await context.connect(requestedMs)];
       // Find out which lease duration the backend grants to the waiters below. It may differ from the requested one.
       const { leaseMs } = await context
-        .createClaim(clientB, context.createKey(), { leaseMs: context.shortLeaseMs })
+        .createClaim(clientB, context.createKey(), { leaseMs: requestedMs })
         .attemptAndExpectHeld();
       await context.createClaim(clientA, key).attemptAndExpectHeld();
       for (const ahead of [1, 2]) {
-        const waiter = context.createClaim(clientB, key, { leaseMs: context.shortLeaseMs });
+        const waiter = context.createClaim(clientB, key, { leaseMs: requestedMs });
         const { retryAfterMs } = await waiter.attemptAndExpectWaiting(ahead);
         assert.ok(retryAfterMs > 0, `a retryAfterMs of ${retryAfterMs} makes the claim retry without a delay`);
         assert.ok(

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { ClaimStatus } from '../../../core/lock-backend.interface.js';
 import type { CheckedClaim } from '../checked-claim.js';
-import { defineMutexCase, defineSingleCase } from '../conformance-case.js';
+import { addTag, defineMutexCase, defineSingleCase } from '../conformance-case.js';
 import type { TestContext } from '../test-context.js';
 
 /**
@@ -9,49 +9,56 @@ import type { TestContext } from '../test-context.js';
  * match `/^claims: .*notif/`.
  */
 export const notificationsCases = [
-  defineMutexCase('a waiter is notified when it is granted', async (context) => {
-    const key = await context.createMutexKey();
-    const [clientA, clientB] = await context.connectTwo();
-    const holder = context.createClaim(clientA, key);
-    const waiter = context.createClaim(clientB, key);
-    const notifications = collectNotifications(waiter);
-    await holder.attemptAndExpectHeld();
-    await waiter.attemptAndExpectWaiting(1);
-    await waitForInFlightNotifications(context);
-    notifications.length = 0;
-    await holder.withdrawAndExpectRemoved();
-    await context.waitUntil('the waiter is notified', () => notifications.length > 0);
-    const { sequence } = await waiter.attemptAndExpectHeld();
-    for (const status of notifications)
-      if (status?.held) assert.equal(status.sequence, sequence, 'sequence in the notification');
-  }),
-
-  defineSingleCase('after a withdrawal, every newly granted claim is notified', async (context) => {
-    const clients = await context.connectTwo();
-    // `withdrawn` and `granted` are zero-based positions in the queue, and `limits` has the `maxHolders` of each claim.
-    const scenarios = [
-      { limits: [1, Infinity, Infinity], withdrawn: 0, granted: [1, 2] },
-      { limits: [Infinity, 1, Infinity, Infinity], withdrawn: 1, granted: [2, 3] },
-      { limits: [2, 2, 2, 2], withdrawn: 1, granted: [2] },
-      { limits: [Infinity, 1], withdrawn: 0, granted: [1] },
-      { limits: [3, 3, 2, 3, 1], withdrawn: 2, granted: [3] },
-    ];
-    for (const { limits, withdrawn, granted } of scenarios) {
-      const key = context.createKey();
-      const claims = limits.map((maxHolders, n) => context.createClaim(clients[n % 2]!, key, { maxHolders }));
-      const notifications = claims.map(collectNotifications);
-      for (const claim of claims) await claim.attempt();
+  ...addTag(
+    'notifications',
+    defineMutexCase('a waiter is notified when it is granted', async (context) => {
+      const key = await context.createMutexKey();
+      const [clientA, clientB] = await context.connectTwo();
+      const holder = context.createClaim(clientA, key);
+      const waiter = context.createClaim(clientB, key);
+      const notifications = collectNotifications(waiter);
+      await holder.attemptAndExpectHeld();
+      await waiter.attemptAndExpectWaiting(1);
       await waitForInFlightNotifications(context);
-      for (const received of notifications) received.length = 0;
-      await claims[withdrawn]!.withdrawAndExpectRemoved();
-      const areAllNotified = (): boolean => granted.every((position) => notifications[position]!.length > 0);
-      await context.waitUntil(
-        `after claim ${withdrawn} of ${limits.join(', ')} withdraws, claims ${granted.join(', ')} are notified`,
-        areAllNotified,
-      );
-      for (const position of granted) await claims[position]!.attemptAndExpectHeld();
-    }
-  }),
+      notifications.length = 0;
+      await holder.withdrawAndExpectRemoved();
+      await context.waitUntil('the waiter is notified', () => notifications.length > 0);
+      const { sequence } = await waiter.attemptAndExpectHeld();
+      for (const status of notifications)
+        if (status?.held) assert.equal(status.sequence, sequence, 'sequence in the notification');
+    }),
+  ),
+
+  ...addTag(
+    'notifications',
+    defineSingleCase('after a withdrawal, every newly granted claim is notified', async (context) => {
+      const clients = await context.connectTwo();
+      // `withdrawn` and `granted` are zero-based positions in the queue, and `limits` has the `maxHolders` of each
+      // claim.
+      const scenarios = [
+        { limits: [1, Infinity, Infinity], withdrawn: 0, granted: [1, 2] },
+        { limits: [Infinity, 1, Infinity, Infinity], withdrawn: 1, granted: [2, 3] },
+        { limits: [2, 2, 2, 2], withdrawn: 1, granted: [2] },
+        { limits: [Infinity, 1], withdrawn: 0, granted: [1] },
+        { limits: [3, 3, 2, 3, 1], withdrawn: 2, granted: [3] },
+      ];
+      for (const { limits, withdrawn, granted } of scenarios) {
+        const key = context.createKey();
+        const claims = limits.map((maxHolders, n) => context.createClaim(clients[n % 2]!, key, { maxHolders }));
+        const notifications = claims.map(collectNotifications);
+        for (const claim of claims) await claim.attempt();
+        await waitForInFlightNotifications(context);
+        for (const received of notifications) received.length = 0;
+        await claims[withdrawn]!.withdrawAndExpectRemoved();
+        const areAllNotified = (): boolean => granted.every((position) => notifications[position]!.length > 0);
+        await context.waitUntil(
+          `after claim ${withdrawn} of ${limits.join(', ')} withdraws, claims ${granted.join(', ')} are notified`,
+          areAllNotified,
+        );
+        for (const position of granted) await claims[position]!.attemptAndExpectHeld();
+      }
+    }),
+  ),
 
   defineMutexCase('a notification reports a claim as held only if it holds the key', async (context) => {
     const key = await context.createMutexKey();
@@ -70,30 +77,33 @@ export const notificationsCases = [
     }
   }),
 
-  defineMutexCase('after one of two watches has ended, only the other claim is notified', async (context) => {
-    const key = await context.createMutexKey();
-    const [clientA, clientB] = await context.connectTwo();
-    const holder = context.createClaim(clientA, key);
-    const unwatched = context.createClaim(clientB, key);
-    const waiter = context.createClaim(clientB, key);
-    let countAfterUnwatch = 0;
-    const unwatch = unwatched.watch(() => void (countAfterUnwatch += 1));
-    const notifications = collectNotifications(waiter);
-    await holder.attemptAndExpectHeld();
-    await unwatched.attemptAndExpectWaiting(1);
-    await waiter.attemptAndExpectWaiting(2);
-    unwatch();
-    unwatch();
-    countAfterUnwatch = 0;
-    await holder.withdrawAndExpectRemoved();
-    await unwatched.attemptAndExpectHeld();
-    await waitForInFlightNotifications(context);
-    assert.equal(countAfterUnwatch, 0, 'notifications after the watch has ended');
-    notifications.length = 0;
-    await unwatched.withdrawAndExpectRemoved();
-    await context.waitUntil('the other waiter is notified', () => notifications.length > 0);
-    await waiter.attemptAndExpectHeld();
-  }),
+  ...addTag(
+    'notifications',
+    defineMutexCase('after one of two watches has ended, only the other claim is notified', async (context) => {
+      const key = await context.createMutexKey();
+      const [clientA, clientB] = await context.connectTwo();
+      const holder = context.createClaim(clientA, key);
+      const unwatched = context.createClaim(clientB, key);
+      const waiter = context.createClaim(clientB, key);
+      let countAfterUnwatch = 0;
+      const unwatch = unwatched.watch(() => void (countAfterUnwatch += 1));
+      const notifications = collectNotifications(waiter);
+      await holder.attemptAndExpectHeld();
+      await unwatched.attemptAndExpectWaiting(1);
+      await waiter.attemptAndExpectWaiting(2);
+      unwatch();
+      unwatch();
+      countAfterUnwatch = 0;
+      await holder.withdrawAndExpectRemoved();
+      await unwatched.attemptAndExpectHeld();
+      await waitForInFlightNotifications(context);
+      assert.equal(countAfterUnwatch, 0, 'notifications after the watch has ended');
+      notifications.length = 0;
+      await unwatched.withdrawAndExpectRemoved();
+      await context.waitUntil('the other waiter is notified', () => notifications.length > 0);
+      await waiter.attemptAndExpectHeld();
+    }),
+  ),
 
   defineMutexCase('repeated attempts of waiters and refused attempts cause no notifications', async (context) => {
     const key = await context.createMutexKey();

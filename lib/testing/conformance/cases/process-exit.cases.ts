@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { defineSingleCase } from '../conformance-case.js';
+import { addTag, defineSingleCase } from '../conformance-case.js';
 import type { LockTestContext } from '../lock-test-context.js';
 import { FINISHED_MESSAGE, type ProcessTask, TASK_ARGUMENT } from '../run-conformance-process.js';
 
@@ -23,8 +23,11 @@ export const processExitCases = [
     assertFinishesAndExits(context, { method: 'acquire', usesClose: true }),
   ),
 
-  defineSingleCase('reservations do not keep the process that made them alive', (context) =>
-    assertFinishesAndExits(context, { method: 'reserve', usesClose: false }),
+  ...addTag(
+    'reservations',
+    defineSingleCase('reservations do not keep the process that made them alive', (context) =>
+      assertFinishesAndExits(context, { method: 'reserve', usesClose: false }),
+    ),
   ),
 ];
 

@@ -6,7 +6,7 @@ import {
   type RecordWriteResult,
   type StoredRecord,
 } from '../../../core/record-store.interface.js';
-import { defineSingleCase } from '../conformance-case.js';
+import { addTag, defineSingleCase } from '../conformance-case.js';
 import { edgeCaseKeys } from '../edge-case-keys.js';
 import { RECORD_GROUP, type TestContext } from '../test-context.js';
 
@@ -141,56 +141,65 @@ export const recordsCases = [
   }),
 
   // The `edgeCaseKeys` cannot get a unique prefix, so only one case may use them.
-  defineSingleCase('records with hostile names are different records, and are listed unchanged', async (context) => {
-    const [writer, reader] = await connectTwo(context);
-    const longNames = ['a', 'b'].map((last) => RECORD_GROUP.padEnd(MAX_NAME_BYTES - 1, 'long') + last);
-    const names = [...edgeCaseKeys.map((key) => RECORD_GROUP + key), ...longNames]
-      .filter((name) => Buffer.byteLength(name) <= MAX_NAME_BYTES)
-      .map((name) => context.registerRecordName(name));
-    for (const name of names) await writer.store(name, name);
-    // Concurrent cases write other records of the group.
-    const listed = (await reader.list(RECORD_GROUP)).filter(
-      ({ name, value }) => name === value && names.includes(name),
-    );
-    assert.deepEqual(listed.map(({ name }) => name).toSorted(), names.toSorted());
-  }),
-
-  defineSingleCase('records.list yields each record with the prefix once, unless it has expired', async (context) => {
-    const [writer, reader] = await connectTwo(context);
-    const prefix = `${context.createRecordName()}:`;
-    const versions = new Map<string, string | undefined>();
-    for (const rest of ['a*', 'a*/b', 'a%', 'a_', 'ab', 'A*', 'b']) {
-      const name = context.registerRecordName(prefix + rest);
-      versions.set(name, await writer.store(name, name, await writer.store(name, 'replaced')));
-    }
-    const expiring = { value: 'expiring', ttlMs: context.shortLeaseMs };
-    await writer.writeAndExpectOk(context.registerRecordName(`${prefix}expiring`), expiring, undefined);
-    await context.waitForValue([], () => reader.list(`${prefix}e`), 'the expired records');
-    for (const start of ['', 'a', 'a*', 'a%', 'a_', 'c'].map((rest) => prefix + rest)) {
-      const names = [...versions.keys()].filter((name) => name.startsWith(start)).toSorted();
-      const listed = (await reader.list(start)).toSorted((a, b) => (a.name < b.name ? -1 : 1));
-      assert.deepEqual(
-        listed.map(omitAge),
-        names.map((name) => ({ name, value: name, version: versions.get(name) })),
+  ...addTag(
+    'list',
+    defineSingleCase('records with hostile names are different records, and are listed unchanged', async (context) => {
+      const [writer, reader] = await connectTwo(context);
+      const longNames = ['a', 'b'].map((last) => RECORD_GROUP.padEnd(MAX_NAME_BYTES - 1, 'long') + last);
+      const names = [...edgeCaseKeys.map((key) => RECORD_GROUP + key), ...longNames]
+        .filter((name) => Buffer.byteLength(name) <= MAX_NAME_BYTES)
+        .map((name) => context.registerRecordName(name));
+      for (const name of names) await writer.store(name, name);
+      // Concurrent cases write other records of the group.
+      const listed = (await reader.list(RECORD_GROUP)).filter(
+        ({ name, value }) => name === value && names.includes(name),
       );
-    }
-  }),
+      assert.deepEqual(listed.map(({ name }) => name).toSorted(), names.toSorted());
+    }),
+  ),
 
-  defineSingleCase('a record is not listed as a key, and is unrelated to a lock with its name', async (context) => {
-    const [client, other] = await connectTwo(context);
-    const name = context.registerKey(context.createRecordName());
-    const version = await client.store(name, 'record');
-    const keys = [...(await context.listKeys(other.backend))];
-    assert.deepEqual(
-      keys.filter((key) => key.includes(name)),
-      [],
-    );
-    assert.deepEqual(await context.readQueue(name), []);
-    const claim = context.createClaim(other.backend, name);
-    await claim.attemptAndExpectHeld();
-    await claim.withdrawAndExpectRemoved();
-    assert.deepEqual(omitAge(await other.read(name)), { name, value: 'record', version });
-  }),
+  ...addTag(
+    'list',
+    defineSingleCase('records.list yields each record with the prefix once, unless it has expired', async (context) => {
+      const [writer, reader] = await connectTwo(context);
+      const prefix = `${context.createRecordName()}:`;
+      const versions = new Map<string, string | undefined>();
+      for (const rest of ['a*', 'a*/b', 'a%', 'a_', 'ab', 'A*', 'b']) {
+        const name = context.registerRecordName(prefix + rest);
+        versions.set(name, await writer.store(name, name, await writer.store(name, 'replaced')));
+      }
+      const expiring = { value: 'expiring', ttlMs: context.shortLeaseMs };
+      await writer.writeAndExpectOk(context.registerRecordName(`${prefix}expiring`), expiring, undefined);
+      await context.waitForValue([], () => reader.list(`${prefix}e`), 'the expired records');
+      for (const start of ['', 'a', 'a*', 'a%', 'a_', 'c'].map((rest) => prefix + rest)) {
+        const names = [...versions.keys()].filter((name) => name.startsWith(start)).toSorted();
+        const listed = (await reader.list(start)).toSorted((a, b) => (a.name < b.name ? -1 : 1));
+        assert.deepEqual(
+          listed.map(omitAge),
+          names.map((name) => ({ name, value: name, version: versions.get(name) })),
+        );
+      }
+    }),
+  ),
+
+  ...addTag(
+    'list',
+    defineSingleCase('a record is not listed as a key, and is unrelated to a lock with its name', async (context) => {
+      const [client, other] = await connectTwo(context);
+      const name = context.registerKey(context.createRecordName());
+      const version = await client.store(name, 'record');
+      const keys = [...(await context.listKeys(other.backend))];
+      assert.deepEqual(
+        keys.filter((key) => key.includes(name)),
+        [],
+      );
+      assert.deepEqual(await context.readQueue(name), []);
+      const claim = context.createClaim(other.backend, name);
+      await claim.attemptAndExpectHeld();
+      await claim.withdrawAndExpectRemoved();
+      assert.deepEqual(omitAge(await other.read(name)), { name, value: 'record', version });
+    }),
+  ),
 ];
 
 /** Calls the record store of one client, and retries the calls that the fixture allows to fail. */

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import type { LockBackend } from '../../../core/lock-backend.interface.js';
 import type { CheckedClaim } from '../checked-claim.js';
 import type { CheckedReservation } from '../checked-reservation.js';
-import { defineSingleCase } from '../conformance-case.js';
+import { addTag, defineSingleCase } from '../conformance-case.js';
 import type { TestContext } from '../test-context.js';
 
 /** How long a case gives a waiter to react to one step before the next. */
@@ -145,25 +145,31 @@ export const reservationRunsCases = [
     },
   ),
 
-  defineSingleCase('a waiter is notified when a reservation is released or shortened', async (context) => {
-    for (const ttlMs of [0, context.shortLeaseMs]) {
-      const { key, reservation, other } = await reserveKey(context);
-      await assertWaiterWakesUp(context, context.createClaim(other, key), () => reservation.setTtl(ttlMs));
-      reservation.assertExpired();
-    }
-  }),
+  ...addTag(
+    'notifications',
+    defineSingleCase('a waiter is notified when a reservation is released or shortened', async (context) => {
+      for (const ttlMs of [0, context.shortLeaseMs]) {
+        const { key, reservation, other } = await reserveKey(context);
+        await assertWaiterWakesUp(context, context.createClaim(other, key), () => reservation.setTtl(ttlMs));
+        reservation.assertExpired();
+      }
+    }),
+  ),
 
-  defineSingleCase('a waiter is notified or retries when a reservation expires soon after a run', async (context) => {
-    const { key, reservation, client, other } = await reserveKey(context);
-    const run = context.createRun(client, reservation);
-    await run.tryAndExpectHeld();
-    await assertWaiterWakesUp(context, context.createClaim(other, key), async () => {
-      await reservation.setTtl(context.shortLeaseMs);
-      await context.sleep(STEP_MS);
-      await run.withdrawAndExpectRemoved();
-    });
-    reservation.assertExpired();
-  }),
+  ...addTag(
+    'notifications',
+    defineSingleCase('a waiter is notified or retries when a reservation expires soon after a run', async (context) => {
+      const { key, reservation, client, other } = await reserveKey(context);
+      const run = context.createRun(client, reservation);
+      await run.tryAndExpectHeld();
+      await assertWaiterWakesUp(context, context.createClaim(other, key), async () => {
+        await reservation.setTtl(context.shortLeaseMs);
+        await context.sleep(STEP_MS);
+        await run.withdrawAndExpectRemoved();
+      });
+      reservation.assertExpired();
+    }),
+  ),
 ];
 
 /** Connects two clients, and reserves a new key with the first for longer than the case takes. */

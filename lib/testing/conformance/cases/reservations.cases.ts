@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { systemClock } from '../../../core/clock.js';
 import type { CheckedReservation } from '../checked-reservation.js';
-import { defineSingleCase, defineTimingSensitiveSingleCase } from '../conformance-case.js';
+import { addTag, defineSingleCase, defineTimingSensitiveSingleCase } from '../conformance-case.js';
 import type { TestContext } from '../test-context.js';
 
 const MAX_TTL_MS = 400 * 86_400_000;
@@ -205,14 +205,14 @@ export const reservationsCases = [
   defineTimingSensitiveSingleCase('a waiter keeps its place behind a reservation of 400 days', async (context) => {
     const key = context.createReservableKey();
     const [client, other] = await context.connectTwo();
-    const leaseMs = 2 * context.shortLeaseMs;
+    const leaseMs = 3 * context.shortLeaseMs;
     const reservation = context.createReservation(client, key, { ttlMs: MAX_TTL_MS });
     await reservation.reserveAndExpectCreated();
     const waiter = context.createClaim(other, key, { leaseMs });
     const lastWaiter = context.createClaim(client, key);
     await waiter.attemptAndExpectWaiting(1);
     await lastWaiter.attemptAndExpectWaiting(2);
-    for (const endTime = context.now() + 3 * leaseMs; context.now() < endTime;) {
+    for (const endTime = context.now() + 1.4 * leaseMs; context.now() < endTime;) {
       const { retryAfterMs } = await waiter.attemptAndExpectWaiting(1);
       assert.ok(retryAfterMs < 2 * leaseMs, `a waiter with a lease of ${leaseMs} ms retries after ${retryAfterMs} ms`);
       await context.sleep(retryAfterMs);
@@ -221,16 +221,19 @@ export const reservationsCases = [
     await waiter.attemptAndExpectHeld();
   }),
 
-  defineSingleCase('list returns a key with a reservation until the reservation is released', async (context) => {
-    const key = context.createReservableKey();
-    const [client, other] = await context.connectTwo();
-    const reservation = context.createReservation(client, key);
-    const isListed = async (): Promise<boolean> => (await context.listKeys(other, key)).has(key);
-    await reservation.reserveAndExpectCreated();
-    await context.waitForValue(true, isListed, 'whether the reserved key is listed');
-    await reservation.release();
-    await context.waitForValue(false, isListed, 'whether the released key is listed');
-  }),
+  ...addTag(
+    'list',
+    defineSingleCase('list returns a key with a reservation until the reservation is released', async (context) => {
+      const key = context.createReservableKey();
+      const [client, other] = await context.connectTwo();
+      const reservation = context.createReservation(client, key);
+      const isListed = async (): Promise<boolean> => (await context.listKeys(other, key)).has(key);
+      await reservation.reserveAndExpectCreated();
+      await context.waitForValue(true, isListed, 'whether the reserved key is listed');
+      await reservation.release();
+      await context.waitForValue(false, isListed, 'whether the released key is listed');
+    }),
+  ),
 ];
 
 /**

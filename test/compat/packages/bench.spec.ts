@@ -1,0 +1,61 @@
+import { execFile } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { ROOT } from '../../support/source.js';
+
+describe('npm run bench -- --redis', () => {
+  let folder: string;
+  let redis: RedisServer;
+
+  beforeAll(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-bench-'));
+    redis = await startRedisServer({ config: { requirepass: 'secret' } });
+  });
+  afterAll(async () => {
+    await redis.stop();
+    rmSync(folder, { recursive: true });
+  });
+
+  /** Runs one scenario on a page with this text, and returns the page afterwards. */
+  async function runScenario(name: string, existing = ''): Promise<string> {
+    const file = join(folder, `${name}.md`);
+    writeFileSync(file, existing);
+    const url = redis.url.replace('//', '//:secret@');
+    const args = [join(ROOT, 'bench/run.mjs'), '--quick', '--only', name, '--redis', url, '--out', file];
+    const { stdout } = await promisify(execFile)(process.execPath, args);
+    const page = readFileSync(file, 'utf8');
+    expect(stdout).toMatch(/^\| nestjs-locked +\| \d/m);
+    expect(page).not.toMatch(/NaN|undefined|Infinity|\[object|secret/);
+    return page;
+  }
+
+  it('counts the scripts that each HTTP request sends to that server', async () => {
+    const page = await runScenario('fastify');
+    const readScripts = (contender: string) => readFigure(page, contender, 'scripts');
+    expect(['no lock', 'LockModule, route not locked', 'by hand', 'murlock', 'redlock'].map(readScripts)).toEqual([
+      0, 0, 1, 2, 2,
+    ]);
+    expect(readScripts('nestjs-locked')).toBeGreaterThan(0);
+  });
+
+  it('replaces only the section of the scenario that it has measured', async () => {
+    const page = await runScenario('busy-key', '## A busy key\n\nOutdated.\n\n## Held locks\n\nKept.\n');
+    expect(page).not.toContain('Outdated.');
+    expect(page).toMatch(/^# What a lock costs\n.*\n## A busy key\n.*\n## Held locks\n\nKept\.\n$/s);
+    // With a lock by hand, each section needs at least two commands.
+    expect(readFigure(page, 'by hand', 'commands for a section')).toBeGreaterThanOrEqual(2);
+  });
+});
+
+/** Returns a figure from the first table of a page. */
+function readFigure(page: string, contender: string, column: string): number {
+  const [heads = [], ...rows] = page
+    .split('\n')
+    .filter((line) => line.startsWith('|'))
+    .map((line) => line.split('|').map((cell) => cell.trim()));
+  return Number.parseFloat(rows.find(([, name]) => name === contender)?.[heads.indexOf(column)] ?? '');
+}

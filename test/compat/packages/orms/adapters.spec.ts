@@ -1,0 +1,283 @@
+import { execFile } from 'node:child_process';
+import { cpSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
+import { MongoClient } from 'mongodb';
+import { createConnection } from 'mysql2/promise';
+import { Client } from 'pg';
+import { requireNodeWithSqlite } from '../../../../tools/requirements.mjs';
+import { type Dependencies, Installation, pack } from '../../../support/installation.js';
+import { limitConcurrency } from '../../../support/limit-concurrency.js';
+import { type MariaDbServer, startMariaDb } from '../../../support/mariadb-server.js';
+import { type MongoDbServer, startMongoDb } from '../../../support/mongodb-server.js';
+import { type PostgresServer, startPostgres } from '../../../support/postgres-server.js';
+import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
+import { readPackageJson, ROOT } from '../../../support/source.js';
+
+const IDS = Array.from({ length: 50 }, (_, n) => n + 1);
+const CREATE_TABLE = 'CREATE TABLE wallet (id int PRIMARY KEY, balance int NOT NULL)';
+const CREATE_WALLETS = [CREATE_TABLE, `INSERT INTO wallet VALUES ${IDS.map((id) => `(${id}, 0)`).join(', ')}`];
+
+const COMMON = getPinnedVersions(
+  '@nestjs/common',
+  '@nestjs/config',
+  '@nestjs/core',
+  '@nestjs/platform-express',
+  '@types/node',
+  'ioredis',
+  'reflect-metadata',
+  'rxjs',
+);
+/** The packages that all versions of TypeORM and Prisma are tested with. */
+const DRIVERS_AND_PLUGINS = {
+  ...getPinnedVersions('@nestjs-cls/transactional', 'mysql2', 'nestjs-cls', 'pg', 'typeorm-transactional'),
+  '@nestjs-cls/transactional-adapter-prisma': '1.4.1',
+  '@nestjs-cls/transactional-adapter-typeorm': '1.4.1',
+};
+const ORMS = {
+  ...DRIVERS_AND_PLUGINS,
+  ...getPinnedVersions('@nestjs-cls/transactional-adapter-drizzle-orm', '@nestjs/mongoose', '@nestjs/schedule'),
+  ...getPinnedVersions('@types/pg', 'drizzle-orm', 'mongoose', 'typeorm'),
+  '@mikro-orm/core': '6.6.16',
+  '@mikro-orm/mariadb': '6.6.16',
+  '@mikro-orm/postgresql': '6.6.16',
+  '@nestjs-cls/transactional-adapter-mongoose': '1.2.0',
+  '@nestjs/typeorm': '12.0.3',
+  '@prisma/adapter-mariadb': '7.10.1',
+  '@prisma/adapter-pg': '7.10.1',
+  '@prisma/client': '7.10.1',
+  knex: '3.3.0',
+  kysely: '0.29.9',
+  prisma: '7.10.1',
+};
+const OLDER_ORMS = {
+  ...DRIVERS_AND_PLUGINS,
+  '@prisma/adapter-mariadb': '6.19.3',
+  '@prisma/adapter-pg': '6.19.3',
+  '@prisma/client': '6.19.3',
+  // TypeORM 0.3 has an optional peer dependency on ioredis 5, so npm does not install it beside ioredis 6.
+  ioredis: '5.11.1',
+  prisma: '6.19.3',
+  typeorm: '0.3.31',
+};
+const MIKRO_ORM_7 = {
+  '@mikro-orm/core': '7.2.5',
+  '@mikro-orm/mariadb': '7.2.5',
+  '@mikro-orm/nestjs': '7.1.0',
+  '@mikro-orm/postgresql': '7.2.5',
+};
+
+const SNIPPETS_FOLDER = join(ROOT, 'docs/snippets/orms');
+const SNIPPETS = readdirSync(SNIPPETS_FOLDER);
+/** A variant has only the files in which it differs from the application that it is based on. */
+const BASE_OF_VARIANT: Readonly<Record<string, string>> = {
+  'mongoose-cls': 'mongoose',
+  'prisma-cls': 'prisma',
+  'typeorm-transactional': 'typeorm',
+};
+
+// Installations of their own, because Prisma and its tools are larger than all other dependencies.
+const orms = new Installation();
+const olderOrms = new Installation();
+const mikroOrm7 = new Installation();
+const limit = limitConcurrency(3);
+let postgres: PostgresServer;
+let mariaDb: MariaDbServer;
+let mongoDb: MongoDbServer;
+let redis: RedisServer;
+let databases = 0;
+
+// The installations are large, and the time of a test includes its wait for the other tests.
+jest.setTimeout(1_800_000);
+
+beforeAll(async () => {
+  const own = { 'nestjs-locked': `file:${pack(orms.folder)}` };
+  orms.install({ ...COMMON, ...ORMS, ...own });
+  olderOrms.install({ ...COMMON, ...OLDER_ORMS, ...own });
+  mikroOrm7.install({ ...COMMON, ...MIKRO_ORM_7, ...own });
+  for (const installation of [orms, olderOrms]) {
+    generatePrismaClient(installation, 'postgres', 'prisma');
+    generatePrismaClient(installation, 'mysql', 'mysql');
+  }
+  compile(
+    orms,
+    SNIPPETS.filter((name) => name !== 'mikro-orm'),
+  );
+  compile(olderOrms, []);
+  compile(mikroOrm7, ['mikro-orm']);
+  await Promise.all([
+    startPostgres().then((server) => (postgres = server)),
+    startMariaDb().then((server) => (mariaDb = server)),
+    startMongoDb().then((server) => (mongoDb = server)),
+    startRedisServer().then((server) => (redis = server)),
+  ]);
+});
+
+afterAll(async () => {
+  await Promise.all([postgres, mariaDb, mongoDb, redis].map((server) => server?.stop()));
+  orms.remove();
+  olderOrms.remove();
+  mikroOrm7.remove();
+});
+
+describe('the adapter passes all cases of the suite with', () => {
+  const both = ['postgres:direct', 'postgres:host', 'mysql:direct', 'mysql:host'];
+  const direct = ['postgres:direct', 'mysql:direct'];
+
+  it.concurrent.each([
+    ['TypeORM 0.3', 'typeorm', both, olderOrms],
+    ['TypeORM 1', 'typeorm', both, orms],
+    ['typeorm-transactional and TypeORM 0.3', 'typeorm-transactional', direct, olderOrms],
+    ['typeorm-transactional and TypeORM 1', 'typeorm-transactional', direct, orms],
+    ['Prisma 6', 'prisma', both, olderOrms],
+    ['Prisma 7', 'prisma', both, orms],
+    ['Drizzle', 'drizzle', both, orms],
+    ['Kysely', 'kysely', both, orms],
+    ['Knex', 'knex', both, orms],
+    ['MikroORM 6', 'mikro-orm', direct, orms],
+    ['MikroORM 7', 'mikro-orm', direct, mikroOrm7],
+  ])('%s, on PostgreSQL and MariaDB', async (_name, file, setups, installation) => {
+    // The database then rejects the fence of a transaction that waited for another one, so `retries` is tested.
+    const urls = [await createPostgresDatabase('repeatable read'), await createMariaDbDatabase()];
+    expectPassed(await runScript(installation, ['suite.mjs', file, redis.url, ...urls]), setups);
+  });
+
+  it.concurrent('Mongoose, on MongoDB', async () => {
+    const client = new MongoClient(mongoDb.url);
+    const wallets = client.db().collection<{ _id: number; balance: number }>('wallets');
+    await wallets.insertMany(IDS.map((id) => ({ _id: id, balance: 0 }))).finally(() => client.close());
+    const output = await runScript(orms, ['suite.mjs', 'mongoose', redis.url, mongoDb.url]);
+    expectPassed(output, ['mongodb:direct', 'mongodb:host']);
+  });
+});
+
+describe('the application in the documentation stores all deposits', () => {
+  it.concurrent.each(SNIPPETS.filter((name) => !name.startsWith('mongoose')))('%s', async (name) => {
+    // `prisma db push` needs a program that Prisma downloads. The other applications create their tables.
+    const url = await createPostgresDatabase('read committed', name.startsWith('prisma') ? [CREATE_TABLE] : []);
+    await expectDeposits(name, { DATABASE_URL: url, REDIS_URL: redis.url });
+    expect(await queryPostgres(url, 'SELECT balance FROM wallet')).toEqual([{ balance: 5 }]);
+  });
+
+  it.concurrent.each(SNIPPETS.filter((name) => name.startsWith('mongoose')))('%s', async (name) => {
+    const url = mongoDb.url.replace(/(?<=\/\/[^/]+\/)[^?]*/, name);
+    await expectDeposits(name, { MONGODB_URL: url });
+    const client = new MongoClient(url);
+    const wallets = client.db(name).collection('wallets').find().toArray();
+    expect(await wallets.finally(() => client.close())).toMatchObject([{ balance: 5 }]);
+  });
+});
+
+async function expectDeposits(name: string, env: NodeJS.ProcessEnv): Promise<void> {
+  // Each application has another key, because all of them use the same Redis.
+  const id = String(SNIPPETS.indexOf(name) + 1);
+  const output = await runScript(name === 'mikro-orm' ? mikroOrm7 : orms, ['run-snippet.mjs', name, id], env);
+  expect(output.trim()).toBe('1 2 3 4 5');
+}
+
+function expectPassed(output: string, setups: readonly string[]): void {
+  const report = JSON.parse(output) as Record<string, Record<string, string>>;
+  expect(Object.keys(report)).toEqual(setups);
+  const results = Object.entries(report).flatMap(([setup, cases]) =>
+    Object.entries(cases).map(([name, result]) => ({ setup, name, result })),
+  );
+  expect(results.length).toBeGreaterThan(0);
+  expect(results.filter(({ result }) => result !== 'passed')).toEqual([]);
+}
+
+/** Returns the versions that the tests of the repository use. */
+function getPinnedVersions(...names: readonly string[]): Dependencies {
+  const { devDependencies } = readPackageJson();
+  return Object.fromEntries(Object.entries(devDependencies).filter(([name]) => names.includes(name)));
+}
+
+function generatePrismaClient(installation: Installation, provider: string, folder: string): void {
+  // Prisma 6 downloads its Rust engines unless both the schema and the configuration select JavaScript instead. It also
+  // requires a URL and an adapter, which `generate` does not use. With an unset `env()` as the URL, it still downloads.
+  const isPrisma6 = installation === olderOrms;
+  const schema = `
+    generator client {
+      provider = "prisma-client-js"
+      output   = "./generated/${folder}"
+      ${isPrisma6 ? 'engineType = "client"' : ''}
+    }
+    datasource db {
+      provider = "${provider}"
+      ${isPrisma6 ? `url = "${provider}://"` : ''}
+    }
+    model Wallet {
+      id      Int @id
+      balance Int
+      @@map("wallet")
+    }`;
+  const engine = isPrisma6 ? "engine: 'js', experimental: { adapter: true }, adapter: async () => ({})" : '';
+  installation.write('prisma.config.ts', `export default { schema: 'schema.prisma', ${engine} };\n`);
+  installation.write('schema.prisma', schema);
+  installation.run('node_modules/prisma/build/index.js', 'generate');
+}
+
+/** Puts the files of a snippet where its page tells the reader to put them. */
+function createProject(installation: Installation, name: string): void {
+  const project = join(installation.folder, 'projects', name);
+  const base = BASE_OF_VARIANT[name] ?? name;
+  for (const folder of new Set([base, name]))
+    cpSync(join(SNIPPETS_FOLDER, folder), join(project, 'src'), { recursive: true });
+  if (base !== 'prisma') return;
+  mkdirSync(join(project, 'prisma'));
+  renameSync(join(project, 'src/schema.prisma'), join(project, 'prisma/schema.prisma'));
+  renameSync(join(project, 'src/prisma.config.ts'), join(project, 'prisma.config.ts'));
+  installation.run('node_modules/prisma/build/index.js', 'generate', '--config', join(project, 'prisma.config.ts'));
+}
+
+/** Copies the suite and the snippets, and compiles the snippets against the real types of the ORMs. */
+function compile(installation: Installation, snippets: readonly string[]): void {
+  const suite = join(import.meta.dirname, 'adapters');
+  for (const file of readdirSync(suite)) installation.copy(join(suite, file), file);
+  for (const name of snippets) createProject(installation, name);
+  installation.copy(join(ROOT, 'sample/09-transactions/broken.backend.ts'), 'broken.backend.ts');
+  const compilerOptions = {
+    module: 'nodenext',
+    target: 'es2023',
+    types: ['node'],
+    strict: true,
+    skipLibCheck: true,
+    isolatedModules: true,
+    experimentalDecorators: true,
+    emitDecoratorMetadata: true,
+  };
+  installation.write('tsconfig.json', JSON.stringify({ compilerOptions, include: ['projects', 'broken.backend.ts'] }));
+  installation.run(join(ROOT, 'node_modules/typescript/bin/tsc'), '--checkers', '1');
+}
+
+async function runScript(installation: Installation, args: string[], env: NodeJS.ProcessEnv = {}): Promise<string> {
+  // MikroORM 7 needs Node.js 22.
+  const node = installation === mikroOrm7 ? requireNodeWithSqlite() : process.execPath;
+  const options = { cwd: installation.folder, env: { ...process.env, ...env }, timeout: 400_000 };
+  return (await limit(() => promisify(execFile)(node, args, options))).stdout;
+}
+
+/** Creates a database, by default with wallets, and returns its URL. */
+async function createPostgresDatabase(isolation: string, statements = CREATE_WALLETS): Promise<string> {
+  const name = `wallets${(databases += 1)}`;
+  await postgres.admin.query(`CREATE DATABASE ${name}`);
+  await postgres.admin.query(`ALTER DATABASE ${name} SET default_transaction_isolation TO '${isolation}'`);
+  const url = new URL(name, postgres.url).href;
+  for (const sql of statements) await queryPostgres(url, sql);
+  return url;
+}
+
+async function queryPostgres(url: string, sql: string): Promise<unknown[]> {
+  const client = new Client(url);
+  await client.connect();
+  return (await client.query(sql).finally(() => client.end())).rows;
+}
+
+/** Creates a database with wallets, and returns its URL. */
+async function createMariaDbDatabase(): Promise<string> {
+  const name = `wallets${(databases += 1)}`;
+  const admin = await createConnection(mariaDb.url);
+  for (const sql of [`CREATE DATABASE ${name}`, `USE ${name}`, ...CREATE_WALLETS]) await admin.query(sql);
+  await admin.end();
+  return new URL(name, mariaDb.url).href;
+}

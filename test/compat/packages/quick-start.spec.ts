@@ -1,0 +1,136 @@
+// Follows the quick start of README as a new user does: in a project of `nest new`, with the text of its code blocks.
+import { exec } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { LockManager } from 'nestjs-locked';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { findFreePort } from '../../support/free-port.js';
+import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { ROOT } from '../../support/source.js';
+import { TestProcess } from '../../support/test-process.js';
+import { NonRetryableError, until } from '../../support/until.js';
+import { Installation, npm, pack } from '../../support/installation.js';
+
+/** The options are the defaults of each CLI, except that nothing is downloaded besides the dependencies. */
+const PROJECTS = [
+  { name: 'Nest 12, as ES modules', cli: '12.0.15', options: ['--no-interactive', '--observe', '--skip-skills'] },
+  { name: 'Nest 11, as CommonJS', cli: '11.0.24', options: [] },
+  { name: 'Nest 10, as CommonJS', cli: '10.4.9', options: [] },
+];
+
+interface Shipment {
+  readonly startedAt: string;
+  readonly endedAt: string;
+}
+
+const readme = readFileSync(join(ROOT, 'README.md'), 'utf8');
+
+let redis: RedisServer;
+/** The locks of the test, which holds a key until the requests wait for it. */
+let locks: LockManager;
+
+beforeAll(async () => {
+  redis = await startRedisServer();
+  locks = new LockManager({ backend: new RedisBackend({ url: redis.url }), leaseMs: 120_000 });
+});
+
+afterAll(async () => {
+  await locks?.close();
+  await redis?.stop();
+});
+
+describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, options }) => {
+  const installation = new Installation();
+  const project = join(installation.folder, 'shop');
+  const replicas: TestProcess[] = [];
+  let urls: string[];
+
+  beforeAll(async () => {
+    installation.install({ '@nestjs/cli': cli });
+    const nest = 'node_modules/@nestjs/cli/bin/nest.js';
+    installation.run(nest, 'new', 'shop', '--skip-git', '--skip-install', '--package-manager=npm', ...options);
+
+    const [, packages] = /^npm install nestjs-locked (.+)$/m.exec(readme)!;
+    const [, olderConfig] = /with NestJS 10 or 11, write `(.+?)`/.exec(readme)!;
+    const names = /^1[01]\./.test(cli) ? packages!.replace('@nestjs/config', olderConfig!) : packages!;
+    npm(project, 'install', '--prefer-offline', '--no-audit', '--no-fund', pack(installation.folder), names);
+    for (const [, code, name] of readme.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)) {
+      installation.write(`shop/src/${name}`, code!);
+    }
+    registerReportsController();
+    npm(project, 'run', 'build');
+    urls = [await startReplica(), await startReplica()];
+  }, 900_000);
+
+  afterAll(async () => {
+    await Promise.all(replicas.map((replica) => replica.stop()));
+    installation.remove();
+  });
+
+  it('runs the requests of two replicas for one order one after the other', async () => {
+    const responses = await postToBothReplicas('/orders/7/ship', ['order:7']);
+    const shipments = await Promise.all(responses.map((response) => response.json() as Promise<Shipment>));
+    const [first, second] = shipments.toSorted((one, other) => one.startedAt.localeCompare(other.startedAt));
+    expect(Date.parse(second!.startedAt)).toBeGreaterThanOrEqual(Date.parse(first!.endedAt));
+  });
+
+  it('responds to both requests of the curl command', async () => {
+    const [command] = /^curl .+$/m.exec(readme)!;
+    const [first, second] = urls;
+    const { stdout } = await promisify(exec)(
+      command.replace('localhost:3000', first!).replace('localhost:3001', second!),
+    );
+    expect(stdout.match(/"id":"7","startedAt"/g)).toHaveLength(2);
+  });
+
+  it('locks the address of the client with LockInterceptor', async () => {
+    // The address has the second form if the machine has IPv6.
+    await postToBothReplicas('/reports/daily', ['report:127.0.0.1', 'report:::ffff:127.0.0.1']);
+  });
+
+  it('locks a block of code with LockService', async () => {
+    await postToBothReplicas('/reports/yearly', ['report:yearly']);
+  });
+
+  /** Makes the one change that README describes in words. */
+  function registerReportsController(): void {
+    const module = readFileSync(join(project, 'src/app.module.ts'), 'utf8');
+    const changed = module.replace('controllers: [', 'controllers: [ReportsController, ');
+    installation.write(
+      'shop/src/app.module.ts',
+      `import { ReportsController } from './reports.controller.js';\n${changed}`,
+    );
+  }
+
+  /** Starts the built application, and returns its URL when it listens. */
+  async function startReplica(): Promise<string> {
+    const port = await findFreePort();
+    const replica = new TestProcess(join(project, 'dist/main.js'), [], {
+      env: { PORT: `${port}`, REDIS_URL: redis.url },
+    });
+    replicas.push(replica);
+    const url = `http://127.0.0.1:${port}`;
+    await until('the replica listens', () => {
+      if (!replica.isAlive) throw new NonRetryableError(replica.lines.join('\n'));
+      return fetch(url, { method: 'HEAD' });
+    });
+    return url;
+  }
+
+  /** Sends a request to each replica, and expects both requests to wait for one of the keys and then to succeed. */
+  async function postToBothReplicas(path: string, keys: string[]): Promise<Response[]> {
+    const { pending } = await locks.run(keys, async () => {
+      const requests = Promise.all(urls.map((url) => fetch(url + path, { method: 'POST' })));
+      await until('both requests wait', async () => {
+        const queues = await Promise.all(keys.map((key) => locks.inspect(key)));
+        return queues.some(({ waiters }) => waiters.length === 2);
+      });
+      return { pending: requests };
+    });
+    const responses = await pending;
+    expect(responses.map(({ status }) => status)).toEqual([201, 201]);
+    return responses;
+  }
+});

@@ -1,0 +1,111 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { type INestApplication, Injectable, Module } from '@nestjs/common';
+import { metrics } from '@opentelemetry/api';
+import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
+import { MeterProvider } from '@opentelemetry/sdk-metrics';
+import { JobScheduler, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
+import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
+import { RedisBackend } from 'nestjs-locked/redis';
+import { startApp } from '../../support/apps.js';
+import { findFreePort } from '../../support/free-port.js';
+import { type PrometheusServer, startPrometheus } from '../../support/prometheus-server.js';
+import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { until } from '../../support/until.js';
+
+/** Without the delays of the alerts, which would only make the test longer. */
+const RULES = readFileSync(join(import.meta.dirname, '../../../sample/08-observability/alerts.yml'), 'utf8').replace(
+  /^ +for: .*\n/gm,
+  '',
+);
+
+@Injectable()
+class Jobs {
+  /** The test calls it, in place of the schedule. */
+  @WithoutOverlapping()
+  async importOrders(): Promise<void> {
+    await new Promise(() => undefined);
+  }
+}
+
+describe('the alert rules', () => {
+  let redis: RedisServer;
+  let exporter: PrometheusExporter;
+  let prometheus: PrometheusServer;
+  let app: INestApplication;
+  let locks: LockService;
+
+  beforeAll(async () => {
+    redis = await startRedisServer();
+    const port = await findFreePort();
+    exporter = new PrometheusExporter({ port, host: '127.0.0.1' });
+    metrics.setGlobalMeterProvider(new MeterProvider({ readers: [exporter] }));
+    prometheus = await startPrometheus(`http://127.0.0.1:${port}`, RULES);
+  });
+  afterAll(async () => {
+    await prometheus?.stop();
+    await exporter?.shutdown();
+    await redis?.stop();
+  });
+
+  /** Starts an application that has used a lock, and expects that no alert fires. */
+  async function calm(): Promise<void> {
+    const backend = new RedisBackend({ url: redis.url, onWarning: () => undefined });
+    @Module({
+      imports: [LockModule.forRoot({ backend, drainMs: 100 }), LockTelemetryModule.forRoot()],
+      providers: [Jobs],
+    })
+    class AppModule {}
+    app = await startApp({ imports: [AppModule] });
+    locks = app.get(LockService);
+    await locks.run('a', { operation: 'Orders.ship' }, () => sleep(3_000));
+    expect(await prometheus.alerts()).toEqual([]);
+  }
+
+  async function fires(alert: string): Promise<void> {
+    await until(`${alert} fires`, async () => (await prometheus.alerts()).includes(alert));
+  }
+
+  it('each fire after their incident, and not before', async () => {
+    await calm();
+    const never = new Promise<never>(() => undefined);
+    void locks.run('hangs', { operation: 'Payments.capture' }, () => never).catch(() => undefined);
+    void locks.run('hangs', { operation: 'Orders.cancel', waitMs: 600_000 }, () => never).catch(() => undefined);
+    await fires('LockHolderHangs');
+    expect(await prometheus.alerts()).toEqual(['LockHolderHangs']);
+
+    const jobs = app.get(Jobs);
+    void jobs.importOrders().catch(() => undefined);
+    await until('the job hangs', async () => (await locks.inspect('Jobs.importOrders')).holders.length === 1);
+    for (let skips = 0; skips < 3; skips += 1) await jobs.importOrders();
+    await fires('JobDidNotRun');
+
+    // The alert is listed once for each job and outcome.
+    await app.get(JobScheduler).set('fails', { cron: '* * * * * *' }, () => Promise.reject(new Error('no data')));
+    const countJobAlerts = async (): Promise<number> =>
+      (await prometheus.alerts()).filter((alert) => alert === 'JobDidNotRun').length;
+    await until('JobDidNotRun fires for a failed run', async () => (await countJobAlerts()) >= 2);
+    await app.get(JobScheduler).remove('fails');
+
+    const tries = async (): Promise<unknown> =>
+      Promise.all(Array.from({ length: 20 }, () => locks.tryAcquire('hangs', { operation: 'Orders.look' })));
+    // The calls go on until the alert fires, because a rate needs two measurements that differ.
+    await until('LocksBusy fires', async () => {
+      await tries();
+      await sleep(250);
+      return (await prometheus.alerts()).includes('LocksBusy');
+    });
+    expect(await prometheus.alerts()).not.toContain('LocksLost');
+
+    await redis.admin.flushall();
+    await fires('LocksLost');
+    expect(await prometheus.alerts()).not.toContain('LockBackendFails');
+
+    redis.pause();
+    await expect(locks.acquire('b', { waitMs: 1_000 })).rejects.toThrow('redis');
+    await fires('LockBackendFails');
+    redis.resume();
+  });
+});

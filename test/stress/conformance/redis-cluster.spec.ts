@@ -1,0 +1,5 @@
+import { describeRedisConformance, startRestrictedCluster } from '../../support/suites/redis-conformance.js';
+import { WITHOUT_LOAD } from '../../support/suites/selections.js';
+
+// Each client connects to all nodes, so ten concurrent cases would time out.
+describeRedisConformance('Cluster, with the least permissions', startRestrictedCluster, WITHOUT_LOAD, { atOnce: 3 });

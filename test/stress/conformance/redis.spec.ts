@@ -1,0 +1,4 @@
+import { describeRedisConformance, startRestrictedRedis } from '../../support/suites/redis-conformance.js';
+import { WITHOUT_LOAD } from '../../support/suites/selections.js';
+
+describeRedisConformance('one server, with the least permissions', startRestrictedRedis, WITHOUT_LOAD);

@@ -1,0 +1,4 @@
+import { describeFolderStoreConformance } from '../../support/suites/folder-store-conformance.js';
+import { LOAD } from '../../support/suites/selections.js';
+
+describeFolderStoreConformance(LOAD);

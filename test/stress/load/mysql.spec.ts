@@ -1,0 +1,4 @@
+import { describeMysqlConformance } from '../../support/suites/mysql-conformance.js';
+import { LOAD } from '../../support/suites/selections.js';
+
+describeMysqlConformance('MySQL', LOAD);

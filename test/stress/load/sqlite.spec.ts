@@ -1,0 +1,4 @@
+import { LOAD } from '../../support/suites/selections.js';
+import { describeSqliteConformance } from '../../support/suites/sqlite-conformance.js';
+
+describeSqliteConformance(import.meta.filename, LOAD);

@@ -1,0 +1,70 @@
+import { availableParallelism } from 'node:os';
+import { ROOT } from '../../../tools/requirements.mjs';
+import { swcOptions } from '../swc-options.mjs';
+
+// Jest keeps the value of the shell, and with 'production' LockModule would refuse its default backend.
+process.env.NODE_ENV = 'test';
+
+/**
+ * The phases of a test run. Jest starts one runner after the other, so specs of different phases never run at the same
+ * time.
+ */
+const RUNNERS = {
+  /** Specs that keep a core busy, and have no short lease in real time. */
+  cpu: '<rootDir>/test/support/jest/cpu-runner.mjs',
+  /** Specs that mostly wait for a server or for a lease to expire. */
+  'real-time': 'jest-runner',
+  /** Specs that keep the machine busy and also have leases in real time. */
+  serial: '<rootDir>/test/support/jest/serial-runner.mjs',
+};
+
+/**
+ * The limits in the gate, which runs for each change. A test that fails after `hangMs` has hung, and ends its file.
+ * After `watchdogMs` without progress, the process is killed.
+ */
+export const GATE_LIMITS = { testTimeout: 120_000, hangMs: 100_000, watchdogMs: 130_000 };
+/** The limits in the commands that run each night. They have no watchdog, because some tests set a longer timeout. */
+export const NIGHTLY_LIMITS = { testTimeout: 600_000 };
+
+/**
+ * Returns the configuration of one test command. Each project runs the specs in a `folder` of `test` in one `phase`,
+ * except for those in the `excluded` folders.
+ *
+ * @returns {import('jest').Config}
+ */
+export function defineConfig({ projects, limits, forbidsWarnings = false }) {
+  const { testTimeout, ...testEnvironmentOptions } = limits;
+  // test/support/command-timeout.ts reads this variable, because jest does not tell a test its timeout.
+  process.env.TEST_TIMEOUT_MS = String(testTimeout);
+  return {
+    rootDir: ROOT,
+    projects: projects.map(({ name, folder, phase, excluded = [] }) => ({
+      displayName: name,
+      rootDir: ROOT,
+      runner: RUNNERS[phase],
+      testMatch: [`<rootDir>/test/${folder}/**/*.spec.ts`],
+      testPathIgnorePatterns: excluded.map((path) => `<rootDir>/test/${path}/`),
+      testEnvironment: '<rootDir>/test/support/jest/environment.mjs',
+      testEnvironmentOptions,
+      // The tests run as native ES modules, because NestJS 12 is published in no other format.
+      extensionsToTreatAsEsm: ['.ts'],
+      transform: { '\\.ts$': ['@swc/jest', swcOptions] },
+      resolver: '<rootDir>/test/support/jest/resolver.cjs',
+    })),
+    reporters: [
+      'default',
+      ['<rootDir>/test/support/jest/strict-reporter.mjs', { forbidsWarnings }],
+      '<rootDir>/test/support/jest/slowest-files-reporter.mjs',
+    ],
+    testSequencer: '<rootDir>/test/support/jest/sequencer.mjs',
+    testTimeout,
+    workerGracefulExitTimeout: 10_000,
+    // There is one worker more than there are cores, because the specs of the real-time phase mostly wait.
+    maxWorkers: Math.min(availableParallelism() + 1, 8),
+    maxConcurrency: 10,
+    workerIdleMemoryLimit: '600MB',
+    collectCoverageFrom: ['lib/**/*.ts'],
+    coverageProvider: 'v8',
+    coverageReporters: ['text', 'html'],
+  };
+}

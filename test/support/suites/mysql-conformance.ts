@@ -1,0 +1,40 @@
+import { afterAll, beforeAll, describe, it } from '@jest/globals';
+import { type Connection, createConnection, type RowDataPacket } from 'mysql2/promise';
+import { MysqlBackend } from '../../../lib/backends/mysql/index.js';
+import { type ConformanceSelection, describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { getConformanceProcessArgs } from '../conformance-process-args.js';
+import { type MariaDbServer, startMariaDb } from '../mariadb-server.js';
+import { type MySqlServer, startMySql } from '../mysql-server.js';
+
+/** Runs the cases of a selection on MySQL or on MariaDB. */
+export function describeMysqlConformance(name: 'MySQL' | 'MariaDB', selection: ConformanceSelection): void {
+  describe(name, () => {
+    let server: MySqlServer | MariaDbServer;
+    let admin: Connection;
+    beforeAll(async () => {
+      server = await (name === 'MySQL' ? startMySql() : startMariaDb());
+      admin = await createConnection(server.url);
+    });
+    afterAll(async () => {
+      await admin.end();
+      await server.stop();
+    });
+
+    describeBackendConformance(
+      {
+        name: `compare-and-swap on ${name}`,
+        connect: ({ commandTimeoutMs = 30_000 }) =>
+          new MysqlBackend({ url: server.url, createTable: true, commandTimeoutMs }),
+        getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'mysql', port: server.port }),
+        countLeftovers: async () => {
+          const [rows] = await admin.query<RowDataPacket[]>(
+            'SELECT count(*) AS count FROM nestjs_locks WHERE value IS NOT NULL',
+          );
+          return Number(rows[0]!['count']);
+        },
+        skip: [{ test: 'notifications', reason: 'the server cannot notify its clients' }],
+      },
+      { it: it.concurrent, ...selection },
+    );
+  });
+}

@@ -1,0 +1,34 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, it } from '@jest/globals';
+import { SqliteBackend } from '../../../lib/backends/sqlite/index.js';
+import { SqliteStore } from '../../../lib/backends/sqlite/sqlite.store.js';
+import { type ConformanceSelection, describeBackendConformance } from '../../../lib/testing/conformance/index.js';
+import { getConformanceProcessArgs } from '../conformance-process-args.js';
+import { countKeys } from '../memory.fixture.js';
+import { describeWithSqlite } from '../sqlite-node.js';
+
+/** Runs the cases of a selection on SQLite. `specFile` is the file that calls this function. */
+export function describeSqliteConformance(specFile: string, selection: ConformanceSelection): void {
+  describeWithSqlite(specFile, 'SQLite', () => {
+    const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-sqlite-'));
+    const file = join(folder, 'locks.sqlite');
+    const observer = new SqliteStore({ file });
+    afterAll(async () => {
+      await observer.close();
+      rmSync(folder, { recursive: true });
+    });
+
+    describeBackendConformance(
+      {
+        name: 'compare-and-swap on SQLite',
+        connect: () => new SqliteBackend({ file }),
+        getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'sqlite', file }),
+        countLeftovers: () => countKeys({ list: () => observer.list('') }),
+        leaseMs: 800,
+      },
+      { it: it.concurrent, ...selection },
+    );
+  });
+}
