@@ -22,6 +22,8 @@ export function startMariaDb(extraArgs: readonly string[] = []): Promise<MariaDb
 export class MariaDbServer extends TestServer {
   readonly url: string;
   private readonly data = join(this.folder, 'data');
+  /** A server that starts deletes all temporary tables in its `tmpdir`, which crashes another server that uses them. */
+  private readonly ownTmpdir = `--tmpdir=${this.folder}`;
 
   constructor(
     readonly port: number,
@@ -32,7 +34,11 @@ export class MariaDbServer extends TestServer {
     this.url = `mysql://root@127.0.0.1:${port}/test`;
     const options = ['--no-defaults', `--datadir=${this.data}`, '--auth-root-authentication-method=normal', SMALL_LOG];
     createInitialData(this.data, requireProgram('mariadbd'), () => {
-      execFileSync('mariadb-install-db', options, { cwd: this.folder, stdio: 'pipe', ...this.user });
+      execFileSync('mariadb-install-db', [...options, this.ownTmpdir], {
+        cwd: this.folder,
+        stdio: 'pipe',
+        ...this.user,
+      });
     });
   }
 
@@ -40,7 +46,7 @@ export class MariaDbServer extends TestServer {
     const { data, port } = this;
     const args = [
       ...['--no-defaults', `--datadir=${data}`, `--port=${port}`, '--bind-address=127.0.0.1', '--skip-name-resolve'],
-      ...[`--socket=${join(this.folder, 'socket')}`, `--pid-file=${join(this.folder, 'pid')}`],
+      ...[`--socket=${join(this.folder, 'socket')}`, `--pid-file=${join(this.folder, 'pid')}`, this.ownTmpdir],
       // The data need not survive a crash of the machine.
       ...['--innodb-flush-log-at-trx-commit=2', '--innodb-buffer-pool-size=32M', SMALL_LOG],
       ...this.extraArgs,

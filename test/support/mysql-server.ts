@@ -26,6 +26,8 @@ export class MySqlServer extends TestServer {
   private readonly data = join(this.folder, 'data');
   private readonly options = [
     ...['--no-defaults', `--datadir=${this.data}`, '--skip-log-bin', '--performance-schema=OFF'],
+    // A server that starts deletes all temporary tables in its `tmpdir`, even those of other servers.
+    `--tmpdir=${this.folder}`,
     // The data need not survive a crash of the machine.
     ...['--innodb-flush-log-at-trx-commit=2', '--innodb-doublewrite=OFF'],
     // With the prefix `loose`, MySQL 5.7 ignores the options that it does not know.

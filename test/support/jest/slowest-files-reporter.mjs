@@ -1,3 +1,4 @@
+import { writeSync } from 'node:fs';
 import { relative } from 'node:path';
 import { ROOT } from '../../../tools/requirements.mjs';
 
@@ -22,6 +23,6 @@ export default class SlowestFilesReporter {
       .slice(0, FILE_COUNT)
       .map(({ path, ms }) => `${(ms / 1_000).toFixed(1).padStart(7)} s  ${path}`);
     // Jest prints its summary after the output of all other reporters, so the list waits for the end of the process.
-    process.once('exit', () => console.error(['', 'Slowest files:', ...rows].join('\n')));
+    process.once('exit', () => writeSync(2, ['', 'Slowest files:', ...rows, ''].join('\n')));
   }
 }
