@@ -1,16 +1,35 @@
-import { type AddressInfo, createServer } from 'node:net';
+import { randomInt } from 'node:crypto';
+import { createSocket } from 'node:dgram';
+import { createServer } from 'node:net';
+
+/** These ports are below the range from which Linux and macOS choose the ports of other listeners and connections. */
+const PORTS = { from: 20_000, to: 32_768 };
+const MAX_ATTEMPTS = 100;
 
 /**
- * Returns a loopback port that was free a moment ago. The caller must retry with another one if the port is taken
- * meanwhile. Linux gives odd ports to listeners and even ones to outgoing connections. So a client that keeps
- * reconnecting to a stopped server does not take its port.
+ * Returns a free loopback port that no other test gets while this process lives. A program may therefore take seconds
+ * to start listening, and a stopped server finds its port free again.
  */
-export function findFreePort(): Promise<number> {
-  return new Promise((resolve, reject) => {
-    const server = createServer().once('error', reject);
-    server.listen(0, '127.0.0.1', () => {
-      const { port } = server.address() as AddressInfo;
-      server.close(() => resolve(port));
-    });
+export async function findFreePort(): Promise<number> {
+  for (let attempt = 1; attempt <= MAX_ATTEMPTS; attempt += 1) {
+    const port = randomInt(PORTS.from, PORTS.to);
+    if ((await reserve(port)) && (await canListen(port))) return port;
+  }
+  throw new Error(`None of ${MAX_ATTEMPTS} ports was free.`);
+}
+
+/** Binds the UDP port with this number until the process ends. That excludes other tests, and leaves TCP free. */
+function reserve(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = createSocket('udp4').unref();
+    socket.once('error', () => socket.close(() => resolve(false)));
+    socket.bind({ port, address: '127.0.0.1', exclusive: true }, () => resolve(true));
+  });
+}
+
+function canListen(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const server = createServer().once('error', () => resolve(false));
+    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
   });
 }

@@ -9,7 +9,7 @@ import { findFreePort } from '../../support/free-port.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 import { ROOT } from '../../support/source.js';
 import { TestProcess } from '../../support/test-process.js';
-import { until } from '../../support/until.js';
+import { NonRetryableError, until } from '../../support/until.js';
 
 class Replica extends TestProcess {
   constructor(
@@ -18,6 +18,15 @@ class Replica extends TestProcess {
   ) {
     const env = { DATABASE_URL: databaseUrl, PORT: String(port) };
     super(join(ROOT, 'docs/snippets/run-migrations/main.ts'), [], { env });
+  }
+
+  /** Waits until the replica serves requests. Fails with its output if it ends or does not start. */
+  async untilServing(): Promise<void> {
+    await until('the replica serves', async () => {
+      if (await this.isServing()) return true;
+      const output = this.lines.join('\n');
+      throw this.isAlive ? new Error(output) : new NonRetryableError(output);
+    });
   }
 
   isServing(): Promise<boolean> {
@@ -59,7 +68,7 @@ describe('the recipe "Running migrations at startup"', () => {
     for (const replica of replicas) expect(await replica.isServing()).toBe(false);
 
     await blocker.query('ROLLBACK');
-    for (const replica of replicas) await until('the replica serves', () => replica.isServing());
+    for (const replica of replicas) await replica.untilServing();
     expect(await countMigrations()).toBe(1);
   });
 
@@ -74,7 +83,7 @@ describe('the recipe "Running migrations at startup"', () => {
       await locks.forceRelease('migrations', { claim });
 
     const next = await startReplica();
-    await until('the replica serves', () => next.isServing());
+    await next.untilServing();
     expect(await countMigrations()).toBe(1);
   });
 
