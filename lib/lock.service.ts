@@ -2,11 +2,14 @@ import 'reflect-metadata';
 import { Injectable, Logger, SetMetadata } from '@nestjs/common';
 import { INTERNALS } from './core/internals.js';
 import { LockManager } from './core/lock-manager.js';
+import { setAfterCommitLogger } from './core/transaction-context.js';
 import { ProcessReporter } from './diagnostics/process-reporter.js';
 import { LOCK_SERVICE_METADATA } from './lock.constants.js';
 import { jobOperations } from './scheduling/job-operations.js';
 
 const logger = new Logger('LockService');
+
+setAfterCommitLogger((message, error) => logger.error(message, error instanceof Error ? error.stack : undefined));
 
 /**
  * Acquires, inspects and releases locks. LockModule provides it:

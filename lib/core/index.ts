@@ -14,6 +14,8 @@ export type {
   AcquireOptions,
   LockKeys,
   LockManagerOptions,
+  IsolationLevel,
+  TransactionOptions,
   TransactionRunner,
   RunOptions,
 } from './lock-options.interface.js';

@@ -1,12 +1,16 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { LockBackend } from './lock-backend.interface.js';
 import type { LockHandle } from './lock-handle.js';
+import type { Lock } from './lock.interface.js';
 
 /**
  * The locks that the running code holds, as a linked list from the innermost `run` call to the outermost. The context
  * follows the code through every `await`, so that a nested call for the same key can be detected.
  */
 export class LockContext {
+  /** What the call still has to do when it has released its lock. */
+  private afterRelease: (() => Promise<void>) | undefined;
+
   constructor(
     readonly backend: LockBackend,
     private ownLock: LockHandle | undefined,
@@ -26,6 +30,17 @@ export class LockContext {
    */
   clear(): void {
     this.ownLock = undefined;
+  }
+
+  deferUntilRelease(task: () => Promise<void>): void {
+    this.afterRelease = task;
+  }
+
+  /** Starts the task of `deferUntilRelease`, if there is one. */
+  runDeferredTask(): Promise<void> | undefined {
+    const task = this.afterRelease;
+    this.afterRelease = undefined;
+    return task?.();
   }
 
   /** Returns the innermost unreleased lock on this key, even if that lock has been lost. */
@@ -52,9 +67,18 @@ export class LockContext {
 }
 
 /** Stores the context of the running code. Do not call `enterWith`, because that would leak a lock to the caller. */
-export const lockContextStorage = new AsyncLocalStorage<LockContext>();
+export const lockContextStorage = new AsyncLocalStorage<LockContext | undefined>();
 
 /** Runs `callback` outside the current lock context, so that it waits for held locks like an unrelated caller. */
 export function runOutsideOfLocks<T>(callback: () => T): T {
-  return lockContextStorage.exit(callback);
+  if (lockContextStorage.getStore() === undefined) return callback();
+  // On Node.js 20, `exit` ends as soon as the callback calls `run`.
+  return lockContextStorage.run(undefined, callback);
+}
+
+/** Runs `task` when the calling `run` call has released this lock, or now if the lock belongs to no such call. */
+export async function runAfterRelease(lock: Lock, task: () => Promise<void>): Promise<void> {
+  const context = lockContextStorage.getStore();
+  if (context?.lock === lock) context.deferUntilRelease(task);
+  else await task();
 }

@@ -22,6 +22,7 @@ import type {
   LockKeys,
   LockManagerOptions,
   RunOptions,
+  TransactionOptions,
   TransactionRunner,
 } from './lock-options.interface.js';
 import { parseOwner } from './lock-owner.js';
@@ -417,7 +418,7 @@ export class LockManager {
     const { minHoldMs, transaction } = request;
     // For a nested call, only the `minHoldMs` of the outer call applies.
     if (minHoldMs > 0 && !lock.isReentered) lock.setMinHold(minHoldMs);
-    const work = transaction && transactions !== undefined ? wrapInTransaction(transactions, body) : body;
+    const work = transaction && transactions !== undefined ? wrapInTransaction(transactions, transaction, body) : body;
     const context = new LockContext(backend, lock, lockContextStorage.getStore());
     let result: T;
     const runningBody = this.lifecycle.runningBodies.add();
@@ -430,6 +431,7 @@ export class LockManager {
       runningBody.done();
       await lock.releaseWithin(request.backendTimeoutMs);
       context.clear();
+      if (transaction) await context.runDeferredTask();
     }
     // A transaction checks the lock before its commit, so a loss after that check does not fail the call.
     if (lock.loss !== undefined && request.onLost === 'throw' && !transaction) throw lock.loss;
@@ -508,8 +510,12 @@ export class LockManager {
   }
 }
 
-function wrapInTransaction<T>(transactions: TransactionRunner, body: Body<T>): Body<T> {
-  return (lock) => transactions.run(lock, async () => body(lock));
+function wrapInTransaction<T>(
+  transactions: TransactionRunner,
+  options: true | TransactionOptions,
+  body: Body<T>,
+): Body<T> {
+  return (lock) => transactions.run(lock, async () => body(lock), options === true ? {} : options);
 }
 
 /**

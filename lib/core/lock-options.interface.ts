@@ -66,10 +66,26 @@ export interface RunOptions extends AcquireOptions {
   readonly reentrant?: boolean | 'wait' | undefined;
   /**
    * Runs the code in a database transaction. The lock is acquired before the transaction begins, and released after the
-   * commit. If the lock is lost before the commit, the transaction is rolled back and the call fails with
-   * LockLostError, regardless of `onLost`. Requires the module's `transactions` option. Default: false.
+   * commit. Every query that the code starts and awaits through the registered client runs in the transaction, or the
+   * call fails. If the lock is lost before the commit, the transaction is rolled back and the call fails with
+   * LockLostError, regardless of `onLost`. Pass an object instead of `true` to set options of the transaction. Requires
+   * the module's `transactions` option. Default: false.
    */
-  readonly transaction?: boolean | undefined;
+  readonly transaction?: boolean | TransactionOptions | undefined;
+}
+
+/** The isolation level of an SQL transaction. */
+export type IsolationLevel = 'READ COMMITTED' | 'REPEATABLE READ' | 'SERIALIZABLE';
+
+/** Options of the transaction of one call. The call fails with LockConfigError if its ORM does not have an option. */
+export interface TransactionOptions {
+  /** The isolation level, for SQL databases. Default: that of the ORM or of the database. */
+  readonly isolationLevel?: IsolationLevel | undefined;
+  /**
+   * How long the transaction may be open before Prisma rolls it back, in milliseconds. Only for Prisma. Default:
+   * `transactionOptions.timeout` of the client, whose default is 5000.
+   */
+  readonly timeoutMs?: number | undefined;
 }
 
 /**
@@ -88,9 +104,10 @@ export interface TransactionRunner {
    * Runs `body` in a transaction. The transaction is committed before the returned promise resolves, and is rolled back
    * if the promise rejects. If the caller already holds the lock, `body` joins the transaction of that lock.
    *
-   * @throws LockConfigError if it is called inside a transaction that was not opened for this lock.
+   * @throws LockConfigError if it is called inside a transaction that was not opened for this lock, or if it cannot
+   * follow an option.
    */
-  run<T>(lock: Lock, body: () => Promise<T>): Promise<T>;
+  run<T>(lock: Lock, body: () => Promise<T>, options?: TransactionOptions): Promise<T>;
 }
 
 /** Options of a LockManager. All durations are in milliseconds. */

@@ -1,7 +1,14 @@
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { formatValue } from '../errors/messages.js';
 import { MAX_HAND_OFFS } from './fencing-token.js';
-import type { AcquireOptions, LockManagerOptions, TransactionRunner, RunOptions } from './lock-options.interface.js';
+import type {
+  AcquireOptions,
+  IsolationLevel,
+  LockManagerOptions,
+  RunOptions,
+  TransactionOptions,
+  TransactionRunner,
+} from './lock-options.interface.js';
 import { type OwnerEncoder, createOwnerEncoder } from './lock-owner.js';
 import {
   createInvalidOptionError,
@@ -48,6 +55,16 @@ const LEASE_RULE: OptionRule = [
   (value) => isNumberInRange(value, MIN_LEASE_MS, MAX_LEASE_MS),
 ];
 
+/** The isolation levels, from the weakest to the strictest. */
+export const ISOLATION_LEVELS: readonly IsolationLevel[] = ['READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE'];
+
+const TRANSACTION_OPTION_RULES: Record<keyof TransactionOptions, OptionRule> = {
+  isolationLevel: [
+    `'READ COMMITTED', 'REPEATABLE READ' or 'SERIALIZABLE'`,
+    (value) => ISOLATION_LEVELS.some((level) => level === value),
+  ],
+  timeoutMs: [`a whole number from 1 to ${MAX_LEASE_MS}`, (value) => isIntegerInRange(value, 1, MAX_LEASE_MS)],
+};
 const ACQUIRE_OPTION_RULES: Record<keyof AcquireOptions, OptionRule> = {
   mode: [`'exclusive', 'shared' or { limit: n } with a whole number n`, (value) => toMaxHolders(value) > 0],
   waitMs: DURATION_RULE,
@@ -62,7 +79,7 @@ export const RUN_OPTION_RULES: Record<keyof RunOptions, OptionRule> = {
   minHoldMs: [`from 0 to ${MAX_LEASE_MS} milliseconds`, (value) => isNumberInRange(value, 0, MAX_LEASE_MS)],
   onLost: [`'throw' or 'ignore'`, (value) => value === 'throw' || value === 'ignore'],
   reentrant: [`true, false or 'wait'`, (value) => typeof value === 'boolean' || value === 'wait'],
-  transaction: ['true or false', (value) => typeof value === 'boolean'],
+  transaction: ['true, false or an object with options', isTransactionOption],
 };
 const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> = {
   backend: ['a LockBackend, such as new MemoryBackend()', (value) => hasMethod(value, 'claim')],
@@ -128,6 +145,13 @@ export function resolveLockRequest(
 
 function isAbortSignal(value: unknown): boolean {
   return typeof (value as AbortSignal | null)?.aborted === 'boolean' && hasMethod(value, 'addEventListener');
+}
+
+/** @throws LockConfigError if the value is an object with an unknown or invalid option. */
+function isTransactionOption(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return typeof value === 'boolean';
+  validateOptions(value, TRANSACTION_OPTION_RULES);
+  return true;
 }
 
 function isOwnerOption(value: unknown): boolean {

@@ -92,7 +92,7 @@ export function Locked(key: unknown, options: LockedOptions<OnBusy, LockSignal> 
       );
     };
     copyMethodMetadata(wrapper, method);
-    const transaction = declaredOptions.options.transaction === true;
+    const transaction = Boolean(declaredOptions.options.transaction);
     const configError =
       transaction && resultHandler !== runAsPromise
         ? new LockConfigError(`${operation}: with transaction: true, the method must return a promise`)

@@ -1,14 +1,16 @@
 import { Logger, type Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { runOutsideOfLocks } from '../core/lock-context.js';
+import { getTransactionFrames, runAsListener } from '../core/transaction-context.js';
 import { isLockError } from '../errors/lock.error.js';
 import { getLockServiceToken } from '../invocation/get-lock-service-token.util.js';
 import { getLockDeclarations } from '../invocation/locked-metadata.util.js';
-import { type Method, walkPrototypeChain } from '../invocation/wrap-method.util.js';
+import { type Method, walkPrototypeChain, wrapMethod } from '../invocation/wrap-method.util.js';
 import { LOCK_MODULE_NAME } from '../lock.constants.js';
 import { isBullListener } from './adapters/bull.adapter.js';
 import { isBullMqListener } from './adapters/bullmq.adapter.js';
 import { getPublishMethodNames } from './adapters/cqrs.adapter.js';
+import { findEventEmitters } from './adapters/event-emitter.adapter.js';
 import { getInjectionTokens } from './adapters/nest-core.adapter.js';
 import { GATEWAY_HOOKS, isGateway } from './adapters/websockets.adapter.js';
 import type { MethodWrapping } from './method-wrapping.interface.js';
@@ -36,9 +38,9 @@ export function mayAcquireLocks(modules: ModulesContainer): boolean {
 
 /**
  * Returns the wrappers for the methods that Nest and other libraries call without awaiting them: CQRS event handlers,
- * gateway hooks and queue listeners. A wrapped method runs outside the lock context of the code that triggered it. So
- * the method waits for a lock like any other caller, even if the triggering code holds the lock. A lock error is
- * logged, and does not crash the process.
+ * gateway hooks and queue listeners. A wrapped method runs outside the locks and the transaction of the code that
+ * triggered it. So the method waits for a lock like any other caller, even if the triggering code holds the lock. A
+ * lock error is logged, and does not crash the process.
  */
 export function getListenerWrappings(modules: ModulesContainer, type: Type): MethodWrapping[] {
   const hooks = isGateway(modules, type) ? GATEWAY_HOOKS : [];
@@ -56,9 +58,25 @@ export function getListenerWrappings(modules: ModulesContainer, type: Type): Met
   ].map(({ name, wrap }) => ({ name, purpose: 'detach', wrap }));
 }
 
+/**
+ * Makes the listeners that `EventEmitter2.emit()` starts run outside the transaction of the emitting code, which does
+ * not await them, and outside its locks. The listeners of `emitAsync()` stay in the transaction.
+ */
+export function detachEmittedListeners(modules: ModulesContainer): void {
+  for (const emitter of findEventEmitters(modules)) wrapMethod(emitter, 'emit', 'detach', detachFromTransaction);
+}
+
+function detachFromTransaction(method: Method): Method {
+  const detached = detachFromLockContext(method);
+  return function (...args) {
+    const isInTransaction = getTransactionFrames().some(({ role }) => role === 'member');
+    return (isInTransaction ? detached : method).apply(this, args);
+  };
+}
+
 function detachFromLockContext(method: Method): Method {
   return function (...args) {
-    return runOutsideOfLocks(() => method.apply(this, args));
+    return runAsListener(() => runOutsideOfLocks(() => method.apply(this, args)));
   };
 }
 

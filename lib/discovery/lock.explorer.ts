@@ -7,6 +7,7 @@ import type { LockService } from '../lock.service.js';
 import { JobScheduler } from '../scheduling/job-scheduler.js';
 import { checkScheduleVersion } from '../scheduling/schedule.adapter.js';
 import { getEagerModules, getStaticInstances } from './adapters/nest-core.adapter.js';
+import { detachEmittedListeners } from './detach-listeners.js';
 import { getLockModules } from './lock-modules.util.js';
 import { type DecoratorUsage, getEffectiveUsages, validateLocks } from './validate-locks.js';
 import { setExploredClasses, warnNeverRuns } from './watch-instances.js';
@@ -36,6 +37,8 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
   onModuleInit(): void {
     this.usages = this.explore();
     validateLocks(this.modules, this.usages);
+    if (getLockModules(this.modules).some(({ options }) => options.transactions !== undefined))
+      detachEmittedListeners(this.modules);
     this.warnAboutClassesWithoutInstance();
     setExploredClasses(this.modules, new Set(this.usages.map(({ type }) => type)));
     this.warnIfElectionsAreDelayed();

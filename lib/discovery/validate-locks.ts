@@ -6,6 +6,7 @@ import { describeMissingService, hasLockService } from '../invocation/inject-loc
 import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import { captureConfigError } from '../invocation/resolve-invocation.js';
 import { ScheduledJob } from '../scheduling/scheduled-job.js';
+import { hasOnlyUnknownHosts } from './adapters/nestjs-cls.adapter.js';
 import { describeLockInTransaction, findLocksInTransactions } from './find-locks-in-transactions.js';
 import { getLockModules, type ImportedLockModule } from './lock-modules.util.js';
 
@@ -44,6 +45,7 @@ export function validateLocks(modules: ModulesContainer, usages: readonly Decora
     ...findLocksInTransactions(modules)
       .filter(({ service }) => !hasTransactions(lockModules, service))
       .map(describeLockInTransaction),
+    ...getHostWarnings(modules, lockModules),
   ]);
   if (warnings.size > 0) logger.warn([...warnings].join('\n'));
   const errors = new Set([
@@ -52,6 +54,17 @@ export function validateLocks(modules: ModulesContainer, usages: readonly Decora
     ...getKeyErrors(getEffectiveUsages(usages)),
   ]);
   if (errors.size > 0) throw new LockConfigError([...errors].join('\n'));
+}
+
+/** Only a warning is possible, because the host may belong to a database that no lock uses. */
+function getHostWarnings(modules: ModulesContainer, lockModules: readonly ImportedLockModule[]): string[] {
+  if (!lockModules.some(({ options }) => options.transactions !== undefined) || !hasOnlyUnknownHosts(modules))
+    return [];
+  return [
+    'The application uses @nestjs-cls/transactional, but the adapter in the option transactions has not got its ' +
+      'TransactionHost. With transaction: true, the propagations REQUIRES_NEW and NOT_SUPPORTED would join the ' +
+      'transaction. Pass the host, as in fromPrisma(prisma, { host }).',
+  ];
 }
 
 /** Yields a message for each configuration error of the LockModules themselves. */

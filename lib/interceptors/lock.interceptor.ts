@@ -53,7 +53,7 @@ export function LockInterceptor(
   const lockedOptions = resolveLockedOptions(operation, key, options);
   const { service, configError } = lockedOptions;
   if (configError !== undefined) throw configError;
-  const transaction = lockedOptions.options.transaction === true;
+  const transaction = Boolean(lockedOptions.options.transaction);
 
   class KeyedLockInterceptor implements NestInterceptor, OnApplicationBootstrap {
     /**

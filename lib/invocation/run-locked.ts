@@ -2,6 +2,7 @@ import { MemoryBackend } from '../backends/memory/memory.backend.js';
 import { LockManager } from '../core/lock-manager.js';
 import type { RunOptions } from '../core/lock-options.interface.js';
 import type { Lock } from '../core/lock.interface.js';
+import { noopTransactions } from '../core/transaction-context.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { isLockError } from '../errors/lock.error.js';
@@ -50,9 +51,10 @@ function runInMemory({ locks, keys, options }: LockedCall, body: (lock: Lock) =>
       `${options.operation}: the lock service did not run the method. If it is a mock, use a lock service of nestjs-locked/testing.`,
     );
   }
-  const substitute = substitutes.get(locks) ?? new LockManager({ backend: new MemoryBackend() });
+  const substitute =
+    substitutes.get(locks) ?? new LockManager({ backend: new MemoryBackend(), transactions: noopTransactions });
   substitutes.set(locks, substitute);
-  return substitute.run(keys, { ...options, transaction: false }, body);
+  return substitute.run(keys, options, body);
 }
 
 function isThenable(value: unknown): boolean {

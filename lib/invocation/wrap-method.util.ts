@@ -50,6 +50,8 @@ export function copyMethodMetadata(wrapper: object, method: (...args: never[]) =
   }
   const { prototype: _, ...properties } = Object.getOwnPropertyDescriptors(method);
   Object.defineProperties(wrapper, properties);
+  // Other decorators, such as `@CreateRequestContext()` of MikroORM 7, accept only async functions.
+  if (method.constructor.name === 'AsyncFunction') Object.setPrototypeOf(wrapper, Object.getPrototypeOf(method));
 }
 
 /** Yields an object and its prototypes, nearest first, without `Object.prototype`. */

@@ -1,7 +1,7 @@
 import { systemClock } from '../core/clock.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { Body, Lock } from '../core/lock.interface.js';
-import type { AcquireOptions, LockKeys, TransactionRunner, RunOptions } from '../core/lock-options.interface.js';
+import type { AcquireOptions, LockKeys, RunOptions } from '../core/lock-options.interface.js';
 import { LockManager } from '../core/lock-manager.js';
 import { resolveTarget, validateReservationOptions } from '../core/reservation-options.js';
 import { ReservationSnapshot } from '../core/reservation-snapshot.js';
@@ -14,6 +14,7 @@ import type {
   ReserveOptions,
   ReserveResult,
 } from '../core/reservation.interface.js';
+import { noopTransactions } from '../core/transaction-context.js';
 import { MemoryBackend } from '../backends/memory/memory.backend.js';
 import { LockService } from '../lock.service.js';
 
@@ -30,6 +31,7 @@ import { LockService } from '../lock.service.js';
  *
  * Keys and options are still validated, and `LockService.current()` returns the lock of the running code. `inspect`
  * finds no locks, and `subscribe` reports no events. With `transaction: true`, the code runs without a transaction.
+ * `currentTransaction` then returns the mocked client, and the callbacks of `afterCommit` run if the code succeeds.
  * This class is the only way to turn locking off: no option or environment variable does that.
  *
  * @throws LockConfigError if NODE_ENV is `production`.
@@ -101,8 +103,6 @@ function createIsolatedManager(): LockManager {
     transactions: noopTransactions,
   });
 }
-
-const noopTransactions: TransactionRunner = { assertNotInTransaction: () => undefined, run: (_lock, body) => body() };
 
 let lastWallTime = 0;
 /**

@@ -1,9 +1,13 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { INTERNALS } from '../core/internals.js';
 import type { Lock } from '../core/lock.interface.js';
-import type { TransactionRunner } from '../core/lock-options.interface.js';
+import type { TransactionOptions, TransactionRunner } from '../core/lock-options.interface.js';
+import { type LockedTransaction, runCommittedTasks, runOutsideTransactions } from '../core/transaction-context.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
+import { Deferred } from './deferred.js';
+import type { SqlDialect } from './fence.sql.js';
+import type { TransactionCall, TransactionRouter } from './transaction-router.js';
+import { type FenceSteps, TransactionScope } from './transaction-scope.js';
 
 /** The options that apply to transactions in any database. */
 export interface TransactionRunnerOptions {
@@ -24,23 +28,66 @@ export interface TransactionRunnerOptions {
   readonly insideTransaction?: 'error' | 'warn' | 'allow' | undefined;
 }
 
+/**
+ * Opens the transactions of a client. It is the ORM itself, or a package that keeps them in an async context.
+ *
+ * @internal
+ */
+export interface TransactionOpener {
+  /** Calls the transaction method of the client, which runs `body`. */
+  readonly open: (body: () => Promise<unknown>) => PromiseLike<unknown>;
+  /** Returns whether the package knows of an open transaction of the calling code. Default: never. */
+  readonly isActive?: () => boolean;
+  /** Returns the function that leaves the package's context. It is called before each transaction. */
+  readonly prepareLeave?: () => LockedTransaction['leave'] | Promise<LockedTransaction['leave']>;
+}
+
+/**
+ * A database client, as a transaction runner needs it.
+ *
+ * @internal
+ */
+export interface TransactionClient<Handle> {
+  /** The name of the adapter, for error messages. */
+  readonly adapter: string;
+  readonly router: TransactionRouter<Handle>;
+  readonly opener: TransactionOpener;
+  readonly dialect: SqlDialect | undefined;
+  readonly supportedOptions: readonly (keyof TransactionOptions)[];
+  /** Returns how many connections the client has, or Infinity if that is not known. */
+  readonly getPoolSize: () => number;
+  /** Whether the queries of the client reach the router. Otherwise, a rollback must wait for the method. */
+  readonly isHooked: boolean;
+}
+
+/**
+ * A call that needs a new transaction.
+ *
+ * @internal
+ */
+export interface LockedCall<T> {
+  readonly lock: Lock;
+  readonly body: () => Promise<T>;
+  readonly options: TransactionOptions;
+}
+
 const ADVICE_FOR_LISTENERS = 'If an event has called this code, emit the event after the commit.';
 
 /**
  * Implements the rules that apply to transactions in any database: which calls may request a lock inside a transaction,
- * which calls join it, and when it is retried. A subclass opens and fences the transaction.
+ * which calls join it, and when it is retried. A subclass fences the transaction.
+ *
+ * @internal
  */
-export abstract class BaseTransactionRunner implements TransactionRunner {
+export abstract class BaseTransactionRunner<Handle> implements TransactionRunner {
   private readonly retries: number;
   private readonly insideTransaction: 'error' | 'warn' | 'allow';
   private hasWarned = false;
-  /**
-   * The fencing tokens of the enclosing transaction, by key. A nested call for these keys joins that transaction. The
-   * map is cleared when the body ends, because code that the body did not await may still be running.
-   */
-  private readonly transactionTokens = new AsyncLocalStorage<Map<string, bigint>>();
 
-  constructor({ retries = 0, insideTransaction = 'error' }: TransactionRunnerOptions) {
+  constructor(
+    protected readonly client: TransactionClient<Handle>,
+    { retries = 0, insideTransaction = 'error' }: TransactionRunnerOptions,
+  ) {
     assertOption('retries', Number.isInteger(retries) && retries >= 0, 'a whole number');
     assertOption(
       'insideTransaction',
@@ -65,49 +112,95 @@ export abstract class BaseTransactionRunner implements TransactionRunner {
     process.emitWarning(message, 'LockTransactionWarning');
   }
 
-  async run<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
-    if (this.canJoinTransaction(lock)) return body();
-    if (this.isActive()) {
-      throw new LockConfigError(
-        `Lock ${quote(lock.key)} with transaction: true was requested inside an open transaction ` +
-          'that does not begin with its fencing token, so the database could not reject a stale write. ' +
-          'Lock this key in the method that opens the transaction: ' +
-          `set transaction: true in its @Locked, and remove @Transactional(). ${ADVICE_FOR_LISTENERS}`,
-        lock.key,
-      );
-    }
-    return this.runInNewTransaction(lock, body);
+  async run<T>(lock: Lock, body: () => Promise<T>, options: TransactionOptions = {}): Promise<T> {
+    const { router } = this.client;
+    this.assertSupported(lock, options);
+    const join = (scope: TransactionScope<Handle>): Promise<T> => {
+      if (!canJoinTransaction(lock, scope.settings.lock)) throw createInsideTransactionError(lock);
+      scope.assertAllowed(options);
+      return body().catch((error: unknown) => {
+        if (this.client.isHooked) scope.abortAfterInnerFailure(error);
+        throw error;
+      });
+    };
+    const begin = (): Promise<T> => {
+      if (this.isActive()) throw createInsideTransactionError(lock);
+      return this.runUntilLost({ lock, body, options });
+    };
+    // Work that an ended transaction has left running is still in the contexts of that transaction.
+    return router.route({}, join, () =>
+      runOutsideTransactions(begin, (frame) => frame.client === router && frame.role === 'member'),
+    );
   }
 
-  /**
-   * Returns whether the calling code is inside an open transaction.
-   *
-   * @internal
-   */
-  protected abstract isActive(): boolean;
+  /** Runs the body in a fenced transaction, with `runInTransaction`. */
+  protected abstract runInNewTransaction<T>(call: LockedCall<T>): Promise<T>;
 
-  /**
-   * Opens a transaction and fences it. In that transaction, it calls `runBody`, and `confirmLock` as the last step.
-   *
-   * @internal
-   */
-  protected abstract runInNewTransaction<T>(lock: Lock, body: () => Promise<T>): Promise<T>;
-
-  /**
-   * Runs the body in a transaction that has stored the tokens of the lock, so that reentrant calls can join it.
-   *
-   * @internal
-   */
-  protected runBody<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
-    const tokens = new Map(lock.fencingTokens);
-    return this.transactionTokens.run(tokens, body).finally(() => tokens.clear());
+  /** Opens one transaction, runs the fence and the body in it, and commits it if the lock is still held. */
+  protected async runInTransaction<T>({ lock, body, options }: LockedCall<T>, fence: FenceSteps<Handle>): Promise<T> {
+    const { router, opener, dialect, getPoolSize, isHooked } = this.client;
+    const leave = (await opener.prepareLeave?.()) ?? ((callback) => callback());
+    const settings = { client: router, lock, dialect, poolSize: getPoolSize(), leave };
+    const steps: FenceSteps<Handle> = {
+      enter: async (scope) => {
+        await fence.enter(scope);
+        if (lock[INTERNALS].loss !== undefined) throw lock[INTERNALS].loss;
+      },
+      check: async (scope) => {
+        await fence.check(scope);
+        await this.confirmLock(lock);
+      },
+    };
+    let committed: TransactionScope<Handle> | undefined;
+    const start = async (call: TransactionCall<Handle>): Promise<unknown> => {
+      const isolationLevel = options.isolationLevel ?? call.isolationLevel;
+      const scope = new TransactionScope<Handle>({ ...settings, isolationLevel });
+      const stopListening = lock[INTERNALS].onEnd((loss) => isHooked && loss && scope.abort(loss));
+      try {
+        const value = await scope.run(
+          (callback) => call.begin(callback, options),
+          () => call.body(scope.handle, scope),
+          steps,
+        );
+        committed = scope;
+        return value;
+      } finally {
+        stopListening();
+      }
+    };
+    let work: Promise<T> | undefined;
+    const runBody = async (): Promise<T> => {
+      // Without this check, the method would run outside the transaction, where nothing protects it.
+      if (router.scope === undefined)
+        throw this.createNotJoinedError('asked for a transaction, but its client is not in one');
+      return (work = body());
+    };
+    await router.intercept(start, async () => opener.open(runBody));
+    if (committed === undefined || work === undefined)
+      throw this.createNotJoinedError('did not see the commit of its transaction');
+    await runCommittedTasks(lock, committed.afterCommitTasks);
+    return work;
   }
 
-  /**
-   * Fails with LockLostError if the lock is no longer held.
-   *
-   * @internal
-   */
+  /** Runs a statement of the fence through the plain client, and fails unless it has joined the transaction. */
+  protected async assertJoins<T>(scope: TransactionScope<Handle>, statement: () => PromiseLike<T>): Promise<T> {
+    const { statementCount } = scope;
+    const result = await statement();
+    if (this.client.isHooked && scope.statementCount === statementCount) throw this.createNotJoinedError();
+    return result;
+  }
+
+  protected createNotJoinedError(
+    problem = 'cannot make the queries of its client join the transaction',
+  ): LockConfigError {
+    return new LockConfigError(
+      `${this.client.adapter} ${problem}. Pass the client that the application injects, and check that transactions ` +
+        'are enabled. If they are, this version of the ORM is not supported, or another package has replaced ' +
+        'its methods.',
+    );
+  }
+
+  /** Fails with LockLostError if the lock is no longer held. */
   protected async confirmLock(lock: Lock): Promise<void> {
     // A clock jump makes `held` false until the next renewal. Renew the lock first, so that a clock jump alone causes
     // no rollback.
@@ -115,11 +208,7 @@ export abstract class BaseTransactionRunner implements TransactionRunner {
     lock.assertHeld();
   }
 
-  /**
-   * Runs `attempt`, and repeats it after a conflict as often as the `retries` option allows.
-   *
-   * @internal
-   */
+  /** Runs `attempt`, and repeats it after a conflict as often as the `retries` option allows. */
   protected async retryOnConflict<T>(attempt: () => Promise<T>, isConflict: (error: unknown) => boolean): Promise<T> {
     for (let retriesLeft = this.retries; ; retriesLeft -= 1) {
       try {
@@ -130,15 +219,51 @@ export abstract class BaseTransactionRunner implements TransactionRunner {
     }
   }
 
-  /** Returns whether the enclosing transaction is already fenced with this lock, so that the body can join it. */
-  private canJoinTransaction(lock: Lock): boolean {
-    const storedTokens = this.transactionTokens.getStore();
-    // Equal tokens are not enough. Another caller that shares the claim has the same token, but the transaction does
-    // not wait for that caller.
-    return (
-      lock[INTERNALS].isReentered && [...lock.fencingTokens].every(([key, token]) => storedTokens?.get(key) === token)
-    );
+  /**
+   * Runs the call, and fails at once if the lock is lost before the body has started. A transaction that still waits
+   * for a connection or at the fence is then rolled back in the background.
+   */
+  private async runUntilLost<T>(call: LockedCall<T>): Promise<T> {
+    const lost = new Deferred<never>();
+    const stopListening = call.lock[INTERNALS].onEnd((loss) => loss && lost.reject(loss));
+    const body = (): Promise<T> => {
+      stopListening();
+      return call.body();
+    };
+    return Promise.race([this.runInNewTransaction({ ...call, body }), lost.promise]).finally(stopListening);
   }
+
+  /** Returns whether the calling code is inside an open transaction. */
+  private isActive(): boolean {
+    const { router, opener } = this.client;
+    return router.scope?.root.isOpen ?? (router.handle !== undefined || opener.isActive?.() === true);
+  }
+
+  private assertSupported({ key }: Lock, options: TransactionOptions): void {
+    const { adapter, supportedOptions } = this.client;
+    for (const [name, value] of Object.entries(options)) {
+      if (value === undefined || supportedOptions.some((supported) => supported === name)) continue;
+      throw new LockConfigError(`Lock ${quote(key)}: ${adapter} has no transaction option ${name}. Remove it.`, key);
+    }
+  }
+}
+
+/** Returns whether the transaction of the outer lock is already fenced for this lock, so that the body can join it. */
+function canJoinTransaction(lock: Lock, outerLock: Lock): boolean {
+  // Equal tokens are not enough. Another caller that shares the claim has the same token, but the transaction does not
+  // wait for that caller.
+  const outerTokens = outerLock.fencingTokens;
+  return lock[INTERNALS].isReentered && [...lock.fencingTokens].every(([key, token]) => outerTokens.get(key) === token);
+}
+
+function createInsideTransactionError({ key }: Lock): LockConfigError {
+  return new LockConfigError(
+    `Lock ${quote(key)} with transaction: true was requested inside an open transaction ` +
+      'that does not begin with its fencing token, so the database could not reject a stale write. ' +
+      'Lock this key in the method that opens the transaction: ' +
+      `set transaction: true in its @Locked, and remove @Transactional(). ${ADVICE_FOR_LISTENERS}`,
+    key,
+  );
 }
 
 /**

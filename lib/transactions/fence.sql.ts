@@ -6,6 +6,8 @@ export type SqlDialect = 'postgres' | 'mysql' | 'sqlite';
 /** @internal */
 export const DEFAULT_TABLE = 'nestjs_locked_fences';
 
+const NOW = 'CURRENT_TIMESTAMP';
+
 /**
  * Returns the statement that creates the table of fencing tokens if it does not exist. Use it in a migration.
  * On PostgreSQL, it also revokes the default privileges of PUBLIC and of anonymous roles, such as those of Supabase.
@@ -16,9 +18,10 @@ export function fenceTableSql(dialect: SqlDialect, table: string = DEFAULT_TABLE
   // `encodeKey` returns at most 1375 characters for a key of 1024 bytes. The collation is binary, because MySQL's
   // default collations ignore case.
   const keyType = dialect === 'mysql' ? 'varchar(1375) CHARACTER SET ascii COLLATE ascii_bin' : 'text';
+  const timeType = { postgres: 'timestamptz', mysql: 'datetime', sqlite: 'text' }[dialect];
   const definition =
     `${table} (lock_key ${keyType} NOT NULL, mode varchar(9) NOT NULL, token bigint NOT NULL, writer varchar(36), ` +
-    'PRIMARY KEY (lock_key, mode))';
+    `updated_at ${timeType} NOT NULL DEFAULT ${NOW}, PRIMARY KEY (lock_key, mode))`;
   return {
     // The block is a single statement, because clients that prepare statements accept no more. It leaves an existing
     // table alone, because concurrent REVOKE statements for one table fail.
@@ -48,7 +51,7 @@ export function encodeKey(key: string): string {
  * Each key has two rows: the exclusive row stores the key's largest exclusive token, and the shared row stores the
  * key's largest shared token. A transaction with an exclusive lock locks both rows until its commit. Transactions with
  * shared locks do not wait for each other: the token is written before the transaction begins, and the transaction
- * takes only a read lock on the exclusive row.
+ * takes only a read lock on the exclusive row. The column `updated_at` is only for users who delete old rows.
  *
  * No statement rejects a stale token. A statement only refuses to lower a token, and `Fence` compares the rows that it
  * reads back. A CHECK constraint would save that read, but some servers ignore it, and ORMs drop it.
@@ -113,10 +116,10 @@ export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
   // The repeated row must be a shared row. MySQL 5.7 locks a repeated row again, and deadlocks if another statement is
   // already waiting for that row. Other statements wait at the exclusive row of a key, which comes first.
   const upsert = (keyCount: number, update: string): string =>
-    `INSERT INTO ${table} (lock_key, mode, token, writer) VALUES ` +
-    repeatForKeys(keyCount, "(?, 'exclusive', ?, ?), (?, 'shared', ?, ?)", ', ') +
+    `INSERT INTO ${table} (lock_key, mode, token, writer, updated_at) VALUES ` +
+    repeatForKeys(keyCount, `(?, 'exclusive', ?, ?, ${NOW}), (?, 'shared', ?, ?, ${NOW})`, ', ') +
     (isMySql
-      ? `, (?, 'shared', 0, ?) ON DUPLICATE KEY UPDATE ${update}`
+      ? `, (?, 'shared', 0, ?, ${NOW}) ON DUPLICATE KEY UPDATE ${update}`
       : ` ON CONFLICT (lock_key, mode) DO UPDATE SET ${update}`);
   // The MariaDB adapter of Prisma 6 cannot read a text column with a binary collation, so the cast removes it.
   const keyColumn = isMySql ? 'CAST(lock_key AS CHAR) AS lock_key' : 'lock_key';
@@ -143,9 +146,17 @@ export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
   return {
     returnsRaisedRows,
     raiseExclusive: (keyCount) =>
-      upsert(keyCount, `${raiseToken}, writer = ${newWriter}`) + (returnsRaisedRows ? ` RETURNING ${columns}` : ''),
-    // MySQL needs no condition, because it does not write a row whose values are unchanged.
-    raiseShared: (keyCount) => upsert(keyCount, isMySql ? raiseToken : `token = ${newToken} WHERE ${isLarger}`),
+      upsert(keyCount, `${raiseToken}, writer = ${newWriter}, updated_at = ${NOW}`) +
+      (returnsRaisedRows ? ` RETURNING ${columns}` : ''),
+    // MySQL needs no condition, because it does not write a row whose values are unchanged. The time comes
+    // first there, because each assignment sees the results of the earlier ones.
+    raiseShared: (keyCount) =>
+      upsert(
+        keyCount,
+        isMySql
+          ? `updated_at = IF(${isLarger}, ${NOW}, updated_at), ${raiseToken}`
+          : `token = ${newToken}, updated_at = ${NOW} WHERE ${isLarger}`,
+      ),
     // The condition has the whole primary key, because MySQL with SERIALIZABLE would otherwise lock other keys too.
     findRows: (keyCount) => select(columnsWithEngine, keyCount, "lock_key = ? AND mode IN ('exclusive', 'shared')"),
     findRowsByWriter: (keyCount) => select(columns, keyCount, "lock_key = ? AND mode = 'exclusive' AND writer = ?"),

@@ -76,6 +76,22 @@ export function createMissingTableError(options: FenceOptions, advice: string, c
   );
 }
 
+/**
+ * Creates the error for a transaction that the fence has refused. If the lock still counts as held, a later holder is
+ * an unlikely cause, so the message names the others.
+ *
+ * @internal
+ */
+export function createFencedError(lock: Lock): LockLostError {
+  if (!lock.held) return new LockLostError(lock.key, 'fenced');
+  const description =
+    'the database has a larger fencing token for this key, although this process still held the lock. ' +
+    'The transaction was rolled back. The likely cause is that two lock namespaces, such as staging and production, ' +
+    'share one table of fencing tokens, or that the locks have moved to another backend. ' +
+    'Give each namespace its own table, or empty the table after a move. Otherwise, the lock was just taken away.';
+  return new LockLostError(lock.key, 'fenced', description);
+}
+
 type KeyTokenPairs = readonly (readonly [encodedKey: string, token: bigint])[];
 /** The tokens that a fence writes to the two rows of a key. */
 type RowTokens = readonly [encodedKey: string, exclusive: bigint, shared: bigint];
@@ -119,6 +135,10 @@ export class Fence {
     this.sharedTokens = getTokens(false);
   }
 
+  get hasExclusiveKeys(): boolean {
+    return this.exclusiveTokens.length > 0;
+  }
+
   /**
    * Stores the exclusive tokens. This must be the first statement of the transaction. Later transactions for the same
    * keys wait until this transaction commits.
@@ -135,7 +155,7 @@ export class Fence {
       const isStored =
         rows.every(({ writer }) => writer === this.writerId) && hasTokens(rows, raised, (stored, own) => stored >= own);
       if (!isStored) throw this.createUnsafeTableError(NOT_STORED);
-      if (!hasTokens(rows, raised, (stored, own) => stored === own)) throw this.createFencedError();
+      if (!hasTokens(rows, raised, (stored, own) => stored === own)) throw createFencedError(this.lock);
     } catch (error) {
       throw this.translateError(error);
     }
@@ -145,8 +165,10 @@ export class Fence {
    * Stores the shared tokens, so that the database rejects earlier exclusive holders. Call this method before the
    * transaction begins, because inside the transaction the rows would stay locked until the commit. The write is
    * skipped if another caller that shares the claim has already stored the token in this database.
+   *
+   * @param enterGate Is awaited before the write, which may have to wait. Its result is called after the write.
    */
-  async raiseShared(): Promise<void> {
+  async raiseShared(enterGate?: () => Promise<() => void>): Promise<void> {
     const tokens = this.sharedTokens;
     const raised = tokens.map(([key, token]) => [key, 0n, token] as const);
     const isStored = async (): Promise<boolean> => {
@@ -156,7 +178,8 @@ export class Fence {
     };
     try {
       if (await isStored()) return;
-      await this.upsert(this.sql.raiseShared, raised);
+      const leaveGate = await enterGate?.();
+      await this.upsert(this.sql.raiseShared, raised).finally(leaveGate);
       if (!(await isStored())) throw this.createUnsafeTableError(NOT_STORED);
     } catch (error) {
       throw this.translateError(error);
@@ -174,7 +197,7 @@ export class Fence {
     const isCurrent = this.sharedTokens.every(([key, token]) =>
       rows.some((row) => row.encodedKey === key && BigInt(row.token) < token),
     );
-    if (!isCurrent) throw this.createFencedError();
+    if (!isCurrent) throw createFencedError(this.lock);
   }
 
   /** Fails if the database has rolled back the write of `raiseExclusive`. */
@@ -201,7 +224,7 @@ export class Fence {
   }
 
   /** Writes both rows of each key, and returns the result of the client. */
-  private upsert(buildSql: (keyCount: number) => string, raised: readonly RowTokens[]): Promise<unknown> {
+  private async upsert(buildSql: (keyCount: number) => string, raised: readonly RowTokens[]): Promise<unknown> {
     const { writerId } = this;
     const values = raised.flatMap(([key, exclusive, shared]) => [key, exclusive, writerId, key, shared, writerId]);
     // On MySQL, the statement inserts one row twice, so that a table without its primary key is noticed.
@@ -267,15 +290,11 @@ export class Fence {
   private createRolledBackError(cause?: unknown): LockConfigError {
     return new LockConfigError(
       `The transaction of lock ${quote(this.lock.key)} was undone by the database because a statement failed, ` +
-        'but the method caught that error and returned. Let the error pass, ' +
-        'or run the statement in a nested transaction (a savepoint).',
+        'but the method or a listener caught that error. Let the error pass, ' +
+        'or run the statement in an inner transaction (a savepoint).',
       this.lock.key,
       { cause },
     );
-  }
-
-  private createFencedError(): LockLostError {
-    return new LockLostError(this.lock.key, 'fenced');
   }
 }
 

@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream';
 import { beforeEach, describe, expect, it } from '@jest/globals';
 import { Controller, Get, Injectable, type Provider, UseInterceptors } from '@nestjs/common';
+import { EventEmitter2, EventEmitterModule } from '@nestjs/event-emitter';
 import { Timeout } from '@nestjs/schedule';
 import { Observable, of } from 'rxjs';
 import {
@@ -74,6 +75,48 @@ describe('a method with transaction: true', () => {
   });
 });
 
+describe('an object as the option transaction', () => {
+  const transaction = { isolationLevel: 'SERIALIZABLE' } as const;
+
+  it('fails the start without the option transactions', async () => {
+    @Controller()
+    class Orders {
+      @Locked('order', { transaction })
+      async pay(): Promise<void> {}
+
+      @Get()
+      @UseInterceptors(LockInterceptor('orders', { transaction }))
+      async list(): Promise<void> {}
+    }
+    const problems = await getStartupProblems({ imports: [LockModule.forRoot()], controllers: [Orders] });
+    expect(problems.toSorted()).toEqual([
+      expect.stringMatching(/^LockInterceptor in \w+ has transaction: true, but its LockModule has no option/),
+      expect.stringMatching(/^Orders\.pay in \w+ has transaction: true, but its LockModule has no option/),
+    ]);
+  });
+
+  it('fails the start if it has an invalid option', async () => {
+    @Injectable()
+    class Orders {
+      @Locked('order', { transaction: { timeoutMs: 0 } })
+      async pay(): Promise<void> {}
+    }
+    expect(await getStartupProblems({ imports, providers: [Orders] })).toEqual([
+      expect.stringMatching(/^Orders\.pay: timeoutMs must be a whole number/),
+    ]);
+  });
+});
+
+describe('the method emit of EventEmitter2', () => {
+  it('is wrapped only if a LockModule has the option transactions', async () => {
+    const { emit } = EventEmitter2.prototype;
+    const getEmit = async (...modules: typeof imports): Promise<unknown> =>
+      (await startApp({ imports: [EventEmitterModule.forRoot(), ...modules] })).get(EventEmitter2).emit;
+    expect(await getEmit(LockModule.forRoot(), LockModule.forRoot({ name: 'other', transactions }))).not.toBe(emit);
+    expect(await getEmit(LockModule.forRoot())).toBe(emit);
+  });
+});
+
 describe('a decorator above @Locked', () => {
   type Method = (this: unknown, ...args: unknown[]) => Promise<unknown>;
   const replace =
@@ -101,6 +144,21 @@ describe('a decorator above @Locked', () => {
     await startApp({ imports: [LockModule.forRoot()], providers }, log);
     return log.warnings.flatMap((warning) => warning.match(/(?<=\w\.)\w+(?=: a decorator above)/g) ?? []);
   }
+
+  it('sees an async method as an async function, which @CreateRequestContext() of MikroORM 7 requires', () => {
+    class Wallet {
+      @Locked('b')
+      @Locked('a')
+      async deposit(): Promise<void> {}
+
+      @Locked('a')
+      withdraw(): Promise<void> {
+        return Promise.resolve();
+      }
+    }
+    expect(Wallet.prototype.deposit.constructor.name).toBe('AsyncFunction');
+    expect(Wallet.prototype.withdraw.constructor.name).toBe('Function');
+  });
 
   it('counts as a transaction of nestjs-cls if it is a Proxy, unless one stands below the lock decorator', async () => {
     @Injectable()

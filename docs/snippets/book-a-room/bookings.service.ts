@@ -1,6 +1,5 @@
 import { ConflictException, Injectable } from '@nestjs/common';
 import { Locked } from 'nestjs-locked';
-import { currentTransaction } from 'nestjs-locked/transactions';
 import { DataSource, LessThan, MoreThan } from 'typeorm';
 import { Booking } from './booking.entity.js';
 
@@ -10,7 +9,7 @@ export class BookingsService {
 
   @Locked((room: string) => `room:${room}`, { transaction: true })
   async book(room: string, from: Date, to: Date, key: string): Promise<Booking> {
-    const bookings = currentTransaction(this.dataSource).getRepository(Booking);
+    const bookings = this.dataSource.getRepository(Booking);
     // A retried request gets the booking that its first attempt created.
     const existing = await bookings.findOneBy({ room, key });
     if (existing) return existing;

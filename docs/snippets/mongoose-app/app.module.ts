@@ -2,16 +2,13 @@ import { Module } from '@nestjs/common';
 import { ConfigModule, ConfigService } from '@nestjs/config';
 import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
 import { ScheduleModule } from '@nestjs/schedule';
-import mongoose, { type Connection } from 'mongoose';
+import type { Connection } from 'mongoose';
 import { LockModule } from 'nestjs-locked';
 import { MongoBackend } from 'nestjs-locked/mongodb';
 import { fromMongoose } from 'nestjs-locked/transactions';
 import { ReportsService } from './reports.service.js';
 import { Wallet, WalletSchema } from './wallet.schema.js';
 import { WalletsController } from './wallets.controller.js';
-
-// With this setting, models take part in the transaction of a locked method.
-mongoose.set('transactionAsyncLocalStorage', true);
 
 @Module({
   imports: [

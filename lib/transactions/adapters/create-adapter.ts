@@ -1,43 +1,46 @@
+import type { TransactionOptions, TransactionRunner } from '../../core/lock-options.interface.js';
 import { assertKnownOptions, hasMethod } from '../../core/utils/validate-options.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { formatValue } from '../../errors/messages.js';
-import { assertOption } from '../base-transaction-runner.js';
-import type { SqlDialect } from '../fence.sql.js';
-import { FencedTransactions } from '../fenced-transactions.js';
-import type { AdapterOptions, TransactionHostLike } from './adapter-options.interface.js';
-import { addTransactionSource, type TransactionSource } from './current-transaction.js';
-import { TransactionScope } from './transaction-scope.js';
+import { assertOption, type TransactionOpener } from '../base-transaction-runner.js';
+import { DEFAULT_TABLE, type SqlDialect } from '../fence.sql.js';
+import { type SqlClient, SqlTransactionRunner } from '../sql-transaction-runner.js';
+import type { TransactionRouter } from '../transaction-router.js';
+import type { AdapterOptions } from './adapter-options.interface.js';
+import { createHostOpener } from './create-host-opener.js';
 
 /** A method of an ORM. Its parameters are left open, because they differ between the versions of the ORM. */
 export type OrmMethod = (...args: never[]) => unknown;
 
 /**
- * Opens the transactions of one client, and knows in which one the calling code runs.
+ * What differs between the ORMs. `Handle` is the ORM's object for an open transaction.
  *
  * @internal
  */
-export interface TransactionContext {
-  readonly source: TransactionSource;
-  /** Runs `body` in a new transaction. */
-  readonly run: <T>(body: () => Promise<T>) => Promise<T>;
+export interface Orm<Handle> {
+  /** The name of the adapter function, for error messages. */
+  readonly adapter: string;
+  /** Returns the ORM's name for its kind of database. */
+  readonly getDatabaseType: () => unknown;
+  /** The schema that the ORM is configured for, if it is a string. */
+  readonly schema?: unknown;
+  /** Returns the size of the pool, if the ORM tells it. */
+  readonly getPoolSize?: () => unknown;
+  /** Default: only `isolationLevel`. */
+  readonly supportedOptions?: readonly (keyof TransactionOptions)[];
+  /** Installs the hooks on the client unless it has them, and returns their router. */
+  readonly hook: () => TransactionRouter<Handle>;
+  /** Opens transactions without the `host` option. */
+  readonly opener: TransactionOpener;
+  readonly query: SqlClient<Handle>['query'];
 }
 
 /**
- * What differs between the ORMs. `Executor` is what a client and its transactions have in common.
+ * The default size of the pools of `pg`, `mysql2` and Knex.
  *
  * @internal
  */
-export interface Orm<Executor> {
-  /** The name of the adapter function, for error messages. */
-  readonly adapter: string;
-  readonly client: Executor & object;
-  /** Returns the ORM's name for its kind of database. */
-  readonly getDatabaseType: () => unknown;
-  /** Returns the context that is used without the `host` option. */
-  readonly createContext: () => TransactionContext;
-  /** Runs a statement through the open transaction, or through the client if none is open. */
-  readonly query: (executor: Executor, sql: string, values: string[]) => Promise<unknown>;
-}
+export const DEFAULT_POOL_SIZE = 10;
 
 const KNOWN_OPTIONS: Record<keyof AdapterOptions, true> = {
   host: true,
@@ -60,51 +63,23 @@ const DIALECTS = new Map<unknown, SqlDialect>([
 ]);
 
 /**
- * Creates the FencedTransactions for an ORM, and makes its transactions available through `currentTransaction`.
+ * Hooks the client of an ORM, and creates the runner of its transactions.
  *
  * @internal
  */
-export function createAdapter<Executor>(orm: Orm<Executor>, options: AdapterOptions): FencedTransactions {
+export function createAdapter<Handle>(orm: Orm<Handle>, options: AdapterOptions): TransactionRunner {
   assertKnownOptions(options, KNOWN_OPTIONS);
-  const { host, dialect = detectDialect(orm), ...otherOptions } = options;
-  const { source, run } = host === undefined ? orm.createContext() : createHostContext(host);
-  // Without this check, the fence would run outside the transaction, where it succeeds and protects nothing.
-  const assertOpen = (): void => {
-    if (source.current !== undefined) return;
-    throw new LockConfigError(
-      `${orm.adapter}() asked for a transaction, but its client is not in one. Check that transactions are enabled, ` +
-        'and pass the client that the application injects.',
-    );
-  };
-  const transactions = new FencedTransactions({
-    ...otherOptions,
-    dialect,
-    run: (body) =>
-      run(async () => {
-        assertOpen();
-        return body();
-      }),
-    // A host does not declare the type of its transactions, but they are those of the same ORM.
-    query: (sql, values) => orm.query((source.current as Executor | undefined) ?? orm.client, sql, values),
-    isActive: () => source.current !== undefined,
-  });
-  addTransactionSource(orm.client, source);
-  return transactions;
-}
-
-/**
- * Returns the context for an ORM that passes a transaction to the callback of `target[method]`.
- *
- * @internal
- */
-export function createCallbackContext<Method extends string>(
-  target: Record<Method, <T>(body: () => Promise<T>) => Promise<T>>,
-  method: Method,
-): TransactionContext {
-  return {
-    source: TransactionScope.of(target, (scope) => scope.track(target, method)),
-    run: async (body) => target[method](body),
-  };
+  const { host, dialect = detectDialect(orm), table = DEFAULT_TABLE, ...otherOptions } = options;
+  assertOption('table', typeof table === 'string' && table !== '', 'the name of a table');
+  const { adapter, schema, query, supportedOptions = ['isolationLevel'] } = orm;
+  const router = orm.hook();
+  const opener = host === undefined ? orm.opener : createHostOpener(host, router);
+  const getPoolSize = (): number => (dialect === 'sqlite' ? 1 : Number(orm.getPoolSize?.()) || Infinity);
+  const needsSchema = dialect === 'postgres' && typeof schema === 'string' && schema !== '' && !table.includes('.');
+  return new SqlTransactionRunner(
+    { adapter: `${adapter}()`, router, opener, dialect, query, supportedOptions, getPoolSize, isHooked: true },
+    { ...otherOptions, table: needsSchema ? `"${schema.replaceAll('"', '""')}".${table}` : table },
+  );
 }
 
 /**
@@ -130,24 +105,6 @@ export function assertClient<Client>(
  */
 export function replaceNumberedParameters(sql: string): string {
   return sql.replaceAll(/\$\d+/g, '?');
-}
-
-/**
- * Returns the context in which the `TransactionHost` of `@nestjs-cls/transactional` opens the transactions.
- *
- * @internal
- */
-export function createHostContext(host: TransactionHostLike): TransactionContext {
-  const isHost = hasMethod(host, 'withTransaction') && hasMethod(host, 'isTransactionActive');
-  assertOption('host', isHost, 'the TransactionHost of @nestjs-cls/transactional');
-  return {
-    source: {
-      get current() {
-        return host.isTransactionActive() ? host.tx : undefined;
-      },
-    },
-    run: (body) => host.withTransaction(body),
-  };
 }
 
 function detectDialect({ adapter, getDatabaseType }: Pick<Orm<unknown>, 'adapter' | 'getDatabaseType'>): SqlDialect {

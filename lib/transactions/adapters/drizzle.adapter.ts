@@ -1,7 +1,9 @@
+import type { TransactionRunner } from '../../core/lock-options.interface.js';
 import type { SqlDialect } from '../fence.sql.js';
-import type { FencedTransactions } from '../fenced-transactions.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
-import { assertClient, createAdapter, createCallbackContext, type OrmMethod } from './create-adapter.js';
+import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
+import { type DrizzleDatabase, hookDrizzle } from './drizzle.hooks.js';
+import { readProperty } from './wrap-own-method.js';
 
 /** The members by which a database of Drizzle is recognized. */
 export interface DrizzleDatabaseLike {
@@ -10,39 +12,34 @@ export interface DrizzleDatabaseLike {
   readonly select: OrmMethod;
 }
 
-interface DrizzleDatabase {
-  readonly dialect?: { escapeParam(index: number): string; escapeName(name: string): string };
-  readonly select: OrmMethod;
-  transaction<T>(body: () => Promise<T>): Promise<T>;
-  execute(query: { getSQL(): { toQuery(): { sql: string; params: string[] } } }): Promise<unknown>;
-}
-
 /**
- * Creates the `transactions` option of LockModule for Drizzle on PostgreSQL, MySQL or MariaDB. A method with
- * `transaction: true` gets its transaction from `currentTransaction(db)`. SQLite is not supported, because most of its
- * drivers for Drizzle commit before an asynchronous method has ended.
+ * Creates the `transactions` option of LockModule for Drizzle on PostgreSQL, MySQL or MariaDB. In a method with
+ * `transaction: true`, the database and its prepared queries use the transaction, and `db.transaction()` becomes a
+ * savepoint. The database must use a pool. SQLite is not supported, because most of its drivers for Drizzle commit
+ * before an asynchronous method has ended.
  *
- * The database must use a pool. On a single connection, concurrent calls would share one transaction.
- *
- * Without `host`, the adapter wraps `db.transaction`, so that it notices a lock inside a transaction of the
- * application.
+ * The adapter wraps methods in the classes of its session and of its queries, and leaves other pools alone. It notices
+ * a lock inside a transaction of the application.
  *
  * @throws LockConfigError if the argument is no supported database of Drizzle, or an option is invalid.
  */
-export function fromDrizzle(db: DrizzleDatabaseLike, options: AdapterOptions = {}): FencedTransactions {
+export function fromDrizzle(db: DrizzleDatabaseLike, options: AdapterOptions = {}): TransactionRunner {
   assertClient<DrizzleDatabase>(
     db,
     ['transaction', 'select', 'execute'],
     'fromDrizzle() needs the result of drizzle() for PostgreSQL or MySQL',
   );
+  const readPool = (...path: string[]): unknown => readProperty(db.session.client, ...path);
   return createAdapter<DrizzleDatabase>(
     {
       adapter: 'fromDrizzle',
-      client: db,
       getDatabaseType: () => detectDialect(db),
-      createContext: () => createCallbackContext(db, 'transaction'),
+      getPoolSize: () => readPool('options', 'max') ?? readPool('pool', 'config', 'connectionLimit'),
+      hook: () => hookDrizzle(db),
+      opener: { open: (body) => db.transaction(body) },
       // The object has what Drizzle uses of an `sql` template, which cannot be created without importing Drizzle.
-      query: (executor, sql, params) => executor.execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }),
+      query: (sql, params, transaction) =>
+        (transaction ?? db).execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }),
     },
     options,
   );

@@ -1,12 +1,10 @@
-import type { FencedTransactions } from '../fenced-transactions.js';
+import type { TransactionRunner } from '../../core/lock-options.interface.js';
+import { setTransactionSource } from '../current-transaction.js';
+import { TransactionRouter } from '../transaction-router.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
-import {
-  assertClient,
-  createAdapter,
-  createCallbackContext,
-  type OrmMethod,
-  replaceNumberedParameters,
-} from './create-adapter.js';
+import { assertClient, createAdapter, type OrmMethod, replaceNumberedParameters } from './create-adapter.js';
+import { findKnexRouter, hookKnex, type Knex } from './knex.hooks.js';
+import { readProperty } from './wrap-own-method.js';
 
 /** The members by which an instance of Knex is recognized. */
 export interface KnexLike {
@@ -14,33 +12,32 @@ export interface KnexLike {
   readonly transactionProvider: OrmMethod;
 }
 
-interface Knex {
-  readonly client: { readonly dialect: string };
-  /** The object to which the instance forwards `transaction`. */
-  readonly context: { transaction<T>(body: () => Promise<T>): Promise<T> };
-  readonly transactionProvider: OrmMethod;
-  raw(sql: string, values: string[]): Promise<unknown>;
-}
-
 /**
- * Creates the `transactions` option of LockModule for Knex. A method with `transaction: true` gets its transaction from
- * `currentTransaction(knex)`.
+ * Creates the `transactions` option of LockModule for Knex. In a method with `transaction: true`, the instance uses the
+ * transaction, and `knex.transaction()` becomes a savepoint.
  *
- * Without `host`, the adapter wraps `knex.transaction`, so that it notices a lock inside a transaction of the
- * application. It notices only transactions whose callback returns a promise.
+ * The adapter wraps `runner` and `transaction` in the class of the instance's client, and leaves other pools alone. It
+ * notices a lock inside a transaction of the application if the callback of that transaction returns a promise.
  *
  * @throws LockConfigError if the argument is no instance of Knex, its database is not supported, or an option is
  * invalid.
  */
-export function fromKnex(knex: KnexLike, options: AdapterOptions = {}): FencedTransactions {
+export function fromKnex(knex: KnexLike, options: AdapterOptions = {}): TransactionRunner {
   assertClient<Knex>(knex, ['raw', 'transactionProvider'], 'fromKnex() needs the result of knex()');
+  const hook = (): TransactionRouter<Knex> => {
+    const router = findKnexRouter(knex) ?? new TransactionRouter();
+    hookKnex(router, knex);
+    setTransactionSource(knex, () => router.handle);
+    return router;
+  };
   return createAdapter<Knex>(
     {
       adapter: 'fromKnex',
-      client: knex,
       getDatabaseType: () => knex.client.dialect,
-      createContext: () => createCallbackContext(knex.context, 'transaction'),
-      query: (executor, sql, values) => executor.raw(replaceNumberedParameters(sql), values),
+      getPoolSize: () => readProperty(knex.client, 'pool', 'max'),
+      hook,
+      opener: { open: (body) => knex.transaction(body) },
+      query: (sql, values, transaction) => (transaction ?? knex).raw(replaceNumberedParameters(sql), values),
     },
     options,
   );

@@ -1,9 +1,10 @@
-import { hasMethod } from '../../core/utils/validate-options.js';
+import type { TransactionRunner } from '../../core/lock-options.interface.js';
+import { setTransactionSource } from '../current-transaction.js';
 import type { SqlDialect } from '../fence.sql.js';
-import type { FencedTransactions } from '../fenced-transactions.js';
+import { TransactionRouter } from '../transaction-router.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
 import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
-import { TransactionScope, wrapOwnMethod } from './transaction-scope.js';
+import { executeSql, findKyselyRouter, hookKysely, type Kysely } from './kysely.hooks.js';
 
 /** The members by which an instance of `Kysely` is recognized. */
 export interface KyselyLike {
@@ -11,14 +12,7 @@ export interface KyselyLike {
   readonly withoutPlugins: OrmMethod;
 }
 
-interface Kysely {
-  transaction(): { execute<T>(body: () => Promise<T>): Promise<T> };
-  withoutPlugins(): Kysely;
-  executeQuery(query: { sql: string; parameters: string[]; query: object; queryId: object }): Promise<unknown>;
-  deleteFrom(table: string): { where(column: string, operator: '=', value: number): { compile(): { sql: string } } };
-}
-
-/** How each dialect writes the statement that `detectDialect` compiles. */
+/** How each dialect writes the statement that `compileExample` compiles. */
 const DIALECTS_BY_STATEMENT = new Map<string, SqlDialect>([
   ['delete from "a" where "b" = $1', 'postgres'],
   ['delete from `a` where `b` = ?', 'mysql'],
@@ -26,51 +20,48 @@ const DIALECTS_BY_STATEMENT = new Map<string, SqlDialect>([
 ]);
 
 /**
- * Creates the `transactions` option of LockModule for Kysely. A method with `transaction: true` gets its transaction
- * from `currentTransaction(db)`.
+ * Creates the `transactions` option of LockModule for Kysely. In a method with `transaction: true`, the instance uses
+ * the transaction, and so do those of `withSchema()` and `withPlugin()`. `db.transaction()` becomes a savepoint.
  *
- * Without `host`, the adapter wraps `db.transaction`, so that it notices a lock inside a transaction of the
- * application. It does not notice a transaction of `db.startTransaction()`, or of an instance that is derived from
- * `db`, such as `db.withSchema()` and `db.withPlugin()`.
+ * The adapter wraps methods in the classes of Kysely and of its query executor, which leave other instances alone. It
+ * notices a lock inside a transaction of the application, unless `db.startTransaction()` has started that transaction.
  *
  * @throws LockConfigError if the argument is no `Kysely`, its database is not supported, or an option is invalid.
  */
-export function fromKysely(db: KyselyLike, options: AdapterOptions = {}): FencedTransactions {
-  assertClient<Kysely>(db, ['executeQuery', 'withoutPlugins'], 'fromKysely() needs an instance of Kysely');
+export function fromKysely(db: KyselyLike, options: AdapterOptions = {}): TransactionRunner {
+  assertClient<Kysely>(
+    db,
+    ['executeQuery', 'withoutPlugins', 'getExecutor'],
+    'fromKysely() needs an instance of Kysely',
+  );
+  const hook = (): TransactionRouter<Kysely> => {
+    const router = findKyselyRouter(db) ?? new TransactionRouter();
+    hookKysely(router, db);
+    setTransactionSource(db, () => router.handle);
+    return router;
+  };
   return createAdapter<Kysely>(
     {
       adapter: 'fromKysely',
-      client: db,
-      getDatabaseType: () => detectDialect(db),
-      createContext: () => ({
-        source: TransactionScope.of(db, (scope) => trackBuilders(scope, db, 'transaction')),
-        run: (body) => db.transaction().execute(body),
-      }),
-      // The statement runs without plugins, because they could change the rows that the fence reads.
-      query: (executor, sql, parameters) =>
-        executor.withoutPlugins().executeQuery({
-          sql,
-          parameters,
-          query: { kind: 'RawNode', sqlFragments: [sql], parameters: [] },
-          queryId: { queryId: 'nestjs-locked' },
-        }),
+      getDatabaseType: () => DIALECTS_BY_STATEMENT.get(compileExample(db.withoutPlugins())),
+      schema: detectSchema(db),
+      hook,
+      opener: { open: (body) => db.transaction().execute(body) },
+      query: (sql, values, transaction) => executeSql(transaction ?? db, sql, values),
     },
     options,
   );
 }
 
-/** Compiles a statement without running it, because Kysely does not tell its dialect. */
-function detectDialect(db: Kysely): SqlDialect | undefined {
-  return DIALECTS_BY_STATEMENT.get(db.withoutPlugins().deleteFrom('a').where('b', '=', 1).compile().sql);
+/** Returns the schema of `withSchema()`. Other plugins do not run, because they may need the context of a request. */
+function detectSchema(db: Kysely): string | undefined {
+  const { plugins } = db.getExecutor();
+  const schemaPlugins = plugins.filter((plugin) => plugin.constructor.name === 'WithSchemaPlugin');
+  const withSchema = schemaPlugins.reduce<Kysely>((each, plugin) => each.withPlugin(plugin), db.withoutPlugins());
+  return /^delete from "([^"]+)"\."a"/.exec(compileExample(withSchema))?.[1];
 }
 
-/** Wraps a method that returns a transaction builder. Each setter of a builder returns a new builder. */
-function trackBuilders(scope: TransactionScope, target: object, method: string): void {
-  wrapOwnMethod(target, method, (call, args) => {
-    const builder: object = Object(call(args));
-    scope.track(builder, 'execute');
-    for (const setter of ['setIsolationLevel', 'setAccessMode'])
-      if (hasMethod(builder, setter)) trackBuilders(scope, builder, setter);
-    return builder;
-  });
+/** Compiles a statement without running it, because Kysely tells neither its dialect nor its schema. */
+function compileExample(db: Kysely): string {
+  return db.deleteFrom('a').where('b', '=', 1).compile().sql;
 }

@@ -1,7 +1,8 @@
 import { randomUUID } from 'node:crypto';
+import { systemClock, toDate } from '../../core/clock.js';
 import { INTERNALS } from '../../core/internals.js';
 import type { Lock } from '../../core/lock.interface.js';
-import { LockLostError } from '../../errors/lock-lost.error.js';
+import { createFencedError } from '../fence.js';
 
 type Document = Record<string, unknown>;
 
@@ -47,6 +48,8 @@ type KeyTokenPairs = readonly (readonly [key: string, token: bigint])[];
  * | fence    | the key                  | the largest `exclusive` and `shared` tokens, and `writer` |
  * | ticket   | `{ key, token, writer }` | none                                                      |
  *
+ * Both also have the time `updatedAt`, which is only for users who delete old documents.
+ *
  * MongoDB lets only one open transaction write a document, and has no read locks. An exclusive holder therefore writes
  * the fence in its transaction. Shared holders must not conflict with each other, so each of them creates a ticket
  * before its transaction, and deletes the ticket in its transaction. An exclusive holder deletes all older tickets, so
@@ -61,9 +64,14 @@ export class MongoFence {
   private readonly writer = randomUUID();
   private maxTimeMS = MAX_BLOCKED_MS;
 
+  /**
+   * @param collection The collection of the driver, for statements outside a transaction.
+   * @param joiningCollection The same collection of Mongoose, whose statements join the transaction.
+   */
   constructor(
     private readonly lock: Lock,
     private readonly collection: FenceCollection,
+    private readonly joiningCollection: FenceCollection,
   ) {
     // Sort the keys, so that two transactions cannot abort each other in turns.
     const tokens = [...lock.fencingTokens].toSorted(([a], [b]) => (a < b ? -1 : 1));
@@ -77,7 +85,8 @@ export class MongoFence {
    */
   async createTickets(): Promise<void> {
     for (const [key, token] of this.sharedTokens) {
-      await this.collection.insertOne({ _id: { key, token, writer: this.writer } }, OUTSIDE_TRANSACTION);
+      const ticket = { _id: { key, token, writer: this.writer }, updatedAt: toDate(systemClock.wall()) };
+      await this.collection.insertOne(ticket, OUTSIDE_TRANSACTION);
     }
   }
 
@@ -85,17 +94,13 @@ export class MongoFence {
    * Stores the shared tokens. Call this method before the transaction begins. It fails with MaxTimeMSExpired or a write
    * conflict while an exclusive transaction is open, and may be repeated.
    */
-  async storeSharedTokens(
-    runInTransaction: (write: (session: object) => Promise<Tokens>) => Promise<Tokens>,
-  ): Promise<void> {
+  async storeSharedTokens(runInTransaction: (write: () => Promise<Tokens>) => Promise<Tokens>): Promise<void> {
     for (const [key, token] of this.sharedTokens) {
       const tokens = { exclusive: 0n, shared: token };
       // A missing fence is inserted in a short transaction, which fails at once at a conflict. An upsert outside a
       // transaction ignores `maxTimeMS` while another transaction is inserting the same document.
-      const stored =
-        (await this.raiseExisting(key, tokens)) ??
-        (await runInTransaction((session) => this.raise(key, tokens, session)));
-      if (stored.exclusive >= token) throw this.createFencedError();
+      const stored = (await this.raiseExisting(key, tokens)) ?? (await runInTransaction(() => this.raise(key, tokens)));
+      if (stored.exclusive >= token) throw createFencedError(this.lock);
     }
   }
 
@@ -103,19 +108,20 @@ export class MongoFence {
    * Stores the exclusive tokens and deletes the tickets. These must be the first statements of the transaction. They
    * fail with a write conflict while the transaction of another holder is open.
    */
-  async enter(session: object): Promise<void> {
+  async enter(): Promise<void> {
     for (const [key, token] of this.exclusiveTokens) {
-      const stored = await this.raise(key, { exclusive: token, shared: token - 1n }, session);
-      if (stored.exclusive !== token || stored.shared !== token - 1n) throw this.createFencedError();
+      const stored = await this.raise(key, { exclusive: token, shared: token - 1n });
+      if (stored.exclusive !== token || stored.shared !== token - 1n) throw createFencedError(this.lock);
       // MongoDB compares documents field by field, so this range has the tickets of the key with a lower token.
-      await this.collection.deleteMany({ _id: { $gt: { key }, $lt: { key, token } } }, { session });
+      await this.joiningCollection.deleteMany({ _id: { $gt: { key }, $lt: { key, token } } }, {});
     }
-    if ((await this.deleteTickets({ session })) < this.sharedTokens.length) throw this.createFencedError();
+    if ((await this.deleteTickets(this.joiningCollection, {})) < this.sharedTokens.length)
+      throw createFencedError(this.lock);
   }
 
   /** Runs a statement, which fails with NoSuchTransaction if the server has aborted the transaction. */
-  async ping(session: object): Promise<void> {
-    await this.collection.findOne({ _id: this.lock.key }, { session });
+  async ping(): Promise<void> {
+    await this.joiningCollection.findOne({ _id: this.lock.key }, {});
   }
 
   /**
@@ -123,25 +129,28 @@ export class MongoFence {
    * delay the error. The next exclusive holder deletes the tickets that remain.
    */
   discardTickets(): void {
-    this.deleteTickets({ ...OUTSIDE_TRANSACTION, maxTimeMS: MAX_BLOCKED_MS }).catch(() => undefined);
+    this.deleteTickets(this.collection, { ...OUTSIDE_TRANSACTION, maxTimeMS: MAX_BLOCKED_MS }).catch(() => undefined);
   }
 
   /** Deletes the tickets of this fence, and returns how many there were. */
-  private async deleteTickets(options: Document): Promise<number> {
+  private async deleteTickets(collection: FenceCollection, options: Document): Promise<number> {
     const ids = this.sharedTokens.map(([key, token]) => ({ key, token, writer: this.writer }));
     if (ids.length === 0) return 0;
-    return (await this.collection.deleteMany({ _id: { $in: ids } }, options)).deletedCount;
+    return (await collection.deleteMany({ _id: { $in: ids } }, options)).deletedCount;
   }
 
   /** Raises the tokens of a key to at least these values, and returns the tokens that it has afterwards. */
-  private async raise(key: string, tokens: Tokens, session: object): Promise<Tokens> {
-    return parseTokens(await this.update(key, tokens, { session, upsert: true }));
+  private async raise(key: string, tokens: Tokens): Promise<Tokens> {
+    return parseTokens(await this.update(this.joiningCollection, key, tokens, { upsert: true }));
   }
 
   /** Raises the tokens of a key outside a transaction. Returns undefined if the key has no fence. */
   private async raiseExisting(key: string, tokens: Tokens): Promise<Tokens | undefined> {
     try {
-      const stored = await this.update(key, tokens, { ...OUTSIDE_TRANSACTION, maxTimeMS: this.maxTimeMS });
+      const stored = await this.update(this.collection, key, tokens, {
+        ...OUTSIDE_TRANSACTION,
+        maxTimeMS: this.maxTimeMS,
+      });
       return stored === null ? undefined : parseTokens(stored);
     } catch (error) {
       // The limit includes the wait for a majority, so a slow replica set needs more time for the next attempt.
@@ -150,13 +159,14 @@ export class MongoFence {
     }
   }
 
-  private update(key: string, tokens: Tokens, options: Document): Promise<Document | null> {
-    const update = { $max: tokens, $set: { writer: this.writer } };
-    return this.collection.findOneAndUpdate({ _id: key }, update, { ...options, returnDocument: 'after' });
-  }
-
-  private createFencedError(): LockLostError {
-    return new LockLostError(this.lock.key, 'fenced');
+  private update(
+    collection: FenceCollection,
+    key: string,
+    tokens: Tokens,
+    options: Document,
+  ): Promise<Document | null> {
+    const update = { $max: tokens, $set: { writer: this.writer }, $currentDate: { updatedAt: true } };
+    return collection.findOneAndUpdate({ _id: key }, update, { ...options, returnDocument: 'after' });
   }
 }
 

@@ -3,16 +3,23 @@ import type { Lock } from '../../core/lock.interface.js';
 import type { TransactionRunner } from '../../core/lock-options.interface.js';
 import { getRetryDelayMs } from '../../core/utils/backoff.js';
 import { sleep } from '../../core/utils/sleep.js';
-import { assertKnownOptions, hasMethod } from '../../core/utils/validate-options.js';
+import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import { quote } from '../../errors/messages.js';
-import { assertOption, BaseTransactionRunner } from '../base-transaction-runner.js';
+import {
+  assertOption,
+  BaseTransactionRunner,
+  type LockedCall,
+  type TransactionClient,
+  type TransactionOpener,
+} from '../base-transaction-runner.js';
 import { getCauseChain } from '../database-errors.js';
 import { DEFAULT_TABLE } from '../fence.sql.js';
+import type { FenceSteps, TransactionScope } from '../transaction-scope.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
-import { assertClient, createHostContext } from './create-adapter.js';
-import { addTransactionSource, type TransactionSource } from './current-transaction.js';
+import { assertClient } from './create-adapter.js';
+import { createHostOpener } from './create-host-opener.js';
 import {
   BOUNDED_WRITE_CONCERN,
   DURABLE,
@@ -20,16 +27,27 @@ import {
   isWriteConcernError,
   MongoFence,
 } from './mongo-fence.js';
-import { TransactionScope, wrapOwnMethod } from './transaction-scope.js';
+import { type Connection, hookMongoose, type Session } from './mongoose.hooks.js';
+import { type CallOriginal, wrapOwnMethod } from './wrap-own-method.js';
 
 /** The members of a Mongoose `Connection` that `fromMongoose` uses. */
 export interface MongooseClientLike {
-  readonly base: { get(option: 'transactionAsyncLocalStorage'): unknown };
+  readonly base: { readonly version: string };
   readonly name: string;
   asPromise(): Promise<unknown>;
   getClient(): { db(name: string): object };
   startSession(): Promise<object>;
-  transaction<T>(body: () => Promise<T>, options: object): Promise<T>;
+  transaction<T>(body: () => Promise<T>): Promise<T>;
+}
+
+interface MongooseConnection extends MongooseClientLike, Connection {
+  readonly base: {
+    readonly version: string;
+    /** Exists if the application has set the option of the same name. */
+    readonly transactionAsyncLocalStorage?: { run<T>(store: undefined, callback: () => T): T };
+  };
+  readonly models: Readonly<Record<string, { init(): Promise<unknown> }>>;
+  collection(name: string): FenceCollection;
 }
 
 /** Options of `fromMongoose`. */
@@ -50,10 +68,6 @@ interface Database {
   collection(name: string): FenceCollection;
 }
 
-interface Session {
-  inTransaction(): boolean;
-}
-
 const KNOWN_OPTIONS: Record<keyof MongooseAdapterOptions, true> = {
   host: true,
   insideTransaction: true,
@@ -65,6 +79,9 @@ const TRANSACTION_OPTIONS = { readConcern: { level: 'snapshot' }, ...DURABLE };
 
 /** How long a call waits for the transaction of an earlier holder. By default, MongoDB aborts that one after 60 s. */
 const FENCE_WAIT_MS = 120_000;
+
+/** How long the first calls wait for Mongoose's models. Building an index of a large collection may take hours. */
+const MODEL_WAIT_MS = 5_000;
 
 const ERROR_CODES = {
   unauthorized: 13,
@@ -79,24 +96,25 @@ const ERROR_CODES = {
  * the `transactions` option, and set `transaction: true` in `@Locked` or `run`.
  *
  * ```ts
- * mongoose.set('transactionAsyncLocalStorage', true);
  * useFactory: (connection: Connection) => ({ backend, transactions: fromMongoose(connection) })
  * ```
+ *
+ * In such a method, all models of the connection use the transaction, and so do those of `connection.useDb()`. MongoDB
+ * has no savepoints, so an inner `transaction()` joins, and fails the call if it fails.
  *
  * Each transaction first writes the fencing token to a document, so MongoDB refuses a holder that arrives after its
  * successor. A holder that has already passed the fence is not refused: its successor waits until that transaction
  * ends, which takes 60 s or more if the process was killed. Unlike `connection.transaction()`, the adapter never runs
  * the locked code again unless `retries` is set.
  *
- * Without `host`, the adapter wraps `startSession` of this connection, in order to notice a lock that is requested
- * inside `connection.transaction()` or `session.withTransaction()`. It does not notice `session.startTransaction()`
- * or a transaction of `connection.useDb()`.
+ * The adapter wraps the collections and `startSession` of this connection. It notices a lock inside a transaction of
+ * the application, unless `session.startTransaction()` has started that transaction.
  *
- * @throws LockConfigError if an option is invalid, or if neither `host` nor Mongoose's `transactionAsyncLocalStorage`
- * is set. A call fails with LockConfigError if the server is standalone.
+ * @throws LockConfigError if an option is invalid, or if Mongoose is older than 8.5. A call fails with LockConfigError
+ * if the server is standalone.
  */
 export function fromMongoose(connection: MongooseClientLike, options: MongooseAdapterOptions = {}): TransactionRunner {
-  assertClient<MongooseClientLike>(
+  assertClient<MongooseConnection>(
     connection,
     ['getClient', 'transaction'],
     'fromMongoose() needs the Connection that getConnectionToken() injects',
@@ -104,61 +122,98 @@ export function fromMongoose(connection: MongooseClientLike, options: MongooseAd
   assertKnownOptions(options, KNOWN_OPTIONS);
   const { host, collection = DEFAULT_TABLE } = options;
   assertOption('collection', typeof collection === 'string' && collection !== '', 'the name of a collection');
-  const source = host === undefined ? trackSessions(connection) : createHostContext(host).source;
-  addTransactionSource(connection, source);
-  return new MongooseTransactions(connection, source, collection, options);
+  assertSupportedVersion(connection.base.version);
+  const router = hookMongoose(connection, beginOnce);
+  const opener: TransactionOpener =
+    host === undefined ? { open: (body) => connection.transaction(body) } : createHostOpener(host, router);
+  // With this option of Mongoose, queries would carry the session even where they must not join.
+  const withoutSession = <T>(callback: () => T): T => {
+    const storage = connection.base.transactionAsyncLocalStorage;
+    return storage === undefined ? callback() : storage.run(undefined, callback);
+  };
+  const client: TransactionClient<Session> = {
+    adapter: 'fromMongoose()',
+    router,
+    opener: {
+      ...opener,
+      open: (body) => opener.open(() => withoutSession(body)),
+      async prepareLeave() {
+        const leaveHost = await opener.prepareLeave?.();
+        return (callback) => withoutSession(() => (leaveHost === undefined ? callback() : leaveHost(callback)));
+      },
+    },
+    dialect: undefined,
+    supportedOptions: [],
+    // A transaction of MongoDB occupies no connection between its statements.
+    getPoolSize: () => Infinity,
+    isHooked: true,
+  };
+  return new MongooseTransactions(client, connection, collection, options);
 }
 
-/** Returns the scope that has the transactions of this connection. `connection.transaction()` uses its sessions. */
-function trackSessions(connection: MongooseClientLike): TransactionSource {
-  if (!connection.base.get('transactionAsyncLocalStorage')) {
-    throw new LockConfigError(
-      "fromMongoose() needs mongoose.set('transactionAsyncLocalStorage', true) before the application starts, " +
-        'because models would otherwise write outside the transaction. With @nestjs-cls/transactional, ' +
-        'pass its TransactionHost as the option host instead.',
-    );
-  }
-  return TransactionScope.of(connection, (scope) => {
-    wrapOwnMethod(connection, 'startSession', async (call, args) => {
-      const session = (await call(args)) as Session;
-      scope.track(session, 'withTransaction');
-      return session;
-    });
+function assertSupportedVersion(version: string): void {
+  const [major = 0, minor = 0] = version.split('.').map(Number);
+  if (major > 8 || (major === 8 && minor >= 5)) return;
+  throw new LockConfigError(`fromMongoose() needs Mongoose 8.5 or newer, and this is ${version}. Update Mongoose.`);
+}
+
+/** The driver has aborted the commit of a transaction, and would have run its callback again. */
+class CommitAbortedError extends Error {}
+
+/**
+ * Runs the body in a transaction, and prevents the driver from running it again. The driver calls its callback again
+ * after a transient error of the callback or of the commit. It may still repeat a commit whose result is unknown.
+ */
+async function beginOnce(call: CallOriginal, session: Session, body: (session: Session) => unknown): Promise<unknown> {
+  let hasRun = false;
+  let commitError: unknown;
+  // Record the error of the commit, because the driver does not pass on a transient one.
+  wrapOwnMethod(session, 'commitTransaction', async (commit) => {
+    try {
+      return await commit();
+    } catch (error) {
+      commitError = error;
+      throw error;
+    }
   });
+  const callback = async (): Promise<unknown> => {
+    if (hasRun) throw new CommitAbortedError('The commit was aborted', { cause: commitError });
+    hasRun = true;
+    try {
+      return await body(session);
+    } catch (cause) {
+      // The driver does not repeat the callback after this error. TransactionScope reports the original one.
+      throw new Error('The transaction has failed', { cause });
+    }
+  };
+  return call([callback, TRANSACTION_OPTIONS]);
 }
 
-class MongooseTransactions extends BaseTransactionRunner {
+class MongooseTransactions extends BaseTransactionRunner<Session> {
   private fenceCollection: Promise<FenceCollection> | undefined;
 
   constructor(
-    private readonly connection: MongooseClientLike,
-    private readonly source: TransactionSource,
+    client: TransactionClient<Session>,
+    private readonly connection: MongooseConnection,
     private readonly collectionName: string,
-    private readonly options: MongooseAdapterOptions,
+    options: MongooseAdapterOptions,
   ) {
-    super(options);
+    super(client, options);
   }
 
-  protected isActive(): boolean {
-    return this.source.current !== undefined;
-  }
-
-  protected async runInNewTransaction<T>(lock: Lock, body: () => Promise<T>): Promise<T> {
+  protected async runInNewTransaction<T>(call: LockedCall<T>): Promise<T> {
+    const { lock } = call;
     this.fenceCollection ??= this.prepareFenceCollection().catch((error: unknown) => {
       this.fenceCollection = undefined;
       throw error;
     });
-    const fence = new MongoFence(lock, await this.fenceCollection);
-    const checkedBody = async (session: Session): Promise<T> => {
-      const value = await this.runBody(lock, body);
-      await this.assertOpen(lock, fence, session);
-      await this.confirmLock(lock);
-      return value;
-    };
+    const fence = new MongoFence(lock, await this.fenceCollection, this.connection.collection(this.collectionName));
+    const runWrite = <Result>(write: () => Promise<Result>): Promise<Result> =>
+      this.runOnce({ lock, body: write, options: {} }, { enter: async () => undefined, check: async () => undefined });
     try {
       await fence.createTickets();
-      await this.retryWhileBlocked(lock, () => fence.storeSharedTokens((write) => this.runOnce(lock, write)));
-      return await this.retryOnConflict(() => this.runWhenFenceIsFree(lock, fence, checkedBody), isTransient);
+      await this.retryWhileBlocked(lock, () => fence.storeSharedTokens(runWrite));
+      return await this.retryOnConflict(() => this.runWhenFenceIsFree(call, fence), isTransient);
     } catch (error) {
       fence.discardTickets();
       throw error;
@@ -169,20 +224,18 @@ class MongooseTransactions extends BaseTransactionRunner {
    * Runs the body at most once, in a transaction that has passed the fence. MongoDB does not wait for a document that
    * another transaction has written, so this method starts new transactions until that one has ended.
    */
-  private async runWhenFenceIsFree<T>(
-    lock: Lock,
-    fence: MongoFence,
-    body: (session: Session) => Promise<T>,
-  ): Promise<T> {
+  private async runWhenFenceIsFree<T>(call: LockedCall<T>, fence: MongoFence): Promise<T> {
     let hasEntered = false;
-    const enterAndRun = async (session: Session): Promise<T> => {
-      await fence.enter(session);
-      hasEntered = true;
-      return body(session);
+    const steps: FenceSteps<Session> = {
+      enter: async (scope) => {
+        await this.assertJoins(scope, () => fence.enter());
+        hasEntered = true;
+      },
+      check: (scope) => this.assertOpen(call.lock, fence, scope),
     };
     return this.retryWhileBlocked(
-      lock,
-      () => this.runOnce(lock, enterAndRun),
+      call.lock,
+      () => this.runOnce(call, steps),
       () => !hasEntered,
     );
   }
@@ -210,66 +263,18 @@ class MongooseTransactions extends BaseTransactionRunner {
     }
   }
 
-  /**
-   * Runs the body in a transaction, and prevents the driver from running it again. The driver calls its callback again
-   * after a transient error of the callback or of the commit. It may still repeat a commit whose result is unknown.
-   */
-  private async runOnce<T>(lock: Lock, body: (session: Session) => Promise<T>): Promise<T> {
-    let hasRun = false;
-    let failure: Error | undefined;
-    let commitError: unknown;
-    const callback = async (): Promise<T> => {
-      if (hasRun) throw createAbortedError(lock, commitError);
-      hasRun = true;
-      try {
-        const session = this.getSession();
-        // Record the error of the commit, because the driver does not pass on a transient one.
-        wrapOwnMethod(session, 'commitTransaction', async (call, args) => {
-          try {
-            return await call(args);
-          } catch (error) {
-            commitError = error;
-            throw error;
-          }
-        });
-        return await body(session);
-      } catch (cause) {
-        // Wrap the error, because the driver would run the callback again after a transient MongoError.
-        failure = new Error('The transaction has failed', { cause });
-        throw failure;
-      }
-    };
-    const { host } = this.options;
+  private async runOnce<T>(call: LockedCall<T>, steps: FenceSteps<Session>): Promise<T> {
     try {
-      return await (host?.withTransaction(TRANSACTION_OPTIONS, callback) ??
-        this.connection.transaction(callback, TRANSACTION_OPTIONS));
+      return await this.runInTransaction(call, steps);
     } catch (error) {
-      // The error of the body matters more than an error of the rollback.
-      throw failure === undefined ? error : failure.cause;
+      throw error instanceof CommitAbortedError ? createAbortedError(call.lock, error.cause) : error;
     }
   }
 
-  /** Returns the session of the calling code. Without one, the fence would succeed and protect nothing. */
-  private getSession(): Session {
-    const session = this.source.current;
-    if (hasMethod(session, 'inTransaction')) return session as Session;
-    throw new LockConfigError(
-      'fromMongoose() asked its host for a transaction, but got no session. ' +
-        'Pass the TransactionHost that uses TransactionalAdapterMongoose.',
-    );
-  }
-
-  /** Fails if the transaction has ended while the body ran. The driver would report success if the body ended it. */
-  private async assertOpen(lock: Lock, fence: MongoFence, session: Session): Promise<void> {
-    if (!session.inTransaction()) {
-      throw new LockConfigError(
-        `The transaction of lock ${quote(lock.key)} was ended by the locked code. ` +
-          'Return to commit it, or throw an error to roll it back.',
-        lock.key,
-      );
-    }
+  /** Fails if the server has aborted the transaction while the body ran. */
+  private async assertOpen(lock: Lock, fence: MongoFence, scope: TransactionScope<Session>): Promise<void> {
     try {
-      await fence.ping(session);
+      await this.assertJoins(scope, () => fence.ping());
     } catch (error) {
       if (!isTransient(error)) throw error;
       // A pause of this process can outlast both the lease and the transaction. Report the lost lock in that case.
@@ -307,7 +312,19 @@ class MongooseTransactions extends BaseTransactionRunner {
       }
       if (!hasCode(error, 'namespaceExists')) throw error;
     }
+    await this.waitForModels();
     return database.collection(collectionName);
+  }
+
+  /**
+   * Waits until Mongoose has created the collections and indexes of its models, which it does in the background after
+   * the start. MongoDB aborts a transaction that uses a collection meanwhile. Mongoose itself reports a failure.
+   */
+  private async waitForModels(): Promise<void> {
+    const finished = new AbortController();
+    const models = Object.values(this.connection.models);
+    void Promise.allSettled(models.map(async (model) => model.init())).then(() => finished.abort());
+    await sleep({ clock: systemClock }, MODEL_WAIT_MS, finished.signal, true);
   }
 }
 

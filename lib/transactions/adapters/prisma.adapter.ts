@@ -1,6 +1,8 @@
-import type { FencedTransactions } from '../fenced-transactions.js';
+import type { TransactionRunner } from '../../core/lock-options.interface.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
-import { assertClient, createAdapter, createCallbackContext, type OrmMethod } from './create-adapter.js';
+import { assertClient, createAdapter, DEFAULT_POOL_SIZE, type OrmMethod } from './create-adapter.js';
+import { hookPrisma, type PrismaClient } from './prisma.hooks.js';
+import { readProperty } from './wrap-own-method.js';
 
 /** The members by which a `PrismaClient` is recognized. */
 export interface PrismaClientLike {
@@ -8,35 +10,38 @@ export interface PrismaClientLike {
   readonly $queryRawUnsafe: OrmMethod;
 }
 
-interface PrismaClient {
-  /** The `provider` of the schema. Prisma has no public property for it. */
-  readonly _activeProvider?: string;
-  $transaction<T>(body: () => Promise<T>): Promise<T>;
-  $queryRawUnsafe(sql: string, ...values: string[]): Promise<unknown>;
-}
-
 /**
- * Creates the `transactions` option of LockModule for Prisma. A method with `transaction: true` gets its transaction
- * from `currentTransaction(prisma)`. The `transactionOptions` of the client apply, such as its timeout of 5 seconds.
+ * Creates the `transactions` option of LockModule for Prisma. In a method with `transaction: true`, the client uses the
+ * transaction, and so do its base client and all clients that `$extends()` derives from them. An inner `$transaction`
+ * becomes a savepoint. Prisma 6 has none, so a failed inner transaction fails the call there.
  *
- * Without `host`, the adapter wraps `$transaction` of this client, so that it notices a lock inside a transaction of
+ * The `transactionOptions` of the client apply, such as its timeout of 5 seconds, unless the call sets its own.
+ *
+ * The adapter wraps `$transaction` and the request handler of this client. It notices a lock inside a transaction of
  * the application.
  *
  * @throws LockConfigError if the argument is no `PrismaClient`, its database is not supported, or an option is invalid.
  */
-export function fromPrisma(prisma: PrismaClientLike, options: AdapterOptions = {}): FencedTransactions {
+export function fromPrisma(prisma: PrismaClientLike, options: AdapterOptions = {}): TransactionRunner {
   assertClient<PrismaClient>(
     prisma,
-    ['$transaction', '$queryRawUnsafe'],
+    ['$transaction', '$queryRawUnsafe', '_createPrismaPromise', '_createItxClient'],
     'fromPrisma() needs a PrismaClient of an SQL database',
   );
+  const driverAdapter = readProperty(prisma, '_engineConfig', 'adapter');
   return createAdapter<PrismaClient>(
     {
       adapter: 'fromPrisma',
-      client: prisma,
-      getDatabaseType: () => prisma['_activeProvider'],
-      createContext: () => createCallbackContext(prisma, '$transaction'),
-      query: (executor, sql, values) => executor.$queryRawUnsafe(sql, ...values),
+      // Prisma has no public property for the `provider` of the schema.
+      getDatabaseType: () => readProperty(prisma, '_activeProvider'),
+      // Prisma's own engine follows `?schema=` by itself.
+      schema: readProperty(driverAdapter, 'options', 'schema'),
+      getPoolSize: () =>
+        readProperty(driverAdapter, 'config') && (readProperty(driverAdapter, 'config', 'max') ?? DEFAULT_POOL_SIZE),
+      supportedOptions: ['isolationLevel', 'timeoutMs'],
+      hook: () => hookPrisma(prisma),
+      opener: { open: (body) => prisma.$transaction(body) },
+      query: (sql, values, transaction) => (transaction ?? prisma).$queryRawUnsafe(sql, ...values),
     },
     options,
   );

@@ -1,14 +1,12 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { TransactionRunner } from '../../core/lock-options.interface.js';
+import type { LockedTransaction } from '../../core/transaction-context.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { assertOption } from '../base-transaction-runner.js';
-import type { FencedTransactions } from '../fenced-transactions.js';
+import { assertOption, type TransactionOpener } from '../base-transaction-runner.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
-import {
-  assertClient,
-  createAdapter,
-  createCallbackContext,
-  type OrmMethod,
-  type TransactionContext,
-} from './create-adapter.js';
+import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
+import { type DataSource, type EntityManager, hookTypeOrm, isTransactionalDataSource } from './typeorm.hooks.js';
+import { readProperty } from './wrap-own-method.js';
 
 /** The members by which a `DataSource` of TypeORM is recognized. */
 export interface TypeOrmDataSourceLike {
@@ -20,71 +18,69 @@ export interface TypeOrmDataSourceLike {
 export interface TypeOrmAdapterOptions extends AdapterOptions {
   /**
    * The function `runInTransaction` of `typeorm-transactional`. It is required if the application uses that package.
-   * Injected repositories then take part in the transaction. Default: none.
+   * Default: none.
    */
-  readonly runInTransaction?: (<T>(body: () => Promise<T>) => Promise<T>) | undefined;
-}
-
-interface Executor {
-  query(sql: string, values: string[]): Promise<unknown>;
-}
-
-interface DataSource extends TypeOrmDataSourceLike, Executor {
-  readonly options: { readonly type: string };
-  readonly manager: {
-    readonly queryRunner?: { readonly isTransactionActive: boolean };
-    transaction<T>(body: () => Promise<T>): Promise<T>;
-  };
+  readonly runInTransaction?: (<T>(body: () => Promise<T>, options?: object) => Promise<T>) | undefined;
 }
 
 /**
- * Creates the `transactions` option of LockModule for TypeORM. A method with `transaction: true` gets the
- * `EntityManager` of its transaction from `currentTransaction(dataSource)`.
+ * Creates the `transactions` option of LockModule for TypeORM. In a method with `transaction: true`, the DataSource,
+ * its `EntityManager`, repositories and query runners use the transaction, and their own transactions become
+ * savepoints.
  *
- * Without `host` and `runInTransaction`, the adapter wraps `dataSource.manager.transaction`, so that it notices a lock
- * inside a transaction of the application. It does not notice a transaction that a `QueryRunner` has started.
+ * The adapter wraps `createQueryRunner` and `manager.transaction` of this DataSource. It notices a lock inside a
+ * transaction of the application, unless a `QueryRunner` has started that transaction.
  *
  * @throws LockConfigError if the argument is no `DataSource`, its database is not supported, or an option is invalid.
  */
-export function fromTypeOrm(
-  dataSource: TypeOrmDataSourceLike,
-  options: TypeOrmAdapterOptions = {},
-): FencedTransactions {
+export function fromTypeOrm(dataSource: TypeOrmDataSourceLike, options: TypeOrmAdapterOptions = {}): TransactionRunner {
   assertClient<DataSource>(dataSource, ['createQueryRunner', 'initialize'], 'fromTypeOrm() needs a DataSource');
   const { runInTransaction, ...otherOptions } = options;
   if (runInTransaction !== undefined) {
     assertOption('runInTransaction', typeof runInTransaction === 'function', 'a function');
     assertOption('runInTransaction', options.host === undefined, 'left out if host is set');
+  } else if (options.host === undefined && isTransactionalDataSource(dataSource)) {
+    throw new LockConfigError(
+      'fromTypeOrm() got a DataSource of typeorm-transactional, whose @Transactional() would not know the ' +
+        'transaction. Import runInTransaction from that package, and pass it: ' +
+        'fromTypeOrm(dataSource, { runInTransaction }).',
+    );
   }
-  return createAdapter<Executor>(
+  const readDriver = (...path: string[]): unknown => readProperty(dataSource, 'driver', ...path);
+  return createAdapter<EntityManager>(
     {
       adapter: 'fromTypeOrm',
-      client: dataSource,
       getDatabaseType: () => dataSource.options.type,
-      createContext: () => createContext(dataSource, runInTransaction),
-      query: (executor, sql, values) => executor.query(sql, values),
+      schema: dataSource.options.schema,
+      getPoolSize: () => readDriver('master', 'options', 'max') ?? readDriver('pool', 'config', 'connectionLimit'),
+      hook: () => hookTypeOrm(dataSource),
+      opener:
+        runInTransaction === undefined
+          ? { open: (body) => dataSource.manager.transaction(body) }
+          : createTransactionalOpener(dataSource, runInTransaction),
+      query: (sql, values, manager) => (manager ?? dataSource).query(sql, values),
     },
     otherOptions,
   );
 }
 
-function createContext(dataSource: DataSource, run: TypeOrmAdapterOptions['runInTransaction']): TransactionContext {
-  if (run !== undefined) {
-    const source = {
-      get current() {
-        const { manager } = dataSource;
-        return manager.queryRunner?.isTransactionActive ? manager : undefined;
-      },
-    };
-    return { source, run };
-  }
-  // typeorm-transactional replaces `manager` with a getter. Its repositories follow only its own transactions.
-  if (Object.getOwnPropertyDescriptor(dataSource, 'manager')?.get !== undefined) {
-    throw new LockConfigError(
-      'fromTypeOrm() got a DataSource of typeorm-transactional, whose repositories would write outside the ' +
-        'transaction. Import runInTransaction from that package, and pass it: ' +
-        'fromTypeOrm(dataSource, { runInTransaction }).',
-    );
-  }
-  return createCallbackContext(dataSource.manager, 'transaction');
+/** Lets typeorm-transactional open the transactions. */
+function createTransactionalOpener(
+  dataSource: DataSource,
+  runInTransaction: NonNullable<TypeOrmAdapterOptions['runInTransaction']>,
+): TransactionOpener {
+  const connectionName = readProperty(dataSource, '@transactional/data-source');
+  const isActive = (): boolean => dataSource.manager.queryRunner?.isTransactionActive === true;
+  // The propagation NOT_SUPPORTED cannot leave a transaction for good, because it restores the transaction for work
+  // that is still running. So the way out is a context from before the transaction. The package's storage driver
+  // cls-hooked needs one of its own contexts for that, and the driver AsyncLocalStorage would share it between all
+  // listeners.
+  const prepareLeave = async (): Promise<LockedTransaction['leave']> => {
+    const runBefore = AsyncLocalStorage.snapshot();
+    const options = { connectionName, propagation: 'NOT_SUPPORTED' };
+    const runInEmptyContext = await runInTransaction(async () => AsyncLocalStorage.snapshot(), options);
+    return (callback) =>
+      isActive() ? runBefore(() => (isActive() ? runInEmptyContext(callback) : callback())) : callback();
+  };
+  return { open: (body) => runInTransaction(body, { connectionName }), isActive, prepareLeave };
 }

@@ -13,11 +13,11 @@ const EXCLUSIVE: RunOptions = { transaction: true };
 const SHARED: RunOptions = { transaction: true, mode: 'shared' };
 const FENCED = { code: 'LOCK_LOST', reason: 'fenced' };
 
-const mongoose = new Mongoose().set('transactionAsyncLocalStorage', true);
+const mongoose = new Mongoose();
 let server: MongoDbServer;
 let connection: Connection;
 let notes: Model<{ text: string }>;
-let fences: Collection<{ _id: string }>;
+let fences: Collection<{ _id: string; updatedAt: Date }>;
 let backend: TestingBackend;
 let managers: LockManager[];
 let writeConflictCount: number;
@@ -63,7 +63,9 @@ afterEach(async () => {
 
 /** Returns the locks of one more replica. */
 function createLocks(options?: MongooseAdapterOptions, client = connection): LockManager {
-  const manager = new LockManager({ backend, waitMs: 120_000, transactions: fromMongoose(client, options) });
+  // With the long lease, a holder does not notice `backend.expire`, like a process that is paused.
+  const transactions = fromMongoose(client, options);
+  const manager = new LockManager({ backend, waitMs: 120_000, leaseMs: 600_000, transactions });
   managers.push(manager);
   return manager;
 }
@@ -180,9 +182,9 @@ describe('the fence', () => {
   it.each(['new', 'used'])('leaves connections to the application while readers wait for a %s key', async (kind) => {
     if (kind === 'used') await createLocks().run('a', EXCLUSIVE, () => write('a'));
     const section = new CriticalSection();
-    const old = captureError(createLocks().run('a', EXCLUSIVE, () => section.run()));
+    const old = createLocks().run('a', EXCLUSIVE, () => section.run());
     await until('the old holder is in its body', () => section.entryCount === 1);
-    await backend.revoke('a');
+    await backend.expire('a');
     const client = await mongoose.createConnection(server.url, { maxPoolSize: 2, monitorCommands: true }).asPromise();
     const commands: string[] = [];
     client.getClient().on('commandStarted', ({ commandName }) => commands.push(commandName));
@@ -255,7 +257,7 @@ describe('the fence', () => {
 
   it('refuses a reader that was overtaken before it created its ticket', async () => {
     const lock = await createLocks().acquire('a', { mode: 'shared' });
-    await backend.revoke('a');
+    await backend.expire('a');
     await createLocks().run('a', EXCLUSIVE, () => write('next'));
     await expect(fromMongoose(connection).run(lock, () => write('late'))).rejects.toMatchObject(FENCED);
     await untilNoTicketIsLeft();
@@ -263,9 +265,9 @@ describe('the fence', () => {
 
   it.each(ORDERS)('makes the open transaction of a %s delay the next %s', async (_old, _next, oldOptions, options) => {
     const section = new CriticalSection();
-    const old = captureError(createLocks().run('a', oldOptions, () => write('old').then(() => section.run())));
+    const old = createLocks().run('a', oldOptions, () => write('old').then(() => section.run()));
     await until('the old holder is in its body', () => section.entryCount === 1);
-    await backend.revoke('a');
+    await backend.expire('a');
     const next = createLocks().run('a', options, () => write('next').then(() => section.run()));
     // A transaction fails at a conflict, but the server repeats a single write.
     const blocked = { currentOp: 1, 'command.findAndModify': fences.collectionName, writeConflicts: { $gt: 0 } };
@@ -275,17 +277,16 @@ describe('the fence', () => {
         section.entryCount > 1 || writeConflictCount > 0 || (await server.admin.command(blocked))['inprog'].length > 0,
     );
     section.open();
-    await next;
-    expect(await old).toMatchObject({ code: 'LOCK_LOST' });
+    await Promise.all([old, next]);
     expect(section.maxConcurrent).toBe(1);
-    expect(await readCommitted()).toEqual(['next']);
+    expect(await readCommitted()).toEqual(['next', 'old']);
   });
 
   it('stops waiting for an open transaction when the lock is lost', async () => {
     const section = new CriticalSection();
-    const old = captureError(createLocks().run('a', EXCLUSIVE, () => section.run()));
+    const old = createLocks().run('a', EXCLUSIVE, () => section.run());
     await until('the old holder is in its body', () => section.entryCount === 1);
-    await backend.revoke('a');
+    await backend.expire('a');
     const next = captureError(createLocks().run('a', EXCLUSIVE, () => section.run()));
     await until('the next holder waits', () => writeConflictCount > 0);
     await backend.revoke('a');
@@ -325,6 +326,18 @@ describe('the fence', () => {
     expect(await fences.distinct('_id')).toEqual(['b']);
   });
 
+  it.each([EXCLUSIVE, SHARED])('has the time of its last use, so that old ones can be deleted, %j', async (options) => {
+    const locks = createLocks();
+    const use = (key: string): Promise<string> => locks.run(key, options, () => 'done');
+    const getDaysAgo = (days: number): Date => new Date(Date.now() - days * 86_400_000);
+    for (const key of ['old', 'used']) await use(key);
+    await fences.updateMany({}, { $set: { updatedAt: getDaysAgo(31) } });
+    for (const key of ['new', 'used']) await use(key);
+    await fences.deleteMany({ updatedAt: { $lt: getDaysAgo(30) } });
+    expect(await fences.distinct('_id')).toEqual(['new', 'used']);
+    expect(await use('old')).toBe('done');
+  });
+
   it('uses the collection of the options', async () => {
     await createLocks({ collection: 'fences' }).run('a', EXCLUSIVE, () => write('a'));
     expect(await server.client.db().collection('fences').distinct('_id')).toEqual(['a']);
@@ -359,7 +372,7 @@ describe('the transaction', () => {
 
   it('fails if the body has ended it', async () => {
     const call = createLocks().run('a', EXCLUSIVE, () => currentTransaction(connection).abortTransaction());
-    await expect(call).rejects.toThrow(/was ended by the locked code/);
+    await expect(call).rejects.toThrow(/cannot be committed or rolled back by the locked code/);
   });
 
   it("refuses a lock inside the application's own transactions, and not after them", async () => {
@@ -376,10 +389,6 @@ describe('the transaction', () => {
 });
 
 describe('configuration errors', () => {
-  it('refuses models that would not use the transaction', () => {
-    expect(() => fromMongoose(new Mongoose().createConnection())).toThrow(/transactionAsyncLocalStorage/);
-  });
-
   it('refuses what is not a connection, and unknown options', () => {
     expect(() => fromMongoose(mongoose as never)).toThrow(LockConfigError);
     expect(() => fromMongoose(connection, { table: 'a' } as never)).toThrow(/unknown option "table"/);
@@ -387,12 +396,12 @@ describe('configuration errors', () => {
 
   it('refuses a host that opens no transaction', async () => {
     const host = {
-      tx: null,
       isTransactionActive: () => false,
-      withTransaction: (_: object, run: () => never) => run(),
+      withTransaction: (run: () => never) => run(),
+      withoutTransaction: (run: () => never) => run(),
     };
     const call = createLocks({ host: host as never }).run('a', EXCLUSIVE, () => write('a'));
-    await expect(call).rejects.toThrow(/got no session/);
+    await expect(call).rejects.toThrow(/its client is not in one/);
   });
 
   it('names the rights that the user lacks, and tries again at the next call', async () => {

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { type CallHandler, Controller, type ExecutionContext, Get, Injectable, UseInterceptors } from '@nestjs/common';
-import { Locked, LockInterceptor, LockManager, LockModule } from 'nestjs-locked';
-import { currentTransaction, type FencedTransactions, fromTypeOrm } from 'nestjs-locked/transactions';
+import { Locked, LockInterceptor, LockManager, LockModule, type TransactionRunner } from 'nestjs-locked';
+import { currentTransaction, fromTypeOrm } from 'nestjs-locked/transactions';
 import { from, lastValueFrom, type Observable } from 'rxjs';
 import { DataSource, EntitySchema } from 'typeorm';
 import {
@@ -13,6 +13,7 @@ import {
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { LogCollector, startHttpApp, startApp } from '../../support/apps.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
+import { until } from '../../support/until.js';
 
 const Wallet = new EntitySchema<{ id: number; balance: number }>({
   name: 'wallet',
@@ -23,7 +24,7 @@ let primary: PostgresServer;
 /** Stands for a replica that has not received the latest commit. */
 let replica: PostgresServer;
 let database: DataSource;
-let transactions: FencedTransactions;
+let transactions: TransactionRunner;
 
 beforeAll(async () => {
   initializeTransactionalContext();
@@ -106,6 +107,40 @@ it('without typeorm-transactional, currentTransaction writes in the fenced trans
   }
 });
 
+it.each(['exclusive', 'shared'] as const)(
+  'under an %s lock, nothing is stored if the server ends the connection in the middle of the method',
+  async (mode) => {
+    const plain = await new DataSource({ type: 'postgres', url: primary.url, entities: [Wallet] }).initialize();
+    const transactions = fromTypeOrm(plain, { createTable: true, table: 'plain_fences' });
+    const locks = new LockManager({ backend: new MemoryBackend(), transactions });
+    const wallets = plain.getRepository(Wallet);
+    const laterWrites: string[] = [];
+    try {
+      const call = locks.run('wallet', { transaction: true, mode }, async () => {
+        await wallets.insert({ id: -1, balance: 0 });
+        const [{ pid }] = await plain.query('SELECT pg_backend_pid() AS pid');
+        await primary.admin.query('SELECT pg_terminate_backend($1)', [pid]);
+        const findConnection = () => primary.admin.query('SELECT 1 FROM pg_stat_activity WHERE pid = $1', [pid]);
+        await until('the connection has ended', async () => (await findConnection()).rowCount === 0);
+        for (const write of [
+          () => wallets.insert({ id: -2, balance: 0 }),
+          () => wallets.save({ id: -3, balance: 0 }),
+          () => plain.transaction(() => wallets.insert({ id: -4, balance: 0 })),
+        ]) {
+          const [{ status }] = await Promise.allSettled([write()]);
+          laterWrites.push(status);
+        }
+      });
+      await expect(call).rejects.toThrow();
+      expect(laterWrites).toEqual(['rejected', 'rejected', 'rejected']);
+      const readAgain = () => plain.query('SELECT id FROM wallet WHERE id < 0');
+      expect(await locks.run('wallet', { transaction: true }, readAgain)).toEqual([]);
+    } finally {
+      await plain.destroy();
+    }
+  },
+);
+
 type Begin = <T>(body: () => Promise<T>) => Promise<T>;
 
 /** Returns an interceptor that runs the handler in a transaction. */
@@ -156,10 +191,10 @@ class WalletController {
 it('a locked service is refused if its controller has opened a transaction of typeorm-transactional', async () => {
   const imports = [LockModule.forRoot({ backend: new MemoryBackend(), transactions })];
   const client = await startHttpApp({ imports, controllers: [WalletController], providers: [Wallets] });
-  for (const path of ['/decorator', '/interceptor']) {
+  for (const path of ['/decorator', '/interceptor', '/own-transaction']) {
     expect(await (await client(path)).json()).toMatchObject({ code: 'LOCK_CONFIG' });
   }
-  for (const path of ['/own-transaction', '/lock-first']) expect(await (await client(path)).text()).toBe('paid');
+  expect(await (await client('/lock-first')).text()).toBe('paid');
 });
 
 it('a warning at start-up names a lock inside of @Transactional if LockModule has no option transactions', async () => {

@@ -1,10 +1,10 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, beforeEach, expect, it, jest } from '@jest/globals';
-import { DataSource } from 'typeorm';
+import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { DataSource, EntitySchema } from 'typeorm';
 import { addTransactionalDataSource, initializeTransactionalContext, runInTransaction } from 'typeorm-transactional';
 import { LockManager, type RunOptions } from 'nestjs-locked';
-import { fence, FencedTransactions, fromTypeOrm } from 'nestjs-locked/transactions';
+import { afterCommit, fence, FencedTransactions, fromTypeOrm, withoutTransaction } from 'nestjs-locked/transactions';
 import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
@@ -85,7 +85,8 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
   });
 
   it('is refused by a table that an ORM has created', async () => {
-    database.exec(`CREATE TABLE ${TABLE} (lock_key text, mode text, token text, writer text, UNIQUE (lock_key, mode))`);
+    const columns = 'lock_key text, mode text, token text, writer text, updated_at datetime';
+    database.exec(`CREATE TABLE ${TABLE} (${columns}, UNIQUE (lock_key, mode))`);
     const late = replica(() => write(replica(), 'later'));
     await expect(write(late, 'late')).rejects.toMatchObject({ reason: 'fenced' });
     expect(notes()).toEqual([{ text: 'later' }]);
@@ -96,7 +97,7 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
     ['lacks a column', 'lock_key text, mode text, token bigint, PRIMARY KEY (lock_key, mode)'],
     ['rounds tokens', 'lock_key text, mode text, token real, writer text, PRIMARY KEY (lock_key, mode)'],
   ])('does not run if the table %s', async (_problem, columns) => {
-    database.exec(`CREATE TABLE ${TABLE} (${columns})`);
+    database.exec(`CREATE TABLE ${TABLE} (updated_at text, ${columns})`);
     const unsafe = { name: 'LockConfigError', message: expect.stringContaining('cannot protect lock') };
     await expect(write(replica(), 'exclusive')).rejects.toMatchObject(unsafe);
     await expect(replica().run('a', shared, notes)).rejects.toMatchObject(unsafe);
@@ -165,6 +166,65 @@ describeWithSqlite(import.meta.filename, 'a fenced transaction in SQLite', () =>
     );
     expect(await typeOrm.query('SELECT text FROM note')).toEqual([1, 3, 5, 7].map((text) => ({ text })));
     await typeOrm.destroy();
+  });
+
+  describe('of TypeORM without typeorm-transactional', () => {
+    const Note = new EntitySchema<{ text: string }>({
+      name: 'note',
+      columns: { text: { type: 'text', primary: true } },
+    });
+    const failure = new Error('of the method');
+    let typeOrm: DataSource;
+    let locks: LockManager;
+    beforeEach(async () => {
+      const options = { database: ':memory:', driver: await driverOfTypeOrm(), entities: [Note], synchronize: true };
+      typeOrm = await new DataSource({ type: 'better-sqlite3', ...options }).initialize();
+      const transactions = fromTypeOrm(typeOrm, { createTable: true });
+      locks = new LockManager({ backend: new MemoryBackend(), transactions });
+    });
+    afterEach(() => typeOrm.destroy());
+
+    const run = (body: () => Promise<unknown>): Promise<unknown> => locks.run('a', inTransaction, body);
+    const save = (text: string): Promise<unknown> => typeOrm.getRepository(Note).save({ text });
+    const saveAndFail = (text: string): Promise<never> => save(text).then(() => Promise.reject(failure));
+    const readTexts = async (): Promise<string[]> =>
+      (await typeOrm.getRepository(Note).find()).map(({ text }) => text).toSorted();
+
+    it('is joined by repositories, and leaves the connection usable', async () => {
+      await run(() => save('committed'));
+      await expect(run(() => saveAndFail('rolled back'))).rejects.toBe(failure);
+      await save('outside');
+      await expect(typeOrm.transaction(() => saveAndFail('own'))).rejects.toBe(failure);
+      expect(await readTexts()).toEqual(['committed', 'outside']);
+    });
+
+    it('makes a savepoint of an inner transaction', async () => {
+      await run(async () => {
+        await typeOrm.transaction(() => save('inner'));
+        await expect(typeOrm.transaction(() => saveAndFail('undone alone'))).rejects.toBe(failure);
+        await save('outer');
+      });
+      const failing = run(() => typeOrm.transaction(() => save('undone too')).then(() => Promise.reject(failure)));
+      await expect(failing).rejects.toBe(failure);
+      expect(await readTexts()).toEqual(['inner', 'outer']);
+    });
+
+    it('refuses withoutTransaction, because it has the only connection', async () => {
+      const call = run(() => withoutTransaction(() => save('outside')));
+      await expect(call).rejects.toThrow(/only one connection.*Use afterCommit\(\)/);
+      expect(await readTexts()).toEqual([]);
+    });
+
+    it('runs the callbacks of afterCommit, which may start the next transaction', async () => {
+      let seen: string[] = [];
+      await run(async () => {
+        afterCommit(async () => (seen = await readTexts()));
+        afterCommit(() => run(() => save('second')));
+        await save('first');
+      });
+      expect(seen).toEqual(['first']);
+      expect(await readTexts()).toEqual(['first', 'second']);
+    });
   });
 });
 

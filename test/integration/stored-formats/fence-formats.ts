@@ -13,9 +13,11 @@ interface RawDatabase {
 
 export function testFenceFormats(dialect: SqlDialect, { query, describeTable }: RawDatabase): void {
   const keyType = dialect === 'mysql' ? 'varchar(1375) CHARACTER SET ascii COLLATE ascii_bin' : 'text';
+  const timeType = { postgres: 'timestamptz', mysql: 'datetime', sqlite: 'text' }[dialect];
   const createTable = (table: string) =>
     query(`CREATE TABLE IF NOT EXISTS ${table} (lock_key ${keyType} NOT NULL, mode varchar(9) NOT NULL,
-      token bigint NOT NULL, writer varchar(36), PRIMARY KEY (lock_key, mode))`);
+      token bigint NOT NULL, writer varchar(36), updated_at ${timeType} NOT NULL DEFAULT CURRENT_TIMESTAMP,
+      PRIMARY KEY (lock_key, mode))`);
   const runFenced = (key: string): Promise<bigint> =>
     openLocks(new MemoryBackend()).run(key, async (lock) => {
       await fence(lock, query, { dialect });

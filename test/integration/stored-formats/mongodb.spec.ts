@@ -65,7 +65,7 @@ it('takes a key whose document is a placeholder with a negative version', async 
 });
 
 it('writes a fencing token, deletes the tickets of earlier shared holders, and obeys a larger token', async () => {
-  const mongoose = new Mongoose().set('transactionAsyncLocalStorage', true);
+  const mongoose = new Mongoose();
   const connection = closeAfterTest(await mongoose.createConnection(server.url).asPromise());
   const locks = openLocks(new MemoryBackend(), { transactions: fromMongoose(connection) });
   const runFenced = () => locks.run('order:1', { transaction: true }, (lock) => lock.fencingToken);
@@ -74,7 +74,7 @@ it('writes a fencing token, deletes the tickets of earlier shared holders, and o
 
   const token = await runFenced();
   expect(await fences.find().toArray()).toEqual([
-    { _id: 'order:1', exclusive: token, shared: token - 1n, writer: expect.any(String) },
+    { _id: 'order:1', exclusive: token, shared: token - 1n, writer: expect.any(String), updatedAt: expect.any(Date) },
   ]);
 
   await fences.updateOne({ _id: 'order:1' }, { $set: { exclusive: 9_000_000_000_000_000_000n } });

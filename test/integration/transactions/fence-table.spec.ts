@@ -52,6 +52,13 @@ const ENCODINGS = {
   sqlite: [],
 } as const;
 
+/** The statements of the documentation that delete old rows. */
+const CLEAN_UPS = {
+  mysql: 'DELETE FROM nestjs_locked_fences WHERE updated_at < now() - INTERVAL 30 DAY',
+  postgres: "DELETE FROM nestjs_locked_fences WHERE updated_at < now() - interval '30 days'",
+  sqlite: '',
+} as const;
+
 describeDatabases('the table of fencing tokens', (current, url) => {
   const broken = new BrokenBackend();
   let opened: { close(): Promise<unknown> }[] = [];
@@ -99,6 +106,24 @@ describeDatabases('the table of fencing tokens', (current, url) => {
       expect(calls).toBe(test);
       await current().query(`DROP TABLE ${TABLE}`);
     }
+  });
+
+  it.each(MODES)('has the time of the last use by a lock that is %s, so that old rows can be deleted', async (mode) => {
+    const locks = replica();
+    const use = (key: string): Promise<string> => locks.run(key, inTransaction(mode), () => 'done');
+    const readRows = async (): Promise<string[]> =>
+      (await current().query(`SELECT lock_key, mode FROM ${TABLE} ORDER BY lock_key, mode`)).map(
+        (row) => `${row['lock_key']} ${row['mode']}`,
+      );
+    for (const key of ['old', 'used']) await use(key);
+    await current().query(`UPDATE ${TABLE} SET updated_at = now() - INTERVAL '31' DAY`);
+    for (const key of ['new', 'used']) await use(key);
+    await current().query(CLEAN_UPS[current().dialect]);
+    // A shared lock does not write the exclusive row, so that row can be deleted while the key is in use.
+    const used = mode === 'exclusive' ? ['used exclusive', 'used shared'] : ['used shared'];
+    expect(await readRows()).toEqual(['new exclusive', 'new shared', ...used]);
+    for (const key of ['old', 'used']) expect(await use(key)).toBe('done');
+    expect(await readRows()).toHaveLength(6);
   });
 
   it('is created if the client wraps the error of the database, as Sequelize does', async () => {

@@ -80,7 +80,7 @@ function keyOf(job: number, time: number): string {
 }
 
 it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
-  'each of 1,000 ticks of decorated and run-time jobs runs once on %s, or is reported, while replicas and the server crash, pause and restart',
+  `each of 1,000 ticks of decorated and run-time jobs runs once on %s, or is reported, while replicas and the server crash, pause and restart (seed ${SEED})`,
   async (kind) => {
     const dice = new SeededRandom(SEED);
     const clocks = CLOCKS.map(() => new MovableClock());

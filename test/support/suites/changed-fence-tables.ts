@@ -14,7 +14,7 @@ type Mode = (typeof MODES)[number];
 /** Returns the statement for a table as an ORM creates it from a model, with the default collation. */
 const createModel = ({ key = 'varchar(191)', token = 'bigint', rest = ', PRIMARY KEY (lock_key, mode)' }): string =>
   `CREATE TABLE ${TABLE} (lock_key ${key} NOT NULL, mode varchar(20) NOT NULL, token ${token} NOT NULL, ` +
-  `writer varchar(191)${rest})`;
+  `writer varchar(191), updated_at timestamp NULL${rest})`;
 
 const UNSAFE_TABLES = {
   'has no primary key': createModel({ rest: '' }),
@@ -24,6 +24,7 @@ const UNSAFE_TABLES = {
   'rounds tokens': createModel({ token: 'float4' }),
   'has too short a key': createModel({ key: 'varchar(3)' }),
   'has other names of columns': createModel({}).replaceAll('lock_key', 'lockKey'),
+  'lacks the column updated_at': createModel({}).replace('updated_at', 'updatedAt'),
 };
 
 /** Tests fencing with tables that `fenceTableSql` has not created, and with settings that weaken a table. */

@@ -291,7 +291,7 @@ export function testFencedTransactions(start: StartServer): void {
       const failed = (await Promise.allSettled(calls)).filter((call) => call.status === 'rejected');
       expect(failed.map(({ reason }) => reason)).toEqual([expect.any(LockConfigError)]);
       expect(failed[0]!.reason.message).toMatch(
-        /^The transaction of lock "deadlock \d" .* Let the error pass, or .* nested transaction \(a savepoint\)\.$/,
+        /^The transaction of lock "deadlock \d" .* Let the error pass, or .* inner transaction \(a savepoint\)\.$/,
       );
       expect(await database.query(`SELECT value FROM pair_${turn}`)).toEqual([{ value: 1 }, { value: 1 }]);
     },

@@ -1,7 +1,6 @@
 import { Injectable } from '@nestjs/common';
 import { eq } from 'drizzle-orm';
 import { Locked } from 'nestjs-locked';
-import { currentTransaction } from 'nestjs-locked/transactions';
 import { DatabaseService } from './database.service.js';
 import { wallets } from './schema.js';
 
@@ -11,10 +10,10 @@ export class WalletsService {
 
   @Locked((id: number) => `wallet:${id}`, { transaction: true })
   async deposit(id: number, amount: number): Promise<number> {
-    const tx = currentTransaction(this.database.db);
-    const [wallet] = await tx.select().from(wallets).where(eq(wallets.id, id));
+    const { db } = this.database;
+    const [wallet] = await db.select().from(wallets).where(eq(wallets.id, id));
     const balance = (wallet?.balance ?? 0) + amount;
-    await tx
+    await db
       .insert(wallets)
       .values({ id, balance })
       .onConflictDoUpdate({ target: wallets.id, set: { balance } });

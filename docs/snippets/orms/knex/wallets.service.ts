@@ -1,6 +1,5 @@
 import { Injectable } from '@nestjs/common';
 import { Locked } from 'nestjs-locked';
-import { currentTransaction } from 'nestjs-locked/transactions';
 import { DatabaseService } from './database.service.js';
 
 @Injectable()
@@ -9,10 +8,10 @@ export class WalletsService {
 
   @Locked((id: number) => `wallet:${id}`, { transaction: true })
   async deposit(id: number, amount: number): Promise<number> {
-    const tx = currentTransaction(this.database.db);
-    const wallet = await tx('wallet').where({ id }).first();
+    const { db } = this.database;
+    const wallet = await db('wallet').where({ id }).first();
     const balance = (wallet?.balance ?? 0) + amount;
-    await tx('wallet').insert({ id, balance }).onConflict('id').merge();
+    await db('wallet').insert({ id, balance }).onConflict('id').merge();
     return balance;
   }
 }

@@ -1,6 +1,5 @@
 import { Injectable } from '@nestjs/common';
 import { Locked } from 'nestjs-locked';
-import { currentTransaction } from 'nestjs-locked/transactions';
 import { DatabaseService } from './database.service.js';
 
 @Injectable()
@@ -9,14 +8,14 @@ export class WalletsService {
 
   @Locked((id: number) => `wallet:${id}`, { transaction: true })
   async deposit(id: number, amount: number): Promise<number> {
-    const tx = currentTransaction(this.database.db);
-    const wallet = await tx
+    const { db } = this.database;
+    const wallet = await db
       .selectFrom('wallet')
       .select('balance')
       .where('id', '=', id)
       .executeTakeFirst();
     const balance = (wallet?.balance ?? 0) + amount;
-    await tx
+    await db
       .insertInto('wallet')
       .values({ id, balance })
       .onConflict((conflict) => conflict.column('id').doUpdateSet({ balance }))

@@ -1,15 +1,13 @@
 import { Module } from '@nestjs/common';
 import { ConfigModule, ConfigService } from '@nestjs/config';
 import { getConnectionToken, MongooseModule } from '@nestjs/mongoose';
-import mongoose, { type Connection } from 'mongoose';
+import type { Connection } from 'mongoose';
 import { LockModule } from 'nestjs-locked';
 import { MongoBackend } from 'nestjs-locked/mongodb';
 import { fromMongoose } from 'nestjs-locked/transactions';
 import { Wallet, WalletSchema } from './wallet.schema.js';
 import { WalletsController } from './wallets.controller.js';
 import { WalletsService } from './wallets.service.js';
-
-mongoose.set('transactionAsyncLocalStorage', true);
 
 @Module({
   imports: [

@@ -21,6 +21,7 @@ import { WalletsService } from './wallets.service.js';
         synchronize: true,
       }),
     }),
+    TypeOrmModule.forFeature([Wallet]),
     LockModule.forRootAsync({
       inject: [ConfigService, DataSource],
       useFactory: (config: ConfigService, dataSource: DataSource) => ({

@@ -1,19 +1,18 @@
 import { Injectable } from '@nestjs/common';
+import { InjectRepository } from '@nestjs/typeorm';
 import { Locked } from 'nestjs-locked';
-import { currentTransaction } from 'nestjs-locked/transactions';
-import { DataSource } from 'typeorm';
+import { Repository } from 'typeorm';
 import { Wallet } from './wallet.entity.js';
 
 @Injectable()
 export class WalletsService {
-  constructor(private readonly dataSource: DataSource) {}
+  constructor(@InjectRepository(Wallet) private readonly wallets: Repository<Wallet>) {}
 
   @Locked((id: number) => `wallet:${id}`, { transaction: true })
   async deposit(id: number, amount: number): Promise<number> {
-    const manager = currentTransaction(this.dataSource);
-    const wallet = await manager.findOneBy(Wallet, { id });
+    const wallet = await this.wallets.findOneBy({ id });
     const balance = (wallet?.balance ?? 0) + amount;
-    await manager.save(Wallet, { id, balance });
+    await this.wallets.save({ id, balance });
     return balance;
   }
 }

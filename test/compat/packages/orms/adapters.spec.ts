@@ -4,25 +4,31 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
 import { MongoClient } from 'mongodb';
-import { createConnection } from 'mysql2/promise';
-import { Client } from 'pg';
 import { requireNodeWithSqlite } from '../../../../tools/requirements.mjs';
 import { type Dependencies, Installation, pack } from '../../../support/installation.js';
 import { limitConcurrency } from '../../../support/limit-concurrency.js';
 import { type MariaDbServer, startMariaDb } from '../../../support/mariadb-server.js';
 import { type MongoDbServer, startMongoDb } from '../../../support/mongodb-server.js';
+import { type MySqlServer, startMySql } from '../../../support/mysql-server.js';
+import {
+  CREATE_TABLE,
+  createMongoDbWallets,
+  createMySqlWallets,
+  createPostgresWallets,
+  expectOrmSuitePasses,
+  ORM_SUITES_FOLDER,
+  queryPostgres,
+} from '../../../support/orm-suites.js';
 import { type PostgresServer, startPostgres } from '../../../support/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
 import { readPackageJson, ROOT } from '../../../support/source.js';
-
-const IDS = Array.from({ length: 50 }, (_, n) => n + 1);
-const CREATE_TABLE = 'CREATE TABLE wallet (id int PRIMARY KEY, balance int NOT NULL)';
-const CREATE_WALLETS = [CREATE_TABLE, `INSERT INTO wallet VALUES ${IDS.map((id) => `(${id}, 0)`).join(', ')}`];
 
 const COMMON = getPinnedVersions(
   '@nestjs/common',
   '@nestjs/config',
   '@nestjs/core',
+  '@nestjs/cqrs',
+  '@nestjs/event-emitter',
   '@nestjs/platform-express',
   '@types/node',
   'ioredis',
@@ -49,6 +55,7 @@ const ORMS = {
   '@prisma/client': '7.10.1',
   knex: '3.3.0',
   kysely: '0.29.9',
+  postgres: '3.4.11',
   prisma: '7.10.1',
 };
 const OLDER_ORMS = {
@@ -58,11 +65,14 @@ const OLDER_ORMS = {
   '@prisma/client': '6.19.3',
   // TypeORM 0.3 has an optional peer dependency on ioredis 5, so npm does not install it beside ioredis 6.
   ioredis: '5.11.1',
+  kysely: '0.28.21',
+  mongoose: '8.5.0',
   prisma: '6.19.3',
   typeorm: '0.3.31',
 };
 const MIKRO_ORM_7 = {
   '@mikro-orm/core': '7.2.5',
+  '@mikro-orm/decorators': '7.2.5',
   '@mikro-orm/mariadb': '7.2.5',
   '@mikro-orm/nestjs': '7.1.0',
   '@mikro-orm/postgresql': '7.2.5',
@@ -84,9 +94,9 @@ const mikroOrm7 = new Installation();
 const limit = limitConcurrency(3);
 let postgres: PostgresServer;
 let mariaDb: MariaDbServer;
+let mySql: MySqlServer;
 let mongoDb: MongoDbServer;
 let redis: RedisServer;
-let databases = 0;
 
 // The installations are large, and the time of a test includes its wait for the other tests.
 jest.setTimeout(1_800_000);
@@ -109,53 +119,77 @@ beforeAll(async () => {
   await Promise.all([
     startPostgres().then((server) => (postgres = server)),
     startMariaDb().then((server) => (mariaDb = server)),
+    startMySql().then((server) => (mySql = server)),
     startMongoDb().then((server) => (mongoDb = server)),
     startRedisServer().then((server) => (redis = server)),
   ]);
 });
 
 afterAll(async () => {
-  await Promise.all([postgres, mariaDb, mongoDb, redis].map((server) => server?.stop()));
+  await Promise.all([postgres, mariaDb, mySql, mongoDb, redis].map((server) => server?.stop()));
   orms.remove();
   olderOrms.remove();
   mikroOrm7.remove();
 });
 
-describe('the adapter passes all cases of the suite with', () => {
-  const both = ['postgres:direct', 'postgres:host', 'mysql:direct', 'mysql:host'];
-  const direct = ['postgres:direct', 'mysql:direct'];
+describe.each(['fence', 'joining'] as const)('the adapter passes the %s suite with', (suite) => {
+  const [direct, both] = [['direct'], ['direct', 'host']];
+
+  async function expectPasses(installation: Installation, orm: string, modes: string[], urls: string[]): Promise<void> {
+    const run = {
+      suite,
+      orm,
+      modes,
+      urls,
+      redisUrl: redis.url,
+      folder: installation.folder,
+      node: getNode(installation),
+    };
+    await limit(() => expectOrmSuitePasses(run));
+  }
+
+  /** With REPEATABLE READ, PostgreSQL rejects a transaction that has waited at the fence, so `retries` is tested. */
+  const createPostgresUrl = (): Promise<string> =>
+    createPostgresWallets(postgres, suite === 'fence' ? 'repeatable read' : 'read committed');
 
   it.concurrent.each([
     ['TypeORM 0.3', 'typeorm', both, olderOrms],
     ['TypeORM 1', 'typeorm', both, orms],
-    ['typeorm-transactional and TypeORM 0.3', 'typeorm-transactional', direct, olderOrms],
-    ['typeorm-transactional and TypeORM 1', 'typeorm-transactional', direct, orms],
+    ['typeorm-transactional and TypeORM 0.3', 'typeorm-transactional', ['ASYNC_LOCAL_STORAGE'], olderOrms],
+    ['typeorm-transactional and TypeORM 1', 'typeorm-transactional', ['CLS_HOOKED'], orms],
     ['Prisma 6', 'prisma', both, olderOrms],
     ['Prisma 7', 'prisma', both, orms],
     ['Drizzle', 'drizzle', both, orms],
-    ['Kysely', 'kysely', both, orms],
+    ['Kysely 0.28', 'kysely', direct, olderOrms],
+    ['Kysely 0.29', 'kysely', both, orms],
     ['Knex', 'knex', both, orms],
     ['MikroORM 6', 'mikro-orm', direct, orms],
     ['MikroORM 7', 'mikro-orm', direct, mikroOrm7],
-  ])('%s, on PostgreSQL and MariaDB', async (_name, file, setups, installation) => {
-    // The database then rejects the fence of a transaction that waited for another one, so `retries` is tested.
-    const urls = [await createPostgresDatabase('repeatable read'), await createMariaDbDatabase()];
-    expectPassed(await runScript(installation, ['suite.mjs', file, redis.url, ...urls]), setups);
+  ])('%s, on PostgreSQL, MariaDB and MySQL', async (_name, orm, modes, installation) => {
+    await expectPasses(installation, orm, modes, [await createPostgresUrl(), await createMySqlWallets(mariaDb)]);
+    await expectPasses(installation, orm, modes.slice(0, 1), [await createMySqlWallets(mySql)]);
   });
 
-  it.concurrent('Mongoose, on MongoDB', async () => {
-    const client = new MongoClient(mongoDb.url);
-    const wallets = client.db().collection<{ _id: number; balance: number }>('wallets');
-    await wallets.insertMany(IDS.map((id) => ({ _id: id, balance: 0 }))).finally(() => client.close());
-    const output = await runScript(orms, ['suite.mjs', 'mongoose', redis.url, mongoDb.url]);
-    expectPassed(output, ['mongodb:direct', 'mongodb:host']);
+  it.concurrent('Drizzle and postgres.js', async () => {
+    await expectPasses(orms, 'drizzle', ['postgres-js'], [await createPostgresUrl()]);
+  });
+
+  it.concurrent.each([
+    ['Mongoose 8.5', ['direct', 'storage'], olderOrms],
+    ['Mongoose 9', [...both, 'storage'], orms],
+  ])('%s, on MongoDB', async (_name, modes, installation) => {
+    await expectPasses(installation, 'mongoose', modes, [await createMongoDbWallets(mongoDb)]);
   });
 });
 
 describe('the application in the documentation stores all deposits', () => {
   it.concurrent.each(SNIPPETS.filter((name) => !name.startsWith('mongoose')))('%s', async (name) => {
     // `prisma db push` needs a program that Prisma downloads. The other applications create their tables.
-    const url = await createPostgresDatabase('read committed', name.startsWith('prisma') ? [CREATE_TABLE] : []);
+    const url = await createPostgresWallets(
+      postgres,
+      'read committed',
+      name.startsWith('prisma') ? [CREATE_TABLE] : [],
+    );
     await expectDeposits(name, { DATABASE_URL: url, REDIS_URL: redis.url });
     expect(await queryPostgres(url, 'SELECT balance FROM wallet')).toEqual([{ balance: 5 }]);
   });
@@ -174,16 +208,6 @@ async function expectDeposits(name: string, env: NodeJS.ProcessEnv): Promise<voi
   const id = String(SNIPPETS.indexOf(name) + 1);
   const output = await runScript(name === 'mikro-orm' ? mikroOrm7 : orms, ['run-snippet.mjs', name, id], env);
   expect(output.trim()).toBe('1 2 3 4 5');
-}
-
-function expectPassed(output: string, setups: readonly string[]): void {
-  const report = JSON.parse(output) as Record<string, Record<string, string>>;
-  expect(Object.keys(report)).toEqual(setups);
-  const results = Object.entries(report).flatMap(([setup, cases]) =>
-    Object.entries(cases).map(([name, result]) => ({ setup, name, result })),
-  );
-  expect(results.length).toBeGreaterThan(0);
-  expect(results.filter(({ result }) => result !== 'passed')).toEqual([]);
 }
 
 /** Returns the versions that the tests of the repository use. */
@@ -232,8 +256,8 @@ function createProject(installation: Installation, name: string): void {
 
 /** Copies the suite and the snippets, and compiles the snippets against the real types of the ORMs. */
 function compile(installation: Installation, snippets: readonly string[]): void {
-  const suite = join(import.meta.dirname, 'adapters');
-  for (const file of readdirSync(suite)) installation.copy(join(suite, file), file);
+  for (const file of readdirSync(ORM_SUITES_FOLDER)) installation.copy(join(ORM_SUITES_FOLDER, file), file);
+  installation.copy(join(import.meta.dirname, 'run-snippet.mjs'), 'run-snippet.mjs');
   for (const name of snippets) createProject(installation, name);
   installation.copy(join(ROOT, 'sample/09-transactions/broken.backend.ts'), 'broken.backend.ts');
   const compilerOptions = {
@@ -251,33 +275,11 @@ function compile(installation: Installation, snippets: readonly string[]): void 
 }
 
 async function runScript(installation: Installation, args: string[], env: NodeJS.ProcessEnv = {}): Promise<string> {
-  // MikroORM 7 needs Node.js 22.
-  const node = installation === mikroOrm7 ? requireNodeWithSqlite() : process.execPath;
   const options = { cwd: installation.folder, env: { ...process.env, ...env }, timeout: 400_000 };
-  return (await limit(() => promisify(execFile)(node, args, options))).stdout;
+  return (await limit(() => promisify(execFile)(getNode(installation), args, options))).stdout;
 }
 
-/** Creates a database, by default with wallets, and returns its URL. */
-async function createPostgresDatabase(isolation: string, statements = CREATE_WALLETS): Promise<string> {
-  const name = `wallets${(databases += 1)}`;
-  await postgres.admin.query(`CREATE DATABASE ${name}`);
-  await postgres.admin.query(`ALTER DATABASE ${name} SET default_transaction_isolation TO '${isolation}'`);
-  const url = new URL(name, postgres.url).href;
-  for (const sql of statements) await queryPostgres(url, sql);
-  return url;
-}
-
-async function queryPostgres(url: string, sql: string): Promise<unknown[]> {
-  const client = new Client(url);
-  await client.connect();
-  return (await client.query(sql).finally(() => client.end())).rows;
-}
-
-/** Creates a database with wallets, and returns its URL. */
-async function createMariaDbDatabase(): Promise<string> {
-  const name = `wallets${(databases += 1)}`;
-  const admin = await createConnection(mariaDb.url);
-  for (const sql of [`CREATE DATABASE ${name}`, `USE ${name}`, ...CREATE_WALLETS]) await admin.query(sql);
-  await admin.end();
-  return new URL(name, mariaDb.url).href;
+function getNode(installation: Installation): string {
+  // MikroORM 7 needs Node.js 22.
+  return installation === mikroOrm7 ? requireNodeWithSqlite() : process.execPath;
 }

@@ -1,35 +1,12 @@
-// Runs the same cases for the adapter of one ORM, and prints the result of each: "passed", or its error.
-//
-//   node suite.mjs <file of the ORM> <URL of Redis> <URL of a database>...
-//
-// The file of an ORM exports `modes` and `open(url, mode)`, which connects and returns:
-//
-//   client                   what the adapter takes
-//   adapt(options)           calls the adapter
-//   clsAdapter(token)        the adapter for @nestjs-cls/transactional, in the mode "host"
-//   current()                what the documentation uses in a locked method; default: currentTransaction(client)
-//   outside                  what runs statements outside a transaction; default: client
-//   transaction(body)        the ORM's own transaction
-//   read(tx, id), write(tx, id, balance), fail(tx)
-//   inRequest(handle)        what the ORM does around a request, if anything
-//   dropFences(), close()
-import 'reflect-metadata';
+// Tests the lock and the fence with the adapter of one ORM. run-suite.mjs has the arguments.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Module } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
-import { LockManager, LockModule, LockService } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
-import { RedisBackend } from 'nestjs-locked/redis';
-import { currentTransaction } from 'nestjs-locked/transactions';
 import { BrokenBackend } from './broken.backend.js';
+import { createGate, IN_TRANSACTION, runSuite } from './run-suite.mjs';
 
 const DEPOSITS = 20;
-const IN_TRANSACTION = { transaction: true, waitMs: 120_000, backendTimeoutMs: 120_000 };
-
-const [file, redisUrl, ...urls] = process.argv.slice(2);
-const { modes, open } = await import(`./${file}.mjs`);
 
 /** Each case gets two replicas, a key, and the id of a wallet with a balance of 0. */
 const CASES = {
@@ -116,7 +93,7 @@ const CASES = {
     let loaded = 0;
     await concurrently([a, b], (replica) =>
       replica.inRequest(async () => {
-        await replica.readOutside(id);
+        await replica.read(id);
         if ((loaded += 1) === DEPOSITS) allLoaded.open();
         await allLoaded.opened;
         await replica.run(key, () => replica.deposit(id));
@@ -160,90 +137,16 @@ const CASES = {
       await a.deposit(id);
       await assert.rejects(a.fail());
     });
-    // MariaDB undoes only the statement.
+    // MariaDB undoes only the statement. On PostgreSQL, the flush of MikroORM fails before the fence is checked.
     const isStored = url.startsWith('mysql');
-    await (isStored ? call : assert.rejects(call, /^LockConfigError.*was undone|^Error.*Nothing was committed/));
+    await (isStored ? call : assert.rejects(call, /was undone|Nothing was committed|transaction is aborted/));
     assert.equal(await a.readCommitted(id), isStored ? 1 : 0);
   },
 };
 
-const report = {};
-for (const url of urls) {
-  let id = 0;
-  for (const mode of modes) {
-    const [a, b] = [await startReplica(url, mode), await startReplica(url, mode)];
-    const results = (report[`${new URL(url).protocol}${mode}`] = {});
-    for (const [name, run] of Object.entries(CASES)) {
-      id += 1;
-      // The key has the characters that stand for parameters.
-      const call = run({ a, b, url, id, key: `${file}?$1:${id}` });
-      results[name] = await call.then(
-        () => 'passed',
-        (error) => error.stack,
-      );
-    }
-    await Promise.all([a.close(), b.close()]);
-  }
-}
-console.log(JSON.stringify(report));
-
-/** Starts an application with its own connections to the database and to Redis. */
-async function startReplica(url, mode) {
-  const orm = await open(url, mode);
-  const { client, outside = client, inRequest = (handle) => handle() } = orm;
-  const cls = mode === 'host' ? (await import('./cls.mjs')).configureCls(orm) : { imports: [], inject: [] };
-  let host;
-  let transactions;
-  const lockModule = LockModule.forRootAsync({
-    inject: cls.inject,
-    useFactory: (injected) => {
-      host = injected;
-      transactions = orm.adapt({ host });
-      return { backend: new RedisBackend({ url: redisUrl }), leaseMs: 120_000, transactions };
-    },
-  });
-  class AppModule {}
-  Module({ imports: [...cls.imports, lockModule] })(AppModule);
-  const app = await NestFactory.createApplicationContext(AppModule, { logger: ['error'] });
-
-  const locks = app.get(LockService);
-  const managers = [];
-  const current = host ? () => host.tx : (orm.current ?? (() => currentTransaction(client)));
-  const read = (id) => orm.read(current(), id);
-  const write = (id, balance) => orm.write(current(), id, balance);
-  const readOutside = (id) => orm.read(outside, id);
-  return {
-    orm,
-    locks,
-    transactions,
-    inRequest,
-    read,
-    write,
-    readOutside,
-    readCommitted: (id) => inRequest(() => readOutside(id)),
-    deposit: async (id) => write(id, (await read(id)) + 1),
-    fail: async () => orm.fail(current()),
-    run: (key, body) => locks.run(key, IN_TRANSACTION, body),
-    transaction: (body) => (host ? host.withTransaction(body) : orm.transaction(body)),
-    /** Returns locks of another backend, with a second adapter for the same client. */
-    manage(backend, options = {}) {
-      managers.push(new LockManager({ backend, transactions: orm.adapt({ host, ...options }) }));
-      return managers.at(-1);
-    },
-    async close() {
-      await Promise.all([app, ...managers].map((each) => each.close()));
-      await orm.close();
-    },
-  };
-}
+await runSuite(() => CASES);
 
 /** Starts all deposits at once, on the replicas in turn. */
 function concurrently(replicas, deposit) {
   return Promise.all(Array.from({ length: DEPOSITS }, (_, n) => deposit(replicas[n % replicas.length])));
-}
-
-function createGate() {
-  let open;
-  const opened = new Promise((resolve) => (open = resolve));
-  return { open, opened };
 }

@@ -1,0 +1,13 @@
+/**
+ * A promise with the functions that settle it, like the result of `Promise.withResolvers()`, which Node.js 20 lacks.
+ *
+ * @internal
+ */
+export class Deferred<T = void> {
+  resolve: (value: T | PromiseLike<T>) => void = () => undefined;
+  reject: (error: unknown) => void = () => undefined;
+  readonly promise = new Promise<T>((resolve, reject) => {
+    this.resolve = resolve;
+    this.reject = reject;
+  });
+}

@@ -1,0 +1,25 @@
+import { runOnOtherConnection } from '../core/transaction-context.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+
+/**
+ * Runs a callback outside the transaction of the calling code, and returns its result. Use it for a write that must
+ * survive a rollback, and to start work that outlives the method:
+ *
+ * ```ts
+ * await withoutTransaction(() => this.attempts.insert({ orderId }));
+ * ```
+ *
+ * The queries of the callback are not fenced, and need another connection of the pool. They wait for each row that the
+ * transaction has changed or locked, so a method that awaits such a query waits for itself. Prefer `afterCommit` where
+ * it fits. The callback also leaves the contexts of `typeorm-transactional` and `@nestjs-cls/transactional`.
+ *
+ * @throws LockConfigError if `callback` is no function, or if each connection of the pool has a transaction that waits
+ * for such a callback. That is always so with one connection.
+ */
+export function withoutTransaction<T>(callback: () => PromiseLike<T>): Promise<T>;
+export function withoutTransaction<T>(callback: () => T): T;
+export function withoutTransaction(callback: () => unknown): unknown {
+  if (typeof callback !== 'function')
+    throw new LockConfigError('withoutTransaction(callback): callback must be a function');
+  return runOnOtherConnection(callback);
+}

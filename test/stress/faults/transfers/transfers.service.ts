@@ -1,0 +1,50 @@
+import { Injectable } from '@nestjs/common';
+import { EventEmitter2 } from '@nestjs/event-emitter';
+import { Locked } from 'nestjs-locked';
+
+export interface Transfer {
+  readonly id: number;
+  readonly from: number;
+  readonly to: number;
+  readonly amount: number;
+}
+
+export class InsufficientFundsError extends Error {}
+
+/** Stands for a request to another system, during which the transaction is open and idle. */
+export abstract class FraudService {
+  abstract check(transfer: Transfer): Promise<void>;
+}
+
+export abstract class AccountsService {
+  abstract getBalance(id: number): Promise<number>;
+  abstract setBalance(id: number, balance: number): Promise<void>;
+}
+
+export abstract class LedgerService {
+  /** Writes one entry for each of the two accounts, in a transaction of its own. */
+  abstract record(transfer: Transfer): Promise<void>;
+}
+
+@Injectable()
+export class TransfersService {
+  constructor(
+    private readonly accounts: AccountsService,
+    private readonly ledger: LedgerService,
+    private readonly fraud: FraudService,
+    private readonly events: EventEmitter2,
+  ) {}
+
+  /** Checks the funds last, so that a declined transfer has writes to roll back. */
+  @Locked(({ from, to }: Transfer) => [`account:${from}`, `account:${to}`], { transaction: true })
+  async transfer(transfer: Transfer): Promise<void> {
+    const { from, to, amount } = transfer;
+    const [fromBalance, toBalance] = await Promise.all([this.accounts.getBalance(from), this.accounts.getBalance(to)]);
+    await this.accounts.setBalance(to, toBalance + amount);
+    await this.fraud.check(transfer);
+    await this.ledger.record(transfer);
+    this.events.emit('transfer.recorded', transfer);
+    if (fromBalance < amount) throw new InsufficientFundsError(`Account ${from} has less than ${amount}.`);
+    await this.accounts.setBalance(from, fromBalance - amount);
+  }
+}
