@@ -10,6 +10,7 @@ const env = {
   NESTJS_LOCKED_URL: process.env.NESTJS_LOCKED_URL,
   NESTJS_LOCKED_PREFIX: process.env.NESTJS_LOCKED_PREFIX,
   NESTJS_LOCKED_TABLE: process.env.NESTJS_LOCKED_TABLE,
+  NESTJS_LOCKED_DATABASE: process.env.NESTJS_LOCKED_DATABASE,
   NO_COLOR: process.env.NO_COLOR,
 };
 const terminal: Terminal = { env, stdin, stdout, stderr };

@@ -1,5 +1,6 @@
 import { statSync } from 'node:fs';
 import { unescape } from 'node:querystring';
+import { hasDatabase } from '../backends/mongodb/mongo-url.js';
 import type { RedisConnection } from '../backends/redis/redis.options.js';
 import { normalizeRedisUrl } from '../backends/redis/redis-url.js';
 import { CLUSTER_NODE_WARNING } from '../backends/redis/server-warnings.js';
@@ -17,6 +18,7 @@ export interface OpenBackendOptions {
   readonly url: string;
   readonly prefix?: string | undefined;
   readonly table?: string | undefined;
+  readonly database?: string | undefined;
   readonly acceptsEmptyFile?: boolean | undefined;
 }
 
@@ -37,6 +39,8 @@ interface ServerType {
   readonly schemes: readonly string[];
   /** The option that selects the namespace of the locks, and the default of the backend. */
   readonly namespace?: { readonly option: 'prefix' | 'table'; readonly defaultValue: string };
+  /** Whether `--database` applies. */
+  readonly acceptsDatabase?: boolean;
   /** Imports the backend only when it is needed, because some backends import their driver at once. */
   open(address: Address, namespace: string | undefined, options: OpenBackendOptions): Promise<LockBackend>;
 }
@@ -70,10 +74,17 @@ const SERVER_TYPES: readonly ServerType[] = [
   {
     schemes: ['mongodb', 'mongodb+srv'],
     namespace: TABLE,
-    async open({ url }, collection) {
+    acceptsDatabase: true,
+    async open({ url }, collection, { database }) {
+      if (database === undefined && !hasDatabase(url)) {
+        throw new LockConfigError(
+          'The URL names no database, so the driver would look for locks in the database "test". Pass the database ' +
+            'of your locks with --database, or set NESTJS_LOCKED_DATABASE.',
+        );
+      }
       findDriver('mongodb');
       const { MongoBackend } = await import('../backends/mongodb/index.js');
-      return new MongoBackend({ url, collection });
+      return new MongoBackend({ url, database, collection });
     },
   },
   {
@@ -139,10 +150,14 @@ export async function openBackend(options: OpenBackendOptions): Promise<Target> 
     const remedy = namespace === undefined ? 'Remove it' : `Use --${namespace.option} instead`;
     throw new LockConfigError(`--${option} does not apply to ${scheme}. ${remedy}.`);
   }
+  if (options.database !== undefined && !type.acceptsDatabase) {
+    throw new LockConfigError(`--database does not apply to ${scheme}. Remove it.`);
+  }
   const address = parseAddress(url, scheme);
   const backend = await type.open(address, namespace && options[namespace.option], options);
   const scope = namespace && `, ${namespace.option} ${options[namespace.option] ?? namespace.defaultValue}`;
-  const description = `${backend.name} ${address.hosts}${address.path}${scope ?? ''}`;
+  const path = options.database === undefined ? address.path : `/${options.database}`;
+  const description = `${backend.name} ${address.hosts}${path}${scope ?? ''}`;
   return { backend, description };
 }
 

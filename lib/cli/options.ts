@@ -11,6 +11,11 @@ export const OPTIONS = {
     usage: '--table NAME',
     help: 'The table on PostgreSQL and MySQL, or the collection on MongoDB. Default: $NESTJS_LOCKED_TABLE',
   },
+  database: {
+    type: 'string',
+    usage: '--database NAME',
+    help: 'The database on MongoDB, instead of that of the URL. Default: $NESTJS_LOCKED_DATABASE',
+  },
   json: { type: 'boolean', usage: '--json', help: 'Print one JSON document' },
   timeout: { type: 'string', usage: '--timeout SECONDS', help: 'Give up after this time. Default: 45' },
   help: { type: 'boolean', short: 'h', usage: '-h, --help', help: 'Show the help, also for one command' },
@@ -29,13 +34,23 @@ export const OPTIONS = {
 export type OptionName = keyof typeof OPTIONS;
 
 /** The options that every command accepts. */
-export const COMMON_OPTIONS: readonly OptionName[] = ['url', 'prefix', 'table', 'json', 'timeout', 'help', 'version'];
+export const COMMON_OPTIONS: readonly OptionName[] = [
+  'url',
+  'prefix',
+  'table',
+  'database',
+  'json',
+  'timeout',
+  'help',
+  'version',
+];
 
 /** The options of one call, with the environment variables and the defaults applied. */
 export interface Options {
   readonly url: string;
   readonly prefix: string | undefined;
   readonly table: string | undefined;
+  readonly database: string | undefined;
   readonly timeoutMs: number;
   readonly limit: number;
   readonly claim: string | undefined;
@@ -49,5 +64,6 @@ export interface Environment {
   readonly NESTJS_LOCKED_URL?: string | undefined;
   readonly NESTJS_LOCKED_PREFIX?: string | undefined;
   readonly NESTJS_LOCKED_TABLE?: string | undefined;
+  readonly NESTJS_LOCKED_DATABASE?: string | undefined;
   readonly NO_COLOR?: string | undefined;
 }

@@ -58,6 +58,7 @@ export function parseArguments(argv: readonly string[], env: Environment): Invoc
     // An empty variable counts as not set, because deployment templates often define all variables.
     prefix: values.prefix ?? (env.NESTJS_LOCKED_PREFIX || undefined),
     table: values.table ?? (env.NESTJS_LOCKED_TABLE || undefined),
+    database: values.database ?? (env.NESTJS_LOCKED_DATABASE || undefined),
     timeoutMs: timeoutSeconds * 1_000,
     limit,
     claim: values.claim,

@@ -37,7 +37,7 @@ async function runCommand(
   output: Output,
   open: typeof openBackend,
 ): Promise<ExitCode> {
-  const { url, prefix, table, timeoutMs } = options;
+  const { url, prefix, table, database, timeoutMs } = options;
   const timeout = new Timeout(timeoutMs);
   const deadline = performance.now() + SURVEY_SHARE * timeoutMs;
   let locks: LockManager | undefined;
@@ -53,7 +53,9 @@ async function runCommand(
   };
   try {
     timeout.start();
-    const target = await timeout.race(open({ url, prefix, table, acceptsEmptyFile: command.acceptsEmptyFile }));
+    const target = await timeout.race(
+      open({ url, prefix, table, database, acceptsEmptyFile: command.acceptsEmptyFile }),
+    );
     // Unlike a LockService, a LockManager writes no process report, so the command does not appear as a replica.
     locks = new LockManager({ backend: target.backend, drainMs: 0 });
     const printNote = (text: string): void => output.printNote(text);

@@ -48,7 +48,7 @@ export interface LockBackend {
    * How many attempts of one lock manager may be in flight at the same time. Further claims wait in the process until
    * an attempt completes, and that time counts toward the `waitMs` of their callers. The limit keeps renewals and
    * withdrawals from waiting behind thousands of attempts. An attempt counts until its promise settles, even after it
-   * has timed out in the core. Default: 1,000.
+   * has timed out in the core. Requests about reservations have a separate limit of the same size. Default: 1,000.
    */
   readonly maxConcurrentAttempts?: number;
 
@@ -159,12 +159,7 @@ export type ReservationRequest =
       readonly owner?: string | undefined;
     }
   /** Changes nothing, and only returns the entry. */
-  | {
-      readonly type: 'read';
-      readonly key: string;
-      /** The change that will follow. A backend with priorities treats both requests like a renewal or a release. */
-      readonly precedes?: 'extend' | 'release';
-    }
+  | { readonly type: 'read'; readonly key: string }
   /** Extends, shortens or releases the reservation, if it still has this sequence and this revision. */
   | {
       readonly type: 'change';

@@ -9,7 +9,6 @@ import type { LockBackend, ReservationRequest, ReservationResponse } from './loc
 import type { Runtime } from './runtime.js';
 import { onAbort } from './utils/abort.js';
 import { getRetryDelayMs } from './utils/backoff.js';
-import type { Semaphore } from './utils/semaphore.js';
 import type { Timer } from './utils/timer-heap.js';
 
 /** The shortest time that a call waits for the backend. A lock with `backendTimeoutMs: 0` waits just as long. */
@@ -35,15 +34,11 @@ export class ReservationCall {
   /** When the backend last refused a change, by the monotonic clock. */
   private lastConflictAt = -Infinity;
 
-  /**
-   * @param semaphore Limits the concurrent requests, so that a burst of calls does not delay the renewals of locks.
-   * @throws LockConfigError if the backend does not support reservations.
-   */
+  /** @throws LockConfigError if the backend does not support reservations. */
   constructor(
     private readonly runtime: Runtime,
     private readonly lifecycle: Lifecycle,
     private readonly key: string,
-    private readonly semaphore: Semaphore,
   ) {
     const { backend } = runtime;
     if (backend.updateReservation === undefined) {
@@ -102,8 +97,8 @@ export class ReservationCall {
    * settles.
    */
   send(request: ReservationRequest): Promise<ReservationResponse> {
-    const { runtime, semaphore } = this;
-    const { clock, timers } = runtime;
+    const { runtime } = this;
+    const { clock, timers, reservationSemaphore: semaphore } = runtime;
     return new Promise((resolve, reject) => {
       let failures = 0;
       // The timeout of `run` keeps the process alive for as long as the caller waits.
@@ -137,7 +132,7 @@ export class ReservationCall {
   private stopSending(): void {
     this.hasEnded = true;
     this.runtime.timers.cancel(this.retryTimer);
-    this.semaphore.cancel(this);
+    this.runtime.reservationSemaphore.cancel(this);
   }
 
   /** Reports contention if conflicts took up most of the time and no request failed, and otherwise the backend. */

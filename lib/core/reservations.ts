@@ -141,9 +141,9 @@ export class Reservations {
     options: ReservationCallOptions,
   ): Promise<ReservationEntry | undefined> {
     const { key, owner } = target;
-    const call = this.createCall(key, this.runtime.reservationChangeSemaphore);
+    const call = this.createCall(key);
     return call.run(options, async () => {
-      const { entry: found } = await call.send({ type: 'read', key, precedes: ttlMs === 0 ? 'release' : 'extend' });
+      const { entry: found } = await call.send({ type: 'read', key });
       if (!isTarget(found, target)) return undefined;
       const { sequence } = found;
       let current = found;
@@ -164,9 +164,8 @@ export class Reservations {
     });
   }
 
-  /** Creates a call. By default, its requests share the concurrency limit of lock attempts. */
-  private createCall(key: string, semaphore = this.runtime.attemptSemaphore): ReservationCall {
-    return new ReservationCall(this.runtime, this.lifecycle, key, semaphore);
+  private createCall(key: string): ReservationCall {
+    return new ReservationCall(this.runtime, this.lifecycle, key);
   }
 
   private toKeyHolder(entry: QueueEntry | undefined): KeyHolder {

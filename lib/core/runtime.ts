@@ -52,8 +52,8 @@ export class Runtime {
   readonly attemptSemaphore: Semaphore;
   /** Limits the concurrent withdrawals of claims that were canceled before their grant. */
   readonly withdrawalSemaphore: Semaphore;
-  /** Limits the concurrent requests that extend or release reservations, which must not wait behind attempts. */
-  readonly reservationChangeSemaphore: Semaphore;
+  /** Limits the concurrent requests about reservations. Attempts must not wait behind their backlog. */
+  readonly reservationSemaphore: Semaphore;
   /** Counts the open claims and other work on the backend that `close` waits for. */
   readonly pendingWork = new WaitGroup();
   /**
@@ -82,7 +82,7 @@ export class Runtime {
     const { maxConcurrentAttempts = DEFAULT_MAX_CONCURRENT_ATTEMPTS } = backend;
     this.attemptSemaphore = new Semaphore(maxConcurrentAttempts);
     this.withdrawalSemaphore = new Semaphore(maxConcurrentAttempts);
-    this.reservationChangeSemaphore = new Semaphore(maxConcurrentAttempts);
+    this.reservationSemaphore = new Semaphore(maxConcurrentAttempts);
   }
 
   get stage(): Stage {

@@ -148,6 +148,7 @@ describe('the installed command beside an application', () => {
   it('checks and lists on MongoDB', async () => {
     const { url } = await stopLater(startMongoDb());
     await expectCheckAndList(new MongoBackend({ url, collection: 'shop' }), url, '--table=shop');
+    await expectCheckAndList(new MongoBackend({ url, database: 'shop' }), url.replace('/test', '/'), '--database=shop');
   });
 
   it('checks and lists on MariaDB, and leaves its fence table empty', async () => {

@@ -11,17 +11,15 @@ export let server: PostgresServer;
 beforeAll(async () => void (server = await startPostgres()));
 afterAll(() => server.stop());
 
-/** Returns a pool of the application. It keeps idle connections, so their number does not depend on time. */
-export function createPool(config: pg.PoolConfig = {}): pg.Pool {
-  const made = server.pool({ idleTimeoutMillis: 0, ...config });
-  afterTest(() => made.end());
-  return made;
+/** Returns the options of `pg` for the server. */
+export function createOptions(config: pg.ClientConfig = {}): pg.ClientConfig {
+  return { host: '127.0.0.1', port: server.port, user: 'postgres', database: 'postgres', ...config };
 }
 
-export function openStore(options: Partial<PostgresBackendOptions> = {}): PostgresStore {
-  const source = options.url === undefined ? { pool: options.pool ?? createPool() } : {};
+export function openStore(options: PostgresBackendOptions = {}): PostgresStore {
+  const url = options.options === undefined ? server.url : undefined;
   return closeAfterTest(
-    new PostgresStore({ ...source, createTable: true, commandTimeoutMs: COMMAND_TIMEOUT_MS, ...options }),
+    new PostgresStore({ url, createTable: true, commandTimeoutMs: COMMAND_TIMEOUT_MS, ...options }),
   );
 }
 

@@ -18,13 +18,13 @@ export interface CasStore {
   readonly name: string;
 
   /**
-   * How many calls of `read`, `write` and `writeBatch` may be in flight at the same time, usually the number of
+   * How many reads, writes and batches may be in flight at the same time, usually the number of
    * connections that the store may use. Further calls wait in the process, where renewals and releases go before
    * attempts. Default: 16.
    */
   readonly maxConcurrentRequests?: number;
 
-  /** The maximum number of writes in one call of `writeBatch`. Default: 64. */
+  /** The maximum number of keys in one call of `readBatch` or `writeBatch`. Default: 64. */
   readonly maxBatchSize?: number;
 
   /**
@@ -33,8 +33,20 @@ export interface CasStore {
    */
   readonly deletesExpiredValues?: boolean;
 
+  /**
+   * Deletes a bounded number of values that `write` allows it to delete, and returns whether more may remain. The
+   * backend calls it at intervals while it is in use, and then does not read the store key by key to find them.
+   */
+  deleteExpired?(): Promise<boolean>;
+
   /** Returns the value of a key, or null if the key has no value. */
   read(key: string): Promise<VersionedValue | null>;
+
+  /**
+   * Reads different keys in one round trip, and returns the values of those that have one. Without this method, each
+   * waiter and each extension of a reservation needs its own request.
+   */
+  readBatch?(keys: readonly string[]): Promise<ReadonlyMap<string, VersionedValue>>;
 
   /**
    * Writes the value of a key if the key's current version is `expected`. Otherwise changes nothing, and returns the
@@ -47,6 +59,9 @@ export interface CasStore {
    * @param claimLifetimeMs If the key is not written again for this many milliseconds, all its claims have expired, or
    * its record has. A store that cannot report `ageMs` may then delete the value. A store that reports `ageMs` may
    * delete it after twice that time. By default, the value never expires.
+   * @param timer Only for a store that cannot report `ageMs`, which may keep a timer for each key, so that repeated
+   * writes do not prolong a reservation. A number restarts the timer, to run for at least so many milliseconds. With
+   * `'keep'`, the write has a conflict unless the timer is running. See `VersionedValue.isTimerRunning`.
    */
   write(
     key: string,
@@ -54,6 +69,7 @@ export interface CasStore {
     expected: Version | null,
     notify?: boolean,
     claimLifetimeMs?: number,
+    timer?: number | 'keep',
   ): Promise<WriteResult>;
 
   /**
@@ -109,6 +125,7 @@ export interface CasWrite {
   readonly expected: Version | null;
   readonly notify: boolean;
   readonly claimLifetimeMs: number | undefined;
+  readonly timer?: number | 'keep' | undefined;
 }
 
 /** The value of a key in a `CasStore`, with its version. */
@@ -123,6 +140,16 @@ export interface VersionedValue {
    * attempt. Without the age, each process must first observe the claim for `leaseMs`.
    */
   readonly ageMs?: number | undefined;
+  /**
+   * The time from which `ageMs` counts, in milliseconds by the same clock. It may be rounded down to a millisecond.
+   * Without it, a reservation is prolonged by about one round trip for each process that rewrites it.
+   */
+  readonly writtenAt?: number | undefined;
+  /**
+   * Whether the timer of the key is running (see `CasStore.write`). If it is false, a reservation in the value has
+   * expired. A store without timers leaves it out.
+   */
+  readonly isTimerRunning?: boolean | undefined;
 }
 
 /**

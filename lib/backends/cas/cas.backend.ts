@@ -86,6 +86,7 @@ export class CasBackend implements LockBackend {
   }
 
   claim(request: ClaimRequest): BackendClaim {
+    this.context.sweeper.onClaim();
     return new CasClaim(this.context, request);
   }
 
@@ -153,6 +154,6 @@ function createContext(
   const leaseExpiry = new LeaseExpiry(clock, driftRatio);
   const scheduler = new RequestScheduler(store, clock);
   const writer = new QueueWriter(scheduler, leaseExpiry, clock);
-  const sweeper = new StoreSweeper({ store, records, writer, leaseExpiry, clock });
+  const sweeper = new StoreSweeper({ store, scheduler, records, writer, leaseExpiry, clock });
   return { store, writer, leaseExpiry, clock, random, scheduler, sweeper, isClosed: false };
 }

@@ -24,14 +24,7 @@ export function createReservationOperation(
       entry: entry?.sequence === PENDING_VERSION ? { ...entry, sequence: version } : entry,
     });
   };
-  return { kind: getKind(request), decide };
-}
-
-/** Gives both requests of an extension the priority of a renewal, and both requests of a release that of a removal. */
-function getKind(request: ReservationRequest): QueueOperation<unknown>['kind'] {
-  if (request.type === 'change') return request.ttlMs === 0 ? 'remove' : 'renew';
-  if (request.type === 'reserve' || request.precedes === undefined) return 'attempt';
-  return request.precedes === 'release' ? 'remove' : 'renew';
+  return { kind: 'reservation', decide };
 }
 
 /** Changes the draft as `decideReservation` decides. `now` is the wall time in milliseconds since 1970. */

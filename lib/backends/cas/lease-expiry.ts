@@ -1,5 +1,6 @@
 import type { Clock } from '../../core/clock.js';
 import { type ClaimEntry, PENDING_VERSION } from './queue-codec.js';
+import type { CasWrite } from './cas-store.interface.js';
 import type { CachedQueue, Observation, RoundTrip } from './queue-cache.js';
 
 /**
@@ -90,6 +91,12 @@ export class LeaseExpiry {
       entry.reservation === undefined ? entry.leaseMs : entry.leaseMs - this.getHeartbeatAgeMs(queue, entry),
     );
     return Math.max(0, ...lifetimesMs) * (1 + this.driftRatio);
+  }
+
+  /** Returns what a write does with the timer of its key: only creating or extending a reservation starts it. */
+  getTimer(queue: CachedQueue, reservationEntry: ClaimEntry | undefined): CasWrite['timer'] {
+    if (reservationEntry === undefined) return undefined;
+    return reservationEntry.heartbeat === PENDING_VERSION ? this.getMaxLifetimeMs(queue, [reservationEntry]) : 'keep';
   }
 
   /** Returns how long the owner may rely on its claim after sending a heartbeat, in milliseconds. */

@@ -17,7 +17,7 @@ export class MemoryStore implements CasStore {
     const current = this.values.get(key);
     if (current === undefined) return null;
     const { version, value, writtenAt } = current;
-    return { version, value, ageMs: this.now() - writtenAt };
+    return { version, value, ageMs: this.now() - writtenAt, writtenAt };
   }
 
   async write(key: string, next: Uint8Array | null, expected: Version | null, notify = true): Promise<WriteResult> {

@@ -44,11 +44,11 @@ const EMPTY_QUEUE: CachedQueue = { version: null, entries: [], observations: new
  * - The cache records when each heartbeat was first seen. A claim has expired if its heartbeat has not changed for the
  *   claim's `leaseMs`.
  *
- * A queue that contains only a reservation is not cached, so that a reservation costs no memory. There are two
- * exceptions, in which the reservation would age too slowly or not at all without a cached observation:
- * - This process finds the reservation in a store that reports no ages.
- * - This process confirms the reservation for a repeated `reserve`. The write restarts the age that the store reports,
- *   and the age in the written value lacks the time that the requests took.
+ * A queue that contains only a reservation is not cached, so that a reservation costs no memory. The exceptions are:
+ * - This process finds the reservation in a store that reports no ages, so only an observation can measure its age.
+ * - This process rewrites a reservation without knowing its `heartbeatAt`. The written age lacks the time that the
+ *   requests took, and without the observation, that error would grow with each write.
+ * - This process has just read the reservation for an operation, which is likely to write next.
  */
 export class QueueCache {
   private readonly queues = new TransientMap<string, CachedQueue>();
@@ -64,8 +64,12 @@ export class QueueCache {
     return this.queues.get(key) ?? EMPTY_QUEUE;
   }
 
-  /** Decodes and caches a value that the store has just returned. */
-  setFromStore(key: string, current: VersionedValue | null, roundTrip: RoundTrip): CachedQueue {
+  /**
+   * Decodes and caches a value that the store has just returned.
+   *
+   * @param mayWriteNext Whether a write is likely to follow, which would have to read an uncached queue again.
+   */
+  setFromStore(key: string, current: VersionedValue | null, roundTrip: RoundTrip, mayWriteNext = false): CachedQueue {
     if (current === null) return this.set(key, EMPTY_QUEUE, false);
     const entries = decodeQueue(key, current);
     const previous = this.get(key);
@@ -73,7 +77,7 @@ export class QueueCache {
     const storeReportsNoAge = current.ageMs === undefined;
     const queue = { version: current.version, entries, observations, storeReportsNoAge };
     const isAlreadyCached = previous.entries.length === 1 && previous.entries[0]?.heartbeat === entries[0]?.heartbeat;
-    return this.set(key, queue, storeReportsNoAge || isAlreadyCached);
+    return this.set(key, queue, storeReportsNoAge || isAlreadyCached || mayWriteNext);
   }
 
   /** Caches a queue that this process has just written in place of `previous`. */
@@ -87,9 +91,7 @@ export class QueueCache {
     const { storeReportsNoAge } = previous;
     const observations = this.observe(previous, entries, roundTrip);
     const wasCreatedOrExtended = entries[0]?.heartbeat === version;
-    const revision = entries[0]?.reservation?.revision;
-    const hasNewRevision = revision !== undefined && revision !== getRevision(previous.entries);
-    const shouldCacheLoneReservation = !wasCreatedOrExtended && (storeReportsNoAge || hasNewRevision);
+    const shouldCacheLoneReservation = !wasCreatedOrExtended && entries[0]?.heartbeatAt === undefined;
     return this.set(key, { version, entries, observations, storeReportsNoAge }, shouldCacheLoneReservation);
   }
 
@@ -142,9 +144,4 @@ export class QueueCache {
     this.queues.delete(key);
     if (this.hasLocalClaims(key)) this.queues.set(key, queue);
   }
-}
-
-/** Returns the revision of the reservation among the entries, or undefined if there is none. */
-function getRevision(entries: readonly ClaimEntry[]): number | undefined {
-  return entries.find(({ reservation }) => reservation !== undefined)?.reservation?.revision;
 }

@@ -24,6 +24,12 @@ export interface ClaimEntry {
    * updated age, because the store itself only reports the age of the last write.
    */
   readonly heartbeatAgeMs: number;
+  /**
+   * When a reservation was last created or extended, or a later time, by the clock of `VersionedValue.writtenAt`. Each
+   * write loses its own duration from `heartbeatAgeMs`, but not from this time. It is undefined for a claim, and until
+   * the reservation has been read from a store that reports `writtenAt`.
+   */
+  readonly heartbeatAt: number | undefined;
   /** A human-readable description of the claim's process. */
   readonly owner: string | undefined;
   /**
@@ -59,6 +65,7 @@ export function createEntry(
     ordinal,
     heartbeat: PENDING_VERSION,
     heartbeatAgeMs: 0,
+    heartbeatAt: undefined,
     owner,
     evicted: false,
   };
@@ -70,6 +77,7 @@ export function createEntry(
  * - `heartbeatAgeMs` is padded to a fixed length, so that a heartbeat never makes the queue longer.
  * - `ownerOrFlag` is the owner, 0 if there is no owner, or 1 if the claim was evicted. An evicted claim needs no owner.
  * - `extra` is the reservation, or 1 for `needsRenumbering`. Other entries leave it out.
+ * - `heartbeatAt` is padded like `heartbeatAgeMs`, and is blank if it is not known.
  */
 type EncodedEntry = [
   id: string,
@@ -81,7 +89,7 @@ type EncodedEntry = [
   heartbeat: number,
   heartbeatAgeMs: string,
   ownerOrFlag: string | 0 | 1,
-  extra?: [reservedBy: string, revision: number, expiresAt: number] | 1,
+  extra?: [reservedBy: string, revision: number, expiresAt: number, heartbeatAt?: string] | 1,
 ];
 
 /**
@@ -111,8 +119,12 @@ export function encodeQueue(
       paddedAge,
       evicted ? 1 : owner,
     ];
-    if (reservation !== undefined) encoded[9] = [reservation.reservedBy, reservation.revision, reservation.expiresAt];
-    else if (entry.needsRenumbering) encoded[9] = 1;
+    if (reservation !== undefined) {
+      const paddedTime = String(entry.heartbeatAt ?? '').padStart(HEARTBEAT_TIME_DIGITS);
+      encoded[9] = [reservation.reservedBy, reservation.revision, reservation.expiresAt, paddedTime];
+    } else if (entry.needsRenumbering) {
+      encoded[9] = 1;
+    }
     return encoded;
   });
   return Buffer.from(JSON.stringify(encodedEntries));
@@ -121,6 +133,10 @@ export function encodeQueue(
 /** The number of characters to which `heartbeatAgeMs` is padded. It is enough for the longest reservation. */
 const HEARTBEAT_AGE_DIGITS = 11;
 const MAX_HEARTBEAT_AGE_MS = 10 ** HEARTBEAT_AGE_DIGITS - 1;
+/** The number of characters to which `heartbeatAt` is padded. It is enough for milliseconds since 1970. */
+const HEARTBEAT_TIME_DIGITS = 13;
+/** By how much the difference of two values of `writtenAt` may be too high, because a store may round them. */
+const WRITTEN_AT_PRECISION_MS = 1;
 
 /** Returns the entry with each `PENDING_VERSION` replaced by the version of the write that stored the entry. */
 export function resolvePendingVersions(entry: ClaimEntry, version: Version): ClaimEntry {
@@ -138,11 +154,18 @@ export function resolvePendingVersions(entry: ClaimEntry, version: Version): Cla
  *
  * @throws LockBackendError if the value is not a queue.
  */
-export function decodeQueue(key: string, { version, value, ageMs = 0 }: VersionedValue): readonly ClaimEntry[] {
+export function decodeQueue(key: string, stored: VersionedValue): readonly ClaimEntry[] {
+  const { version, value, ageMs = 0 } = stored;
+  // `ageMs` is negative if the store's clock was set back after the write.
+  const writeAgeMs = ageMs > 0 ? ageMs : 0;
   try {
     const encodedEntries = JSON.parse(Buffer.from(value).toString()) as EncodedEntry[];
     return encodedEntries.map(
       ([id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat, heartbeatAgeMs, ownerOrFlag, extra]) => {
+        const storedAgeMs = Number(heartbeatAgeMs);
+        const { ageAtWriteMs, heartbeatAt } = Array.isArray(extra)
+          ? measureReservation(stored, storedAgeMs, extra[3])
+          : { ageAtWriteMs: storedAgeMs, heartbeatAt: undefined };
         const entry = {
           id,
           maxHolders: maxHolders || Infinity,
@@ -155,8 +178,8 @@ export function decodeQueue(key: string, { version, value, ageMs = 0 }: Versione
           needsRenumbering: extra === 1,
           ordinal,
           heartbeat: BigInt(heartbeat),
-          // `ageMs` is negative if the store's clock was set back after the write.
-          heartbeatAgeMs: Number(heartbeatAgeMs) + (ageMs > 0 ? ageMs : 0),
+          heartbeatAgeMs: ageAtWriteMs + writeAgeMs,
+          heartbeatAt,
           owner: typeof ownerOrFlag === 'string' ? ownerOrFlag : undefined,
           evicted: ownerOrFlag === 1,
         };
@@ -170,4 +193,22 @@ export function decodeQueue(key: string, { version, value, ageMs = 0 }: Versione
       error,
     );
   }
+}
+
+/**
+ * Returns the minimum age of a reservation when its queue was written, and its `heartbeatAt`. Both the stored age and
+ * the stored time give a lower bound on the age. The time gives the higher one, unless the store's clock was set back.
+ */
+function measureReservation(
+  { ageMs, writtenAt, isTimerRunning }: VersionedValue,
+  storedAgeMs: number,
+  storedTime = '',
+): { readonly ageAtWriteMs: number; readonly heartbeatAt: number | undefined } {
+  if (isTimerRunning === false) return { ageAtWriteMs: Infinity, heartbeatAt: undefined };
+  if (ageMs === undefined || writtenAt === undefined) return { ageAtWriteMs: storedAgeMs, heartbeatAt: undefined };
+  const heartbeatAt = Math.min(
+    storedTime.trim() === '' ? Infinity : Number(storedTime),
+    Math.ceil(writtenAt - storedAgeMs),
+  );
+  return { ageAtWriteMs: Math.max(storedAgeMs, writtenAt - heartbeatAt - WRITTEN_AT_PRECISION_MS), heartbeatAt };
 }

@@ -169,7 +169,8 @@ export class QueueDraft {
 
   /** Adds a heartbeat, which restarts the claim's lease with the duration `leaseMs`. */
   renew(id: string, leaseMs: number): void {
-    this.replace({ ...this.inQueue.get(id)!, heartbeat: PENDING_VERSION, heartbeatAgeMs: 0, leaseMs });
+    const entry = this.inQueue.get(id)!;
+    this.replace({ ...entry, heartbeat: PENDING_VERSION, heartbeatAgeMs: 0, heartbeatAt: undefined, leaseMs });
   }
 
   /** Removes a claim, even an expired or evicted one. Returns whether the draft had an entry for it. */

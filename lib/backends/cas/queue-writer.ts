@@ -36,10 +36,10 @@ export interface WritingClaim {
 /** An operation on the queue of a key, such as an attempt or a renewal. */
 export interface QueueOperation<T> {
   /**
-   * Determines the order within a batch: removals are decided first, then renewals, then attempts. A removal is a
-   * withdrawal, an eviction or the release of a reservation.
+   * Determines the priority of the requests, and the order within a batch: removals are decided first, then renewals,
+   * and then the others in their order of arrival. A removal is a withdrawal or an eviction.
    */
-  readonly kind: 'remove' | 'renew' | 'attempt';
+  readonly kind: 'remove' | 'renew' | 'attempt' | 'reservation';
   /** The claim of this process that the operation is for. An eviction or a reservation has no such claim. */
   readonly claim?: WritingClaim;
   /**
@@ -84,17 +84,17 @@ class PendingOperation {
 interface Backlog {
   readonly operations: PendingOperation[];
   /** Starts a separate write for these operations if they wait too long, because the request in flight may hang. */
-  flushTimer?: TimerHandle | undefined;
+  flushTimer?: { readonly handle: TimerHandle; readonly dueAt: number } | undefined;
 }
 
 /** Removes and returns all operations of the backlog, and cancels its timer. */
 function drainBacklog(backlog: Backlog): readonly PendingOperation[] {
-  backlog.flushTimer?.cancel();
+  backlog.flushTimer?.handle.cancel();
   backlog.flushTimer = undefined;
   return backlog.operations.splice(0);
 }
 
-const OPERATION_ORDER = { remove: 0, renew: 1, attempt: 2 };
+const OPERATION_ORDER = { remove: 0, renew: 1, attempt: 2, reservation: 2 };
 
 /**
  * Writes the queues for all claims of this process, with one write in flight for each key. Operations that are
@@ -122,17 +122,18 @@ export class QueueWriter {
     );
   }
 
-  async read(key: string, priority: RequestPriority = 'normal'): Promise<CachedQueue> {
+  /** Reads the queue of a key. See `QueueCache.setFromStore` for `mayWriteNext`. */
+  async read(key: string, priority: RequestPriority = 'normal', mayWriteNext = false): Promise<CachedQueue> {
     const sentAt = this.clock.now();
     const current = await this.scheduler.read(key, priority);
-    return this.cache.setFromStore(key, current, { sentAt, receivedAt: this.clock.now() });
+    return this.cache.setFromStore(key, current, { sentAt, receivedAt: this.clock.now() }, mayWriteNext);
   }
 
   /** Deletes the value of a key, unless it has changed since `queue` was read. Returns whether it was deleted. */
   async delete(key: string, queue: CachedQueue): Promise<boolean> {
     const sentAt = this.clock.now();
     const write = { key, next: null, expected: queue.version, notify: false, claimLifetimeMs: undefined };
-    const result = await this.scheduler.write(write, 'normal');
+    const result = await this.scheduler.write(write, 'background');
     this.cache.setFromStore(key, result.ok ? null : result.current, { sentAt, receivedAt: this.clock.now() });
     return result.ok;
   }
@@ -144,12 +145,13 @@ export class QueueWriter {
       const backlog = this.backlogs.get(key);
       if (backlog === undefined) return this.startWriteLoop(key, [pendingOperation]);
       backlog.operations.push(pendingOperation);
-      const leaseMs = operation.claim?.request.leaseMs ?? FALLBACK_LEASE_MS;
+      const maxWaitMs = (operation.claim?.request.leaseMs ?? FALLBACK_LEASE_MS) * MAX_BATCH_WAIT_FRACTION;
+      const dueAt = this.clock.now() + maxWaitMs;
+      if (backlog.flushTimer !== undefined && backlog.flushTimer.dueAt <= dueAt) return;
+      backlog.flushTimer?.handle.cancel();
       // If this timer fires, two writes are in flight. If they conflict, the batch whose write failed is decided again.
-      backlog.flushTimer ??= this.clock.setTimeout(
-        () => this.startWriteLoop(key, drainBacklog(backlog)),
-        leaseMs * MAX_BATCH_WAIT_FRACTION,
-      );
+      const handle = this.clock.setTimeout(() => this.startWriteLoop(key, drainBacklog(backlog)), maxWaitMs);
+      backlog.flushTimer = { handle, dueAt };
     });
   }
 
@@ -207,7 +209,7 @@ export class QueueWriter {
     for (const [pending, createResult] of resultFactories)
       if (pending.hasFreshQueue) pending.settle(() => createResult(0n));
     if (batch.every(({ isSettled }) => isSettled)) return queue;
-    const current = await this.read(key, getPriority(batch));
+    const current = await this.read(key, getPriority(batch), true);
     for (const pending of batch) pending.hasFreshQueue = true;
     return current;
   }
@@ -229,7 +231,8 @@ export class QueueWriter {
     const sentAt = this.clock.now();
     for (const claim of claims) claim.onWriteSent();
     const claimLifetimeMs = leaseExpiry.getMaxLifetimeMs(queue, draft.entries);
-    const write = { key, next: value, expected: queue.version, notify: draft.shouldNotify, claimLifetimeMs };
+    const timer = leaseExpiry.getTimer(queue, draft.reservationEntry);
+    const write = { key, next: value, expected: queue.version, notify: draft.shouldNotify, claimLifetimeMs, timer };
     const request = scheduler.write(write, getPriority(batch));
     const writeResult = await request.catch((error: unknown) => {
       for (const claim of claims) {
@@ -266,7 +269,8 @@ export class QueueWriter {
 /** Returns the priority of the most urgent operation in a batch. */
 function getPriority(batch: readonly PendingOperation[]): RequestPriority {
   if (batch.some(({ operation }) => operation.kind === 'renew')) return 'renewal';
-  return batch.some(({ operation }) => operation.kind === 'remove') ? 'release' : 'normal';
+  if (batch.some(({ operation }) => operation.kind === 'remove')) return 'release';
+  return batch.some(({ operation }) => operation.kind === 'attempt') ? 'normal' : 'background';
 }
 
 /** Applies the operations to the draft in order, and rejects those that throw. */

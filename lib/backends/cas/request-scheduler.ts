@@ -8,13 +8,13 @@ import { TurnFlusher } from '../../core/utils/turn-flusher.js';
 
 /**
  * The priorities of requests, the highest first. A late renewal loses a lock, and a late release makes other callers
- * wait. Attempts and diagnostics have the priority `normal`.
+ * wait. Attempts and diagnostics have the priority `normal`. Requests about reservations and the cleanup have the
+ * priority `background`, which takes turns with `normal`, but has only a few requests in flight.
  */
-const PRIORITIES = ['renewal', 'release', 'normal'] as const;
+const PRIORITIES = ['renewal', 'release', 'normal', 'background'] as const;
 export type RequestPriority = (typeof PRIORITIES)[number];
 
-/** How many of the store's concurrent requests each priority must leave free for the higher priorities. */
-const REQUESTS_TO_LEAVE_FREE: Readonly<Record<RequestPriority, number>> = { renewal: 0, release: 1, normal: 2 };
+const MAX_BACKGROUND_REQUESTS = 4;
 const DEFAULT_MAX_CONCURRENT_REQUESTS = 16;
 const DEFAULT_MAX_BATCH_SIZE = 64;
 /** How long a request may wait in the scheduler before it fails with a NotSentError, in milliseconds. */
@@ -30,16 +30,29 @@ interface QueuedRequest {
 }
 
 /** A write that may share a call of `CasStore.writeBatch` with other writes. */
-interface BatchableRequest extends QueuedRequest {
+interface WriteRequest extends QueuedRequest {
   readonly write: CasWrite;
   readonly resolve: (result: WriteResult) => void;
+}
+
+/** A read that may share a call of `CasStore.readBatch` with other reads. */
+interface ReadRequest extends QueuedRequest {
+  readonly key: string;
+  readonly resolve: (value: VersionedValue | null) => void;
+}
+
+/** One call of the store, and the requests that it answers. */
+interface StoreCall {
+  readonly requests: readonly QueuedRequest[];
+  readonly send: () => Promise<void>;
 }
 
 /**
  * Decides when the reads and writes of a CasBackend are sent to its store:
  * - At most `CasStore.maxConcurrentRequests` requests are in flight. The others wait here, in order of priority.
  * - Lower priorities never use all of that capacity, so a renewal does not wait for slow attempts to complete.
- * - Writes that are waiting at the same time are sent as one batch, if the store supports batches.
+ * - Background requests use at most half of what attempts may use, so an attempt never waits behind their backlog.
+ * - Writes or reads that are waiting at the same time are sent as one batch, if the store supports batches.
  * - A request that has waited for too long fails without being sent.
  *
  * An overloaded or stalled store therefore refuses new callers, while the locks that are held keep being renewed.
@@ -49,12 +62,16 @@ export class RequestScheduler {
     renewal: new Set(),
     release: new Set(),
     normal: new Set(),
+    background: new Set(),
   };
   /** The requests that were added since the last dispatch. They need a timeout only if that dispatch leaves them. */
   private readonly newRequests: QueuedRequest[] = [];
   private readonly timeouts: ResponseTimeouts;
   private readonly flusher: TurnFlusher;
   private requestsInFlight = 0;
+  private backgroundRequestsInFlight = 0;
+  /** Whether a background request goes next if both it and a normal request could be sent. */
+  private isBackgroundTurn = false;
   private isClosed = false;
 
   constructor(
@@ -68,17 +85,26 @@ export class RequestScheduler {
   /** Schedules a call of `CasStore.read`. */
   read(key: string, priority: RequestPriority): Promise<VersionedValue | null> {
     return new Promise((resolve, reject) => {
-      this.enqueue({ priority, reject, sendAlone: async () => resolve(await this.store.read(key)) });
+      const sendAlone = async (): Promise<void> => resolve(await this.store.read(key));
+      const request: ReadRequest = { priority, reject, sendAlone, key, resolve };
+      this.enqueue(request);
+    });
+  }
+
+  /** Schedules other work of the store that uses one request at a time, such as `CasStore.deleteExpired`. */
+  run<T>(task: () => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.enqueue({ priority: 'background', reject, sendAlone: async () => resolve(await task()) });
     });
   }
 
   /** Schedules a write, which is sent with `CasStore.write` or `CasStore.writeBatch`. */
   write(write: CasWrite, priority: RequestPriority): Promise<WriteResult> {
-    const { key, next, expected, notify, claimLifetimeMs } = write;
+    const { key, next, expected, notify, claimLifetimeMs, timer } = write;
     return new Promise((resolve, reject) => {
       const sendAlone = async (): Promise<void> =>
-        resolve(await this.store.write(key, next, expected, notify, claimLifetimeMs));
-      const request: BatchableRequest = { priority, reject, sendAlone, write, resolve };
+        resolve(await this.store.write(key, next, expected, notify, claimLifetimeMs, timer));
+      const request: WriteRequest = { priority, reject, sendAlone, write, resolve };
       this.enqueue(request);
     });
   }
@@ -120,17 +146,25 @@ export class RequestScheduler {
 
   /** Sends as many requests as the limits allow, and starts the timeouts of the new requests that have to wait. */
   private dispatch(): void {
-    const { maxConcurrentRequests = DEFAULT_MAX_CONCURRENT_REQUESTS } = this.store;
-    for (const priority of PRIORITIES) {
-      const limit = Math.max(1, maxConcurrentRequests - REQUESTS_TO_LEAVE_FREE[priority]);
-      for (const request of this.queues[priority]) {
-        if (this.requestsInFlight >= limit) break;
-        void this.send(request);
-      }
-    }
+    for (let request = this.findNext(); request !== undefined; request = this.findNext()) void this.send(request);
     for (const request of this.newRequests.splice(0)) {
       if (this.queues[request.priority].has(request)) this.startTimeout(request);
     }
+  }
+
+  /** Returns the request to send now, or undefined if none is waiting or the limits allow none. */
+  private findNext(): QueuedRequest | undefined {
+    const { maxConcurrentRequests = DEFAULT_MAX_CONCURRENT_REQUESTS } = this.store;
+    const getFirst = (priority: RequestPriority): QueuedRequest | undefined =>
+      this.requestsInFlight < getLimit(priority, maxConcurrentRequests)
+        ? this.queues[priority].values().next().value
+        : undefined;
+    const urgent = getFirst('renewal') ?? getFirst('release');
+    if (urgent !== undefined) return urgent;
+    const normal = getFirst('normal');
+    if (this.backgroundRequestsInFlight >= getBackgroundShare(maxConcurrentRequests)) return normal;
+    const background = getFirst('background');
+    return this.isBackgroundTurn ? (background ?? normal) : (normal ?? background);
   }
 
   private startTimeout(request: QueuedRequest): void {
@@ -142,26 +176,52 @@ export class RequestScheduler {
     });
   }
 
-  /** Sends a request, together with the waiting writes that can share its batch. */
+  /** Sends a request, together with the waiting requests that can share its batch. */
   private async send(request: QueuedRequest): Promise<void> {
-    const batch = isBatchable(request) ? this.collectBatch(request) : [];
-    const requests = batch.length > 1 ? batch : [request];
+    const { requests, send } = this.createCall(request);
     for (const each of requests) this.dequeue(each);
+    const isBackground = request.priority === 'background';
+    if (isBackground || request.priority === 'normal') this.isBackgroundTurn = !isBackground;
+    if (isBackground) this.backgroundRequestsInFlight += 1;
     this.requestsInFlight += 1;
     try {
-      await (batch.length > 1 ? this.sendBatch(batch) : request.sendAlone());
+      await send();
     } catch (error) {
       for (const { reject } of requests) reject(error);
     }
     this.requestsInFlight -= 1;
+    if (isBackground) this.backgroundRequestsInFlight -= 1;
     if (PRIORITIES.some((priority) => this.queues[priority].size > 0)) this.scheduleDispatch();
   }
 
+  private createCall(first: QueuedRequest): StoreCall {
+    const writes = isBatchable(first) ? this.collectWrites(first) : [];
+    if (writes.length > 1) return { requests: writes, send: () => this.sendWrites(writes) };
+    const reads = isRead(first) ? this.collectReads(first) : [];
+    if (reads.length > 1) return { requests: reads, send: () => this.sendReads(reads) };
+    return { requests: [first], send: first.sendAlone };
+  }
+
+  /** Returns the waiting reads that have the priority of `first`. */
+  private collectReads(first: ReadRequest): readonly ReadRequest[] {
+    const { maxBatchSize = DEFAULT_MAX_BATCH_SIZE } = this.store;
+    if (this.store.readBatch === undefined) return [first];
+    const batch: ReadRequest[] = [];
+    for (const request of this.queues[first.priority])
+      if (isRead(request) && batch.push(request) === maxBatchSize) break;
+    return batch;
+  }
+
+  private async sendReads(batch: readonly ReadRequest[]): Promise<void> {
+    const values = await this.store.readBatch?.([...new Set(batch.map(({ key }) => key))]);
+    for (const { key, resolve } of batch) resolve(values?.get(key) ?? null);
+  }
+
   /** Returns the waiting writes that have the priority and the kind of `first`, with at most one for each key. */
-  private collectBatch(first: BatchableRequest): readonly BatchableRequest[] {
+  private collectWrites(first: WriteRequest): readonly WriteRequest[] {
     const { maxBatchSize = DEFAULT_MAX_BATCH_SIZE } = this.store;
     if (this.store.writeBatch === undefined) return [first];
-    const batch = new Map<string, BatchableRequest>();
+    const batch = new Map<string, WriteRequest>();
     for (const request of this.queues[first.priority]) {
       if (!isBatchable(request) || !isSameKind(request.write, first.write) || batch.has(request.write.key)) continue;
       if (batch.set(request.write.key, request).size === maxBatchSize) break;
@@ -169,7 +229,7 @@ export class RequestScheduler {
     return [...batch.values()];
   }
 
-  private async sendBatch(batch: readonly BatchableRequest[]): Promise<void> {
+  private async sendWrites(batch: readonly WriteRequest[]): Promise<void> {
     const results = await this.store.writeBatch?.(batch.map(({ write }) => write));
     for (const [index, { priority, sendAlone, resolve, reject }] of batch.entries()) {
       const result = results?.[index];
@@ -180,9 +240,29 @@ export class RequestScheduler {
   }
 }
 
+/**
+ * Returns the number of requests in flight, of all priorities, from which a request of this priority has to wait. The
+ * last request is kept for renewals. The one before it is kept for releases, unless attempts would then have only one.
+ */
+function getLimit(priority: RequestPriority, maxConcurrentRequests: number): number {
+  if (priority === 'renewal') return Math.max(1, maxConcurrentRequests);
+  const canKeepOneForReleases = priority !== 'release' && maxConcurrentRequests > 3;
+  return Math.max(1, maxConcurrentRequests - (canKeepOneForReleases ? 2 : 1));
+}
+
+/** Returns how many background requests may be in flight. */
+function getBackgroundShare(maxConcurrentRequests: number): number {
+  const half = Math.floor(getLimit('normal', maxConcurrentRequests) / 2);
+  return Math.max(1, Math.min(half, MAX_BACKGROUND_REQUESTS));
+}
+
 /** Returns whether the request is an insertion, an update or a deletion that has not been in a batch yet. */
-function isBatchable(request: QueuedRequest | BatchableRequest): request is BatchableRequest {
+function isBatchable(request: QueuedRequest | WriteRequest): request is WriteRequest {
   return 'write' in request && (request.write.next !== null || request.write.expected !== null);
+}
+
+function isRead(request: QueuedRequest | ReadRequest): request is ReadRequest {
+  return 'key' in request;
 }
 
 /** Returns whether both writes are insertions, both are updates, or both are deletions. */

@@ -1,22 +1,25 @@
 import type { ClockDriftOptions } from './cas.backend.js';
 
-/** The options of the backends that store locks in an SQL table. Either `url` or `pool` is required. */
-export interface SqlBackendOptions<Pool> extends ClockDriftOptions {
+/** The options of the backends that store locks in an SQL table. Either `url` or `options` is required. */
+export interface SqlBackendOptions<DriverOptions> extends ClockDriftOptions {
   /**
-   * The URL of the database, such as `postgres://user:password@host:5432/database` or `mysql://…`. The backend creates
-   * a connection pool from it, and ends that pool when the backend is closed. Set either `url` or `pool`.
+   * The URL of the database, such as `postgres://user:password@host:5432/database` or `mysql://…`. The backend opens
+   * its own connections, so the queries of the application cannot delay it. Set either `url` or `options`.
    *
    * A URL that demands TLS in a notation that the client does not know causes a LockConfigError.
    */
   readonly url?: string | undefined;
   /**
-   * An existing pool of `pg`, `mysql2` or `mysql2/promise`. The backend does not reconfigure or end the pool. End it
-   * yourself after the application has closed.
-   *
-   * If your code holds a connection while it waits for a lock, use a separate pool for the locks. Otherwise the backend
-   * may find no free connection.
+   * The options of `pg` or `mysql2` for one connection, such as `{ host, user, password, database, ssl }`. `password`
+   * may be a function, which is called for each new connection, and so must `stream` be if it is set.
    */
-  readonly pool?: Pool | undefined;
+  readonly options?: DriverOptions | undefined;
+  /**
+   * The largest number of connections that the backend has open, at least 2. One of them is kept for notifications and
+   * for canceling statements. Connections are opened when they are needed, and closed after five idle minutes.
+   * Default: 4.
+   */
+  readonly maxConnections?: number | undefined;
   /**
    * The case-sensitive name of the table, optionally with a schema or a database, such as `'locks.nestjs_locks'`.
    * Default: `'nestjs_locks'`, which on PostgreSQL is in the schema `public`.

@@ -5,24 +5,25 @@ import { type CasStore, RECORD_KEY_PREFIX } from './cas-store.interface.js';
 import type { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
 import type { QueueWriter } from './queue-writer.js';
+import type { RequestScheduler } from './request-scheduler.js';
 
-/** When the write of a record starts a sweep of all keys: first after `firstDelayMs`, then every `intervalMs`. */
-const FULL_SWEEP = { firstDelayMs: 60_000, intervalMs: 3_600_000 };
+/** The pause between two sweeps, and before the first one, in milliseconds. */
+const INTERVAL_MS = 10_000;
+/** How many steps one sweep takes at most. If more has expired, the next request continues. */
+const MAX_STEPS = 16;
 /**
- * A reservation request starts a partial sweep, which examines at most `maxKeys` keys. It does so if this process has
- * sent `reserveCount` requests to reserve a key since the last partial sweep, or after `intervalMs`.
- *
- * Those requests have added at most `reserveCount` keys to the store, and the sweep examines at least one step of
- * `STEP.size` keys, which is more. So the sweeps examine keys faster than the requests add them.
+ * A sweep that reads keys is also due after this many requests to reserve a key. They have added fewer keys than one
+ * step examines, so a store of a fixed size does not fill up with expired reservations.
  */
-const PARTIAL_SWEEP = { reserveCount: 32, intervalMs: 10_000, maxKeys: 1_024 };
-/** A partial sweep continues after a step of `size` keys only if at least `minExpired` of them had expired. */
+const RESERVE_COUNT = 32;
+/** A sweep continues after a step of `size` keys only if at least `minExpired` of them had expired. */
 const STEP = { size: 64, minExpired: 16 };
 /** How many keys are examined at the same time. It is small, so that lock requests do not wait for a connection. */
 const CONCURRENCY = 4;
 
 interface StoreSweeperDependencies {
   readonly store: CasStore;
+  readonly scheduler: RequestScheduler;
   readonly records: RecordStore;
   readonly writer: QueueWriter;
   readonly leaseExpiry: LeaseExpiry;
@@ -33,51 +34,43 @@ interface StoreSweeperDependencies {
  * Deletes expired records, and queues in which everything has expired. Some keys are never used again, such as that of
  * a cool-down or of one run of a scheduled job, so no other request would remove their values.
  *
- * Only requests start a sweep, so an idle process sends nothing. A partial sweep continues where the last sweep
- * stopped. A store without `list` is never swept, and neither is one with `deletesExpiredValues`.
+ * Only requests start a sweep, so an idle process sends nothing. A sweep has a bounded number of steps:
+ *
+ * | The store has                              | A step                                                      |
+ * | ------------------------------------------ | ----------------------------------------------------------- |
+ * | `deleteExpired`                            | calls that method                                           |
+ * | only `list`                                | reads the next keys, from where the last step has stopped   |
+ * | `deletesExpiredValues`, or neither method  | is not needed, or not possible                              |
  */
 export class StoreSweeper {
   /** The keys that the current pass over the store has not reached yet. */
   private remainingKeys: AsyncIterator<string> | undefined;
-  private nextFullSweepAt: number;
-  private nextPartialSweepAt: number;
+  private nextSweepAt: number;
   private reserveCount = 0;
-  /** A store without ages deletes expired values by itself, so it needs no partial sweeps. */
+  /** A store without ages deletes expired values by itself, so it needs no sweeps. */
   private storeReportsNoAge = false;
+  private hasReserved = false;
   private isSweeping = false;
   private isClosed = false;
 
   constructor(private readonly dependencies: StoreSweeperDependencies) {
-    const now = dependencies.clock.now();
-    this.nextFullSweepAt = now + FULL_SWEEP.firstDelayMs;
-    this.nextPartialSweepAt = now + PARTIAL_SWEEP.intervalMs;
+    this.nextSweepAt = dependencies.clock.now() + INTERVAL_MS;
   }
 
-  /** Starts a sweep of all keys if one is due. */
+  /** Starts a sweep if one is due, and if the store can find its expired values by itself. */
+  onClaim(): void {
+    if (this.dependencies.store.deleteExpired !== undefined) this.startIfDue();
+  }
+
+  /** Starts a sweep if one is due. */
   onRecordWrite(): void {
-    const now = this.dependencies.clock.now();
-    if (!this.canStartSweep || now < this.nextFullSweepAt) return;
-    this.nextFullSweepAt = now + FULL_SWEEP.intervalMs;
-    this.remainingKeys = this.listKeys();
-    void this.sweep(() => true);
+    this.startIfDue();
   }
 
-  /** Starts a partial sweep if one is due. */
+  /** Starts a sweep if one is due. */
   onReservationRequest({ key, type }: ReservationRequest): void {
-    if (type === 'reserve') this.reserveCount += 1;
-    const now = this.dependencies.clock.now();
-    const isDue = this.reserveCount >= PARTIAL_SWEEP.reserveCount || now >= this.nextPartialSweepAt;
-    if (!isDue || !this.canStartSweep || this.storeReportsNoAge) return;
-    this.reserveCount = 0;
-    this.nextPartialSweepAt = now + PARTIAL_SWEEP.intervalMs;
-    this.remainingKeys ??= this.listKeys(key);
-    void this.sweep((expiredInStep, examinedCount) => {
-      if (expiredInStep < STEP.minExpired) return false;
-      if (examinedCount < PARTIAL_SWEEP.maxKeys) return true;
-      // More keys have probably expired, so the next request continues.
-      this.nextPartialSweepAt = now;
-      return false;
-    });
+    if (type === 'reserve') this.countReservation();
+    this.startIfDue(key);
   }
 
   /** Stops the sweep in progress, and prevents further ones. */
@@ -85,8 +78,23 @@ export class StoreSweeper {
     this.isClosed = true;
   }
 
-  private get canStartSweep(): boolean {
-    return !this.isSweeping && !this.dependencies.store.deletesExpiredValues;
+  private countReservation(): void {
+    if (this.dependencies.store.deleteExpired === undefined) this.reserveCount += 1;
+    // Processes that end before the first interval would otherwise only ever add rows.
+    else if (!this.hasReserved) this.nextSweepAt = -Infinity;
+    this.hasReserved = true;
+  }
+
+  /** @param key Where a new pass over the store begins. */
+  private startIfDue(key?: string): void {
+    const { store, scheduler, clock } = this.dependencies;
+    if (this.isSweeping || store.deletesExpiredValues || this.storeReportsNoAge) return;
+    if (this.reserveCount < RESERVE_COUNT && clock.now() < this.nextSweepAt) return;
+    this.reserveCount = 0;
+    const deleteExpired = store.deleteExpired?.bind(store);
+    if (deleteExpired !== undefined) return void this.sweep(() => scheduler.run(deleteExpired));
+    this.remainingKeys ??= this.listKeys(key);
+    void this.sweep(async () => (await this.runStep()) >= STEP.minExpired && this.hasWork());
   }
 
   /**
@@ -99,15 +107,15 @@ export class StoreSweeper {
     yield* store.list?.('') ?? [];
   }
 
-  /** Examines keys in steps, until the pass is complete or `shouldContinue` returns false. */
-  private async sweep(shouldContinue: (expiredInStep: number, examinedCount: number) => boolean): Promise<void> {
+  /** Takes steps until one returns false. */
+  private async sweep(step: () => Promise<boolean>): Promise<void> {
     this.isSweeping = true;
-    try {
-      let examinedCount = STEP.size;
-      while (shouldContinue(await this.runStep(), examinedCount) && this.hasWork()) examinedCount += STEP.size;
-    } catch {
-      // An error ends this sweep. The keys that it has left out are examined in the next pass.
+    let hasMore = true;
+    for (let count = 0; count < MAX_STEPS && hasMore && !this.isClosed; count += 1) {
+      // An error ends this sweep. A later one deletes what it has left.
+      hasMore = await step().catch(() => false);
     }
+    this.nextSweepAt = this.dependencies.clock.now() + (hasMore ? 0 : INTERVAL_MS);
     this.isSweeping = false;
   }
 
@@ -143,7 +151,7 @@ export class StoreSweeper {
     // Reading a record deletes it if it has expired.
     if (key.startsWith(RECORD_KEY_PREFIX))
       return (await records.read(key.slice(RECORD_KEY_PREFIX.length))) === undefined;
-    const queue = await writer.read(key);
+    const queue = await writer.read(key, 'background');
     this.storeReportsNoAge ||= queue.storeReportsNoAge;
     if (queue.version === null) return true;
     return new QueueDraft(queue, leaseExpiry).entries.length === 0 && writer.delete(key, queue);

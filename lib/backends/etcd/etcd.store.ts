@@ -45,7 +45,7 @@ interface TxnResponse extends TxnResult {
 
 /**
  * The number of writes in a batch, unless etcd refuses that many. `--max-txn-ops`, 128 by default, limits the number of
- * nested transactions plus the two operations that one of them has at most.
+ * nested transactions plus the three operations that one of them has at most.
  */
 const MAX_BATCH_SIZE = 100;
 
@@ -73,6 +73,11 @@ export class EtcdStore implements CasStore {
    * write.
    */
   private readonly markerPrefix: Buffer;
+  /**
+   * The prefix of the timer keys. The timer of a key is an empty key with an etcd lease, and it runs for as long as it
+   * exists. The queue cannot serve as the timer, because each write attaches the queue to a newer etcd lease.
+   */
+  private readonly timerPrefix: Buffer;
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: EtcdBackendOptions) {
@@ -101,6 +106,7 @@ export class EtcdStore implements CasStore {
     const timeoutMs = resolveTimeoutMs('EtcdBackend', commandTimeoutMs);
     this.prefix = Buffer.from(prefix);
     this.markerPrefix = Buffer.concat([this.prefix, PREFIX_END]);
+    this.timerPrefix = Buffer.concat([this.markerPrefix, PREFIX_END]);
     this.gateway = new EtcdGateway({ endpoints, user, tls, timeoutMs });
     this.leases = new EtcdLeases(this.gateway);
     const range = { key: toBase64(this.markerPrefix), range_end: toBase64(this.markerPrefix, PREFIX_END) };
@@ -113,9 +119,7 @@ export class EtcdStore implements CasStore {
   }
 
   async read(key: string): Promise<VersionedValue | null> {
-    return toVersionedValue(
-      await this.gateway.call<RangeResponse>('/v3/kv/range', { key: toBase64(this.prefix, key) }),
-    );
+    return toVersionedValue(await this.gateway.call<TxnResult>('/v3/kv/txn', { success: this.createReads(key) }));
   }
 
   async write(
@@ -124,8 +128,9 @@ export class EtcdStore implements CasStore {
     expected: Version | null,
     notify = true,
     claimLifetimeMs?: number,
+    timer?: number | 'keep',
   ): Promise<WriteResult> {
-    const write = { key, next, expected, notify, claimLifetimeMs };
+    const write = { key, next, expected, notify, claimLifetimeMs, timer };
     const response = await this.commit(await this.createTransaction(write), [write]);
     return this.handleResult(write, response, BigInt(response.header.revision));
   }
@@ -176,21 +181,28 @@ export class EtcdStore implements CasStore {
     await closing;
   }
 
-  private async createTransaction({ key, next, expected, notify, claimLifetimeMs }: CasWrite): Promise<TxnRequest> {
+  private async createTransaction(write: CasWrite): Promise<TxnRequest> {
+    const { key, next, expected, notify, claimLifetimeMs, timer } = write;
     const queueKey = toBase64(this.prefix, key);
     const markerKey = toBase64(this.markerPrefix, key);
+    const timerKey = toBase64(this.timerPrefix, key);
     const createPuts = async (value: Uint8Array): Promise<object[]> => {
       const lease = claimLifetimeMs === undefined ? undefined : await this.leases.getLeaseId(claimLifetimeMs);
-      const puts = [{ request_put: { key: queueKey, value: toBase64(value), lease } }];
-      return notify ? [...puts, { request_put: { key: markerKey, lease } }] : puts;
+      const puts: object[] = [{ key: queueKey, value: toBase64(value), lease }];
+      if (notify) puts.push({ key: markerKey, lease });
+      if (typeof timer === 'number') puts.push({ key: timerKey, lease: await this.leases.getLeaseId(timer) });
+      return puts.map((put) => ({ request_put: put }));
     };
-    const deletions = [{ request_delete_range: { key: queueKey } }, { request_delete_range: { key: markerKey } }];
-    return {
-      // A key that does not exist has the revision 0.
-      compare: [{ key: queueKey, target: 'MOD', result: 'EQUAL', mod_revision: String(expected ?? 0n) }],
-      success: next === null ? deletions : await createPuts(next),
-      failure: [{ request_range: { key: queueKey } }],
-    };
+    const deletions = [queueKey, markerKey, timerKey].map((each) => ({ request_delete_range: { key: each } }));
+    // A key that does not exist has the revision 0.
+    const compare = [{ key: queueKey, target: 'MOD', result: 'EQUAL', mod_revision: String(expected ?? 0n) }];
+    if (timer === 'keep') compare.push({ key: timerKey, target: 'MOD', result: 'GREATER', mod_revision: '0' });
+    return { compare, success: next === null ? deletions : await createPuts(next), failure: this.createReads(key) };
+  }
+
+  /** Returns the operations whose responses `toVersionedValue` converts. */
+  private createReads(key: string): readonly object[] {
+    return [this.prefix, this.timerPrefix].map((prefix) => ({ request_range: { key: toBase64(prefix, key) } }));
   }
 
   /** Sends the transaction for `writes`, and prepares the connection and the etcd leases for their next renewals. */
@@ -213,17 +225,18 @@ export class EtcdStore implements CasStore {
   }
 
   /** Converts the result of a write. If the write notifies watchers, this process must receive the event too. */
-  private handleResult({ next, notify }: CasWrite, { succeeded, responses }: TxnResult, version: Version): WriteResult {
-    if (!succeeded) return { ok: false, current: toVersionedValue(responses?.[0]?.response_range ?? {}) };
+  private handleResult({ next, notify }: CasWrite, result: TxnResult, version: Version): WriteResult {
+    if (!result.succeeded) return { ok: false, current: toVersionedValue(result) };
     if (notify && next !== null) this.markerWatch.expectRevision(version);
     return { ok: true, version };
   }
 }
 
-function toVersionedValue({ kvs }: RangeResponse): VersionedValue | null {
-  const [kv] = kvs ?? [];
-  if (kv === undefined) return null;
-  return { version: BigInt(kv.mod_revision), value: Buffer.from(kv.value ?? '', 'base64') };
+function toVersionedValue({ responses = [] }: TxnResult): VersionedValue | null {
+  const [queue, timer] = responses.map(({ response_range: range }) => range?.kvs?.[0]);
+  if (queue === undefined) return null;
+  const value = Buffer.from(queue.value ?? '', 'base64');
+  return { version: BigInt(queue.mod_revision), value, isTimerRunning: timer !== undefined };
 }
 
 /** Concatenates the parts and encodes them as Base64, which is how the gateway expects bytes. */

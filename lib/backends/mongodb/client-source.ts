@@ -1,7 +1,9 @@
 import type { MongoClient, MongoClientOptions } from 'mongodb';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
+import { hasDatabase } from './mongo-url.js';
 import type { MongoBackendOptions, MongoClientLike, MongooseConnectionLike } from './mongo.options.js';
+import { SeedList } from './seed-list.js';
 
 /** A client that a store uses until it calls `release`. */
 export interface ClientHandle {
@@ -30,11 +32,11 @@ const UNMANAGED = { connect: async () => undefined, release: async () => undefin
  * @throws LockConfigError unless exactly one of these options is set, and valid.
  */
 export function createClientSource(
-  { url, client, connection }: MongoBackendOptions,
+  { url, client, connection, database }: MongoBackendOptions,
   clientOptions: MongoClientOptions,
 ): ClientSource {
   if ([url, client, connection].filter((option) => option !== undefined).length === 1) {
-    if (url !== undefined) return fromUrl(url, clientOptions);
+    if (url !== undefined) return fromUrl(url, database, clientOptions);
     if (client !== undefined) return fromClient(client);
     if (connection !== undefined) return fromConnection(connection);
   }
@@ -43,12 +45,20 @@ export function createClientSource(
   );
 }
 
-function fromUrl(url: string, options: MongoClientOptions): ClientSource {
+function fromUrl(url: string, database: string | undefined, options: MongoClientOptions): ClientSource {
   if (!/^mongodb(\+srv)?:\/\//.test(url)) {
     throw new LockConfigError('MongoBackend: url must begin with mongodb:// or mongodb+srv://. Is a setting missing?');
   }
+  if (database === undefined && !hasDatabase(url)) {
+    throw new LockConfigError(
+      'MongoBackend: url names no database, so the driver would store the locks in the database "test". Set the ' +
+        'option database to the database that all your processes use for locks',
+    );
+  }
+  const seeds = new SeedList(url);
   return async (onConnectError) => {
-    const client = createClient(await importMongoClient(), url, options);
+    const client = createClient(await importMongoClient(), seeds.url, { ...options, ...seeds.options });
+    client.on('topologyDescriptionChanged', ({ newDescription }) => seeds.update(newDescription));
     client.on('serverHeartbeatFailed', ({ failure }) => onConnectError(failure.cause ?? failure));
     return { client, connect: () => connectOrFail(client), release: () => client.close() };
   };

@@ -166,7 +166,7 @@ export class MongoCollection {
     if (document.value !== undefined && document.writtenAt !== undefined) {
       // Both times are rounded down to milliseconds, so their difference may be up to 1 ms too high.
       const ageMs = Math.max(0, document.readAt.getTime() - document.writtenAt.getTime() - 1);
-      return { version, value: document.value.value(), ageMs };
+      return { version, value: document.value.value(), ageMs, writtenAt: document.writtenAt.getTime() };
     }
     if (!willReplace && !lastErrorObject.updatedExisting) await this.deletePlaceholder(key, version);
     return { version };

@@ -8,7 +8,7 @@ import { MongoStore } from './mongo.store.js';
  * transactions, and always wait for a majority of the replica set, whatever the URL or the client specifies.
  *
  * Limitation: the driver keeps the process alive while it is connected. With `url`, the backend therefore disconnects
- * after five seconds without a request.
+ * after five seconds without a request. It remembers the members of the replica set for its next connection.
  */
 export class MongoBackend extends CasBackend {
   /** @throws LockConfigError if an option is invalid. */

@@ -7,6 +7,12 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
     [/^13 |^8000 user is not allowed/, 'permission denied. Give the user the role readWrite on the database'],
     [/^73 |^Database names cannot/, 'the name is invalid. Check the options database and collection'],
     [/^(85|86|121) /, 'the collection was not made for locks. Set another name with the option collection'],
+    // The code of this error is BadValue, which many other errors have too.
+    [
+      /cannot use 'j' option/,
+      'the server has no journal, so a restart could lose held locks. Start it with --storageEngine wiredTiger, and ' +
+        'without --nojournal',
+    ],
     [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and the tls options of the URL'],
     [
       /^(Client must be connected|Topology is closed)/,

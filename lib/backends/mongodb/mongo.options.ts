@@ -16,7 +16,8 @@ export interface MongooseConnectionLike {
 export interface MongoBackendOptions extends ClockDriftOptions {
   /**
    * The URL of the database, such as `mongodb://user:password@host:27017/database` or `mongodb+srv://…`. It needs the
-   * package `mongodb`. The backend creates its own client, and closes that client when it is idle or closed.
+   * package `mongodb`. The backend creates its own client, and closes that client when it is idle or closed. A URL
+   * without a database needs the option `database`.
    */
   readonly url?: string | undefined;
   /**
@@ -26,7 +27,10 @@ export interface MongoBackendOptions extends ClockDriftOptions {
   readonly client?: MongoClientLike | undefined;
   /** An existing Mongoose connection, which may still be opening. The backend does not reconfigure or close it. */
   readonly connection?: MongooseConnectionLike | undefined;
-  /** The name of the database. Default: the database of the URL, the client or the connection. */
+  /**
+   * The name of the database. Default: the database of the URL, the client or the connection. It is required if `url`
+   * names no database.
+   */
   readonly database?: string | undefined;
   /** The name of the collection. The backend creates it on first use. Default: `'nestjs_locks'`. */
   readonly collection?: string | undefined;

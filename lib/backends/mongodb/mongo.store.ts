@@ -56,7 +56,9 @@ export class MongoStore implements CasStore {
     if (typeof collection !== 'string' || !/^(?!system\.)[^$]+$/.test(collection)) {
       throw new LockConfigError('MongoBackend: collection must be a name without $ that does not begin with system.');
     }
-    if (database === '') throw new LockConfigError('MongoBackend: database is empty. Is a setting missing?');
+    if (database !== undefined && (typeof database !== 'string' || database === '')) {
+      throw new LockConfigError('MongoBackend: database is empty or not a string. Is a setting missing?');
+    }
     this.connection = new MongoConnection(options);
     this.collection = new MongoCollection(this.connection, collection, ({ hasBulkWrite, hasChangeStreams }) => {
       this.hasBulkWrite = hasBulkWrite;

@@ -1,3 +1,3 @@
 export { MysqlBackend } from './mysql.backend.js';
-export type { MysqlBackendOptions } from './mysql.options.js';
+export type { MysqlBackendOptions, MysqlConnectionOptions } from './mysql.options.js';
 export { mysqlTableSql } from './mysql.schema.js';

@@ -1,43 +1,45 @@
 import { randomUUID } from 'node:crypto';
-import type { Socket } from 'node:net';
-import mysql, { type Connection, type ConnectionOptions, type Pool, type PoolConnection } from 'mysql2';
-import { awaitBackgroundCallback } from '../cas/utils/sql-pool.js';
+import type { Connection } from 'mysql2';
+import { awaitBackgroundCallback, type Callback } from '../cas/utils/sql-pool.js';
+import { type ConnectionSettings, createConnection } from './mysql-connection.js';
 
 const RUNNING_STATEMENTS_SQL = `SELECT CAST(id AS CHAR), CAST(LEFT(info, 100) AS CHAR)
   FROM information_schema.processlist WHERE info LIKE '%/* nestjs-locked %'`;
 
 /** The unique comment with which the statements of each connection begin. */
-const tags = new WeakMap<PoolConnection, string>();
+const tags = new WeakMap<Connection, string>();
 
 /**
  * Adds the connection's comment to a statement, so that `killStatements` can recognize it. The id of the connection
  * cannot be used: a proxy makes up its own ids, and after a restart or a failover, the id belongs to another client.
  */
-export function tagStatement(connection: PoolConnection, sql: string): string {
+export function tagStatement(connection: Connection, sql: string): string {
   return `${getTag(connection)} ${sql}`;
 }
 
 /**
  * Kills the statements of the connections, and returns those connections whose statements were still running. Opens one
- * extra connection outside the pool, because the pool may have no free connection. A user needs no privilege to see and
- * kill its own statements.
+ * connection. A user needs no privilege to see and kill its own statements.
  */
 export async function killStatements(
-  pool: Pool,
-  connections: readonly PoolConnection[],
+  settings: ConnectionSettings,
+  connections: readonly Connection[],
   timeoutMs: number,
-): Promise<readonly PoolConnection[]> {
-  const control = openConnection(pool);
-  const query = <T>(sql: string): Promise<T> => {
-    const options: mysql.QueryOptions = { sql, rowsAsArray: true, nestTables: false, typeCast: (_, next) => next() };
+): Promise<readonly Connection[]> {
+  const finished = new AbortController();
+  const connect = (callback: Callback<Connection>): void =>
+    void createConnection(settings, finished.signal).then((connection) => callback(undefined, connection), callback);
+  const connecting = awaitBackgroundCallback(connect, timeoutMs);
+  const query = async <T>(sql: string): Promise<T> => {
+    const control = await connecting;
     return awaitBackgroundCallback<T>(
-      (callback) => control.query(options, (error, result) => callback(error, result as T)),
+      (callback) => control.query({ sql, rowsAsArray: true }, (error, result) => callback(error, result as T)),
       timeoutMs,
     );
   };
   try {
     const rows = await query<readonly (readonly [id: string, statement: string])[]>(RUNNING_STATEMENTS_SQL);
-    const running: PoolConnection[] = [];
+    const running: Connection[] = [];
     for (const connection of connections) {
       const [id] = rows.find(([, statement]) => statement.includes(getTag(connection))) ?? [];
       if (id === undefined) continue;
@@ -47,36 +49,12 @@ export async function killStatements(
     }
     return running;
   } finally {
-    control.end(() => undefined);
-    getSocket(control).destroy();
+    finished.abort();
   }
 }
 
-/** Returns the parsed settings of the pool's connections. The property is missing from the types of mysql2. */
-export function getConnectionConfig(pool: Pool): ConnectionOptions {
-  return (pool.config as { readonly connectionConfig: ConnectionOptions }).connectionConfig;
-}
-
-/** Returns the socket of a connection. The `stream` property is missing from the types of mysql2. */
-export function getSocket(connection: Connection): Socket {
-  return (connection as unknown as { stream: Socket }).stream;
-}
-
-function getTag(connection: PoolConnection): string {
+function getTag(connection: Connection): string {
   const tag = tags.get(connection) ?? `/* nestjs-locked ${randomUUID()} */`;
   tags.set(connection, tag);
   return tag;
-}
-
-/** Opens a connection with the settings of the pool. Neither its socket nor a timer keeps the process alive. */
-function openConnection(pool: Pool): Connection {
-  const settings = getConnectionConfig(pool);
-  const config: ConnectionOptions = Object.assign(Object.create(Object.getPrototypeOf(settings)), settings, {
-    connectTimeout: 0,
-  });
-  // `createConnection` does not accept parsed settings, and the constructor is missing from the types of mysql2.
-  const { Connection } = mysql as unknown as { Connection: new (options: { config: ConnectionOptions }) => Connection };
-  const connection = new Connection({ config }).on('error', () => undefined);
-  getSocket(connection).unref();
-  return connection;
 }

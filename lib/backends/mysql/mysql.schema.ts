@@ -2,6 +2,13 @@ import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 
 /**
+ * An SQL expression for the microseconds since 1970, independent of the connection's time zone.
+ *
+ * @internal
+ */
+export const NOW_MICROS_SQL = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`;
+
+/**
  * Returns the SQL that creates the table of a `MysqlBackend`, for use in a migration. The SQL is idempotent.
  *
  * @param table The same value as the backend's `table` option. Default: `'nestjs_locks'`.
@@ -11,6 +18,8 @@ export function mysqlTableSql(table?: string): string {
   const columns = [
     'lock_key varbinary(1024) NOT NULL PRIMARY KEY, value mediumblob, version bigint unsigned NOT NULL',
     'written_at timestamp(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6)',
+    // This time is in seconds since 1970, because a timestamp ends in 2038.
+    'expires_at bigint, KEY expiry (expires_at)',
   ];
   return `CREATE TABLE IF NOT EXISTS ${quoteTableName(table)} (${columns.join(', ')}) ENGINE=InnoDB;`;
 }

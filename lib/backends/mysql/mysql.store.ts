@@ -1,23 +1,25 @@
-import type { Pool, ResultSetHeader } from 'mysql2';
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { ResultSetHeader } from 'mysql2';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
-import { resolvePoolSettings, SQL_OPTION_NAMES } from '../cas/utils/resolve-options.js';
+import { resolvePoolSettings } from '../cas/utils/resolve-options.js';
+import { EXPIRY_STEP_SECONDS, getRetentionSeconds } from '../cas/utils/row-expiry.js';
 import type { Statement } from '../cas/utils/sql-pool.js';
-import { MysqlCleanup } from './mysql-cleanup.js';
+import { deleteExpiredRows, PAGE_SIZE } from './delete-expired-rows.js';
 import { isDeadlock, MysqlPool } from './mysql-pool.js';
 import type { MysqlBackendOptions } from './mysql.options.js';
-import { mysqlTableSql, quoteTableName } from './mysql.schema.js';
+import { mysqlTableSql, NOW_MICROS_SQL, quoteTableName } from './mysql.schema.js';
 import { verifyTable } from './verify-table.js';
 
-/** An SQL expression for the microseconds since 1970, independent of the connection's time zone. */
-const NOW_MICROS_SQL = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`;
 /** Adding this to any version exceeds the largest integer, which is `~0`, and so fails with ER_DATA_OUT_OF_RANGE. */
 const OVERFLOW_SQL = '1 + ~0';
 /** Larger values are written by themselves, so that a batch never exceeds the server's `max_allowed_packet`. */
 const MAX_BATCHED_VALUE_BYTES = 32_768;
+/** A row that stays locked for longer is taken to be locked by another program, and not by a write of this store. */
+const MAX_COMMIT_MS = 250;
+const LOCKED_ROW_POLL_MS = 5;
 /** The `insertId` of an insertion that found no version floor, and so had no effect. */
 const NO_FLOOR = 0;
 /** The `insertId` of a single insertion whose key already has a value. */
@@ -26,8 +28,8 @@ const KEY_EXISTS = 1;
 const BATCH_CONFLICT_PATTERN = /^ER_(DATA_OUT_OF_RANGE|LOCK_NOWAIT|LOCK_WAIT_TIMEOUT|LOCK_DEADLOCK)$/;
 
 /** The result of any query in this file. Each query returns only some of these columns. */
-type Rows = readonly { lock_key: Buffer; value: Buffer; version: string; age: string }[];
-type Write = Pick<CasWrite, 'key' | 'next' | 'expected'>;
+type Rows = readonly { lock_key: Buffer; value: Buffer; version: string; age: string; written_ms: string }[];
+type Write = Omit<CasWrite, 'notify'>;
 /** The results of writes by their keys. A write without a result had no effect. */
 type Results = Map<string, WriteResult>;
 
@@ -37,10 +39,10 @@ type Results = Map<string, WriteResult>;
  *
  * **The versions of a key increase in the order of its writes, even across a deletion**, because of these rules:
  *
- * 1. An update adds one to the version. A deletion is an update that keeps the row and sets its value to NULL. An
- *    insertion that reuses such a row gives it a higher version.
- * 2. The row with the empty key stores a version floor. Before `MysqlCleanup` removes the rows of deleted keys, it
- *    raises the floor to their highest version.
+ * 1. An update adds one to the version. A deletion is an update that keeps the row and sets its value to NULL and its
+ *    expiry to 0. An insertion that reuses such a row gives it a higher version.
+ * 2. The row with the empty key stores a version floor. Before `deleteExpiredRows` removes any rows, it raises the
+ *    floor to their highest version.
  * 3. An insertion uses a version above the floor, and locks the floor until it commits. So the floor cannot be raised
  *    in the meantime, and every row that is removed before the commit has a lower version.
  * 4. That version is also above the server's time in microseconds, which grows faster than a key can be written. So
@@ -52,26 +54,22 @@ export class MysqlStore implements CasStore {
   readonly maxBatchSize = 52;
   private readonly table: string;
   private readonly pool: MysqlPool;
-  private readonly cleanup: MysqlCleanup;
+  /** How many rows the deletions of this process may have left in the table. */
+  private leftRows = 0;
+  /** The call of `deleteExpired` that is in progress. */
+  private cleanup: Promise<boolean> | undefined;
   /** The check of the table's definition, if it is in progress or has succeeded. */
   private verification: Promise<void> | undefined;
-  /** The number of updates in flight that wait if their row is locked. */
-  private waitingUpdates = 0;
+  /** The number of writes in flight that wait if their row is locked. */
+  private waitingWrites = 0;
+  private lastWaitStartedAt = 0;
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MysqlBackendOptions) {
-    assertKnownOptions(options, SQL_OPTION_NAMES);
-    const { table, pool: userPool } = options;
-    const pool = (userPool && 'pool' in userPool ? userPool.pool : userPool) as Pool | undefined;
-    const settings = resolvePoolSettings(
-      'MysqlBackend',
-      { ...options, pool },
-      ['mysql:', 'mariadb:'],
-      mysqlTableSql(table),
-    );
+    const settings = resolvePoolSettings('MysqlBackend', options, ['mysql:', 'mariadb:']);
+    const { table, createTable } = options;
     this.table = quoteTableName(table);
-    this.pool = new MysqlPool(settings);
-    this.cleanup = new MysqlCleanup(this.pool, this.table);
+    this.pool = new MysqlPool({ ...settings, createTableSql: createTable ? mysqlTableSql(table) : undefined });
   }
 
   get maxConcurrentRequests(): number {
@@ -79,21 +77,27 @@ export class MysqlStore implements CasStore {
   }
 
   async read(key: string): Promise<VersionedValue | null> {
-    await this.verify();
-    return (await this.readAll([key])).get(key) ?? null;
+    return (await this.readBatch([key])).get(key) ?? null;
   }
 
-  async write(key: string, next: Uint8Array | null, expected: Version | null): Promise<WriteResult> {
+  async readBatch(keys: readonly string[]): Promise<ReadonlyMap<string, VersionedValue>> {
     await this.verify();
-    try {
-      if (expected !== null) return await this.update(key, next, expected);
-      if (next !== null) return await this.insert(key, next);
-    } catch (error) {
-      if (!isDeadlock(error)) throw error;
-      return this.readConflict(key);
+    return this.readAll(keys);
+  }
+
+  async write(
+    key: string,
+    next: Uint8Array | null,
+    expected: Version | null,
+    _notify?: boolean,
+    claimLifetimeMs?: number,
+  ): Promise<WriteResult> {
+    await this.verify();
+    if (next === null && expected === null) {
+      const current = await this.read(key);
+      return current === null ? { ok: true, version: 0n } : { ok: false, current };
     }
-    const current = await this.read(key);
-    return current === null ? { ok: true, version: 0n } : { ok: false, current };
+    return this.writeSingle({ key, next, expected, claimLifetimeMs });
   }
 
   async writeBatch(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]> {
@@ -102,6 +106,10 @@ export class MysqlStore implements CasStore {
     if (batch.length === 0) return writes.map(() => undefined);
     const results = await (batch[0]?.expected === null ? this.insertBatch(batch) : this.updateBatch(batch));
     return writes.map(({ key }) => results.get(key));
+  }
+
+  deleteExpired(): Promise<boolean> {
+    return (this.cleanup ??= this.deletePage().finally(() => (this.cleanup = undefined)));
   }
 
   list(prefix: string, after?: string): AsyncIterable<string> {
@@ -114,8 +122,21 @@ export class MysqlStore implements CasStore {
   }
 
   async close(): Promise<void> {
-    await this.cleanup.close();
+    try {
+      // Without this, the rows of processes that run only for a moment would never be removed.
+      while (this.leftRows > 0) await this.deleteExpired();
+    } catch {
+      // Another process removes the remaining rows.
+    }
     await this.pool.close();
+  }
+
+  private async deletePage(): Promise<boolean> {
+    await this.verify();
+    const { leftRows } = this;
+    const hasMore = await deleteExpiredRows(this.pool, this.table);
+    this.leftRows -= hasMore ? Math.min(leftRows, PAGE_SIZE) : leftRows;
+    return hasMore;
   }
 
   /** Checks the definition of the table once. A failed check is repeated by the next call. */
@@ -129,20 +150,17 @@ export class MysqlStore implements CasStore {
   /** Returns the values of those keys that have one. */
   private async readAll(keys: readonly string[]): Promise<ReadonlyMap<string, VersionedValue>> {
     const text = `SELECT lock_key, value, CAST(version AS CHAR) AS version,
-      ${NOW_MICROS_SQL} / 1000 - UNIX_TIMESTAMP(written_at) * 1000 AS age
+      ${NOW_MICROS_SQL} / 1000 - UNIX_TIMESTAMP(written_at) * 1000 AS age,
+      UNIX_TIMESTAMP(written_at) * 1000 AS written_ms
       FROM ${this.table} WHERE lock_key IN (${keys.map(() => '?').join()}) AND value IS NOT NULL`;
     const values = keys.map((key) => Buffer.from(key));
     const rows = await this.pool.run<Rows>({ ...(keys.length === 1 && { name: 'read' }), text, values });
     return new Map(
-      rows.map(({ lock_key: key, value, version, age }) => [
+      rows.map(({ lock_key: key, value, version, age, written_ms: writtenAt }) => [
         key.toString(),
-        { version: BigInt(version), value, ageMs: Number(age) },
+        { version: BigInt(version), value, ageMs: Number(age), writtenAt: Number(writtenAt) },
       ]),
     );
-  }
-
-  private async readConflict(key: string): Promise<WriteResult> {
-    return { ok: false, current: await this.read(key) };
   }
 
   /** Reads the keys of writes that had no effect, and returns the results of those that expected another version. */
@@ -157,18 +175,47 @@ export class MysqlStore implements CasStore {
     return results;
   }
 
-  /** Inserts a row, or reuses the row of a deleted key. */
-  private async insert(key: string, value: Uint8Array): Promise<WriteResult> {
+  /**
+   * Writes one key, and waits up to a second if its row is locked. Only a third of the connections may wait in this
+   * way, so that locked rows cannot delay other keys. A further write repeats a statement that does not wait, and fails
+   * once the last waiting write has taken longer than a commit does.
+   */
+  private async writeSingle(write: Write): Promise<WriteResult> {
+    const { key, expected } = write;
+    const deadline = this.lastWaitStartedAt + MAX_COMMIT_MS;
+    while (this.waitingWrites >= Math.max(1, Math.floor(this.maxConcurrentRequests / 3))) {
+      const result = (await (expected === null ? this.insertBatch([write]) : this.updateBatch([write]))).get(key);
+      if (result !== undefined) return result;
+      if (performance.now() > deadline)
+        throw new NotSentError(new Error('another transaction has locked the row of the key'));
+      await sleep(LOCKED_ROW_POLL_MS);
+    }
+    this.waitingWrites += 1;
+    this.lastWaitStartedAt = performance.now();
+    const version = await (expected === null ? this.insert(write) : this.update(write, expected))
+      .catch(ignoreDeadlock)
+      .finally(() => (this.waitingWrites -= 1));
+    return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
+  }
+
+  /** Inserts a row, or reuses the row of a deleted key. Returns the version, or undefined after a conflict. */
+  private async insert(write: Write): Promise<Version | undefined> {
     const { table } = this;
-    const text = `INSERT INTO ${table} (lock_key, value, version)
-      SELECT ?, ?, LAST_INSERT_ID(GREATEST(floor_row.version, ${NOW_MICROS_SQL}) + 1)
+    const { key, next } = write;
+    const text = `INSERT INTO ${table} (lock_key, value, expires_at, version)
+      SELECT ?, ?, ${buildExpirySql('?')}, LAST_INSERT_ID(GREATEST(floor_row.version, ${NOW_MICROS_SQL}) + 1)
       FROM ${table} AS floor_row WHERE floor_row.lock_key = '' LOCK IN SHARE MODE
       ON DUPLICATE KEY UPDATE
         version = IF(${table}.value IS NULL, LAST_INSERT_ID(GREATEST(${table}.version + 1, VALUES(version))),
           ${table}.version + 0 * LAST_INSERT_ID(${KEY_EXISTS})),
+        expires_at = IF(${table}.value IS NULL, VALUES(expires_at), ${table}.expires_at),
         value = IFNULL(${table}.value, VALUES(value))`;
-    const version = await this.runInsertion({ name: 'insert', text, values: [Buffer.from(key), value] });
-    return version > KEY_EXISTS ? { ok: true, version: BigInt(version) } : this.readConflict(key);
+    const version = await this.runInsertion({
+      name: 'insert',
+      text,
+      values: [Buffer.from(key), next, getRetention(write)],
+    });
+    return version > KEY_EXISTS ? BigInt(version) : undefined;
   }
 
   /** Inserts all keys with one statement. If that fails, tries once more without the keys that have a value. */
@@ -189,24 +236,21 @@ export class MysqlStore implements CasStore {
     // All batches lock their rows in the same order, which avoids deadlocks.
     const sorted = writes.toSorted((a, b) => (a.key < b.key ? -1 : 1));
     const keys = sorted.map(({ key }) => Buffer.from(key));
-    // On MariaDB, NOWAIT applies to the whole statement. MySQL needs a subquery that locks the rows first. That
-    // subquery is only used on the backend's own pool: under REPEATABLE READ, it would also lock the gaps into which
-    // other batches insert.
-    const rowLocks = this.pool.ownsPool
-      ? `CROSS JOIN (SELECT COUNT(*) AS count
-          FROM (${keys.map(() => 'SELECT ? AS new_key').join(' UNION ALL ')}) AS new_keys
-          STRAIGHT_JOIN ${table} AS existing FORCE INDEX (PRIMARY) ON existing.lock_key = new_keys.new_key
-          FOR UPDATE NOWAIT) AS row_locks`
-      : '';
-    const text = `INSERT INTO ${table} (lock_key, value, version)
-      SELECT batch.new_key, batch.new_value, LAST_INSERT_ID(GREATEST(floor_row.version, ${NOW_MICROS_SQL}) + 1)
-      FROM (${sorted.map(() => 'SELECT ? AS new_key, ? AS new_value').join(' UNION ALL ')}) AS batch ${rowLocks}
+    // On MariaDB, NOWAIT applies to the whole statement. MySQL needs a subquery that locks the rows first.
+    const text = `INSERT INTO ${table} (lock_key, value, expires_at, version)
+      SELECT batch.new_key, batch.new_value, ${buildExpirySql('batch.retention')},
+        LAST_INSERT_ID(GREATEST(floor_row.version, ${NOW_MICROS_SQL}) + 1)
+      FROM (${sorted.map(() => 'SELECT ? AS new_key, ? AS new_value, ? AS retention').join(' UNION ALL ')}) AS batch
+      CROSS JOIN (SELECT COUNT(*) AS count
+        FROM (${keys.map(() => 'SELECT ? AS new_key').join(' UNION ALL ')}) AS new_keys
+        STRAIGHT_JOIN ${table} AS existing FORCE INDEX (PRIMARY) ON existing.lock_key = new_keys.new_key
+        FOR UPDATE NOWAIT) AS row_locks
       CROSS JOIN ${table} AS floor_row WHERE floor_row.lock_key = '' LOCK IN SHARE MODE /*M! NOWAIT */
       ON DUPLICATE KEY UPDATE
         version = IF(${table}.value IS NULL AND ${table}.version < VALUES(version), VALUES(version),
           ${table}.version + ${OVERFLOW_SQL}),
-        value = VALUES(value)`;
-    const values = [...sorted.flatMap(({ next }, index) => [keys[index], next]), ...(rowLocks === '' ? [] : keys)];
+        expires_at = VALUES(expires_at), value = VALUES(value)`;
+    const values = [...sorted.flatMap((write, index) => [keys[index], write.next, getRetention(write)]), ...keys];
     const version = await this.runInsertion({ text, values }).catch(ignoreBatchConflict);
     if (version === undefined || version === NO_FLOOR) return new Map();
     return new Map(writes.map(({ key }) => [key, { ok: true, version: BigInt(version) }]));
@@ -230,26 +274,18 @@ export class MysqlStore implements CasStore {
     return (await pool.run<ResultSetHeader>(statement)).insertId;
   }
 
-  /**
-   * Updates or deletes a key. The statement waits up to a second if the row is locked. At most half of the connections
-   * may wait in this way, so that locked rows cannot delay the renewals of other keys.
-   */
-  private async update(key: string, next: Uint8Array | null, expected: Version): Promise<WriteResult> {
-    if (this.waitingUpdates >= Math.max(1, Math.floor(this.maxConcurrentRequests / 2))) {
-      const result = (await this.updateBatch([{ key, next, expected }])).get(key);
-      if (result === undefined) throw new NotSentError(new Error('another transaction has locked the row of the key'));
-      return result;
-    }
+  /** Updates or deletes a key. Returns the version, or undefined after a conflict. */
+  private async update(write: Write, expected: Version): Promise<Version | undefined> {
+    const { key, next } = write;
     // The statement has no name, because preparing it would cost a renewal a second round trip on each new connection.
-    const text = `UPDATE ${this.table} SET value = ?, version = version + 1
+    const text = `UPDATE ${this.table} SET value = ?, version = version + 1,
+      expires_at = ${next === null ? '?' : buildExpirySql('?')}
       WHERE lock_key = ? AND version = ? AND value IS NOT NULL`;
-    this.waitingUpdates += 1;
-    const { affectedRows } = await this.pool
-      .run<ResultSetHeader>({ text, values: [next, Buffer.from(key), `${expected}`] })
-      .finally(() => (this.waitingUpdates -= 1));
-    if (affectedRows === 0) return this.readConflict(key);
-    if (next === null) this.cleanup.addDeletions(1);
-    return { ok: true, version: expected + 1n };
+    const values = [next, next === null ? 0 : getRetention(write), Buffer.from(key), `${expected}`];
+    const { affectedRows } = await this.pool.run<ResultSetHeader>({ text, values });
+    if (affectedRows === 0) return undefined;
+    if (next === null) this.leftRows += 1;
+    return expected + 1n;
   }
 
   /**
@@ -267,9 +303,11 @@ export class MysqlStore implements CasStore {
       ) AS matched STRAIGHT_JOIN ${table} AS target FORCE INDEX (PRIMARY)
         ON target.lock_key = matched.lock_key AND target.version = matched.version
       SET target.version = matched.version + 1 + 0 * LAST_INSERT_ID(matched.bits),
-        target.value = ${isDeletion ? 'NULL' : 'ELT(matched.ordinal, ?)'}`;
+        target.value = ${isDeletion ? 'NULL' : 'ELT(matched.ordinal, ?)'},
+        target.expires_at = ${isDeletion ? 0 : buildExpirySql('ELT(matched.ordinal, ?)')}`;
     const versions = writes.map(({ expected }) => Number(expected));
-    const values = [keys, keys, keys, keys, versions, ...(isDeletion ? [] : [writes.map(({ next }) => next)])];
+    const newValues = isDeletion ? [] : [writes.map(({ next }) => next), writes.map(getRetention)];
+    const values = [keys, keys, keys, keys, versions, ...newValues];
     const response = await this.pool.run<ResultSetHeader>({ text, values }).catch(ignoreBatchConflict);
     const { insertId = 0, affectedRows = 0 } = response ?? {};
     const results: Results = new Map();
@@ -279,11 +317,24 @@ export class MysqlStore implements CasStore {
     }
     // A proxy that does not pass the `insertId` on must not make a write look like a conflict.
     if (results.size !== affectedRows) throw new Error('the server did not report which writes took effect');
-    if (isDeletion) this.cleanup.addDeletions(results.size);
+    if (isDeletion) this.leftRows += results.size;
     // Ignore an error of the read, because it would also be reported for the writes that took effect.
     const conflicts = await this.findConflicts(writes.filter(({ key }) => !results.has(key))).catch(() => []);
     return new Map([...results, ...conflicts]);
   }
+}
+
+function getRetention({ claimLifetimeMs }: Write): number | null {
+  return getRetentionSeconds(claimLifetimeMs);
+}
+
+function buildExpirySql(retentionSeconds: string): string {
+  return `CEIL((${NOW_MICROS_SQL} / 1000000 + ${retentionSeconds}) / ${EXPIRY_STEP_SECONDS}) * ${EXPIRY_STEP_SECONDS}`;
+}
+
+function ignoreDeadlock(error: unknown): undefined {
+  if (!isDeadlock(error)) throw error;
+  return undefined;
 }
 
 function ignoreBatchConflict(error: unknown): undefined {

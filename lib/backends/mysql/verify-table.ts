@@ -36,6 +36,13 @@ const REQUIREMENTS: readonly Requirement[] = [
     condition: `MAX(column_name = 'version' AND data_type = 'bigint')`,
     problem: 'version is not a bigint',
   },
+  // A smaller type could store an earlier time, and a default would let the version floor expire.
+  {
+    view: 'columns',
+    condition: `MAX(column_name = 'expires_at' AND data_type = 'bigint' AND is_nullable = 'YES'
+      AND COALESCE(CAST(column_default AS CHAR), 'NULL') = 'NULL')`,
+    problem: 'expires_at is not a nullable bigint without a default',
+  },
   // If this time were too early, other processes would consider a held lock expired.
   {
     view: 'columns',

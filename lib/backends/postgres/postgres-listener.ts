@@ -1,7 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { PostgresPool } from './postgres-pool.js';
 import { awaitCallback } from '../cas/utils/sql-pool.js';
 import type { ChangeReceiver } from '../cas/utils/watchers.js';
+import { destroyClient } from './postgres-client.js';
+import type { PostgresPool } from './postgres-pool.js';
 
 const PROBE_INTERVAL_MS = 5_000;
 const PROBE_PAYLOAD = 'probe';
@@ -20,7 +21,7 @@ export async function receiveNotifications(
 ): Promise<void> {
   const { signal } = connection;
   const { timeoutMs } = pool.settings;
-  const client = await pool.acquireDedicatedConnection();
+  const client = await pool.openListener(signal);
   const runQuery = (text: string): Promise<unknown> =>
     awaitCallback((callback) => client.query(text, callback), timeoutMs, `${text} was not answered`);
   let settleProbe: (error?: unknown) => void = () => undefined;
@@ -48,6 +49,6 @@ export async function receiveNotifications(
   } finally {
     // Unsubscribe explicitly, because a pooler keeps the server connection open and gives it to another client.
     await runQuery(`UNLISTEN "${channel}"`).catch(() => undefined);
-    pool.releaseConnection(client, false);
+    destroyClient(client);
   }
 }

@@ -10,12 +10,15 @@ import { quote } from '../../errors/messages.js';
  */
 export const VERSION_FLOOR = 10 ** 15;
 
+/** @internal */
+export const DEFAULT_TABLE = 'nestjs_locks';
+
 /**
- * The quoted names of the table and its sequence, and the name of its notification channel.
+ * The quoted names of the table, its sequence and its index, and the name of its notification channel.
  *
  * @internal
  */
-export type ObjectNames = Readonly<Record<'name' | 'sequence' | 'channel', string>>;
+export type ObjectNames = Readonly<Record<'name' | 'sequence' | 'index' | 'channel', string>>;
 
 /**
  * Returns the SQL that creates the table of a `PostgresBackend`, for use in a migration. The SQL is idempotent.
@@ -24,16 +27,18 @@ export type ObjectNames = Readonly<Record<'name' | 'sequence' | 'channel', strin
  * fencing tokens keep increasing even if the table or the sequence is dropped and created again. Finally, it revokes
  * the privileges of PUBLIC and of the roles `anon`, `anonymous`, `authenticated` and `web_anon` on both.
  *
- * @param table The same value as the backend's `table` option. Default: `'nestjs_locks'`.
+ * @param table The same value as the backend's `table` option, with the schema of the URL if that has one. Default:
+ * `'nestjs_locks'`.
  * @throws LockConfigError if the table name is invalid.
  */
 export function postgresTableSql(table?: string): string {
   const names = resolveObjectNames(table);
-  const { name, sequence } = names;
+  const { name, sequence, index } = names;
   return [
     `CREATE SEQUENCE IF NOT EXISTS ${sequence} AS bigint MAXVALUE ${Number.MAX_SAFE_INTEGER} CACHE 1;`,
     `CREATE TABLE IF NOT EXISTS ${name} (key bytea PRIMARY KEY, value bytea NOT NULL, version bigint NOT NULL,`,
-    '  written_at timestamptz NOT NULL DEFAULT clock_timestamp());',
+    '  written_at timestamptz NOT NULL DEFAULT clock_timestamp(), expires_at timestamptz);',
+    `CREATE INDEX IF NOT EXISTS ${index} ON ${name} (expires_at);`,
     buildInitializeSequenceSql(names),
     buildRevokeAnonymousAccessSql(name, sequence),
   ].join('\n');
@@ -73,7 +78,7 @@ export function buildSchemaLockSql(table: string): string {
  *
  * @internal
  */
-export function resolveObjectNames(table = 'nestjs_locks'): ObjectNames {
+export function resolveObjectNames(table = DEFAULT_TABLE): ObjectNames {
   // The table name is limited to 51 characters, because the longer names of the sequence and the channel must fit into
   // 63 bytes. The names of the table and the sequence always include the schema, because connections with different
   // search paths would otherwise use different tables.
@@ -87,6 +92,7 @@ export function resolveObjectNames(table = 'nestjs_locks'): ObjectNames {
   return {
     name: `"${schema}"."${tableName}"`,
     sequence: `"${schema}"."${tableName}_version"`,
+    index: `"${tableName}_expiry"`,
     channel: `nestjs-lock:${tableName}`,
   };
 }

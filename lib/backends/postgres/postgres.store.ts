@@ -1,22 +1,27 @@
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import { LockConfigError } from '../../errors/lock-config.error.js';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
-import { resolvePoolSettings, SQL_OPTION_NAMES } from '../cas/utils/resolve-options.js';
+import { resolvePoolSettings } from '../cas/utils/resolve-options.js';
+import { getRetentionSeconds } from '../cas/utils/row-expiry.js';
 import type { Statement } from '../cas/utils/sql-pool.js';
 import { Watchers } from '../cas/utils/watchers.js';
 import { receiveNotifications } from './postgres-listener.js';
 import { PostgresPool } from './postgres-pool.js';
 import type { PostgresBackendOptions } from './postgres.options.js';
 import { buildSchemaLockSql, type ObjectNames, postgresTableSql, resolveObjectNames } from './postgres.schema.js';
+import { qualifyTable } from './qualify-table.js';
 import { verifySchema } from './verify-schema.js';
-import { buildWriteStatements, type WriteStatements } from './write-statements.js';
+import { buildDeleteExpiredSql, buildWriteStatements, type WriteStatements } from './write-statements.js';
 
 /** How long a write first waits for a locked key, in milliseconds. Another write usually commits in this time. */
 const SHORT_LOCK_TIMEOUT_MS = 25;
 /** PostgreSQL's shortest lock timeout. The value 0 would disable the timeout. */
 const MIN_LOCK_TIMEOUT_MS = 1;
+
+/** How many expired rows one statement deletes. */
+const CLEANUP_PAGE_SIZE = 256;
 
 const LOCK_NOT_AVAILABLE = '55P03';
 const NOT_NULL_VIOLATION = '23502';
@@ -24,9 +29,9 @@ const NOT_NULL_VIOLATION = '23502';
 const CONCURRENCY_FAILURES = ['40001', '40P01'];
 
 /** The result of any statement in this file. Each statement returns only some of these columns. */
-type Rows = { readonly rows: readonly Readonly<Record<'key_index' | 'version' | 'value' | 'age', string>>[] };
-/** An insertion, an update or a deletion. */
-type Write = Omit<CasWrite, 'claimLifetimeMs'>;
+type Rows = {
+  readonly rows: readonly Readonly<Record<'key_index' | 'version' | 'value' | 'age' | 'written_ms', string>>[];
+};
 /** The new versions of the keys that a statement has written, by the index of the write. */
 type WrittenVersions = ReadonlyMap<number, Version>;
 
@@ -47,14 +52,15 @@ export class PostgresStore implements CasStore {
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: PostgresBackendOptions) {
-    assertKnownOptions(options, { ...SQL_OPTION_NAMES, listen: true });
-    const { table, listen = true } = options;
+    const settings = resolvePoolSettings('PostgresBackend', options, ['postgres:', 'postgresql:'], { listen: true });
+    const { listen = true } = options;
+    if (typeof listen !== 'boolean') throw new LockConfigError('PostgresBackend: listen must be true or false');
+    const table = qualifyTable(settings.source, options.table);
     this.table = resolveObjectNames(table);
     const { name, channel } = this.table;
     // Take an advisory lock first, because concurrent CREATE … IF NOT EXISTS statements can fail.
     const createTableSql = `SELECT ${buildSchemaLockSql(name)};\n${postgresTableSql(table)}`;
-    const settings = resolvePoolSettings('PostgresBackend', options, ['postgres:', 'postgresql:'], createTableSql);
-    this.pool = new PostgresPool(settings);
+    this.pool = new PostgresPool({ ...settings, createTableSql: options.createTable ? createTableSql : undefined });
     this.longLockTimeoutMs = Math.ceil(settings.timeoutMs / 2);
     this.statements = {
       single: buildWriteStatements(this.table, 'wait', this.longLockTimeoutMs),
@@ -71,15 +77,40 @@ export class PostgresStore implements CasStore {
   }
 
   async read(key: string): Promise<VersionedValue | null> {
-    return (await this.readAll([key])).get(key) ?? null;
+    return (await this.readBatch([key])).get(key) ?? null;
   }
 
-  async write(key: string, next: Uint8Array | null, expected: Version | null, notify = true): Promise<WriteResult> {
+  async readBatch(keys: readonly string[]): Promise<ReadonlyMap<string, VersionedValue>> {
+    const text = `SELECT array_position($1::bytea[], key)::text AS key_index, version::text AS version,
+      encode(value, 'base64') AS value, (extract(epoch FROM clock_timestamp() - written_at) * 1000)::text AS age,
+      (extract(epoch FROM written_at) * 1000)::text AS written_ms
+      FROM ${this.table.name} WHERE key = ANY ($1::bytea[])`;
+    const { rows } = await this.pool.run<Rows>({ name: 'read', text, values: [keys.map((key) => Buffer.from(key))] });
+    return new Map(
+      rows.map((row) => [
+        String(keys[Number(row.key_index) - 1]),
+        {
+          version: BigInt(row.version),
+          value: Buffer.from(row.value, 'base64'),
+          ageMs: Number(row.age),
+          writtenAt: Number(row.written_ms),
+        },
+      ]),
+    );
+  }
+
+  async write(
+    key: string,
+    next: Uint8Array | null,
+    expected: Version | null,
+    notify = true,
+    claimLifetimeMs?: number,
+  ): Promise<WriteResult> {
     if (next === null && expected === null) {
       const current = await this.read(key);
       return current === null ? { ok: true, version: 0n } : { ok: false, current };
     }
-    const version = await this.writeSingle({ key, next, expected, notify });
+    const version = await this.writeSingle({ key, next, expected, notify, claimLifetimeMs });
     return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
   }
 
@@ -88,7 +119,7 @@ export class PostgresStore implements CasStore {
     if (versions === 'locked') return writes.map(() => undefined);
     const unwrittenKeys = writes.filter((_, index) => !versions.has(index)).map(({ key }) => key);
     // A failed read must not reject the batch, because the other writes have taken effect.
-    const values = unwrittenKeys.length === 0 ? undefined : await this.readAll(unwrittenKeys).catch(() => undefined);
+    const values = unwrittenKeys.length === 0 ? undefined : await this.readBatch(unwrittenKeys).catch(() => undefined);
     return writes.map(({ key, expected }, index): WriteResult | undefined => {
       const version = versions.get(index);
       if (version !== undefined) return { ok: true, version };
@@ -96,6 +127,14 @@ export class PostgresStore implements CasStore {
       // A key that still has the expected version was skipped, because another transaction has locked it.
       return values === undefined || (current?.version ?? null) === expected ? undefined : { ok: false, current };
     });
+  }
+
+  async deleteExpired(): Promise<boolean> {
+    // The table may belong to another program, and have a column with the same name.
+    await this.verify();
+    const text = buildDeleteExpiredSql(this.table, CLEANUP_PAGE_SIZE);
+    const { rowCount } = await this.pool.run<{ readonly rowCount: number }>({ text, values: [] });
+    return rowCount === CLEANUP_PAGE_SIZE;
   }
 
   list(prefix: string, after?: string): AsyncIterable<string> {
@@ -112,26 +151,12 @@ export class PostgresStore implements CasStore {
     await this.pool.close();
   }
 
-  /** Returns the values of those keys that exist. */
-  private async readAll(keys: readonly string[]): Promise<ReadonlyMap<string | undefined, VersionedValue>> {
-    const text = `SELECT array_position($1::bytea[], key)::text AS key_index, version::text AS version,
-      encode(value, 'base64') AS value, (extract(epoch FROM clock_timestamp() - written_at) * 1000)::text AS age
-      FROM ${this.table.name} WHERE key = ANY ($1::bytea[])`;
-    const { rows } = await this.pool.run<Rows>({ name: 'read', text, values: [keys.map((key) => Buffer.from(key))] });
-    return new Map(
-      rows.map((row) => [
-        keys[Number(row.key_index) - 1],
-        { version: BigInt(row.version), value: Buffer.from(row.value, 'base64'), ageMs: Number(row.age) },
-      ]),
-    );
-  }
-
   /**
    * Writes one key, and returns its new version, or undefined after a conflict. If the key stays locked, only a third
    * of the connections may keep waiting for such keys, so that the others remain free for other locks. While that many
    * are waiting, any further write to a locked key fails at once.
    */
-  private async writeSingle(write: Write): Promise<Version | undefined> {
+  private async writeSingle(write: CasWrite): Promise<Version | undefined> {
     const maxBlockedWrites = Math.round(this.maxConcurrentRequests / 3);
     const isCongested = this.blockedWrites >= Math.max(1, maxBlockedWrites);
     let versions = await this.runWrites([write], isCongested ? MIN_LOCK_TIMEOUT_MS : SHORT_LOCK_TIMEOUT_MS);
@@ -152,7 +177,7 @@ export class PostgresStore implements CasStore {
    * waiting for `lockTimeoutMs`. If the schema has changed, it is verified again, and the statement is repeated once.
    */
   private async runWrites(
-    writes: readonly Write[],
+    writes: readonly CasWrite[],
     lockTimeoutMs: number,
     isRepetition = false,
   ): Promise<WrittenVersions | 'locked'> {
@@ -170,8 +195,15 @@ export class PostgresStore implements CasStore {
     }
   }
 
+  /** Verifies the schema unless that has been done, and returns its fingerprint. */
+  private async verify(): Promise<string> {
+    return (this.schemaFingerprint ??= await verifySchema(this.pool, this.table).catch((error: Error) => {
+      throw toNotSentError(error);
+    }));
+  }
+
   /** Returns the statement for writes of the same kind. Verifies the schema first if the writes depend on it. */
-  private async createStatement(writes: readonly Write[], lockTimeoutMs: number): Promise<Statement> {
+  private async createStatement(writes: readonly CasWrite[], lockTimeoutMs: number): Promise<Statement> {
     const size = writes.length === 1 ? 'single' : 'batch';
     const create = (kind: keyof WriteStatements, ...values: unknown[]): Statement => ({
       name: `${size} ${kind}`,
@@ -180,12 +212,11 @@ export class PostgresStore implements CasStore {
     });
     const expectedVersions = writes.map(({ expected }) => String(expected));
     if (writes.every(({ next }) => next === null)) return create('delete', expectedVersions);
-    const fingerprint = (this.schemaFingerprint ??= await verifySchema(this.pool, this.table).catch((error: Error) => {
-      throw toNotSentError(error);
-    }));
+    const fingerprint = await this.verify();
     const nextValues = writes.map(({ next }) => next);
-    if (writes.every(({ expected }) => expected === null)) return create('insert', nextValues, fingerprint);
+    const retentions = writes.map(({ claimLifetimeMs }) => getRetentionSeconds(claimLifetimeMs));
+    if (writes.every(({ expected }) => expected === null)) return create('insert', nextValues, fingerprint, retentions);
     const notifyFlags = writes.map(({ notify }) => notify && this.watchers !== undefined);
-    return create('update', nextValues, fingerprint, expectedVersions, notifyFlags);
+    return create('update', nextValues, fingerprint, retentions, expectedVersions, notifyFlags);
   }
 }

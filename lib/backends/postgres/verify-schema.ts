@@ -63,10 +63,12 @@ function listRequirements({ name, sequence }: ObjectNames): readonly Requirement
       // A timestamp without a time zone, or a rounded one, would let a lease expire early.
       `t.relkind = 'r' AND (SELECT count(*) FROM pg_attribute WHERE attrelid = t.oid AND attnotnull
         AND attname || ' ' || format_type(atttypid, nullif(atttypmod, 6))
-          IN ('key bytea', 'value bytea', 'version bigint', 'written_at timestamp with time zone')) = 4`,
+          IN ('key bytea', 'value bytea', 'version bigint', 'written_at timestamp with time zone')) = 4
+        AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = t.oid AND attname = 'expires_at'
+          AND atttypid = 'timestamptz'::regtype)`,
       `the table was not made for locks: ${name} must be an ordinary table with the columns key bytea, value bytea, ` +
-        'version bigint and written_at timestamptz, all NOT NULL. Create it with postgresTableSql(), or set another ' +
-        'name with the option table',
+        'version bigint and written_at timestamptz, all NOT NULL, and expires_at timestamptz. Create it with ' +
+        'postgresTableSql(), or set another name with the option table',
     ],
     [
       `EXISTS (SELECT FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0]

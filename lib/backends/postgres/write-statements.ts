@@ -1,3 +1,4 @@
+import { EXPIRY_STEP_SECONDS } from '../cas/utils/row-expiry.js';
 import { type ObjectNames, VERSION_FLOOR } from './postgres.schema.js';
 import { buildFingerprintSql } from './verify-schema.js';
 
@@ -12,9 +13,9 @@ const SET_LOCK_TIMEOUT = `(SELECT set_config('lock_timeout', $2, true)) IS NOT N
  * In each statement, $1 is the array of keys, and $2 is how many milliseconds it may wait for a database lock.
  */
 export interface WriteStatements {
-  /** $3 is the array of values, and $4 the fingerprint of the verified schema. */
+  /** $3 is the array of values, $4 the verified schema's fingerprint, and $5 the array of `getRetentionSeconds`. */
   readonly insert: string;
-  /** $3 is the array of values, $4 the fingerprint, $5 the array of expected versions, and $6 that of notify flags. */
+  /** $3 to $5 are as for `insert`, $6 is the array of expected versions, and $7 that of notify flags. */
   readonly update: string;
   /** $3 is the array of expected versions. */
   readonly delete: string;
@@ -46,8 +47,7 @@ export function buildWriteStatements(
 ): WriteStatements {
   const { name: table, channel } = names;
   const shouldSkip = onLockedKey === 'skip';
-  // The hash includes the table name, because other tables and programs may use advisory locks in the same database.
-  const lockId = `hashtextextended('nestjs-locked ${table} ' || encode(key, 'hex'), 0)`;
+  const lockId = buildKeyLockIdSql(table);
   const lockKey = shouldSkip ? `pg_try_advisory_xact_lock(${lockId})` : `pg_advisory_xact_lock(${lockId}) IS NOT NULL`;
   const matchRows = (keys: string, versions: string): string => {
     const condition = `key = ANY (${keys}) AND version = (${versions}::bigint[])[${KEY_INDEX}]`;
@@ -61,16 +61,45 @@ export function buildWriteStatements(
   const lockedKeys = `ARRAY(SELECT key FROM unnest($1::bytea[]) AS key WHERE ${SET_LOCK_TIMEOUT} AND ${lockKey})`;
   const nextVersion = buildNextVersionSql(names);
   return {
-    insert: `INSERT INTO ${table} (key, value, version, written_at) SELECT key, value, ${nextVersion}, clock_timestamp()
-      FROM unnest($1::bytea[], $3::bytea[]) AS given (key, value)
+    insert: `INSERT INTO ${table} (key, value, version, written_at, expires_at)
+      SELECT key, value, ${nextVersion}, clock_timestamp(), ${buildExpirySql('retention')}
+      FROM unnest($1::bytea[], $3::bytea[], $5::bigint[]) AS given (key, value, retention)
       WHERE ${SET_LOCK_TIMEOUT} AND ${lockKey} ${skipExisting}
       ON CONFLICT (key) DO NOTHING ${RETURNING}`,
     update: `UPDATE ${table} SET value = ($3::bytea[])[${KEY_INDEX}], version = ${nextVersion},
-      written_at = clock_timestamp() WHERE ${SET_LOCK_TIMEOUT} AND ${matchRows('$1::bytea[]', '$5')} ${RETURNING},
-      CASE WHEN ($6::boolean[])[${KEY_INDEX}] THEN pg_notify('${channel}', encode(key, 'hex'))::text END,
+      written_at = clock_timestamp(), expires_at = ${buildExpirySql(`($5::bigint[])[${KEY_INDEX}]`)}
+      WHERE ${SET_LOCK_TIMEOUT} AND ${matchRows('$1::bytea[]', '$6')} ${RETURNING},
+      CASE WHEN ($7::boolean[])[${KEY_INDEX}] THEN pg_notify('${channel}', encode(key, 'hex'))::text END,
       set_config('lock_timeout', '${commitLockTimeoutMs}', true)`,
     delete: `DELETE FROM ${table} WHERE ${matchRows(lockedKeys, '$3')} ${RETURNING}`,
   };
+}
+
+/**
+ * Builds the statement that deletes up to `limit` expired rows, which it finds through the index. It takes the advisory
+ * lock of each key like any deletion, and waits for no row. Advisory locks use the server's shared memory, so the
+ * statement deletes nothing while another process runs it.
+ *
+ * FOR UPDATE checks the expiry of a row's latest version. The outer condition does not repeat that check, because the
+ * planner could then read all expired rows instead of looking up the keys.
+ */
+export function buildDeleteExpiredSql({ name: table }: ObjectNames, limit: number): string {
+  return `DELETE FROM ${table} WHERE key = ANY (ARRAY(
+    SELECT key FROM (
+      SELECT key FROM ${table} WHERE expires_at < now()
+        AND (SELECT pg_try_advisory_xact_lock(hashtextextended('nestjs-locked cleanup ${table}', 0)))
+      ORDER BY expires_at LIMIT ${limit} FOR UPDATE SKIP LOCKED
+    ) AS expired WHERE pg_try_advisory_xact_lock(${buildKeyLockIdSql(table)})))`;
+}
+
+/** The hash includes the table name, because other tables and programs may use advisory locks in the same database. */
+function buildKeyLockIdSql(table: string): string {
+  return `hashtextextended('nestjs-locked ${table} ' || encode(key, 'hex'), 0)`;
+}
+
+function buildExpirySql(retentionSeconds: string): string {
+  const seconds = `extract(epoch FROM clock_timestamp()) + ${retentionSeconds}`;
+  return `to_timestamp(ceil((${seconds}) / ${EXPIRY_STEP_SECONDS}) * ${EXPIRY_STEP_SECONDS})`;
 }
 
 /**

@@ -6,6 +6,8 @@ import { isLockError } from '../../errors/lock.error.js';
 const UNSUPPORTED_COMMAND =
   /(unknown|unsupported|disabled) (redis )?(sub)?command|command.* (not (supported|allowed|available)|is disabled)/i;
 const PERMISSION_DENIED = /NOPERM|The user executing the script|ACL failure in script/i;
+/** Dragonfly refuses a key that a script does not get in KEYS, such as the marker of an evicted claim. */
+const UNDECLARED_KEY = /script tried accessing undeclared key/i;
 const PERMISSIONS_LINK = 'See "ACL permissions" in docs/backends/redis.md';
 
 /**
@@ -14,6 +16,11 @@ const PERMISSIONS_LINK = 'See "ACL permissions" in docs/backends/redis.md';
  */
 const CONFIG_ERRORS = [
   [/NOAUTH|WRONGPASS|invalid password|invalid username-password/i, 'login refused. Check user name and password'],
+  [
+    UNDECLARED_KEY,
+    'the server refuses keys that a script has not declared. Start Dragonfly with ' +
+      '--default_lua_flags=allow-undeclared-keys, or use Redis or Valkey',
+  ],
   [PERMISSION_DENIED, `permission denied. ${PERMISSIONS_LINK}`],
   [
     /DENIED .*protected mode/s,
@@ -75,17 +82,19 @@ export function classifyError(error: unknown, isCluster: boolean): Error {
 }
 
 /**
- * Returns the error for the commands that the server forbids, or undefined if it forbids none. Other failures, such as
- * those of a server that is out of memory, are ignored, because the server checks permissions first.
+ * Returns the error for the commands or keys that the server forbids, or undefined if it forbids none. Other failures,
+ * such as those of a server that is out of memory, are ignored, because the server checks permissions first.
  *
  * @param failures The reply of `permissions.lua.ts`.
  */
 export function findPermissionError(
   failures: readonly (readonly [command: string, error: string])[],
 ): Error | undefined {
+  const undeclared = failures.find(([, error]) => UNDECLARED_KEY.test(error));
+  if (undeclared !== undefined) return classifyError(new Error(undeclared[1]), false);
   const denied = failures.filter(([, error]) => PERMISSION_DENIED.test(error));
   if (denied.length > 0) {
-    const rules = denied.map(([command]) => `+${command}`).join(' ');
+    const rules = [...new Set(denied.map(([command]) => `+${command}`))].join(' ');
     return new LockConfigError(
       `redis: permission denied. The user needs ${rules} for the keys and channels of the prefix. ${PERMISSIONS_LINK} ` +
         `(${denied[0]?.[1]})`,
@@ -93,7 +102,7 @@ export function findPermissionError(
   }
   const missing = failures.filter(([, error]) => !/\bOOM\b/.test(error) && UNSUPPORTED_COMMAND.test(error));
   if (missing.length === 0) return undefined;
-  const commands = missing.map(([command]) => command.toUpperCase()).join(', ');
+  const commands = [...new Set(missing.map(([command]) => command.toUpperCase()))].join(', ');
   return new LockConfigError(
     `redis: scripts cannot call ${commands} on this server. Remove rename-command for them, or use Redis 6.2 ` +
       `(7.0 in a Cluster) or Valkey (${missing[0]?.[1]})`,

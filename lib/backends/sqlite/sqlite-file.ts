@@ -103,7 +103,8 @@ export class SqliteFile {
   read(key: string): VersionedValue | null {
     const row = this.statements.read.get(Buffer.from(key));
     if (row === undefined) return null;
-    return { version: BigInt(row.version), value: Buffer.from(row.value), ageMs: getAgeMs(row.writtenAt) };
+    const { version, value, writtenAt } = row;
+    return { version: BigInt(version), value: Buffer.from(value), ageMs: getAgeMs(writtenAt), writtenAt };
   }
 
   /** Performs a write in a transaction of its own. */

@@ -122,7 +122,6 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
       pg: 'excludes',
       mysql2: 'excludes',
       mongodb: 'excludes',
-      isCommitted: true,
     });
   });
 

@@ -103,14 +103,12 @@ async function postgres(version: string): Promise<Running> {
   const folder = mkdtempSync(join(tmpdir(), 'nestjs-locked-programs-'));
   chmodSync(folder, 0o755);
   createCondaEnvironment(join(folder, 'postgresql'), 'postgresql', version);
-  const server = await startPostgres({}, join(folder, 'postgresql/bin/postgres'));
-  const pool = server.pool({ max: 100 });
+  const server = await startPostgres({ max_connections: 1_000 }, join(folder, 'postgresql/bin/postgres'));
   const { rows } = await server.admin.query<{ server_version: string }>('SHOW server_version');
   return {
     version: rows[0]!.server_version,
-    connect: () => new PostgresBackend({ pool, createTable: true, commandTimeoutMs }),
+    connect: () => new PostgresBackend({ url: server.url, createTable: true, commandTimeoutMs }),
     stop: async () => {
-      await pool.end();
       await server.stop();
       rmSync(folder, { recursive: true });
     },

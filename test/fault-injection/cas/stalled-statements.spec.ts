@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import type { Connection } from 'mysql2';
 import mysql from 'mysql2/promise';
 import pg from 'pg';
 import { MysqlPool } from '../../../lib/backends/mysql/mysql-pool.js';
@@ -9,26 +10,38 @@ import { PostgresPool } from '../../../lib/backends/postgres/postgres-pool.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { startPgbouncer } from '../../support/pgbouncer.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
-import { afterTest, captureError, closeAfterTest, stallConnections, startProxy } from '../../support/store-setup.js';
+import { afterTest, closeAfterTest, stallConnections, startProxy } from '../../support/store-setup.js';
 import { until } from '../../support/until.js';
 
-const SETTINGS = { timeoutMs: 500, createTableSql: undefined };
-/** The connections of a pool, and the one that cancels statements. */
-const MAX_SESSIONS = 11;
+const SETTINGS = { maxConnections: 4, timeoutMs: 500, createTableSql: undefined };
+/** One connection of a pool runs no statements. */
+const MAX_STATEMENTS = SETTINGS.maxConnections - 1;
 const WAIT_MS = 30_000;
 
 type Pool = PostgresPool | MysqlPool;
+
+/** A pool whose connections have other ids than on the server. */
+class ProxiedPool extends MysqlPool {
+  protected override async openConnection(
+    signal: AbortSignal,
+    onLost: (lost: Connection) => void,
+  ): Promise<Connection> {
+    const connection = await super.openConnection(signal, onLost);
+    connection.threadId += 1_000;
+    return connection;
+  }
+}
 
 function run(pool: Pool, text: string): Promise<unknown> {
   return pool.run({ text, values: [] });
 }
 
-/** Sends four times as many statements as a pool has connections. Each of them must fail. */
+/** Sends more statements than a pool has connections, four times. Each of them must fail. */
 async function runUntilTimeouts(pool: Pool, text: string, countStalled: () => Promise<number>): Promise<void> {
   for (let round = 0; round < 4; round += 1) {
     const results = await Promise.allSettled(Array.from({ length: 10 }, () => run(pool, text)));
     expect(results.filter(({ status }) => status === 'fulfilled')).toEqual([]);
-    expect(await countStalled()).toBeLessThanOrEqual(MAX_SESSIONS);
+    expect(await countStalled()).toBeLessThanOrEqual(MAX_STATEMENTS);
   }
 }
 
@@ -41,8 +54,7 @@ async function expectRecovery(pool: Pool, countStalled: () => Promise<number>): 
 async function expectRecoveryFromDrop(open: (port: number) => Pool, port: number, sleepSql: string): Promise<void> {
   const proxy = await startProxy(port);
   const pool = open(proxy.port);
-  const runOnAll = (text: string): Promise<unknown>[] =>
-    Array.from({ length: pool.maxConcurrentStatements }, () => run(pool, text));
+  const runOnAll = (text: string): Promise<unknown>[] => Array.from({ length: MAX_STATEMENTS }, () => run(pool, text));
   await until('the connections are open', () => Promise.all(runOnAll(sleepSql)), WAIT_MS);
   stallConnections(proxy);
   await Promise.allSettled(runOnAll('SELECT 1'));
@@ -62,7 +74,8 @@ describe('statements that time out on PostgreSQL', () => {
   });
   afterAll(() => server.stop());
 
-  const open = (source: string | pg.Pool): PostgresPool => closeAfterTest(new PostgresPool({ source, ...SETTINGS }));
+  const open = (source: string | pg.ClientConfig): PostgresPool =>
+    closeAfterTest(new PostgresPool({ source, ...SETTINGS }));
   const createPool = (config: pg.PoolConfig = {}): pg.Pool => {
     const pool = server.pool(config);
     afterTest(() => pool.end());
@@ -79,9 +92,8 @@ describe('statements that time out on PostgreSQL', () => {
   };
 
   it.each([
-    ['its own pool', () => server.url],
-    ['the pool of the application', () => createPool()],
-    ['a pool with query_timeout', () => createPool({ query_timeout: 100 })],
+    ['a url', () => server.url],
+    ['options with query_timeout', () => ({ connectionString: server.url, query_timeout: 100 })],
     ['PgBouncer', startPooler],
   ])('are canceled, and fail although they commit, while the standby is away: %s', async (_name, getSource) => {
     const pool = open(await getSource());
@@ -90,35 +102,18 @@ describe('statements that time out on PostgreSQL', () => {
     await expectRecovery(pool, countStalled);
   });
 
-  it('keep their connections while the server cannot end them, and leave half of a pool to the application', async () => {
-    const shared = createPool();
-    const pool = open(shared);
+  it('keep their connections while the server cannot end them', async () => {
+    const pool = open(server.url);
     await server.admin.query(`CREATE TABLE gate AS SELECT false AS open;
       CREATE FUNCTION ignore_cancels() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
         FOR i IN 1..60 LOOP BEGIN
           FOR j IN 1..20 LOOP IF (SELECT open FROM gate) THEN RETURN; END IF; PERFORM pg_sleep(0.1); END LOOP;
         EXCEPTION WHEN query_canceled THEN NULL; END; END LOOP; END $$`);
     await runUntilTimeouts(pool, 'SELECT ignore_cancels() AS stalled', countStalled);
-    expect(await countStalled()).toBeLessThanOrEqual(5);
     expect(pool.availableConcurrency).toBe(1);
-    await shared.query('UPDATE gate SET open = true');
+    await server.admin.query('UPDATE gate SET open = true');
     await expectRecovery(pool, countStalled);
-    await until('all connections are available again', () => pool.availableConcurrency === 5, WAIT_MS);
-  });
-
-  it('leave half of a pool to the application if two stores share it', async () => {
-    const shared = createPool();
-    const openPatient = (): PostgresPool =>
-      closeAfterTest(new PostgresPool({ ...SETTINGS, source: shared, timeoutMs: WAIT_MS }));
-    const [first, second] = [openPatient(), openPatient()];
-    const sql = `SELECT count(*) AS running, pg_sleep(0.1) FROM pg_stat_activity
-      WHERE state = 'active' AND query LIKE '%AS running%'`;
-    const countRunning = async (pool: PostgresPool): Promise<number> =>
-      Number((await pool.run<pg.QueryResult>({ text: sql, values: [] })).rows[0].running);
-    const counts = [first, second].flatMap((pool) => Array.from({ length: 10 }, () => countRunning(pool)));
-    expect(Math.max(...(await Promise.all(counts)))).toBeLessThanOrEqual(5);
-    await second.close();
-    expect(first.maxConcurrentStatements).toBe(5);
+    await until('all connections are available again', () => pool.availableConcurrency === MAX_STATEMENTS, WAIT_MS);
   });
 
   it.each([
@@ -129,10 +124,9 @@ describe('statements that time out on PostgreSQL', () => {
     const other = await createPool(config as pg.PoolConfig).connect();
     const { rows } = await other.query('SELECT pg_backend_pid() AS pid');
     await other.query('BEGIN');
-    const shared = createPool();
-    const client = Object.assign(await shared.connect(), { processID: rows[0].pid });
-    const running = await cancelStatements(shared, [client], WAIT_MS);
-    for (const each of [client, other]) each.release(true);
+    const client = Object.assign(new pg.Client(), { processID: rows[0].pid, secretKey: 1 });
+    const running = await cancelStatements({ connectionString: server.url }, [client], WAIT_MS);
+    other.release(true);
     expect(running.length).toBe(0);
   });
 
@@ -145,19 +139,6 @@ describe('statements that time out on PostgreSQL', () => {
   it('give up their connections if those have died in silence', async () => {
     const openAt = (port: number): Pool => open(server.url.replace(String(server.port), String(port)));
     await expectRecoveryFromDrop(openAt, server.port, 'SELECT pg_sleep(0.1)');
-  });
-
-  it('do not pile up in the queue of an exhausted pool', async () => {
-    const shared = createPool({ max: 8 });
-    const held = await Promise.all(Array.from({ length: 8 }, () => shared.connect()));
-    const pool = closeAfterTest(new PostgresPool({ ...SETTINGS, source: shared, timeoutMs: 20 }));
-    for (let round = 0; round < 20; round += 1) {
-      await Promise.all(Array.from({ length: 10 }, () => captureError(run(pool, 'SELECT 1'))));
-    }
-    const { waitingCount } = shared;
-    for (const client of held) client.release();
-    expect(waitingCount).toBeLessThan(20);
-    await until('the pool works again', () => run(pool, 'SELECT 1'), WAIT_MS);
   });
 
   it('do not include those that only waited for a blocked event loop', async () => {
@@ -183,25 +164,20 @@ describe('statements that time out on MariaDB', () => {
   const getUrl = (): string => server.url.replace('root@', 'app@');
   const open = (source: MysqlPool['settings']['source']): MysqlPool =>
     closeAfterTest(new MysqlPool({ source, ...SETTINGS }));
-  const createPool = (): Exclude<MysqlPool['settings']['source'], string> => {
-    const pool = mysql.createPool(getUrl());
-    afterTest(() => pool.end());
-    return pool.pool;
-  };
   const countStalled = async (): Promise<number> => {
     const sql = `SELECT 1 FROM information_schema.processlist WHERE info LIKE '%stalled' AND id <> CONNECTION_ID()`;
     return (await admin.query<mysql.RowDataPacket[]>(sql))[0].length;
   };
 
   it.each([
-    ['its own pool', getUrl],
-    ['the pool of the application', createPool],
+    ['a url', () => open(getUrl())],
+    ['options', () => open({ host: '127.0.0.1', port: server.port, user: 'app', database: 'test' })],
     [
       'connection ids that a proxy has made up',
-      () => createPool().on('connection', (each) => (each.threadId += 1_000)),
+      () => closeAfterTest(new ProxiedPool({ source: getUrl(), ...SETTINGS })),
     ],
-  ])('are killed: %s', async (_name, getSource) => {
-    const pool = open(getSource());
+  ])('are killed: %s', async (_name, openPool) => {
+    const pool = openPool();
     await runUntilTimeouts(pool, 'SELECT SLEEP(600) AS stalled', countStalled);
     await expectRecovery(pool, countStalled);
   });
@@ -219,16 +195,10 @@ describe('statements that time out on MariaDB', () => {
     await expectRecoveryFromDrop(openAt, server.port, 'SELECT SLEEP(0.1)');
   });
 
-  it('are rare in a busy process, because a connection of the application is prepared only once', async () => {
-    const shared = mysql.createPool({ uri: getUrl(), connectionLimit: 1 });
-    afterTest(() => shared.end());
-    const pool = closeAfterTest(new MysqlPool({ ...SETTINGS, source: shared.pool, timeoutMs: WAIT_MS }));
+  it('are rare in a busy process, because a connection is prepared only once', async () => {
+    const pool = closeAfterTest(new MysqlPool({ ...SETTINGS, source: getUrl(), timeoutMs: WAIT_MS }));
     const countSets = (): Promise<unknown> => run(pool, `SHOW SESSION STATUS LIKE 'Com_set_option'`);
     expect(await countSets()).toEqual(await countSets());
-    // The application gets its own timeout back, both from the free connections and from the queue of the pool.
-    const readTimeout = async (): Promise<unknown> => (await shared.query('SELECT @@innodb_lock_wait_timeout AS s'))[0];
-    expect(await readTimeout()).toEqual([{ s: 50 }]);
-    expect((await Promise.all([countSets(), readTimeout()]))[1]).toEqual([{ s: 50 }]);
   });
 
   it('are rare in a busy process, because a statement does not wait for a new connection', async () => {

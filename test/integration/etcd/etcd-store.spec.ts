@@ -150,6 +150,14 @@ describe('a value in etcd', () => {
 });
 
 describe('a reservation in etcd', () => {
+  it('ends although new processes keep repeating its reserve', async () => {
+    const request = { type: 'reserve', key: 'key', id: 'id', reservedBy: 'ann', ttlMs: 1_000 } as const;
+    const reserve = async () =>
+      (await new CasBackend({ store: open({ prefix: 'repeated/' }) }).updateReservation(request)).entry?.sequence;
+    const first = await reserve();
+    await until('the reservation is a new one', async () => (await sleep(200).then(reserve)) !== first);
+  });
+
   it('shares an etcd lease with others of a similar duration, and may last for 400 days', async () => {
     const prefix = 'reservations/';
     const backend = new CasBackend({ store: open({ prefix }) });

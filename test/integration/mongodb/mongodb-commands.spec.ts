@@ -6,10 +6,11 @@ import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Document, MongoClient, type MongoClientOptions } from 'mongodb';
 import mongoose from 'mongoose';
 import { NotSentError } from '../../../lib/backends/index.js';
+import { createClientSource } from '../../../lib/backends/mongodb/client-source.js';
 import type { MongoBackendOptions } from '../../../lib/backends/mongodb/index.js';
 import { MongoStore } from '../../../lib/backends/mongodb/mongo.store.js';
 import { createCertificates } from '../../support/certificates.js';
-import { getMongoDbUrl, type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
+import { getMongoDbUrl, type MongoDbServer, REPLICA_SET_NAME, startMongoDb } from '../../support/mongodb-server.js';
 import {
   A,
   afterTest,
@@ -284,6 +285,12 @@ describe('the verification', () => {
   it('refuses the database local, which is not replicated', () =>
     expectAdvice(open({ url: server.url, database: 'local' }).read('key'), 'not replicated'));
 
+  it('refuses a storage engine without a journal', async () => {
+    const other = await startMongoDb({ standalone: true, args: ['--storageEngine=devnull'] });
+    afterTest(() => other.stop());
+    await expectAdvice(open({ url: other.url }).write('key', A, null), 'the server has no journal');
+  });
+
   it('refuses a counter that has reached 2^53', async () => {
     const { store, documents } = await setUp();
     await documents.updateOne({ _id: 0 }, { $set: { block: 9_007_199_254_740_800n } });
@@ -361,6 +368,60 @@ describe('connecting', () => {
     await expect(store.read('key')).rejects.toThrow(NotSentError);
     await connection.openUri(server.url);
     expect(await store.read('key')).toBeNull();
+  });
+});
+
+describe('a URL without a database', () => {
+  it('serves with the option database, and as the URL of a client, which keeps its database', async () => {
+    const [url, collection] = [server.url.replace('/test', '/'), createTableName()];
+    await open({ url, collection, database: 'shop' }).write('in-shop', A, null);
+    await open({ client: closeAfterTest(new MongoClient(url)), collection }).write('in-test', A, null);
+    expect(await listKeys(open({ client: server.client, collection, database: 'shop' }), '')).toEqual(['in-shop']);
+    expect(await listKeys(open({ url: server.url, collection }), '')).toEqual(['in-test']);
+  });
+});
+
+// The URL names a proxy, and the replica set names its member by the real port, which the client has to discover.
+describe('the client that replaces an idle one', () => {
+  /** Connects and releases a client, and returns the options of the next client. */
+  async function getNextOptions(url: string): Promise<MongoClient['options']> {
+    const source = createClientSource({ url }, {});
+    const first = await source(() => undefined);
+    await first.connect().finally(first.release);
+    return (await source(() => undefined)).client.options;
+  }
+
+  it('reaches a member that was discovered, after the host of the URL is gone', async () => {
+    const proxy = await startProxy(server.port);
+    const store = open({ url: `mongodb://127.0.0.1:${proxy.port}/test?appName=idle` });
+    const version = await getWrittenVersion(store.write('key', A, null));
+    proxy.close();
+    await until('the idle client is closed', async () => {
+      const { inprog } = await server.admin.command({ currentOp: 1, $all: true, appName: 'idle' });
+      return inprog.length === 0;
+    });
+    expect(await store.read('key')).toMatchObject({ version });
+  });
+
+  it.each(['', `&replicaSet=${REPLICA_SET_NAME}`])(
+    'keeps the host and the options of the URL, and accepts only the same replica set (%j)',
+    async (parameter) => {
+      await server.admin.command({ createUser: `user${parameter.length}`, pwd: 'p@ss/', roles: [] });
+      const [username, host] = [`user${parameter.length}`, `127.0.0.1:${(await startProxy(server.port)).port}`];
+      const options = await getNextOptions(`mongodb://${username}:p%40ss%2F@${host}/test?authSource=admin${parameter}`);
+      expect(options.hosts.map(String)).toEqual([host, `127.0.0.1:${server.port}`]);
+      expect(options).toMatchObject({
+        replicaSet: REPLICA_SET_NAME,
+        dbName: 'test',
+        credentials: { username, password: 'p@ss/', source: 'admin' },
+      });
+    },
+  );
+
+  it('uses only the host of the URL with directConnection', async () => {
+    const { port } = await startProxy(server.port);
+    const { hosts, replicaSet } = await getNextOptions(getMongoDbUrl(port));
+    expect([hosts.map(String), replicaSet]).toEqual([[`127.0.0.1:${port}`], undefined]);
   });
 });
 

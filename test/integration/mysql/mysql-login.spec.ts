@@ -25,9 +25,9 @@ it.each([
   ['sha256_password', 'serverPublicKey'],
   ['mysql_clear_password', 'enableCleartextPlugin'],
   ['dialog', 'authPlugins'],
-])('if the server wants a login with %s, the error names the option of a pool', async (plugin, option) => {
+])('if the server wants a login with %s, the error names the option for it', async (plugin, option) => {
   const server = await startServer(plugin);
   afterTest(server.stop);
   const reading = closeAfterTest(new MysqlStore({ url: server.url, commandTimeoutMs: 30_000 })).read('a');
-  for (const part of ['mysql: login refused. Pass your own pool', option, plugin]) await expectAdvice(reading, part);
+  for (const part of ['mysql: login refused', 'set options with', option, plugin]) await expectAdvice(reading, part);
 });

@@ -1,19 +1,19 @@
 import { randomUUID } from 'node:crypto';
-import { Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { connect, type LookupFunction, Socket } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
-import mysql from 'mysql2';
-import { type Connection, createConnection, createPool, type PoolOptions, type RowDataPacket } from 'mysql2/promise';
+import { type Connection, createConnection, type RowDataPacket } from 'mysql2/promise';
 import { CasBackend } from '../../../lib/backends/index.js';
-import { type MysqlBackendOptions, mysqlTableSql } from '../../../lib/backends/mysql/index.js';
-import type { MysqlCleanup } from '../../../lib/backends/mysql/mysql-cleanup.js';
+import {
+  type MysqlBackendOptions,
+  type MysqlConnectionOptions,
+  mysqlTableSql,
+} from '../../../lib/backends/mysql/index.js';
 import { MysqlPool } from '../../../lib/backends/mysql/mysql-pool.js';
 import { MysqlStore } from '../../../lib/backends/mysql/mysql.store.js';
 import { LockBackendError, LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { type MySqlServer, startMySql } from '../../support/mysql-server.js';
-import { testReservationSweep } from '../../support/suites/reservation-sweep.js';
 import { createWrite, getVersion, testValues, writeAll } from '../../support/suites/store-contract.js';
 import {
   A,
@@ -25,6 +25,7 @@ import {
   closeAfterTest,
   startProxy,
   captureError,
+  listKeys,
   stallConnections,
   getWrittenVersion,
 } from '../../support/store-setup.js';
@@ -34,7 +35,7 @@ let server: MySqlServer | MariaDbServer;
 let admin: Connection;
 
 function open(options: Partial<MysqlBackendOptions> = {}): MysqlStore {
-  const connection = options.pool ? {} : { url: server.url };
+  const connection = options.options ? {} : { url: server.url };
   return closeAfterTest(new MysqlStore({ ...connection, createTable: true, commandTimeoutMs: 30_000, ...options }));
 }
 
@@ -43,11 +44,15 @@ function getLoginUrl(user: string): string {
   return `${server.url.replace('root@', `${user}:swordfish@`)}?allowPublicKeyRetrieval=true`;
 }
 
-/** Returns a pool of the application. */
-function newPool(options: PoolOptions = {}): mysql.Pool {
-  const pool = mysql.createPool({ uri: server.url, ...options });
-  afterTest(() => pool.promise().end());
-  return pool;
+/** Returns the options of `mysql2` for the server. */
+function getOptions(options: MysqlConnectionOptions = {}): MysqlConnectionOptions {
+  return { host: '127.0.0.1', port: server.port, user: 'root', database: 'test', ...options };
+}
+
+async function createUser(user: string): Promise<void> {
+  await admin.query(
+    `CREATE USER ${user}@'127.0.0.1' IDENTIFIED BY 'swordfish'; GRANT ALL ON test.* TO ${user}@'127.0.0.1'`,
+  );
 }
 
 async function rowsIn(table: string): Promise<number> {
@@ -55,9 +60,17 @@ async function rowsIn(table: string): Promise<number> {
   return Number(rows[0]!['count']);
 }
 
-/** Removes the rows of deleted keys at once, and not after some seconds. */
-function cleanUp(store: MysqlStore): Promise<void> {
-  return (store as unknown as { cleanup: MysqlCleanup }).cleanup.run();
+/** Inserts rows whose values expired at this time, in seconds since 1970. */
+async function plantRows(table: string, keys: readonly string[], expiresAt: number | null): Promise<void> {
+  const rows = keys.map((key) => [key, A, 5, expiresAt]);
+  await admin.query(`INSERT INTO ${table} (lock_key, value, version, expires_at) VALUES ?`, [rows]);
+}
+
+/** Returns the `expires_at` of all keys, in the order of the keys. */
+async function readExpiries(table: string): Promise<(number | null)[]> {
+  const sql = `SELECT expires_at FROM ${table} WHERE lock_key <> '' ORDER BY lock_key`;
+  const [rows] = await admin.query<RowDataPacket[]>(sql);
+  return rows.map((row) => row['expires_at']);
 }
 
 /** Records the statements of all stores until the end of the test. */
@@ -75,12 +88,21 @@ async function lockRows(table: string, keys: readonly string[]): Promise<void> {
   for (const key of keys) await other.query(`SELECT * FROM ${table} WHERE lock_key = ? FOR UPDATE`, [key]);
 }
 
-async function countLockWaits(): Promise<unknown> {
-  const [rows] = await admin.query<RowDataPacket[]>("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_waits'");
-  return rows[0]!['Value'];
+/** Returns the sum of the server's counters whose names match the pattern. */
+async function readCounter(pattern: string): Promise<number> {
+  const [rows] = await admin.query<RowDataPacket[]>('SHOW GLOBAL STATUS LIKE ?', [pattern]);
+  return rows.reduce((sum, row) => sum + Number(row['Value']), 0);
 }
 
-const createKeys = (length: number): string[] => Array.from({ length }, (_, index) => `key ${index}`);
+/** Waits until the server has ended all sessions except that of `admin`. */
+async function waitForSessionsToEnd(): Promise<void> {
+  await until('the sessions have ended', async () => (await readCounter('Threads_connected')) === 1);
+}
+
+const countLockWaits = (): Promise<number> => readCounter('Innodb_row_lock_waits');
+const createKeys = (length: number, prefix = 'key'): string[] =>
+  Array.from({ length }, (_, index) => `${prefix} ${index}`);
+const nowSeconds = (): number => Math.floor(Date.now() / 1_000);
 
 async function insertAll(store: MysqlStore, keys: readonly string[]): Promise<bigint[]> {
   const results = await writeAll(
@@ -93,7 +115,7 @@ async function insertAll(store: MysqlStore, keys: readonly string[]): Promise<bi
 describe.each([
   { name: 'MySQL', start: startMySql },
   { name: 'MariaDB', start: startMariaDb },
-])('$name', ({ start }) => {
+])('$name', ({ name, start }) => {
   beforeAll(async () => {
     server = await start();
     admin = await createConnection({ uri: server.url, multipleStatements: true });
@@ -103,12 +125,9 @@ describe.each([
     await server.stop();
   });
 
-  describe.each([
-    ['of the store', () => ({})],
-    ['of the application', () => ({ pool: newPool() })],
-  ])('a batch on a pool %s', (_whose, on) => {
+  describe('a batch', () => {
     it('takes one statement to insert, to update and to delete its keys', async () => {
-      const store = open({ table: createTableName(), ...on() });
+      const store = open({ table: createTableName() });
       await store.write('first', A, null);
       const keys = createKeys(store.maxBatchSize);
       const statements = spyOnStatements();
@@ -122,7 +141,7 @@ describe.each([
 
     it('does not wait for a row that another transaction has locked, and writes the other keys', async () => {
       const table = createTableName();
-      const store = open({ table, ...on() });
+      const store = open({ table });
       const keys = ['a', 'locked', 'z'];
       let versions = await insertAll(store, keys);
       await lockRows(table, ['locked']);
@@ -138,7 +157,7 @@ describe.each([
     });
 
     it('leaves a large value to a write of its own', async () => {
-      const store = open({ table: createTableName(), ...on() });
+      const store = open({ table: createTableName() });
       const results = await store.writeBatch([
         createWrite('a', Buffer.alloc(100_000), null),
         createWrite('b', A, null),
@@ -148,15 +167,18 @@ describe.each([
   });
 
   describe('rows that another transaction has locked', () => {
-    it('keep at most half of the connections waiting', async () => {
+    it.each(['updates', 'insertions'])('keep only one of three connections waiting for %s', async (kind) => {
       const table = createTableName();
       const store = open({ table });
-      const keys = createKeys(store.maxConcurrentRequests);
+      const keys = createKeys(3);
       const versions = await insertAll(store, keys);
+      if (kind === 'insertions') await store.writeBatch(keys.map((key, n) => createWrite(key, null, versions[n]!)));
       await lockRows(table, keys);
-      const errors = await Promise.all(keys.map((key, index) => captureError(store.write(key, B, versions[index]!))));
-      expect(errors.filter(({ message }) => /lock wait timeout/i.test(message))).toHaveLength(keys.length / 2);
-      expect(errors.filter((error) => error instanceof NotSentError)).toHaveLength(keys.length / 2);
+      const errors = await Promise.all(
+        keys.map((key, n) => captureError(store.write(key, B, kind === 'insertions' ? null : versions[n]!))),
+      );
+      expect(errors.filter(({ message }) => /lock wait timeout/i.test(message))).toHaveLength(1);
+      expect(errors.filter((error) => error instanceof NotSentError)).toHaveLength(2);
     });
 
     it('do not keep the cleanup from removing other rows', async () => {
@@ -165,9 +187,12 @@ describe.each([
       const keys = createKeys(3);
       const versions = await insertAll(store, keys);
       await store.writeBatch(keys.map((key, index) => createWrite(key, null, versions[index]!)));
-      await lockRows(table, ['key 1']);
-      await store.close();
-      expect(await rowsIn(table)).toBe(1);
+      await plantRows(table, ['expired 0', 'expired 1'], 1);
+      await lockRows(table, ['key 1', 'expired 1']);
+      const waits = await countLockWaits();
+      await store.deleteExpired();
+      expect(await readExpiries(table)).toEqual([1, 0]);
+      expect(await countLockWaits()).toBe(waits);
     });
   });
 
@@ -176,7 +201,6 @@ describe.each([
       const table = createTableName();
       return [open({ table }), open({ table })];
     });
-    testReservationSweep(() => open({ table: createTableName() }));
 
     it.each([
       ['emptied', 'TRUNCATE locks_table'],
@@ -186,7 +210,7 @@ describe.each([
       const table = createTableName();
       const store = open({ table });
       await store.write('other', null, await getWrittenVersion(store.write('other', A, null)));
-      await cleanUp(store);
+      await store.deleteExpired();
       let highest = 0n;
       for (const keys of [['key'], ['key', 'other'], ['key']]) {
         const [version] = await insertAll(store, keys);
@@ -209,7 +233,7 @@ describe.each([
           store,
           keys.map((key) => createWrite(key, null, highest!)),
         );
-        if (removesRows) await cleanUp(store);
+        if (removesRows) await store.deleteExpired();
         const [version] = await insertAll(store, keys);
         expect(version).toBeGreaterThan(highest!);
         highest = version;
@@ -218,7 +242,7 @@ describe.each([
 
     it('has versions that rise in the order of the writes, while rows of deleted keys are removed', async () => {
       const table = createTableName();
-      const stores = Array.from({ length: 4 }, () => open({ table }));
+      const stores = Array.from({ length: 4 }, () => open({ table, maxConnections: 13 }));
       let highest = 0n;
       const turns = stores.flatMap((store) =>
         Array.from({ length: 4 }, async (_, caller) => {
@@ -234,7 +258,7 @@ describe.each([
             expect(written.version).toBeGreaterThan(highest);
             highest = written.version;
             await store.write('key', null, written.version);
-            if (turn % 3 === 0) await cleanUp(store);
+            if (turn % 3 === 0) await store.deleteExpired();
           }
         }),
       );
@@ -243,11 +267,172 @@ describe.each([
     });
   });
 
+  describe('the expiry of a row', () => {
+    it.each([
+      ['single writes', false],
+      ['batches', true],
+    ])('is twice the lifetime and five minutes ahead, or NULL without a lifetime, after %s', async (_how, isBatch) => {
+      const table = createTableName();
+      const store = open({ table });
+      const keys = createKeys(3);
+      let versions: (bigint | null)[] = keys.map(() => null);
+      // The steps insert rows, update them, delete their keys, and use the rows again.
+      for (const [next, lifetimes] of [
+        [A, [undefined, 1, 3_600_000]],
+        [B, [86_400_000, undefined, 1_500.5]],
+        [A, [undefined, undefined, Infinity]],
+        [null, [1, 1, undefined]],
+        [A, [600_000, undefined, 3e12]],
+      ] as const) {
+        const writes = keys.map((key, index) => ({
+          ...createWrite(key, next, versions[index]!),
+          claimLifetimeMs: lifetimes[index],
+        }));
+        const before = Date.now();
+        const results = isBatch ? [...(await store.writeBatch(writes))] : [];
+        for (const { key, expected, claimLifetimeMs } of writes.slice(results.length))
+          results.push(await store.write(key, next, expected, false, claimLifetimeMs));
+        versions = results.map(getVersion).map((version) => (next === null ? null : version));
+        for (const [index, expiresAt] of (await readExpiries(table)).entries()) {
+          const retentionMs = 2 * (lifetimes[index] ?? Infinity) + 300_000;
+          if (next === null) expect(expiresAt).toBe(0);
+          else if (retentionMs === Infinity) expect(expiresAt).toBeNull();
+          else {
+            expect(expiresAt! * 1_000).toBeGreaterThanOrEqual(before + retentionMs);
+            expect(expiresAt! * 1_000).toBeLessThanOrEqual(Date.now() + retentionMs + 62_000);
+          }
+        }
+      }
+    });
+
+    it('is not changed by an insertion that has a conflict', async () => {
+      const table = createTableName();
+      const store = open({ table });
+      await store.write('a', A, null);
+      await store.write('a', B, null, false, 1);
+      await store.writeBatch(['a', 'b'].map((key) => ({ ...createWrite(key, B, null), claimLifetimeMs: 1 })));
+      expect(await readExpiries(table)).toEqual([null, expect.any(Number)]);
+    });
+  });
+
+  describe('deleteExpired', () => {
+    it('removes only expired rows and the rows of deleted keys', async () => {
+      const table = createTableName();
+      const store = open({ table });
+      await store.write('deleted', null, await getWrittenVersion(store.write('deleted', A, null)));
+      await store.write('for ever', A, null);
+      await store.write('short', A, null, false, 1);
+      await plantRows(table, ['expired'], nowSeconds() - 2);
+      await plantRows(table, ['soon'], nowSeconds() + 120);
+      expect(await store.deleteExpired()).toBe(false);
+      expect(await listKeys(store, '')).toEqual(['for ever', 'short', 'soon']);
+      expect(await rowsIn(table)).toBe(3);
+    });
+
+    it('removes an expired reservation after the margin', async () => {
+      const table = createTableName();
+      const store = open({ table });
+      const backend = new CasBackend({ store });
+      for (const [key, ttlMs] of [
+        ['short', 1],
+        ['long', 3_600_000],
+      ] as const)
+        await backend.updateReservation({ type: 'reserve', key, id: 'id', reservedBy: 'ann', ttlMs });
+      await admin.query(`UPDATE ${table} SET expires_at = expires_at - 600`);
+      await store.deleteExpired();
+      expect(await listKeys(store, '')).toEqual(['long']);
+    });
+
+    it('removes up to 1,000 rows with three statements, and reports whether more may remain', async () => {
+      const table = createTableName();
+      const store = open({ table });
+      await store.read('key');
+      await plantRows(table, createKeys(1_200), 1);
+      const statements = spyOnStatements();
+      expect([await store.deleteExpired(), await rowsIn(table)]).toEqual([true, 200]);
+      expect([await store.deleteExpired(), await rowsIn(table)]).toEqual([false, 0]);
+      expect(statements).toHaveBeenCalledTimes(6);
+    });
+
+    it('raises the version floor before it removes a row, so that the versions of its key still increase', async () => {
+      const table = createTableName();
+      const store = open({ table });
+      // The row looks as if it was written an hour from now.
+      const version = (await getWrittenVersion(store.write('key', A, null))) + 3_600_000_000n;
+      await admin.query(`UPDATE ${table} SET version = ${version}, expires_at = 1 WHERE lock_key = 'key'`);
+      await admin.query(`START TRANSACTION; SELECT * FROM ${table} WHERE lock_key = '' FOR UPDATE`);
+      const error = await captureError(store.deleteExpired());
+      await admin.query('COMMIT');
+      expect([error.message, await rowsIn(table)]).toEqual([expect.stringMatching(/lock wait timeout/i), 1]);
+      await store.deleteExpired();
+      expect(await getWrittenVersion(store.write('key', A, null))).toBeGreaterThan(version);
+    });
+
+    it('keeps a row that is written after it was found', async () => {
+      const table = createTableName();
+      const [store, other] = [open({ table }), open({ table })];
+      await store.read('key');
+      await plantRows(table, ['renewed', 'expired'], 1);
+      await admin.query(`UPDATE ${table} SET version = 100 WHERE lock_key = 'expired'`);
+      const { run } = MysqlPool.prototype;
+      spyOnStatements().mockImplementationOnce(async function (this: MysqlPool, statement) {
+        const rows = await run.call(this, statement);
+        await getWrittenVersion(other.write('renewed', B, 5n, false, 1));
+        return rows;
+      });
+      await store.deleteExpired();
+      expect(await listKeys(store, '')).toEqual(['renewed']);
+    });
+
+    it('does not read the rows that have not expired', async () => {
+      const table = createTableName();
+      const store = open({ table });
+      await store.read('key');
+      await plantRows(table, createKeys(2_000, 'live'), nowSeconds() + 3_600);
+      await plantRows(table, createKeys(2_000, 'for ever'), null);
+      // Reading the counter also counts as reading rows.
+      const start = await readCounter('Handler_read%');
+      const overhead = (await readCounter('Handler_read%')) - start;
+      for (const count of [0, 10, 200]) {
+        if (count > 0) await plantRows(table, createKeys(count), 1);
+        const reads = await readCounter('Handler_read%');
+        await store.deleteExpired();
+        expect((await readCounter('Handler_read%')) - reads - overhead).toBeLessThan(100 + 6 * count);
+        expect(await rowsIn(table)).toBe(4_000);
+      }
+    });
+
+    it('causes no deadlock with the writes of other processes', async () => {
+      const table = createTableName();
+      const stores = Array.from({ length: 3 }, () => open({ table }));
+      for (const store of stores) await store.read('key');
+      const statements = spyOnStatements();
+      await Promise.all(
+        stores.map(async (store, index) => {
+          const keys = createKeys(10, `process ${index}`);
+          for (let turn = 0; turn < 20; turn += 1) {
+            const versions = await insertAll(store, keys);
+            const cleanup = store.deleteExpired();
+            await writeAll(
+              store,
+              keys.map((key, position) => createWrite(key, null, versions[position]!)),
+            );
+            await cleanup;
+          }
+        }),
+      );
+      const errors = await Promise.all(
+        statements.mock.results.map(({ value }) => captureError(value as Promise<unknown>)),
+      );
+      expect(errors.filter(({ message }) => /deadlock/i.test(message))).toEqual([]);
+    });
+  });
+
   describe('the table', () => {
     it('is empty after more locks than one statement removes, also of a process that has crashed', async () => {
       const table = createTableName();
       await admin.query(mysqlTableSql(table));
-      await admin.query(`INSERT INTO ${table} (lock_key, version) VALUES ('deleted by a process that crashed', 5)`);
+      await admin.query(`INSERT INTO ${table} (lock_key, version, expires_at) VALUES ('left by a crash', 5, 0)`);
       const store = open({ table });
       const locks = new LockManager({ backend: new CasBackend({ store }), leaseMs: 60_000, waitMs: 120_000 });
       for (let round = 0; round < 3; round += 1) {
@@ -263,23 +448,17 @@ describe.each([
       const table = createTableName();
       const store = open({ table });
       await store.write('key', null, await getWrittenVersion(store.write('key', A, null)));
-      await admin.query(`INSERT INTO ${table} (lock_key, version) VALUES ?`, [
-        createKeys(3_000).map((key) => [key, 5]),
-      ]);
+      await plantRows(table, createKeys(3_000), 0);
       const statements = spyOnStatements();
       await store.close();
       expect(statements.mock.calls.length).toBeLessThanOrEqual(3);
     });
 
-    it('is cleaned up once after a deletion, and then gets no more statements', async () => {
-      const table = createTableName();
-      const store = open({ table });
+    it('gets no statement on close if the rows of the deleted keys are already removed', async () => {
+      const store = open({ table: createTableName() });
       await store.write('key', null, await getWrittenVersion(store.write('key', A, null)));
-      await until('the row is removed', async () => (await rowsIn(table)) === 0);
-      await cleanUp(store);
+      await store.deleteExpired();
       const statements = spyOnStatements();
-      // A cleanup that repeats itself would run again after five seconds.
-      await sleep(5_500);
       await store.close();
       expect(statements).not.toHaveBeenCalled();
     });
@@ -295,6 +474,8 @@ describe.each([
       ['mediumblob', 'blob', 'value is not a nullable mediumblob'],
       ['mediumblob', 'mediumblob NOT NULL', 'value is not a nullable mediumblob'],
       ['bigint', 'int', 'version is not a bigint'],
+      ['expires_at bigint', 'expires_at int', 'expires_at is not a nullable bigint'],
+      ['expires_at bigint', 'expires_at bigint DEFAULT 0', 'expires_at is not a nullable bigint without a default'],
       [' ON UPDATE CURRENT_TIMESTAMP(6)', '', 'written_at is not a timestamp(6)'],
       [/\(6\)/g, '', 'written_at is not a timestamp(6)'],
     ])('is refused if %s is replaced with "%s", even while the store is in use', async (right, wrong, problem) => {
@@ -306,6 +487,12 @@ describe.each([
       await admin.query(`DROP TABLE ${table}; ${wrong.includes('MyISAM') ? sql.replace('1024', '1000') : sql}`);
       await expectAdvice(open({ table }).read('key'), problem);
       await expectAdvice(store.write('key', A, null), 'create it with the SQL of mysqlTableSql()');
+    });
+
+    it('is refused if it has no column expires_at', async () => {
+      const table = createTableName();
+      await admin.query(`${mysqlTableSql(table)} ALTER TABLE ${table} DROP expires_at`);
+      await expectAdvice(open({ table }).read('key'), 'expires_at is not a nullable bigint');
     });
 
     it('can be created by a migration, and then needs only the rights to read and write', async () => {
@@ -357,25 +544,19 @@ describe.each([
       expect(setKeepAlive.mock.calls).toEqual([[true, 10_000]]);
     });
 
-    it.each([
-      ['of the store', () => ({})],
-      ['of the application', () => ({ pool: newPool() })],
-    ])(
-      '%s wait for the locks of other transactions for a second, and have no effect after that',
-      async (_whose, on) => {
-        const table = createTableName();
-        const store = open({ table, ...on() });
-        const first = await getWrittenVersion(store.write('held', A, null));
-        const other = await createConnection(server.url);
-        await other.query('START TRANSACTION');
-        await other.query(`SELECT * FROM ${table} WHERE lock_key = 'held' FOR UPDATE`);
-        const error = await captureError(store.write('held', B, first));
-        expect(error.message).toMatch(/lock wait timeout/i);
-        await other.query('COMMIT');
-        await other.end();
-        expect(await store.read('held')).toEqual({ version: first, value: A, ageMs });
-      },
-    );
+    it('wait for the locks of other transactions for a second, and have no effect after that', async () => {
+      const table = createTableName();
+      const store = open({ table });
+      const first = await getWrittenVersion(store.write('held', A, null));
+      const other = await createConnection(server.url);
+      await other.query('START TRANSACTION');
+      await other.query(`SELECT * FROM ${table} WHERE lock_key = 'held' FOR UPDATE`);
+      const error = await captureError(store.write('held', B, first));
+      expect(error.message).toMatch(/lock wait timeout/i);
+      await other.query('COMMIT');
+      await other.end();
+      expect(await store.read('held')).toEqual({ version: first, value: A, ageMs, writtenAt: expect.any(Number) });
+    });
 
     it('work again after the table was emptied', async () => {
       const table = createTableName();
@@ -415,9 +596,7 @@ describe.each([
       const store = open({ table });
       await store.write('key', A, null);
       const url = getLoginUrl('reader');
-      await admin.query(
-        `CREATE USER reader@'127.0.0.1' IDENTIFIED BY 'swordfish'; GRANT ALL ON test.* TO reader@'127.0.0.1'`,
-      );
+      await createUser('reader');
       await admin.query('SET GLOBAL read_only = 1');
       try {
         const error = await captureError(open({ url, table, createTable: false }).write('other', A, null));
@@ -428,120 +607,107 @@ describe.each([
       }
     });
 
-    it('are given by a url or by a pool', () => {
-      for (const wrong of [{}, { url: 'user:swordfish@host' }, { url: server.url, pool: newPool() }]) {
-        expect(() => new MysqlStore(wrong)).toThrow(/^(?!.*swordfish)MysqlBackend: /);
-      }
-    });
-  });
-
-  describe('a pool of mysql2', () => {
     it.each([
-      ['mysql2', () => newPool({ connectionLimit: 2 })],
-      [
-        'mysql2/promise',
-        () => {
-          const pool = createPool({ uri: server.url, connectionLimit: 2 });
-          afterTest(() => pool.end());
-          return pool;
-        },
-      ],
-    ])('is left open and unchanged when the store is closed, from %s', async (_module, create) => {
-      const pool = create();
-      const core = 'pool' in pool ? pool.pool : pool;
-      const settings = async (): Promise<unknown> => {
-        const names = "'autocommit', 'sql_mode', 'tx_isolation', 'transaction_isolation'";
-        const sql = `SHOW SESSION VARIABLES WHERE variable_name IN (${names}) OR variable_name LIKE '%timeout'`;
-        const both = await Promise.all([core.promise().query(sql), core.promise().query(sql)]);
-        return both.map(([rows]) => rows);
-      };
-      const listeners = (): number[] => ['acquire', 'connection', 'release'].map((event) => core.listenerCount(event));
-      const before = { settings: await settings(), listeners: listeners() };
-      const stores = Array.from({ length: 3 }, () => open({ pool, table: 'shared' }));
-      const locks = new LockManager({ backend: new CasBackend({ store: stores[0]! }), waitMs: 20_000 });
-      let sum = 0;
-      await Promise.all(
-        Array.from({ length: 50 }, () => locks.run('key', { mode: { limit: 2 } }, () => void (sum += 1))),
-      );
-      expect(sum).toBe(50);
-      await locks.close();
-      for (const store of stores) await store.close();
-      expect({ settings: await settings(), listeners: listeners() }).toEqual(before);
-    });
+      [undefined, 3],
+      [2, 1],
+    ])(
+      'leave one of maxConnections = %s for killing statements, and end without a warning',
+      async (maxConnections, count) => {
+        await waitForSessionsToEnd();
+        const [opened, aborted] = [await readCounter('Connections'), await readCounter('Aborted_c%')];
+        const store = open({ table: createTableName(), maxConnections });
+        await store.write('first', A, null);
+        await Promise.all(createKeys(100).map((key) => store.write(key, A, null)));
+        await store.close();
+        await waitForSessionsToEnd();
+        expect((await readCounter('Connections')) - opened).toBe(count);
+        expect(await readCounter('Aborted_c%')).toBe(aborted);
+      },
+    );
 
-    it('loses no write and reads no old value if a connection was returned to it in the middle of a transaction', async () => {
-      const table = createTableName();
-      const pool = newPool({ connectionLimit: 1 });
-      const store = open({ pool, table });
-      const others = open({ table });
-      const forget = async (): Promise<void> => {
-        const forgetful = await pool.promise().getConnection();
-        await forgetful.query('START TRANSACTION WITH CONSISTENT SNAPSHOT');
-        forgetful.release();
-      };
-      await store.read('key');
-      await forget();
-      const written = await store.write('key', A, null);
-      expect(await others.read('key')).toMatchObject({ value: A });
-      await forget();
-      await others.write('key', B, written.ok ? written.version : null);
-      expect(await store.read('key')).toMatchObject({ value: B });
-    });
-
-    it('causes an error after commandTimeoutMs if it has no free connection, and works again when it has one', async () => {
-      const pool = newPool({ connectionLimit: 1 });
-      const store = open({ pool, table: createTableName(), commandTimeoutMs: 1_000 });
-      const busy = await pool.promise().getConnection();
-      const errors = await Promise.all([captureError(store.read('key')), captureError(store.write('key', A, null))]);
-      for (const error of errors) {
-        expect(error).toBeInstanceOf(NotSentError);
-        expect(error.message).toContain('the pool provided no free or new connection');
-      }
-      // The connection comes too late for the two calls, and goes on to the application.
-      const next = pool.promise().query('SELECT SLEEP(0.2) AS slept');
-      busy.release();
-      expect((await next)[0]).toEqual([{ slept: 0 }]);
-      // This call creates the table, which may take longer than the short timeout of the store.
-      expect(await until('the store works again', () => store.read('key'))).toBeNull();
-    });
-
-    it('costs one call if all its connections die in silence, whoever has used them', async () => {
+    it('cost one call if they all die in silence', async () => {
       const proxy = await startProxy(server.port);
-      const pool = newPool({ uri: server.url.replace(String(server.port), String(proxy.port)) });
-      await Promise.all(Array.from({ length: 5 }, () => pool.promise().query('SELECT SLEEP(0.1)')));
-      const store = open({ pool, table: createTableName(), createTable: false, commandTimeoutMs: 1_000 });
+      const table = createTableName();
+      await admin.query(mysqlTableSql(table));
+      const store = open({ options: getOptions({ port: proxy.port }), table, commandTimeoutMs: 2_000 });
+      await until('the connections are open', () => Promise.all(createKeys(30).map((key) => store.read(key))));
       stallConnections(proxy);
       expect((await captureError(store.read('key'))).message).toContain('the server did not answer');
-      expect((await captureError(store.read('key'))).message).toContain('the table does not exist');
+      expect(await store.read('key')).toBeNull();
     });
 
-    it('may change results and count rows in other ways', async () => {
-      const typeCast = (): string => 'changed';
-      const flags = ['-FOUND_ROWS'];
-      const pool = newPool({ typeCast, rowsAsArray: true, nestTables: true, namedPlaceholders: true, flags });
-      const store = open({ pool, table: createTableName() });
-      const written = await store.write('key', A, null);
-      const current = { version: written.ok && written.version, value: A, ageMs };
+    it('do not keep the process alive if the first address of the host refuses them', async () => {
+      const addresses = ['127.0.0.2', '127.0.0.1'].map((address) => ({ address, family: 4 }));
+      const lookup: LookupFunction = (_host, _options, callback) => setImmediate(callback, null, addresses);
+      let socket!: Socket;
+      const stream = (): Socket => (socket = connect({ host: 'database', port: server.port, lookup }));
+      await open({ options: getOptions({ stream }), table: createTableName() }).read('key');
+      expect(Reflect.get(socket, '_handle').hasRef()).toBe(false);
+    });
+
+    if (name === 'MySQL') {
+      it.each([
+        ['with_key', 'allowPublicKeyRetrieval=true'],
+        ['with_tls', 'ssl={"rejectUnauthorized":false}'],
+      ])('cause advice that works if a password would be sent without TLS: %s', async (user, parameter) => {
+        await createUser(user);
+        const url = server.url.replace('root@', `${user}:swordfish@`);
+        const table = createTableName();
+        await expectAdvice(open({ url, table }).read('key'), 'Use TLS, or add allowPublicKeyRetrieval=true to the URL');
+        expect(await open({ url: `${url}?${parameter}`, table }).read('key')).toBeNull();
+      });
+    }
+  });
+
+  describe('the options of mysql2', () => {
+    it('may have functions for the password and the stream, which are called for each connection', async () => {
+      await createUser('token');
+      const password = jest.fn(async () => 'swordfish').mockRejectedValueOnce(new Error('no token'));
+      const stream = jest.fn(() => connect(server.port, '127.0.0.1'));
+      const options = getOptions({ port: 1, user: 'token', password, stream, allowPublicKeyRetrieval: true });
+      const store = open({ options, table: createTableName() });
+      expect(await captureError(store.read('key'))).toBeInstanceOf(NotSentError);
+      await Promise.all(createKeys(30).map((key) => store.read(key)));
+      await until('three connections are opened', () => stream.mock.calls.length === 3);
+      expect(password).toHaveBeenCalledTimes(4);
+    });
+
+    it('may change statements and results, and count rows in other ways', async () => {
+      const options = getOptions({
+        ...{ typeCast: () => 'changed', queryFormat: () => 'changed', namedPlaceholders: true },
+        ...{ rowsAsArray: true, nestTables: true, supportBigNumbers: true, bigNumberStrings: true },
+        flags: ['-FOUND_ROWS'],
+      });
+      const table = createTableName();
+      const store = open({ options, table });
+      const version = await getWrittenVersion(store.write('key', A, null));
+      const current = { version, value: A, ageMs, writtenAt: expect.any(Number) };
       expect(await store.read('key')).toEqual(current);
       expect(await store.write('key', B, null)).toEqual({ ok: false, current });
+      const [other] = await insertAll(store, ['a', 'b']);
+      await store.writeBatch([createWrite('key', null, version), createWrite('a', null, other!)]);
+      await store.close();
+      expect(await rowsIn(table)).toBe(1);
     });
 
-    it.each([
-      [
-        'commits nothing by itself',
-        'autocommit',
-        async (pool: mysql.Pool) => {
-          pool.on('connection', (connection) => connection.query('SET autocommit = 0'));
-        },
-      ],
-      ['was ended', 'End it after the application has closed its locks', (pool: mysql.Pool) => pool.promise().end()],
-    ])('causes a LockConfigError if it %s', async (_name, advice, spoil) => {
-      const pool = mysql.createPool(server.url);
-      const store = open({ pool, table: createTableName() });
-      await spoil(pool);
-      await expectAdvice(store.read('key'), advice);
-      await store.close();
-      await pool.promise().end();
+    it('cause one warning for an unknown parameter, and not one for each connection', async () => {
+      const warn = jest.spyOn(console, 'error').mockImplementation(() => undefined);
+      afterTest(() => warn.mockRestore());
+      await open({ url: `${server.url}?connection_limit=5`, table: createTableName() }).read('key');
+      expect(warn).toHaveBeenCalledTimes(1);
+    });
+
+    it('are refused at once if they are invalid, missing, or set together with a url', () => {
+      for (const wrong of [
+        {},
+        { url: 'user:swordfish@host' },
+        { url: server.url, options: getOptions() },
+        { options: { uri: 'mysql://user:swordfish@host:port/shop' } },
+        { options: { uri: 'mysql://user:swordfish@host/shop?ssl=true' } },
+        { options: getOptions({ password: 'swordfish', charset: 'unknown' }) },
+      ]) {
+        expect(() => new MysqlStore(wrong)).toThrow(/^(?!.*swordfish)MysqlBackend: /);
+      }
     });
   });
 

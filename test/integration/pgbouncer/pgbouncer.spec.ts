@@ -9,7 +9,7 @@ import { startPgbouncer } from '../../support/pgbouncer.js';
 import { openStore, server } from '../../support/postgres-setup.js';
 import { A, afterTest, createTableName, closeAfterTest } from '../../support/store-setup.js';
 
-describe('a connection of PostgreSQL that belongs to the store', () => {
+describe('a connection of PostgreSQL', () => {
   it('is left as it is if it belongs to a pooler', async () => {
     const pooler = await startPgbouncer(server, 3);
     afterTest(() => pooler.stop());

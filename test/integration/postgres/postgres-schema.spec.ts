@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from '@jest/globals';
 import { postgresTableSql } from '../../../lib/backends/postgres/index.js';
 import type { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
-import { createPool, openStore, server } from '../../support/postgres-setup.js';
+import { createOptions, openStore, server } from '../../support/postgres-setup.js';
 import { A, B, createTableName, expectAdvice, getWrittenVersion } from '../../support/store-setup.js';
 import { createWrite, getVersion, writeAll } from '../../support/suites/store-contract.js';
 
@@ -31,7 +31,7 @@ describe('the versions of a running store keep rising', () => {
   ])('after %s, with createTable: %s', async (sql, createTable) => {
     const table = createTableName();
     await server.admin.query(postgresTableSql(table));
-    const stores = [openStore({ table, createTable, url: server.url }), openStore({ table, createTable })];
+    const stores = [openStore({ table, createTable }), openStore({ table, createTable })];
     let last = 0n;
     for (let round = 0; round < 3; round += 1) {
       const versions = (await Promise.all(stores.map((store, index) => useKey(store, `key ${index}`)))).flat();
@@ -72,7 +72,7 @@ describe('the versions of a running store keep rising', () => {
     const grant =
       'GRANT SELECT, INSERT, UPDATE, DELETE ON locks TO restricted; GRANT USAGE ON locks_version TO restricted';
     await runOn(table, grant);
-    const store = openStore({ table, createTable: false, pool: createPool({ user: 'restricted' }) });
+    const store = openStore({ table, createTable: false, options: createOptions({ user: 'restricted' }) });
     const [, before] = await useKey(store);
     await runOn(table, 'DROP SEQUENCE locks_version');
     await expectAdvice(store.write('key', A, null), 'postgresTableSql()');
@@ -105,6 +105,7 @@ describe('a new and a running store refuse to write', () => {
     ['ALTER TABLE locks RENAME TO locks_old; CREATE TABLE locks (LIKE locks_old)', 'the table'],
     ['ALTER TABLE locks ALTER version TYPE double precision', 'version bigint'],
     ['ALTER TABLE locks ALTER written_at TYPE timestamp(3)', 'written_at timestamptz'],
+    ['ALTER TABLE locks ALTER expires_at TYPE timestamp(3)', 'expires_at timestamptz'],
   ])('after %s', async (sql, advice) => {
     const table = createTableName();
     const running = openStore({ table });
@@ -142,6 +143,6 @@ describe('default grants', () => {
       AND (has_table_privilege(oid, '${table}', 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE')
         OR has_sequence_privilege(oid, '${table}_version', 'SELECT, UPDATE, USAGE'))`);
     expect(rows).toEqual([{ rolname: 'app' }]);
-    await useKey(openStore({ table, pool: createPool({ user: 'app' }) }));
+    await useKey(openStore({ table, options: createOptions({ user: 'app' }) }));
   });
 });

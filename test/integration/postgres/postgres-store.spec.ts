@@ -1,27 +1,27 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { describe, expect, it } from '@jest/globals';
-import type pg from 'pg';
+import { describe, expect, it, jest } from '@jest/globals';
+import pg from 'pg';
 import { CasBackend, type WriteResult } from '../../../lib/backends/index.js';
 import { postgresTableSql } from '../../../lib/backends/postgres/index.js';
 import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js';
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { until } from '../../support/until.js';
-import { testReservationSweep } from '../../support/suites/reservation-sweep.js';
 import { createWrite, getVersion, testValues, writeAll } from '../../support/suites/store-contract.js';
 import {
   countBlocked,
   inOpenTransaction,
   openStore,
-  createPool,
+  createOptions,
   server,
   stopTimers,
   waitForBlocked,
 } from '../../support/postgres-setup.js';
 import {
   A,
+  afterTest,
   ageMs,
   B,
   expectAdvice,
@@ -48,29 +48,37 @@ describe('a value in PostgreSQL', () => {
     const table = createTableName();
     return [openStore({ table }), openStore({ table })];
   });
-  testReservationSweep(() => openStore({ table: createTableName() }));
 
   it('is returned in its latest version if the write had to wait for another transaction', async () => {
     const table = createTableName();
-    const store = openStore({ table, url: server.url });
+    // A third of the connections for statements may wait.
+    const store = openStore({ table, maxConnections: 10 });
     const first = await getWrittenVersion(store.write('there', A, null));
     const other = await inOpenTransaction(`UPDATE ${table} SET value = 'b', version = 100`);
     await other.query(`INSERT INTO ${table} VALUES ('new', 'b', 200)`);
     const writes = [store.write('there', A, first), store.write('there', null, first), store.write('new', A, null)];
     await until('all writes wait with the long timeout', async () => (await countLongWaits()) === 3);
     await other.query('COMMIT');
-    const current = (version: bigint) => ({ ok: false, current: { version, value: B, ageMs } });
+    const current = (version: bigint) => ({
+      ok: false,
+      current: { version, value: B, ageMs, writtenAt: expect.any(Number) },
+    });
     expect(await Promise.all(writes)).toEqual([current(100n), current(100n), current(200n)]);
   });
 
-  it('is read correctly with any type parsers of the pool and any bytea_output', async () => {
+  it('is read correctly with any type parsers in the options and any bytea_output', async () => {
     const types = { getTypeParser: () => () => 'something else' } as unknown as pg.CustomTypesConfig;
     await server.admin.query(`ALTER DATABASE postgres SET bytea_output = 'escape'`);
     try {
-      for (const config of [{ types }, { binary: true }] as pg.PoolConfig[]) {
-        const store = openStore({ pool: createPool(config), table: createTableName() });
+      for (const config of [{ types }, { binary: true }] as pg.ClientConfig[]) {
+        const store = openStore({ options: createOptions(config), table: createTableName() });
         const version = await getWrittenVersion(store.write('key', Buffer.from([0, 255, 92]), null));
-        expect(await store.read('key')).toEqual({ version, value: Buffer.from([0, 255, 92]), ageMs });
+        expect(await store.read('key')).toEqual({
+          version,
+          value: Buffer.from([0, 255, 92]),
+          ageMs,
+          writtenAt: expect.any(Number),
+        });
       }
     } finally {
       await server.admin.query('ALTER DATABASE postgres RESET bytea_output');
@@ -82,7 +90,7 @@ describe('a value in PostgreSQL', () => {
     async (isolation) => {
       await server.admin.query(`ALTER DATABASE postgres SET default_transaction_isolation = '${isolation}'`);
       try {
-        const stores = Array.from({ length: 4 }, () => openStore({ pool: createPool({ max: 2 }) }));
+        const stores = Array.from({ length: 4 }, () => openStore({ maxConnections: 3 }));
         const key = `swaps under ${isolation}`;
         let added = 0;
         const add = async (store: PostgresStore): Promise<void> => {
@@ -107,21 +115,20 @@ describe('a batch of writes', () => {
   const keys = Array.from({ length: 10 }, (_, index) => `key ${index}`);
 
   it('is one round trip, and one more for all its conflicts', async () => {
-    const pool = createPool();
-    const store = openStore({ pool, table: createTableName() });
+    const store = openStore({ table: createTableName() });
     await store.write('other', A, null);
-    let roundTrips = 0;
-    pool.on('acquire', () => (roundTrips += 1));
+    const query = jest.spyOn(pg.Client.prototype, 'query');
+    afterTest(() => query.mockRestore());
     const inserted = await store.writeBatch(keys.map((key) => createWrite(key, A, null)));
     const updated = await store.writeBatch(
       keys.map((key, index) => createWrite(key, B, getVersion(inserted[index]), true)),
     );
-    expect(roundTrips).toBe(2);
+    expect(query).toHaveBeenCalledTimes(2);
     const conflicts = await store.writeBatch(keys.map((key) => createWrite(key, A, null)));
     expect(conflicts).toMatchObject(keys.map(() => ({ ok: false, current: { value: B } })));
-    expect(roundTrips).toBe(4);
+    expect(query).toHaveBeenCalledTimes(4);
     await store.writeBatch(keys.map((key, index) => createWrite(key, null, getVersion(updated[index]))));
-    expect(roundTrips).toBe(5);
+    expect(query).toHaveBeenCalledTimes(5);
     expect(await listKeys(store, 'key')).toEqual([]);
   });
 
@@ -196,7 +203,7 @@ describe('a batch of writes', () => {
 describe('rows that someone has locked by hand', () => {
   it('occupy at most a third of the connections, so that other locks are still renewed', async () => {
     const table = createTableName();
-    const store = openStore({ table, url: server.url, commandTimeoutMs: 600_000 });
+    const store = openStore({ table, maxConnections: 10, commandTimeoutMs: 600_000 });
     const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
     const versions = (
       await writeAll(
@@ -219,12 +226,12 @@ describe('rows that someone has locked by hand', () => {
   });
 });
 
-describe('a connection of PostgreSQL that belongs to the store', () => {
+describe('a connection of PostgreSQL', () => {
   it('finds keys by the index, also if the table was empty when its statements were planned', async () => {
     const table = createTableName();
     await server.admin.query(`${postgresTableSql(table)}; ALTER TABLE ${table} SET (autovacuum_enabled = off)`);
     await server.admin.query(`VACUUM ${table}`);
-    const store = openStore({ url: server.url, table, listen: false });
+    const store = openStore({ table, listen: false });
     const use = async (): Promise<void> => {
       const written = await store.write('key', A, null, false);
       if (written.ok) await store.write('key', null, written.version, false);
@@ -250,8 +257,8 @@ describe('a connection of PostgreSQL that belongs to the store', () => {
       const found = await server.admin.query(counts, [table]);
       return found.rowCount === 1 && found;
     });
-    // One scan has built the index. It was on another connection, which may not have reported it yet.
-    expect(rows[0].scans).toBeLessThanOrEqual(1);
+    // Two scans have built the indexes. They were on another connection, which may not have reported them yet.
+    expect(rows[0].scans).toBeLessThanOrEqual(2);
   });
 });
 
@@ -365,7 +372,7 @@ describe('an insertion that has to wait for another transaction for longer than 
 describe('the table', () => {
   it('is created once if many stores need it at the same time', async () => {
     const table = createTableName();
-    const stores = Array.from({ length: 12 }, () => openStore({ table, pool: createPool({ max: 2 }) }));
+    const stores = Array.from({ length: 12 }, () => openStore({ table, maxConnections: 3 }));
     const written = await Promise.all(stores.map((store) => store.write('key', A, null)));
     expect(written.filter(({ ok }) => ok)).toHaveLength(1);
   });
@@ -378,25 +385,69 @@ describe('the table', () => {
     await server.admin.query(postgresTableSql(table));
     const written = await store.write('key', A, null);
     await server.admin.query(postgresTableSql(table));
-    expect(await store.read('key')).toEqual({ version: written.ok && written.version, value: A, ageMs });
+    expect(await store.read('key')).toEqual({
+      version: written.ok && written.version,
+      value: A,
+      ageMs,
+      writtenAt: expect.any(Number),
+    });
   });
 
-  it('is in the schema public if no schema is given, whatever the search_path of the connection', async () => {
-    await server.admin.query('CREATE SCHEMA elsewhere');
+  it('is in the schema public if no schema is given, whatever the search_path of the role', async () => {
+    await server.admin.query(`CREATE SCHEMA elsewhere; CREATE ROLE stranger LOGIN SUPERUSER;
+      ALTER ROLE stranger SET search_path = elsewhere`);
     const table = createTableName();
-    const elsewhere = { pool: createPool({ options: '-c search_path=elsewhere' }), table };
-    const written = await openStore(elsewhere).write('key', A, null);
-    expect(await openStore({ table }).read('key')).toEqual({ version: written.ok && written.version, value: A, ageMs });
+    const written = await openStore({ options: createOptions({ user: 'stranger' }), table }).write('key', A, null);
+    expect(await openStore({ table }).read('key')).toEqual({
+      version: written.ok && written.version,
+      value: A,
+      ageMs,
+      writtenAt: expect.any(Number),
+    });
     expect(await openStore({ table: `public.${table}` }).write('key', B, null)).toMatchObject({ ok: false });
     const { rows } = await server.admin.query('SELECT schemaname FROM pg_tables WHERE tablename = $1', [table]);
     expect(rows).toEqual([{ schemaname: 'public' }]);
+  });
+
+  it.each(['schema', 'currentSchema'])('is in the schema that the URL names with %s', async (parameter) => {
+    await server.admin.query('CREATE SCHEMA IF NOT EXISTS staging');
+    const [table, url] = [createTableName(), `${server.url}?${parameter}=staging`];
+    await getWrittenVersion(openStore({ url, table }).write('key', A, null));
+    expect(await openStore({ table }).read('key')).toBeNull();
+    for (const same of [
+      { table: `staging.${table}` },
+      { url, table: `staging.${table}` },
+      { options: { connectionString: url }, table },
+    ]) {
+      expect(await openStore(same).read('key')).toMatchObject({ value: A });
+    }
+  });
+
+  it('cannot be in another schema than the one that the URL names', () => {
+    const open = (): unknown => openStore({ url: `${server.url}?schema=staging`, table: 'production.locks' });
+    expect(open).toThrow(LockConfigError);
+    expect(open).toThrow('different schemas (staging, production)');
+    expect(() => openStore({ url: `${server.url}?schema=public`, table: 'production.locks' })).not.toThrow();
+    expect(() => openStore({ url: `${server.url}?schema=a,b` })).toThrow('the schema in the URL must have');
+  });
+
+  it('needs a schema if the connection has a search_path that does not begin with public', () => {
+    for (const source of [
+      { url: `${server.url}?search_path=staging` },
+      { url: `${server.url}?options=-c%20search_path%3Dstaging,public` },
+      { options: createOptions({ options: '--search-path=staging' }) },
+    ]) {
+      expect(() => openStore(source)).toThrow("Name its schema in the option table, as in 'public.nestjs_locks'");
+      expect(() => openStore({ ...source, table: 'staging.locks' })).not.toThrow();
+    }
+    expect(() => openStore({ url: `${server.url}?options=-csearch_path=public,extensions` })).not.toThrow();
   });
 
   it('can be used by a role with no more rights than the page demands', async () => {
     const [table, role] = [createTableName(), 'may little'];
     await openStore({ table }).read('key');
     await server.admin.query(`CREATE ROLE "${role}" LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`);
-    const store = openStore({ table, pool: createPool({ user: role }) });
+    const store = openStore({ table, options: createOptions({ user: role }) });
     await expectAdvice(store.write('key', A, null), 'grant the privileges listed in docs/backends/postgres.md');
     await server.admin.query(`
       GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO "${role}";
@@ -404,7 +455,7 @@ describe('the table', () => {
     const written = await store.write('key', A, null);
     expect(written.ok && (await store.write('key', B, written.version))).toMatchObject({ ok: true });
     await expectAdvice(
-      openStore({ table: createTableName(), pool: createPool({ user: role }) }).read('key'),
+      openStore({ table: createTableName(), options: createOptions({ user: role }) }).read('key'),
       'Create the table in a migration',
     );
   });

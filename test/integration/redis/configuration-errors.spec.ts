@@ -70,6 +70,28 @@ describe.each(Object.entries(CLIENTS))('the Redis backend with %s', (_name, conn
     });
   }
 
+  it('reports a server that refuses undeclared keys in scripts, when it connects and in a call', async (redis) => {
+    // The user may access only the keys that the scripts declare, and the proxy words each denial as Dragonfly does.
+    const keys = ['queue:*', 'check', '[^ecq]*'].map((name) => `~*}:${name}`);
+    await redis.admin.call('ACL', 'SETUSER', 'app', 'on', '>secret', '&*', '+@all', ...keys);
+    const url = await listen(redis, (client) => {
+      const server = connect(redis.server.port, '127.0.0.1').on('error', () => undefined);
+      client.pipe(server);
+      server.on('data', (data) => client.write(replaceDenials(data.toString('latin1')), 'latin1'));
+      client.on('close', () => server.destroy());
+    });
+    const locks = redis.manager({ via: connectTo(url.replace('//', '//app:secret@')) });
+    const remedy = '--default_lua_flags=allow-undeclared-keys';
+    await expectConfigError(locks.backend.verify!(), remedy);
+    expect(locks.backend.warnings).toContainEqual(expect.stringContaining(remedy));
+    const target = { key: 'a', owner: 'alice' };
+    await locks.reserve(target.key, { owner: target.owner, ttlMs: 600_000, backendTimeoutMs: 600_000 });
+    await expectConfigError(
+      locks.runWithReservation(target, { backendTimeoutMs: 600_000 }, () => undefined),
+      remedy,
+    );
+  });
+
   it('reports a server that is not Redis', async (redis) => {
     const url = await listen(redis, (client) => client.once('data', () => client.end('HTTP/1.1 400 Bad\r\n\r\n')));
     await expectConfigError(redis.manager({ via: connectTo(url) }).acquire('a'), 'the server is not Redis');
@@ -101,6 +123,12 @@ describe('the Redis backend with a mock of ioredis', () => {
 async function expectConfigError(acquiring: Promise<unknown>, text: string): Promise<void> {
   await expect(acquiring).rejects.toThrow(text);
   await expect(acquiring).rejects.toBeInstanceOf(LockConfigError);
+}
+
+/** Replaces the denials of an ACL in the replies of scripts with the error of Dragonfly for an undeclared key. */
+function replaceDenials(replies: string): string {
+  const error = 'ERR script tried accessing undeclared key, key: lock:{0}:evicted:id';
+  return replies.replace(/\$\d+\r\n.*(ACL failure|The user executing).*\r\n/g, `$$${error.length}\r\n${error}\r\n`);
 }
 
 /** Starts a TCP server, and returns its URL. */

@@ -214,7 +214,10 @@ describeWithSqlite(import.meta.filename, 'SqliteBackend', () => {
       const version = await getWrittenVersion(store.write('key', A, null));
       for (const end of ['', '-wal', '-shm']) rmSync(file + end);
       const other = await getWrittenVersion(open(file).write('key', B, null));
-      expect(await store.write('key', A, version)).toEqual({ ok: false, current: { version: other, value: B, ageMs } });
+      expect(await store.write('key', A, version)).toEqual({
+        ok: false,
+        current: { version: other, value: B, ageMs, writtenAt: expect.any(Number) },
+      });
     });
 
     it('can be opened by many stores at once', async () => {

@@ -18,6 +18,8 @@ export interface RawStore {
 /** Stands for the version of the write that has stored the queue. */
 const THIS_VERSION = 9_007_199_254_740_991;
 const ZERO_AGE = '          0';
+/** Stands for the time at which a reservation was created or extended, until a process has read it from the store. */
+const UNKNOWN_TIME = ' '.repeat(13);
 /** Marks a waiter that needs a new sequence number when it gets the lock. */
 const NEEDS_RENUMBERING = 1;
 
@@ -66,7 +68,7 @@ export function testCasFormats(raw: RawStore): void {
 
   it('writes a reservation', async () => {
     const result = await openLocks(raw.openBackend()).reserve('seat:1', { ...PATIENT, owner: 'alice', ttlMs: 500_000 });
-    const reservation = ['alice', 0, result.reserved && result.reservation.expiresAt.getTime()];
+    const reservation = ['alice', 0, result.reserved && result.reservation.expiresAt.getTime(), UNKNOWN_TIME];
     expect(await readQueue('seat:1')).toEqual([
       [id, 1, 500_000, number, THIS_VERSION, 0, THIS_VERSION, ZERO_AGE, OWN_OWNER, reservation],
     ]);
@@ -74,20 +76,42 @@ export function testCasFormats(raw: RawStore): void {
 
   it('extends a stored reservation by its owner and by its handle', async () => {
     const expiresAt = Date.now() + 500_000;
-    const entry = ['other', 1, 500_000, Date.now(), 7, 0, THIS_VERSION, ZERO_AGE, OTHER_OWNER, ['alice', 2, expiresAt]];
+    const entry = [
+      'other',
+      1,
+      500_000,
+      Date.now(),
+      7,
+      0,
+      THIS_VERSION,
+      ZERO_AGE,
+      OTHER_OWNER,
+      ['alice', 2, expiresAt, UNKNOWN_TIME],
+    ];
     await raw.plant('seat:7', JSON.stringify([entry]));
     await expectReservedForAlice(openLocks(raw.openBackend()), expiresAt);
   });
 
   it('marks a waiter for renumbering when a run starts under the reservation ahead of it', async () => {
     const reservation = ['alice', 0, Date.now() + 500_000];
-    const reserved = ['reserved', 1, 500_000, Date.now(), 7, 0, THIS_VERSION, ZERO_AGE, 0, reservation];
+    const reserved = [
+      'reserved',
+      1,
+      500_000,
+      Date.now(),
+      7,
+      0,
+      THIS_VERSION,
+      ZERO_AGE,
+      0,
+      [...reservation, UNKNOWN_TIME],
+    ];
     const waiter = ['waiter', 1, 600_000, Date.now(), 8, 0, THIS_VERSION, ZERO_AGE, 0];
     await raw.plant('seat:8', JSON.stringify([reserved, waiter]));
     const target = { key: 'seat:8', owner: 'alice' };
     expect(await openLocks(raw.openBackend()).runWithReservation(target, PATIENT, () => readQueue('seat:8'))).toEqual([
       [id, 1, number, number, THIS_VERSION, 0, THIS_VERSION, ZERO_AGE, OWN_OWNER],
-      ['reserved', 1, 500_000, number, 7, 0, number, age, 0, reservation],
+      ['reserved', 1, 500_000, number, 7, 0, number, age, 0, [...reservation, expect.stringMatching(/^[ \d]{13}$/)]],
       ['waiter', 1, 600_000, number, 8, 0, number, age, 0, NEEDS_RENUMBERING],
     ]);
   });

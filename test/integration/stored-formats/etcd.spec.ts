@@ -20,6 +20,8 @@ async function read(key: string): Promise<{ value: string; version: bigint } | u
 }
 
 async function plant(key: string, value: string): Promise<bigint> {
+  // A reservation lasts only for as long as its timer key exists.
+  if (key.startsWith('seat:')) await server.request('/v3/kv/put', { key: toBase64(`lock/\xff\xff${key}`) });
   const put = { key: toBase64(`lock/${key}`), value: toBase64(value) };
   return BigInt((await server.request<{ header: { revision: string } }>('/v3/kv/put', put)).header.revision);
 }

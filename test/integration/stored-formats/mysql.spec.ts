@@ -6,7 +6,7 @@ import { MysqlBackend } from 'nestjs-locked/mysql';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { testCasFormats } from './cas-formats.js';
 import { testFenceFormats } from './fence-formats.js';
-import { FUTURE_SEQUENCE, openLocks } from './version-1.js';
+import { FUTURE_SEQUENCE, openLocks, PATIENT } from './version-1.js';
 
 let server: MariaDbServer;
 let connection: Connection;
@@ -24,7 +24,8 @@ beforeAll(async () => {
   connection = await createConnection(server.url);
   await query(`CREATE TABLE nestjs_locks (lock_key varbinary(1024) NOT NULL PRIMARY KEY, value mediumblob,
     version bigint unsigned NOT NULL,
-    written_at timestamp(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6)) ENGINE=InnoDB`);
+    written_at timestamp(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6) ON UPDATE CURRENT_TIMESTAMP(6),
+    expires_at bigint, KEY expiry (expires_at)) ENGINE=InnoDB`);
 });
 afterAll(async () => {
   await connection?.end();
@@ -48,6 +49,18 @@ testCasFormats({
 });
 
 testFenceFormats('mysql', { query, describeTable });
+
+it('stores the expiry in seconds since 1970, and 0 in the row of a deleted key', async () => {
+  const readExpiry = async () => (await query("SELECT expires_at FROM nestjs_locks WHERE lock_key = 'expiry'"))[0];
+  const start = Date.now() / 1_000;
+  const lock = await openLocks(openBackend()).acquire('expiry', PATIENT);
+  const expiresAt = (await readExpiry())?.['expires_at'];
+  expect(expiresAt).toBeGreaterThanOrEqual(start + 2 * 600 + 300);
+  expect(expiresAt).toBeLessThan(start + 3_600);
+  await lock.release();
+  // On a slow machine, a sweep may already have removed the row.
+  expect([{ expires_at: 0 }, undefined]).toContainEqual(await readExpiry());
+});
 
 it('creates the table', async () => {
   await openLocks(openBackend('created')).run('a', () => undefined);

@@ -16,9 +16,9 @@ const openBackend = (table?: string) =>
 const describeTable = (table: string) =>
   query(
     `SELECT attname, format_type(atttypid, atttypmod), attnotnull, pg_get_expr(adbin, adrelid) AS default_value,
-      attnum = ANY (indkey) AS is_key FROM pg_attribute JOIN pg_index ON indrelid = attrelid
+      attnum = ANY (indkey) AS is_in_index, indisprimary FROM pg_attribute JOIN pg_index ON indrelid = attrelid
       LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
-      WHERE attrelid = $1::regclass AND attnum > 0 ORDER BY attnum`,
+      WHERE attrelid = $1::regclass AND attnum > 0 ORDER BY attnum, indisprimary`,
     [table],
   );
 
@@ -27,7 +27,8 @@ beforeAll(async () => {
   await query('CREATE SEQUENCE nestjs_locks_version AS bigint MAXVALUE 9007199254740991 CACHE 1');
   await query("SELECT setval('nestjs_locks_version', 1700000000000000)");
   await query(`CREATE TABLE nestjs_locks (key bytea PRIMARY KEY, value bytea NOT NULL, version bigint NOT NULL,
-    written_at timestamptz NOT NULL DEFAULT clock_timestamp())`);
+    written_at timestamptz NOT NULL DEFAULT clock_timestamp(), expires_at timestamptz)`);
+  await query('CREATE INDEX ON nestjs_locks (expires_at)');
 });
 afterAll(() => server?.stop());
 

@@ -1,4 +1,5 @@
-import { CasBackend, type CasStore, MemoryStore, type VersionedValue } from '../../../lib/backends/index.js';
+import { CasBackend, type CasStore, MemoryStore } from '../../../lib/backends/index.js';
+import { withTimers } from '../../support/with-timers.js';
 import { type SimulationContext } from '../world/simulation-context.js';
 import { type Network } from '../world/network.js';
 import { type Family, type Store } from './family.js';
@@ -77,14 +78,13 @@ export function createCasReservationsFamily(): Family {
 
 /** Returns the store with a special key. The clock that decides about its deletion is as fast as the drift allows. */
 function withExpiringKey(store: CasStore, { simulation }: SimulationContext, drift: number): CasStore {
-  const withoutAge = (current: VersionedValue | null): VersionedValue | null =>
-    current && { ...current, ageMs: undefined };
+  const timed = withTimers(store, () => simulation.time * (1 + drift));
   const special: CasStore = Object.create(store);
-  special.read = async (key) => (key === DELETED_KEY ? withoutAge(await store.read(key)) : store.read(key));
-  special.write = async (key, next, expected, notify, claimLifetimeMs) => {
-    const written = await store.write(key, next, expected, notify);
-    if (key !== DELETED_KEY) return written;
-    if (!written.ok) return { ok: false, current: withoutAge(written.current) };
+  special.read = (key) => (key === DELETED_KEY ? timed : store).read(key);
+  special.write = async (key, next, expected, notify, claimLifetimeMs, timer) => {
+    if (key !== DELETED_KEY) return store.write(key, next, expected, notify);
+    const written = await timed.write(key, next, expected, notify, claimLifetimeMs, timer);
+    if (!written.ok) return written;
     const { version } = written;
     const deadAt = simulation.time + claimLifetimeMs! / (1 + drift);
     if (next !== null) simulation.at(deadAt, () => void store.write(key, null, version));
@@ -96,8 +96,8 @@ function withExpiringKey(store: CasStore, { simulation }: SimulationContext, dri
 /** Returns the store with batches and with few connections, as on an SQL server. It leaves some writes out of a batch. */
 function withBatches(store: CasStore, { rng }: SimulationContext): CasStore {
   const writeBatch: CasStore['writeBatch'] = async (writes) => {
-    const results = writes.map(async ({ key, next, expected, notify, claimLifetimeMs }) =>
-      rng.chance(0.1) ? undefined : store.write(key, next, expected, notify, claimLifetimeMs),
+    const results = writes.map(async ({ key, next, expected, notify, claimLifetimeMs, timer }) =>
+      rng.chance(0.1) ? undefined : store.write(key, next, expected, notify, claimLifetimeMs, timer),
     );
     await Promise.allSettled(results);
     return Promise.all(results);

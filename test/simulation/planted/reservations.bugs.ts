@@ -51,6 +51,19 @@ export const reservationsBugs: readonly PlantedBug[] = [
       }),
   },
   {
+    name: 'compare-and-swap: an extension of a reservation keeps the time from which the reservation counts',
+    caughtBy: 'reservations',
+    family: createCasReservationsFamily(),
+    plant: () =>
+      replaceMethod(QueueDraft.prototype, 'renew', (renew) => {
+        return function (this: QueueDraft, id: string, leaseMs: number) {
+          const { heartbeatAt } = this.get(id)!;
+          renew.call(this as never, id as never, leaseMs as never);
+          this.replace({ ...this.get(id)!, heartbeatAt });
+        };
+      }),
+  },
+  {
     name: 'compare-and-swap: a waiter that is renumbered after a run does not mark the waiters behind it',
     caughtBy: 'token order',
     family: createCasReservationsFamily(),

@@ -1,28 +1,24 @@
 import { afterAll, beforeAll, describe, it } from '@jest/globals';
-import type pg from 'pg';
 import { PostgresBackend } from '../../../lib/backends/postgres/index.js';
 import { type ConformanceSelection, describeBackendConformance } from '../../../lib/testing/conformance/index.js';
 import { getConformanceProcessArgs } from '../conformance-process-args.js';
 import { type PostgresServer, startPostgres } from '../postgres-server.js';
 
-/** Runs the cases of a selection on PostgreSQL. The clients share one pool. */
-export function describePostgresConformance(selection: ConformanceSelection, { poolSize = 100 } = {}): void {
+/** Runs the cases of a selection on PostgreSQL. */
+export function describePostgresConformance(selection: ConformanceSelection): void {
   describe('PostgreSQL', () => {
     let server: PostgresServer;
-    let pool: pg.Pool;
     beforeAll(async () => {
-      server = await startPostgres();
-      pool = server.pool({ max: poolSize });
+      // Many cases run at the same time, and each of their backends has its own connections.
+      server = await startPostgres({ max_connections: 1_000 });
     });
-    afterAll(async () => {
-      await pool.end();
-      await server.stop();
-    });
+    afterAll(() => server.stop());
 
     describeBackendConformance(
       {
         name: 'compare-and-swap on PostgreSQL',
-        connect: ({ commandTimeoutMs = 30_000 }) => new PostgresBackend({ pool, createTable: true, commandTimeoutMs }),
+        connect: ({ commandTimeoutMs = 30_000 }) =>
+          new PostgresBackend({ url: server.url, createTable: true, commandTimeoutMs }),
         getChildProcessArgs: () => getConformanceProcessArgs({ kind: 'postgres', port: server.port }),
         countLeftovers: async () => {
           const { rows } = await server.admin.query<{ count: number }>(

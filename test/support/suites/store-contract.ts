@@ -26,6 +26,23 @@ export function testValues(open: () => readonly [CasStore, CasStore]): void {
     expect(await getWrittenVersion(other.write('key', A, null))).toBeGreaterThan(second);
   });
 
+  it('has the time of its write, or else a timer that only a number starts', async () => {
+    const [store, other] = open();
+    const first = await getWrittenVersion(store.write('key', A, null));
+    const { writtenAt, ageMs = NaN, isTimerRunning } = (await other.read('key')) ?? {};
+    if (writtenAt !== undefined) {
+      await getWrittenVersion(store.write('key', B, first));
+      expect((await other.read('key'))?.writtenAt).toBeGreaterThanOrEqual(writtenAt + ageMs - 1);
+      return;
+    }
+    expect(isTimerRunning).toBe(false);
+    const conflict = { ok: false, current: { version: first, isTimerRunning: false } };
+    expect(await store.write('key', B, first, false, 600_000, 'keep')).toMatchObject(conflict);
+    const second = await getWrittenVersion(store.write('key', B, first, false, 600_000, 600_000));
+    const third = await getWrittenVersion(store.write('key', A, second, false, 600_000, 'keep'));
+    expect(await other.read('key')).toMatchObject({ version: third, isTimerRunning: true });
+  });
+
   it('is read and listed under any key, byte by byte, also if it is empty', async () => {
     const [store] = open();
     await Promise.all(edgeCaseKeys.map((key) => store.write(key, Buffer.from(key), null)));

@@ -59,7 +59,7 @@ describe('an expired record in a compare-and-swap store', () => {
     expect(await records.read('job/a')).toBeUndefined();
   });
 
-  it('is deleted by a sweep, which a write of a record starts at most once an hour', async () => {
+  it('is deleted by a sweep, which a write of a record starts at most every 10 s', async () => {
     const { clock, connect, countValues } = setUp();
     const { records } = connect();
     const writeAfter = async (delayMs: number, name: string): Promise<number> => {
@@ -70,7 +70,7 @@ describe('an expired record in a compare-and-swap store', () => {
     };
     expect(await writeAfter(0, 'run/1')).toBe(1);
     expect(await writeAfter(60_000, 'run/2')).toBe(1);
-    expect(await writeAfter(3_599_000, 'run/3')).toBe(2);
+    expect(await writeAfter(9_000, 'run/3')).toBe(2);
     expect(await writeAfter(60_000, 'run/4')).toBe(1);
   });
 });

@@ -48,15 +48,64 @@ function setUp(latencyMs: number, settings: Parameters<typeof createSlowStore>[2
 }
 
 it('keeps capacity free for releases and renewals, and sends them before waiting attempts', async () => {
-  const { clock, write, requests, inFlight } = setUp(100, { maxConcurrentRequests: 3 });
-  for (const key of ['attempt1', 'attempt2']) write(key);
+  const { clock, write, requests, inFlight } = setUp(100, { maxConcurrentRequests: 4 });
+  for (const key of ['attempt0', 'attempt1', 'attempt2']) write(key);
   for (const key of ['release1', 'release2']) write(key, 'release');
   for (const key of ['renewal1', 'renewal2']) write(key, 'renewal');
   await clock.advance(99);
-  expect(requests).toEqual(['attempt1', 'release1', 'renewal1']);
+  expect(requests).toEqual(['attempt0', 'attempt1', 'release1', 'renewal1']);
   await clock.advance(500);
-  expect(requests.slice(3)).toEqual(['renewal2', 'release2', 'attempt2']);
-  expect(inFlight.most).toBe(3);
+  expect(requests.slice(4)).toEqual(['renewal2', 'release2', 'attempt2']);
+  expect(inFlight.most).toBe(4);
+});
+
+it.each([
+  [1, { renewal: 1, release: 1, normal: 1, background: 1 }],
+  [2, { renewal: 2, release: 1, normal: 1, background: 1 }],
+  [3, { renewal: 3, release: 2, normal: 2, background: 1 }],
+  [5, { renewal: 5, release: 4, normal: 3, background: 1 }],
+  [8, { renewal: 8, release: 7, normal: 6, background: 3 }],
+  [16, { renewal: 16, release: 15, normal: 14, background: 4 }],
+])('lets each priority use its share of %d concurrent requests', (maxConcurrentRequests, limits) => {
+  for (const [priority, limit] of Object.entries(limits)) {
+    const { write, inFlight } = setUp(100, { maxConcurrentRequests });
+    for (let index = 0; index < 20; index += 1) write(`${index}`, priority as RequestPriority);
+    expect([priority, inFlight.most]).toEqual([priority, limit]);
+  }
+});
+
+it('lets attempts and background requests take turns', async () => {
+  const { clock, write, requests } = setUp(100, { maxConcurrentRequests: 2 });
+  for (const key of ['b1', 'b2', 'b3']) write(key, 'background');
+  for (const key of ['a1', 'a2', 'a3', 'a4']) write(key);
+  await clock.advance(700);
+  expect(requests).toEqual(['b1', 'a1', 'b2', 'a2', 'b3', 'a3', 'a4']);
+});
+
+it.each(['extend', 'reserve'])('grants and renews locks during 600 calls of %s a second', async (call) => {
+  const { clock, store } = setUp(10, { maxConcurrentRequests: 3 });
+  const dependencies = { clock, random: createRepeatableRandom() };
+  const locks = new LockManager({ backend: new CasBackend({ store }, dependencies), waitMs: 2_000 }, dependencies);
+  const [owner, ttlMs] = ['ann', 600_000];
+  for (let index = 0; index < 1_000; index += 1) {
+    trackPromise(locks.reserve(`document:${index}`, { owner, ttlMs }));
+    await clock.advance(10);
+  }
+  const leader = trackPromise(locks.acquire('leader', { leaseMs: 2_000 }));
+  const [calls, probes] = [[], []] as [{ state: string }[], { state: string }[]];
+  for (let index = 0; index < 3_000; index += 1) {
+    const target = { key: `document:${index % 1_000}`, owner };
+    const promise =
+      call === 'extend' ? locks.extendReservation(target, { ttlMs }) : locks.reserve(`${index}`, { ttlMs });
+    calls.push(trackPromise<unknown>(promise));
+    if (index % 6 === 0) await clock.advance(10);
+    if (index % 150 !== 0) continue;
+    // The probe before this one has had 250 ms.
+    expect(probes.at(-1)?.state ?? 'fulfilled').toBe('fulfilled');
+    probes.push(trackPromise(locks.run(`order:${index}`, () => 'ran')));
+  }
+  expect(leader.value?.held).toBe(true);
+  expect(calls.filter(({ state }) => state === 'fulfilled').length).toBeGreaterThan(100);
 });
 
 it('batches writes of one kind with different keys, up to the size that the store allows', async () => {
@@ -65,6 +114,17 @@ it('batches writes of one kind with different keys, up to the size that the stor
   await clock.advance(10);
   expect(requests).toEqual(['a b c', 'a d', 'x']);
   expect(results.map(({ value }) => value?.ok)).toEqual([true, false, false, true, true, true]);
+});
+
+it('batches reads, and gives each its own value', async () => {
+  const value = { version: 1n, value: VALUE };
+  const batches: (readonly string[])[] = [];
+  const readBatch: CasStore['readBatch'] = async (keys) => (batches.push(keys), new Map([['a', value]]));
+  const { clock, scheduler, requests } = setUp(10, { batches: true, maxBatchSize: 3, readBatch });
+  const reads = Promise.all(['a', 'b', 'a', 'c'].map((key) => scheduler.read(key, 'normal')));
+  await clock.advance(10);
+  expect(await reads).toEqual([value, null, value, null]);
+  expect([batches, requests]).toEqual([[['a', 'b']], ['c']]);
 });
 
 it('sends a batch at the end of the turn, unless a renewal is waiting', async () => {

@@ -1,7 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import { type BackendClaim, CasBackend, type CasStore, MemoryStore } from '../../../lib/backends/index.js';
 import { countKeys } from '../../support/memory.fixture.js';
+import { trackPromise } from '../../support/test-cluster.js';
 import { flushPromises, VirtualClock } from '../../support/virtual-clock.js';
+import { withTimers } from '../../support/with-timers.js';
 import { GatedStore } from './gated-store.js';
 
 const DAY_MS = 86_400_000;
@@ -68,6 +70,107 @@ function withLatency(store: CasStore, clock: VirtualClock): CasStore {
     write: (...call) => delay(async () => store.write(...call)),
   };
 }
+
+/** Starts and ends a run as `runWithReservation` does. Returns false if there is no reservation. */
+async function runOnce(backend: CasBackend): Promise<boolean> {
+  const { entry } = await backend.updateReservation({ type: 'read', key: 'key' });
+  if (entry?.reservation === undefined) return false;
+  const run = backend.claim({
+    key: 'key',
+    id: 'run',
+    maxHolders: 1,
+    leaseMs: 10_000,
+    reservationSequence: entry.sequence,
+  });
+  const { held } = await run.attempt({ enqueue: false });
+  await run.withdraw();
+  return held;
+}
+
+/** Repeats the `reserve` of the owner. Returns false if that has created a new reservation. */
+async function confirm(backend: CasBackend): Promise<boolean> {
+  return (await reserve(backend, 10_000)).entry?.reservation?.revision !== 0;
+}
+
+/** Repeats `use` without a pause for as long as it finds the reservation, and returns when it last began to do so. */
+async function findLastUse(clock: VirtualClock, use: () => Promise<boolean>): Promise<number> {
+  const startedAt = clock.now();
+  let lastUseMs = 0;
+  void (async () => {
+    for (let elapsedMs = 0; await use(); elapsedMs = clock.now() - startedAt) lastUseMs = elapsedMs;
+  })();
+  await clock.advance(60_000);
+  return lastUseMs;
+}
+
+describe.each([
+  ['runs', runOnce],
+  ['repeated reserves', confirm],
+])('a reservation of 10 s that %s keep rewriting', (_, use) => {
+  const withoutWriteTimes = (store: CasStore): CasStore => ({
+    ...withoutList(store),
+    read: async (key) => {
+      const current = await store.read(key);
+      return current && { ...current, writtenAt: undefined };
+    },
+    write: async (...call) => {
+      const result = await store.write(...call);
+      return result.ok ? result : { ok: false, current: await withoutWriteTimes(store).read(call[0]) };
+    },
+  });
+
+  it.each([
+    ['one process', 'its clock', false],
+    ['a new process each time', 'its clock', true],
+    ['one process', 'only ages', false],
+    ['one process', 'timers', false],
+    ['a new process each time', 'timers', true],
+  ] as const)('ends on time with %s, in a store that has %s', async (_name, kind, isNewProcess) => {
+    const { clock, store, connect } = setUp();
+    const stores = {
+      'its clock': store,
+      'only ages': withoutWriteTimes(store),
+      timers: withTimers(store, () => clock.now()),
+    };
+    await reserve(connect(stores[kind]), 10_000);
+    const open = (): CasBackend => connect(withLatency(stores[kind], clock));
+    const backend = open();
+    const lastUseMs = await findLastUse(clock, () => use(isNewProcess ? open() : backend));
+    expect(lastUseMs).toBeGreaterThan(9_400);
+    expect(lastUseMs).toBeLessThan(10_200);
+  });
+
+  it('ends with its timer for a process that has seen it only shortly before', async () => {
+    const { clock, store, connect } = setUp();
+    const timed = withTimers(store, () => clock.now());
+    await reserve(connect(timed), 10_000);
+    await clock.advance(9_000);
+    const backend = connect(withLatency(timed, clock));
+    expect(await findLastUse(clock, () => use(backend))).toBeLessThan(1_100);
+  });
+
+  it('is not prolonged if the clock of the store is set back', async () => {
+    const { clock, connect } = setUp();
+    let setBackMs = 0;
+    const store = new MemoryStore(() => clock.now() - setBackMs);
+    await reserve(connect(store), 10_000);
+    clock.setTimeout(() => (setBackMs = DAY_MS), 5_010);
+    const lastUseMs = await findLastUse(clock, () => use(connect(withLatency(store, clock))));
+    expect(lastUseMs).toBeGreaterThan(9_400);
+    expect(lastUseMs).toBeLessThan(10_400);
+  });
+
+  it('counts from its extension', async () => {
+    const { clock, store, connect } = setUp();
+    const change = await create(connect(), 10_000);
+    await clock.advance(8_000);
+    await runOnce(connect());
+    await connect().updateReservation({ ...change, ttlMs: 10_000 });
+    const lastUseMs = await findLastUse(clock, () => use(connect(withLatency(store, clock))));
+    expect(lastUseMs).toBeGreaterThan(9_400);
+    expect(lastUseMs).toBeLessThan(10_200);
+  });
+});
 
 describe('a run in a compare-and-swap store', () => {
   it('has a smaller token than all waiters, whose tokens keep the order of their arrival', async () => {
@@ -150,21 +253,31 @@ describe('a reservation in a compare-and-swap store', () => {
     expect(sequences.size).toBe(2);
   });
 
-  it.each([
-    ['extend', 1_000],
-    ['release', 0],
-  ] as const)('is read and changed to %s it while attempts fill the store', async (precedes, ttlMs) => {
-    const { clock, store, connect } = setUp();
+  it('is extended with one read and one write', async () => {
+    const { store, connect } = setUp();
     const change = await create(connect(), 60_000);
+    const gated = new GatedStore(store);
+    const backend = connect(gated);
+    await readOwner(backend);
+    await backend.updateReservation({ ...change, ttlMs: 1_000 });
+    expect([gated.calls, backend['context'].writer['cache']['queues'].size]).toEqual([['read', 'write'], 0]);
+  });
+
+  it('delays the renewal of its run by a twentieth of the lease at most, while its requests have to wait', async () => {
+    const { clock, store, connect } = setUp();
+    const { sequence } = await create(connect(), 60_000);
     const backend = connect({ ...withLatency(store, clock), maxConcurrentRequests: 3 });
+    const run = backend.claim({ key: 'key', id: 'run', maxHolders: 1, leaseMs: 1_000, reservationSequence: sequence });
+    void grant(run);
+    await clock.advance(300);
     void reserveMany(backend, 'other-', 10, 60_000);
-    let isApplied = false;
-    void (async () => {
-      await backend.updateReservation({ type: 'read', key: 'key', precedes });
-      ({ isApplied } = await backend.updateReservation({ ...change, ttlMs }));
-    })();
-    await clock.advance(400);
-    expect(isApplied).toBe(true);
+    for (let request = 0; request < 2; request += 1) {
+      trackPromise(readOwner(backend));
+      await clock.advance(1);
+    }
+    const renewal = trackPromise(Promise.resolve(run.renew(1_000)));
+    await clock.advance(150);
+    expect(renewal.value).toBe('renewed');
   });
 
   it('is not prolonged by repeated requests if the store reports no ages', async () => {

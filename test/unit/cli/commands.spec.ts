@@ -92,6 +92,13 @@ describe('arguments', () => {
     ]);
   });
 
+  it('takes the database from its option or its variable', async () => {
+    const env = { NESTJS_LOCKED_URL: URL, NESTJS_LOCKED_DATABASE: 'shop' };
+    await run(['list'], { env });
+    await run(['list', '--database', 'mail'], { env });
+    expect(opened).toMatchObject([{ database: 'shop' }, { database: 'mail' }]);
+  });
+
   it.each([
     [[], 'No command was given'],
     [['s3cret'], 'Unknown command'],

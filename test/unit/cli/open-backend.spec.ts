@@ -16,6 +16,8 @@ describe('openBackend', () => {
     [{ url: 'postgresql://user:hunter2@[::1]:5432/shop', table: 'a.b' }, 'postgres [::1]:5432/shop, table a.b'],
     [{ url: 'mariadb://user:hunter2@db/shop' }, 'mysql db/shop, table nestjs_locks'],
     [{ url: 'mongodb://user:hunter2@a:1,b:2/shop?replicaSet=rs' }, 'mongodb a:1,b:2/shop, table nestjs_locks'],
+    [{ url: 'mongodb://user:hunter2@a/?w=1', database: 'shop' }, 'mongodb a/shop, table nestjs_locks'],
+    [{ url: 'mongodb://user:hunter2@a/admin', database: 'shop' }, 'mongodb a/shop, table nestjs_locks'],
     [{ url: 'zookeeper://user:hunter2@a:1,b/shop' }, 'zookeeper a:1,b/shop, prefix /nestjs-locked'],
     [{ url: 'ETCDS://user:hunter2@a:1,b' }, 'etcd a:1,b, prefix lock/'],
   ])('opens %j', async (options, description) => {
@@ -34,6 +36,8 @@ describe('openBackend', () => {
     [{ url: 'mysql://user:a@hunter2?b=c@host/db' }, /malformed/],
     [{ url: 'redis://user:12#hunter2@host' }, /malformed/],
     [{ url: 'mongodb://user:hunter2' }, /malformed/],
+    [{ url: 'mongodb+srv://user:hunter2@a.example.com/?w=majority' }, /no database.*"test".*--database/],
+    [{ url: 'postgres://host/shop', database: 'hunter2' }, /--database does not apply to postgres/],
     [{ url: 'redis:user:hunter2@host' }, /malformed/],
     [{ url: 'zookeeper://host?password=hunter2' }, /must look like zookeeper:/],
     [{ url: 'etcd://user:hunter2@host?tls=true' }, /must look like etcd:/],

@@ -297,7 +297,17 @@ describe('a failed request', () => {
     expect(requests).toHaveLength(1);
   });
 
-  it('counts toward maxConcurrentAttempts, and a call that times out behind it is never sent', async () => {
+  it('does not make the attempt of a lock wait', async () => {
+    const world = new TestCluster();
+    const { locks, link } = startProcess(world, {}, { maxConcurrentAttempts: 1 });
+    link.intercept = () => hang();
+    trackPromise(locks.reserve('a', TTL));
+    const run = trackPromise(locks.run('b', () => 'ran'));
+    await world.clock.advance(10);
+    expect(run.value).toBe('ran');
+  });
+
+  it('waits for a limit of concurrent requests, and is never sent if its call times out meanwhile', async () => {
     const world = new TestCluster();
     const { locks, link, requests } = startProcess(world, {}, { maxConcurrentAttempts: 1 });
     link.intercept = (_, execute) => world.after(500).then(execute);
@@ -311,25 +321,6 @@ describe('a failed request', () => {
 });
 
 describe('extending or releasing a reservation', () => {
-  it('does not wait behind attempts, and has a concurrency limit of its own', async () => {
-    const world = new TestCluster();
-    const { locks, link, requests } = startProcess(world, {}, { maxConcurrentAttempts: 1 });
-    await reserve(locks);
-    link.intercept = (request, execute) => (request.key === 'a' ? execute() : hang());
-    trackPromise(locks.reserve('b', TTL));
-    trackPromise(locks.extendReservation(ANN, TTL).then(() => locks.releaseReservation(ANN)));
-    await world.clock.advance(10);
-    expect(requests.slice(2)).toMatchObject([
-      { type: 'read', precedes: 'extend' },
-      { type: 'change', ...TTL },
-      { type: 'read', precedes: 'release' },
-      { type: 'change', ttlMs: 0 },
-    ]);
-    for (const key of ['c', 'd']) trackPromise(locks.extendReservation({ key, owner: 'ann' }, TTL));
-    await world.clock.advance(10);
-    expect(requests.slice(6)).toMatchObject([{ key: 'c' }]);
-  });
-
   it.each([
     ['contention if the owner keeps reserving', Infinity, /other calls of the same owner kept/],
     ['a timeout if the backend stops responding after a conflict', 1, /^(?!.*same owner).*5000 ms/],

@@ -14,6 +14,7 @@ describe('the options of MongoBackend', () => {
     ['a Mongoose connection as the client', { client: { db: {}, getClient: () => ({}) } }, 'the option connection'],
     ['a client as the connection', { connection: { db: () => ({}) } }, 'the option client'],
     ['an empty database', { url, database: '' }, 'database is empty'],
+    ['a database that is no string', { url, database: null }, 'database is empty or not a string'],
     ['an empty collection', { url, collection: '' }, 'collection must be'],
     ['a system collection', { url, collection: 'system.profile' }, 'collection must be'],
     ['a timeout of 0', { url, commandTimeoutMs: 0 }, 'commandTimeoutMs'],
@@ -25,8 +26,31 @@ describe('the options of MongoBackend', () => {
     expect(create).not.toThrow('swordfish');
   });
 
-  it.each(['mongodb://user:swordfish@/shop', 'mongodb://user:swordfish', `${url}?swordfish=1`])(
-    'fail the first call, without the password, if the driver rejects the URL %s',
-    (invalidUrl) => expectAdvice(closeAfterTest(new MongoStore({ url: invalidUrl })).read('key'), 'url is invalid'),
+  it.each([
+    'mongodb://user:swordfish@host',
+    'mongodb://user:swordfish@a:1,b:2/',
+    'mongodb://user:swordfish@host?authSource=admin&tlsCAFile=/etc/ca.pem',
+    'mongodb://user:swordfish@%2Ftmp%2Fmongodb.sock/#shop',
+    'mongodb+srv://user:swordfish@cluster.example.com/?retryWrites=true&w=majority',
+  ])('need the option database with the URL %s', (bareUrl) => {
+    const create = (): MongoBackend => new MongoBackend({ url: bareUrl });
+    expect(create).toThrow(LockConfigError);
+    expect(create).toThrow(/no database.*"test".*option database/);
+    expect(create).not.toThrow('swordfish');
+    closeAfterTest(new MongoBackend({ url: bareUrl, database: 'shop' }));
+  });
+
+  it.each(['mongodb://host/test', 'mongodb+srv://a.example.com/shop?w=1', 'mongodb://host/?w=1&dbName=shop'])(
+    'accept the database of the URL %s',
+    (fullUrl) => expect(() => closeAfterTest(new MongoBackend({ url: fullUrl }))).not.toThrow(),
+  );
+
+  it.each([
+    'mongodb://user:swordfish@/shop',
+    'mongodb://user:swordfish/shop',
+    'mongodb://user:swordfish?@host/shop',
+    `${url}?swordfish=1`,
+  ])('fail the first call, without the password, if the driver rejects the URL %s', (invalidUrl) =>
+    expectAdvice(closeAfterTest(new MongoStore({ url: invalidUrl })).read('key'), 'url is invalid'),
   );
 });

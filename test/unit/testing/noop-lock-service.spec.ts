@@ -134,7 +134,7 @@ describe('NoopLockService outside of tests', () => {
     const read = [...readSourceFiles('lib')].flatMap(([path, text]) => {
       const names = text.match(/process\.env\W*\w*/g) ?? [];
       // The command has variables of its own, and runs in no application.
-      const ofCommand = /\b(NESTJS_LOCKED_(URL|PREFIX|TABLE)|NO_COLOR)$/;
+      const ofCommand = /\b(NESTJS_LOCKED_(URL|PREFIX|TABLE|DATABASE)|NO_COLOR)$/;
       return path === 'cli/main.ts' ? names.filter((name) => !ofCommand.test(name)) : names;
     });
     expect(read.length).toBeGreaterThan(0);

@@ -6,7 +6,7 @@ const CANCEL_INTERVAL_MS = 500;
 /**
  * The connections whose statements have timed out. A server does not notice a closed socket while a statement waits, so
  * closing such a connection would leave its session behind, and the pool would open another one. Each connection
- * therefore stays checked out of its pool until its statement has ended on the server.
+ * therefore counts for the limit of its pool until its statement has ended on the server.
  *
  * | Observation                                                 | Consequence                        |
  * | ----------------------------------------------------------- | ---------------------------------- |
@@ -17,9 +17,8 @@ const CANCEL_INTERVAL_MS = 500;
  * An abandoned connection is never used again, so a cancellation that arrives late cannot hit another statement.
  */
 export class AbandonedConnections<Connection extends object> {
-  /** The functions to call after each connection has been closed. */
-  private readonly callbacks = new Map<Connection, (() => void)[]>();
-  private isCanceling = false;
+  private readonly connections = new Set<Connection>();
+  private isLoopRunning = false;
 
   /**
    * @param cancelStatements Cancels the statements of the connections, and returns those connections whose statements
@@ -31,45 +30,39 @@ export class AbandonedConnections<Connection extends object> {
   ) {}
 
   get size(): number {
-    return this.callbacks.size;
+    return this.connections.size;
+  }
+
+  /** Whether a connection for canceling may be open. That can still be the case after the last statement has ended. */
+  get isCanceling(): boolean {
+    return this.isLoopRunning;
   }
 
   /** Adds a connection, and starts to cancel its statement. */
   add(connection: Connection): void {
-    this.callbacks.set(connection, []);
-    if (!this.isCanceling) void this.cancelUntilEmpty();
-  }
-
-  /** Calls `callback` when the connection has been closed, or at once if the connection is not abandoned. */
-  afterClose(connection: Connection, callback: () => void): void {
-    const callbacks = this.callbacks.get(connection);
-    if (callbacks === undefined) callback();
-    else callbacks.push(callback);
+    this.connections.add(connection);
+    if (!this.isLoopRunning) void this.cancelUntilEmpty();
   }
 
   /** Closes the connection if it is abandoned. */
   close(connection: Connection): void {
-    const callbacks = this.callbacks.get(connection);
-    if (callbacks === undefined) return;
-    this.callbacks.delete(connection);
-    this.closeConnection(connection);
-    for (const callback of callbacks) callback();
+    if (this.connections.delete(connection)) this.closeConnection(connection);
   }
 
   /** Closes all connections without waiting for the server. */
   closeAll(): void {
-    for (const connection of this.callbacks.keys()) this.close(connection);
+    for (const connection of this.connections) this.close(connection);
   }
 
-  /** Makes one attempt at a time, which limits the number of extra connections. */
+  /** Makes one attempt at a time, because the pool keeps only one connection for that. */
   private async cancelUntilEmpty(): Promise<void> {
-    this.isCanceling = true;
-    while (this.callbacks.size > 0) {
-      const connections = [...this.callbacks.keys()];
+    this.isLoopRunning = true;
+    while (this.connections.size > 0) {
+      const connections = [...this.connections];
       const running = await this.cancelStatements(connections).catch(() => connections);
       for (const connection of connections) if (!running.includes(connection)) this.close(connection);
       if (running.length > 0) await sleep(CANCEL_INTERVAL_MS, undefined, { ref: false });
     }
-    this.isCanceling = false;
+    this.isLoopRunning = false;
   }
 }

@@ -1,12 +1,13 @@
+import { assertKnownOptions, isIntegerInRange } from '../../../core/utils/validate-options.js';
 import { LockConfigError } from '../../../errors/lock-config.error.js';
 import type { SqlBackendOptions } from '../sql-backend.options.js';
 import { getErrorDetails } from './classify-error.js';
 import type { PoolSettings } from './sql-pool.js';
 
-/** The names of all `SqlBackendOptions`, for `assertKnownOptions`. */
-export const SQL_OPTION_NAMES = {
+const SQL_OPTION_NAMES = {
   url: true,
-  pool: true,
+  options: true,
+  maxConnections: true,
   table: true,
   createTable: true,
   commandTimeoutMs: true,
@@ -16,29 +17,45 @@ export const SQL_OPTION_NAMES = {
 /** Matches a URL with any protocol, or the path of a socket. The SQL clients ignore the protocol. */
 const CONNECTION_STRING_PATTERN = /^\s*([a-z][\w+.-]*:\/\/|socket:|\/)/i;
 
+/** The options of the drivers that set the size of a pool. */
+const POOL_SIZE_OPTIONS = ['max', 'connectionLimit'];
+
 /**
  * Validates the options of an SQL backend, and applies the defaults.
  *
  * @param protocols The usual URL protocols of the backend, such as `'mysql:'`, for the error message.
+ * @param ownOptions The options that only this backend has.
  * @throws LockConfigError if an option is invalid.
  */
-export function resolvePoolSettings<Pool>(
+export function resolvePoolSettings<DriverOptions extends object>(
   backendName: string,
-  { url, pool, createTable, commandTimeoutMs }: SqlBackendOptions<Pool>,
+  backendOptions: SqlBackendOptions<DriverOptions>,
   protocols: readonly string[],
-  createTableSql: string,
-): PoolSettings<Pool> {
-  if ((url === undefined) === (pool === undefined)) {
-    throw new LockConfigError(
-      `${backendName}: set exactly one of url and pool. Is a setting missing, such as DATABASE_URL?`,
-    );
-  }
-  if (url !== undefined && !CONNECTION_STRING_PATTERN.test(url)) throw createProtocolError(backendName, protocols);
-  return {
-    source: pool ?? url!,
-    timeoutMs: resolveTimeoutMs(backendName, commandTimeoutMs),
-    createTableSql: createTable ? createTableSql : undefined,
+  ownOptions: Readonly<Record<string, true>> = {},
+): Omit<PoolSettings<DriverOptions>, 'createTableSql'> {
+  const fail = (problem: string): never => {
+    throw new LockConfigError(`${backendName}: ${problem}`);
   };
+  if (Reflect.get(backendOptions, 'pool') !== undefined)
+    fail("the backend opens its own connections. Replace pool with url, or pass the pool's settings as options");
+  assertKnownOptions(backendOptions, { ...SQL_OPTION_NAMES, ...ownOptions });
+  const { url, options, maxConnections = 4, createTable = false, commandTimeoutMs } = backendOptions;
+  const source = url ?? options;
+  if (source === undefined || (url !== undefined && options !== undefined))
+    return fail('set exactly one of url and options. Is a setting missing, such as DATABASE_URL?');
+  if (url !== undefined && !CONNECTION_STRING_PATTERN.test(url)) throw createProtocolError(backendName, protocols);
+  if (options !== undefined) {
+    if (typeof options !== 'object' || options === null || 'query' in options)
+      fail('options must be an object with the settings of a connection, and not a client or a pool');
+    const sizeOption = POOL_SIZE_OPTIONS.find((name) => Reflect.get(options, name) !== undefined);
+    if (sizeOption !== undefined) fail(`options.${sizeOption} has no effect. Remove it, and set maxConnections`);
+    const stream: unknown = Reflect.get(options, 'stream');
+    if (stream !== undefined && typeof stream !== 'function')
+      fail('options.stream must be a function that returns a new stream for each connection');
+  }
+  if (!isIntegerInRange(maxConnections, 2)) fail('maxConnections must be a whole number from 2');
+  if (typeof createTable !== 'boolean') fail('createTable must be true or false');
+  return { source, maxConnections, timeoutMs: resolveTimeoutMs(backendName, commandTimeoutMs) };
 }
 
 /**

@@ -1,9 +1,8 @@
-import type { EventEmitter } from 'node:events';
+import { once } from 'node:events';
 import { ResponseTimeouts } from '../../../core/response-timeouts.js';
-import { Semaphore } from '../../../core/utils/semaphore.js';
 import { WaitGroup } from '../../../core/utils/wait-group.js';
 import { createBackendClosedError } from '../../../errors/lock-config.error.js';
-import { toNotSentError, NotSentError } from '../../../errors/not-sent.error.js';
+import { toNotSentError } from '../../../errors/not-sent.error.js';
 import { AbandonedConnections } from './abandoned-connections.js';
 import { classifyError, getErrorDetails, type NonRetryableErrors } from './classify-error.js';
 
@@ -18,9 +17,11 @@ export interface Statement {
 }
 
 /** The validated options of a `SqlPool`. */
-export interface PoolSettings<Pool> {
-  /** The application's pool, or the URL from which to create a pool. */
-  readonly source: Pool | string;
+export interface PoolSettings<DriverOptions> {
+  /** The URL, or the driver's options. */
+  readonly source: DriverOptions | string;
+  /** The largest number of open connections, including the one that runs no statements. */
+  readonly maxConnections: number;
   /** The timeout for getting a connection, and separately for each response, in milliseconds. */
   readonly timeoutMs: number;
   /** The SQL that creates the table, or undefined if the table must not be created automatically. */
@@ -33,12 +34,15 @@ export type Callback<T> = (error?: unknown, result?: T) => void;
 /** Starts an operation that reports its outcome to a callback. */
 type Starter<T> = (callback: Callback<T>) => void;
 
-/** The most connections that a store uses for statements, and the default size of the pools of both clients. */
-const MAX_CONNECTIONS = 10;
+/**
+ * How long an idle connection stays open, in milliseconds. It must stay open between two renewals, because opening one
+ * takes several turns of the event loop, which a busy process may not have.
+ */
+const IDLE_TIMEOUT_MS = 300_000;
 
-const NO_CONNECTION_MESSAGE = 'the pool provided no free or new connection';
+const NO_CONNECTION_MESSAGE = 'the server provided no free or new connection';
 const NO_RESPONSE_MESSAGE = 'the server did not answer';
-/** The message with which `pg` gives up on a statement, without canceling it, if the pool has a `query_timeout`. */
+/** The message with which `pg` gives up on a statement, without canceling it, if it has a `query_timeout`. */
 const CLIENT_TIMEOUT_MESSAGE = 'Query read timeout';
 
 /** The error for a callback that was not called in time. */
@@ -48,97 +52,65 @@ class CallbackTimeoutError extends Error {
   }
 }
 
-/** How many open stores use each pool. */
-const storeCounts = new WeakMap<object, number>();
-
-/** A counter that orders the sending of statements and the responses of connections. */
-let logicalTime = 0;
-/** When each connection was opened or last responded. The map is global, because several stores may share a pool. */
-const lastAliveAt = new WeakMap<object, number>();
-
-/** Records that a connection works, because it was just opened or has just responded. */
-export function markConnectionAlive(connection: object): void {
-  lastAliveAt.set(connection, (logicalTime += 1));
+interface IdleConnection<Connection> {
+  readonly connection: Connection;
+  /** When it was opened or last responded, by `performance.now()`. */
+  readonly since: number;
 }
 
 /**
- * Runs statements on a connection pool, which may be shared with the application.
+ * The connections of one store. It never has more than `maxConnections` open, and keeps the last of them for canceling
+ * statements and for notifications. No connection keeps the process alive, because the timeout of each caller does.
  *
- * At most `maxConcurrentStatements` statements use a connection at a time. A statement that has timed out counts until
- * the server has ended it (see `AbandonedConnections`), and its late result is ignored.
- *
- * Opening a connection takes several round trips, which a renewal cannot afford while the event loop is busy. So a
- * statement that waits for a connection takes over the connection of the next statement that completes.
+ * RequestScheduler decides how many statements run, so a caller rarely waits here except for a connection that is
+ * being opened. That takes several round trips, so the caller also takes the connection of a statement that completes.
+ * A statement that has timed out keeps its connection until the server has ended it (see `AbandonedConnections`).
  *
  * A firewall or a restarted host may drop all open connections without informing the client. Each of those connections
  * would make a statement wait for the full timeout, and locks would be lost in the meantime. So after a statement gets
- * no response, a connection is only used if it was opened or has responded since that statement was sent. All other
- * connections are suspect, and are closed. As an exception, a suspect connection is used if the pool cannot provide a
- * replacement.
+ * no response, all connections that have not responded since it was sent are suspect. They are replaced, and are only
+ * used if the server accepts no new connection.
  */
-export abstract class SqlPool<Pool extends EventEmitter, Connection extends object> {
+export abstract class SqlPool<DriverOptions, Connection extends object> {
   protected abstract readonly name: string;
   protected abstract readonly permanentErrors: NonRetryableErrors;
   /** The error code that the server returns if the table does not exist. */
   protected abstract readonly missingTableCode: string;
-  protected readonly pool: Pool;
-  /** Whether this class created the pool from a URL. Otherwise the pool belongs to the application. */
-  readonly ownsPool: boolean;
   private readonly inFlight = new WaitGroup();
   private readonly timeouts = new ResponseTimeouts();
-  private readonly permits: Semaphore;
+  /** All open connections for statements, whether they are idle, in use or abandoned. */
+  private readonly connections = new Set<Connection>();
+  /** The idle connections, from the one that has been idle longest. */
+  private idle: IdleConnection<Connection>[] = [];
+  /** Aborts each connection that is being opened. */
+  private readonly openings = new Set<AbortController>();
   private readonly abandoned = new AbandonedConnections<Connection>(
     (connections) => this.cancelStatements(connections),
-    (connection) => this.releaseConnection(connection, false),
+    (connection) => this.remove(connection),
   );
-  /** How many requests for a connection have timed out, and are still waiting in the client's pool. */
-  private timedOutConnectRequests = 0;
   /** The callbacks of the callers that are waiting for a connection, in order of arrival. */
-  private readonly connectionWaiters = new Set<Callback<Connection>>();
-  /** How many requests are still waiting in the client's pool, although their callers have taken over a connection. */
-  private supersededConnectRequests = 0;
-  /**
-   * The send time of the latest statement that left its connection unusable. A connection is suspect if its
-   * `lastAliveAt` is earlier than this time.
-   */
+  private readonly waiters = new Set<Callback<Connection>>();
+  /** When the latest statement that left its connection unusable was sent. Connections idle since then are suspect. */
   private lastFailureSentAt = -Infinity;
+  private idleTimer: NodeJS.Timeout | undefined;
+  /** The statement that creates the table. Callers share it, because it is slow, and the server runs one at a time. */
+  private creatingTable: Promise<unknown> | undefined;
   private closing: Promise<void> | undefined;
 
-  /** @param listeners Event listeners that are attached to the pool until `close` is called. */
-  constructor(
-    readonly settings: PoolSettings<Pool>,
-    createPool: (url: string, timeoutMs: number) => Pool,
-    private readonly listeners: Readonly<Record<string, Parameters<EventEmitter['on']>[1]>>,
-  ) {
-    const { source, timeoutMs } = settings;
-    this.ownsPool = typeof source === 'string';
-    this.pool = typeof source === 'string' ? createPool(source, timeoutMs) : source;
-    storeCounts.set(this.pool, this.storeCount + 1);
-    this.permits = new Semaphore(this.maxConcurrentStatements);
-    // Raise the limit to avoid Node's warning about too many listeners when many stores share the pool.
-    this.pool.setMaxListeners(this.pool.getMaxListeners() + 1);
-    for (const [event, listener] of Object.entries(listeners)) this.pool.on(event, listener);
-  }
+  constructor(readonly settings: PoolSettings<DriverOptions>) {}
 
-  /**
-   * How many connections the store's statements may use at the same time. This is the size of the pool without the
-   * dedicated connections. The stores on an application's pool divide half of it, rounded up, and each gets at least
-   * one.
-   */
-  get maxConcurrentStatements(): number {
-    const size = this.getPoolSizeForStatements();
-    const share = this.ownsPool ? size : Math.floor(Math.ceil(size / 2) / Math.max(1, this.storeCount));
-    return Math.max(1, Math.min(MAX_CONNECTIONS, share));
-  }
-
-  /** `maxConcurrentStatements` without the statements that have timed out and still occupy a connection. At least 1. */
+  /** How many statements can run at the same time now. It is at least 1. */
   get availableConcurrency(): number {
-    return Math.max(1, this.maxConcurrentStatements - this.abandoned.size);
+    return Math.max(1, this.maxStatementConnections - this.abandoned.size);
   }
 
-  /** How many open stores use the client's pool. */
-  protected get storeCount(): number {
-    return storeCounts.get(this.pool) ?? 0;
+  /** Whether the connection that runs no statements is needed for canceling. */
+  protected get isCanceling(): boolean {
+    return this.abandoned.isCanceling;
+  }
+
+  private get maxStatementConnections(): number {
+    return this.settings.maxConnections - 1;
   }
 
   /**
@@ -149,180 +121,188 @@ export abstract class SqlPool<Pool extends EventEmitter, Connection extends obje
     return this.send<Result>(statement).catch(async (error: Error) => {
       const { createTableSql } = this.settings;
       if (createTableSql === undefined || getErrorDetails(error.cause).code !== this.missingTableCode) throw error;
-      await this.send({ text: createTableSql, values: [] });
+      await (this.creatingTable ??= this.send({ text: createTableSql, values: [] }).finally(
+        () => (this.creatingTable = undefined),
+      ));
       return this.send<Result>(statement);
     });
   }
 
-  /** Waits for the statements in flight, and removes the listeners. Also ends the pool if this class created it. */
+  /** Waits for the statements in flight, and closes all connections. */
   close(): Promise<void> {
     return (this.closing ??= this.inFlight.wait().then(async () => {
+      clearTimeout(this.idleTimer);
+      for (const opening of this.openings) opening.abort();
       this.abandoned.closeAll();
-      if (this.ownsPool) {
-        // The timeout keeps the process alive, which the sockets of the pool do not.
-        const end = (callback: Callback<void>): void => this.endPool(callback);
-        await this.awaitResponse(end, NO_RESPONSE_MESSAGE).catch(() => undefined);
-      }
-      for (const [event, listener] of Object.entries(this.listeners)) this.pool.off(event, listener);
-      this.pool.setMaxListeners(this.pool.getMaxListeners() - 1);
-      storeCounts.set(this.pool, this.storeCount - 1);
+      await Promise.all(this.idle.map(({ connection }) => this.end(connection, true)));
     }));
   }
 
+  /**
+   * Opens a connection that is ready for statements, and calls `onLost` if it ends later. After a failure, and when the
+   * signal aborts, it must close its socket.
+   */
+  protected abstract openConnection(signal: AbortSignal, onLost: (connection: Connection) => void): Promise<Connection>;
+  protected abstract query(connection: Connection, statement: Statement, callback: Callback<unknown>): void;
+  /** Returns whether a connection can still be used after an error with this code. */
+  protected abstract isConnectionUsableAfter(code: string): boolean;
+  /** See the constructor of `AbandonedConnections`. It may open one connection, and must not keep the process alive. */
+  protected abstract cancelStatements(connections: readonly Connection[]): Promise<readonly Connection[]>;
+  /** Tells the server that the connection ends, so that the server logs no error. */
+  protected abstract endConnection(connection: Connection, callback: Callback<void>): void;
+  /** Closes the socket without waiting for the server. */
+  protected abstract destroyConnection(connection: Connection): void;
+
+  /** Opens a connection within the timeout, which does not count the time in which the event loop is blocked. */
+  protected async openWithTimeout(
+    onLost: (connection: Connection) => void,
+    opening = new AbortController(),
+  ): Promise<Connection> {
+    const { timeoutMs } = this.settings;
+    const timeout = this.timeouts.start(timeoutMs, false, () =>
+      opening.abort(new CallbackTimeoutError(NO_CONNECTION_MESSAGE, timeoutMs)),
+    );
+    try {
+      // The driver does not report each closed socket, for example while it waits for a password function.
+      const aborted = once(opening.signal, 'abort').then(() => Promise.reject(opening.signal.reason));
+      return await Promise.race([this.openConnection(opening.signal, onLost), aborted]);
+    } finally {
+      this.timeouts.cancel(timeout);
+    }
+  }
+
   private async send<T>(statement: Statement): Promise<T> {
-    // Fail immediately, because a pool that is ending may never provide a connection.
     if (this.closing !== undefined) throw createBackendClosedError(this.name);
     this.inFlight.add();
     try {
-      // The limit changes when another store starts or stops using the pool.
-      this.permits.resize(this.maxConcurrentStatements);
-      if (!this.permits.tryAcquire()) await this.waitForPermit();
-      return await this.sendWithPermit<T>(statement);
+      return await this.runOnConnection<T>(this.takeTrusted() ?? (await this.waitForConnection()), statement);
     } finally {
       this.inFlight.done();
     }
   }
 
-  private async waitForPermit(): Promise<void> {
-    const waiter = {};
-    const acquire = (callback: Callback<void>): void => this.permits.acquire(waiter, callback);
-    await this.awaitResponse(acquire, NO_CONNECTION_MESSAGE).catch((error: Error) => {
-      if (!this.permits.cancel(waiter)) this.permits.release();
-      throw new NotSentError(error);
-    });
-  }
-
-  /** Sends a statement, and releases the permit when the statement no longer occupies a connection. */
-  private async sendWithPermit<T>(statement: Statement): Promise<T> {
-    let lastPreparedConnection: Connection | undefined;
-    try {
-      const connection = await this.acquireConnection((candidate) => (lastPreparedConnection = candidate));
-      const result = await this.runOnConnection<T>(connection, statement);
-      this.handOverOrRelease(connection);
-      return result;
-    } finally {
-      if (lastPreparedConnection === undefined) this.permits.release();
-      else this.abandoned.afterClose(lastPreparedConnection, () => this.permits.release());
-    }
-  }
-
-  /**
-   * Passes a connection to the caller that has waited longest for one, or else returns it to the pool. The number of
-   * superseded requests is limited, so that the store cannot keep overtaking the application in the queue of its pool.
-   */
-  private handOverOrRelease(connection: Connection): void {
-    const [waiter] = this.connectionWaiters;
-    if (waiter === undefined || this.supersededConnectRequests >= this.maxConcurrentStatements) {
-      this.releaseConnection(connection, true);
-      return;
-    }
-    this.connectionWaiters.delete(waiter);
-    this.supersededConnectRequests += 1;
-    markConnectionAlive(connection);
-    waiter(undefined, connection);
-  }
-
-  /** Runs a statement on the given connection. If the statement fails, the connection is released or abandoned. */
-  protected async runOnConnection<T>(connection: Connection, statement: Statement): Promise<T> {
-    const sentAt = (logicalTime += 1);
+  /** Runs a statement, and then releases, closes or abandons its connection. */
+  private async runOnConnection<T>(connection: Connection, statement: Statement): Promise<T> {
+    const sentAt = performance.now();
     const start = (callback: Callback<unknown>): void => this.query(connection, statement, callback);
     try {
-      return (await this.awaitResponse(start, NO_RESPONSE_MESSAGE, () => this.abandoned.close(connection))) as T;
+      const onLateResponse = (): void => this.abandoned.close(connection);
+      const result = await awaitWithTimeout(
+        start,
+        this.timeouts,
+        this.settings.timeoutMs,
+        NO_RESPONSE_MESSAGE,
+        onLateResponse,
+      );
+      this.release(connection);
+      return result as T;
     } catch (error) {
       const { code, message } = getErrorDetails(error);
       const isUsable = this.isConnectionUsableAfter(code);
       if (!isUsable) this.lastFailureSentAt = Math.max(this.lastFailureSentAt, sentAt);
-      if (error instanceof CallbackTimeoutError || message === CLIENT_TIMEOUT_MESSAGE) {
-        this.unrefConnection(connection);
-        this.abandoned.add(connection);
-      } else {
-        this.releaseConnection(connection, isUsable);
-      }
+      if (error instanceof CallbackTimeoutError || message === CLIENT_TIMEOUT_MESSAGE) this.abandoned.add(connection);
+      else if (isUsable) this.release(connection);
+      else this.remove(connection);
       throw classifyError(this.name, this.permanentErrors, error);
     }
   }
 
-  /**
-   * Gets a connection that is not in a transaction, and closes suspect connections. The caller must release the
-   * returned connection.
-   *
-   * @param onPrepare Receives each connection before it is prepared, because the preparation may time out too.
-   */
-  protected async acquireConnection(onPrepare?: (connection: Connection) => void): Promise<Connection> {
-    let suspect: Connection | undefined;
-    for (;;) {
-      const connection = await this.connectWithTimeout().catch((error: Error) => {
-        // Fall back to the suspect connection. That connection may still work even if the server accepts no new
-        // connections.
-        if (suspect !== undefined) return suspect;
-        throw error;
-      });
-      if (suspect !== undefined && suspect !== connection) this.releaseConnection(suspect, false);
-      const isSuspect = suspect !== connection && (lastAliveAt.get(connection) ?? -Infinity) < this.lastFailureSentAt;
-      suspect = isSuspect ? connection : undefined;
-      if (isSuspect) continue;
-      onPrepare?.(connection);
-      if (await this.prepareConnection(connection)) return connection;
-      // The application released this connection during a transaction. Close the connection, because a rollback of that
-      // transaction would also undo the lock writes.
-      this.releaseConnection(connection, false);
-    }
+  /** Takes the connection that has responded last, unless it is suspect. */
+  private takeTrusted(): Connection | undefined {
+    const since = this.idle.at(-1)?.since ?? -Infinity;
+    return since > this.lastFailureSentAt ? this.idle.pop()?.connection : undefined;
   }
 
-  /** Returns the size of the client's pool, without the connections that stores may keep as dedicated connections. */
-  protected abstract getPoolSizeForStatements(): number;
-  /** Requests a connection from the client's pool. */
-  protected abstract connect(callback: Callback<Connection>): void;
-  /**
-   * Prepares a connection for the store's statements. Returns false if the connection cannot be used because it has an
-   * open transaction. On an error, releases the connection and rejects.
-   */
-  protected abstract prepareConnection(connection: Connection): boolean | Promise<boolean>;
-  /** Returns whether a connection can still be used after an error with this code. */
-  protected abstract isConnectionUsableAfter(code: string): boolean;
-  /** Returns a connection to the pool. An unusable connection is closed instead, because it may be dead or busy. */
-  protected abstract releaseConnection(connection: Connection, isUsable: boolean): void;
-  protected abstract query(connection: Connection, statement: Statement, callback: Callback<unknown>): void;
-  /**
-   * See the constructor of `AbandonedConnections`. Must not keep the process alive, or use a connection of the pool.
-   */
-  protected abstract cancelStatements(connections: readonly Connection[]): Promise<readonly Connection[]>;
-  /** Lets the process exit while the connection is open. */
-  protected abstract unrefConnection(connection: Connection): void;
-  protected abstract endPool(callback: Callback<void>): void;
-
-  private async connectWithTimeout(): Promise<Connection> {
-    // A request cannot be removed from the queue of the client's pool, so stop adding to a queue that does not move.
-    if (this.timedOutConnectRequests > Math.max(MAX_CONNECTIONS, this.getPoolSizeForStatements())) {
-      throw new NotSentError(new Error(`${NO_CONNECTION_MESSAGE} to earlier requests`));
-    }
+  private waitForConnection(): Promise<Connection> {
     return new Promise((resolve, reject) => {
-      let hasTimedOut = false;
-      const waiter: Callback<Connection> = (error, connection) => {
-        this.timeouts.cancel(timeout);
-        if (error || connection === undefined)
-          reject(toNotSentError(classifyError(this.name, this.permanentErrors, error)));
-        else resolve(connection);
-      };
       const { timeoutMs } = this.settings;
-      const timeout = this.timeouts.start(timeoutMs, true, () => {
-        hasTimedOut = true;
-        this.timedOutConnectRequests += 1;
-        this.connectionWaiters.delete(waiter);
-        waiter(new CallbackTimeoutError(NO_CONNECTION_MESSAGE, timeoutMs));
-      });
-      this.connectionWaiters.add(waiter);
-      this.connect((error, connection) => {
-        if (this.connectionWaiters.delete(waiter)) return waiter(error, connection);
-        if (hasTimedOut) this.timedOutConnectRequests -= 1;
-        else this.supersededConnectRequests -= 1;
-        if (!error && connection !== undefined) this.releaseConnection(connection, true);
-      });
+      const timeout = this.timeouts.start(timeoutMs, true, () =>
+        waiter(new CallbackTimeoutError(NO_CONNECTION_MESSAGE, timeoutMs)),
+      );
+      const waiter: Callback<Connection> = (error, connection = this.idle.pop()?.connection) => {
+        this.timeouts.cancel(timeout);
+        this.waiters.delete(waiter);
+        if (connection !== undefined) resolve(connection);
+        else reject(toNotSentError(classifyError(this.name, this.permanentErrors, error)));
+      };
+      this.waiters.add(waiter);
+      this.openForWaiters();
     });
   }
 
-  private awaitResponse<T>(start: Starter<T>, timeoutMessage: string, onLateResponse?: Callback<T>): Promise<T> {
-    return awaitWithTimeout(start, this.timeouts, this.settings.timeoutMs, timeoutMessage, onLateResponse);
+  /** Opens a connection for each waiter, up to the limit. While a caller waits, all idle ones are suspect. */
+  private openForWaiters(): void {
+    while (this.openings.size < this.waiters.size) {
+      if (this.connections.size + this.openings.size >= this.maxStatementConnections) {
+        const [suspect] = this.idle;
+        // The last one is kept until a new connection works, in case the server accepts none.
+        if (suspect === undefined || (this.idle.length === 1 && this.openings.size > 0)) return;
+        this.destroy(suspect.connection);
+      }
+      void this.open();
+    }
+  }
+
+  private async open(): Promise<void> {
+    const opening = new AbortController();
+    this.openings.add(opening);
+    try {
+      const connection = await this.openWithTimeout((lost) => this.remove(lost), opening);
+      // The signal has closed the socket in that case.
+      opening.signal.throwIfAborted();
+      this.openings.delete(opening);
+      this.connections.add(connection);
+      for (const { since, connection: other } of this.idle) if (since <= this.lastFailureSentAt) this.destroy(other);
+      this.release(connection);
+    } catch (error) {
+      this.openings.delete(opening);
+      // A waiter for which no other connection is being opened falls back to a suspect one, or fails. A timeout is not
+      // passed on, because the waiter may have arrived much later, and has a timeout of its own.
+      const [waiter] = this.waiters;
+      if (this.waiters.size > this.openings.size && !(error instanceof CallbackTimeoutError)) waiter?.(error);
+    }
+    this.openForWaiters();
+  }
+
+  /** Passes a connection to the caller that has waited longest, or keeps it for the next one. */
+  private release(connection: Connection): void {
+    if (!this.connections.has(connection)) return;
+    const [waiter] = this.waiters;
+    if (waiter !== undefined) return waiter(undefined, connection);
+    this.idle.push({ connection, since: performance.now() });
+    this.idleTimer ??= setTimeout(() => this.endIdleConnections(), IDLE_TIMEOUT_MS).unref();
+  }
+
+  private endIdleConnections(): void {
+    const now = performance.now();
+    for (const { connection, since } of this.idle) if (now - since >= IDLE_TIMEOUT_MS) void this.end(connection, false);
+    const [oldest] = this.idle;
+    this.idleTimer =
+      oldest && setTimeout(() => this.endIdleConnections(), oldest.since + IDLE_TIMEOUT_MS - now).unref();
+  }
+
+  /** Ends an idle connection. It counts for the limit until the server has closed it. */
+  private async end(connection: Connection, keepsProcessAlive: boolean): Promise<void> {
+    this.idle = this.idle.filter((each) => each.connection !== connection);
+    const { timeoutMs } = this.settings;
+    const start: Starter<void> = (callback) => this.endConnection(connection, callback);
+    const ended = keepsProcessAlive
+      ? awaitCallback(start, timeoutMs, NO_RESPONSE_MESSAGE)
+      : awaitBackgroundCallback(start, timeoutMs);
+    await ended.catch(() => undefined);
+    this.remove(connection);
+  }
+
+  /** Closes a connection, and lets a waiter open another one in its place. */
+  private remove(connection: Connection): void {
+    this.destroy(connection);
+    this.openForWaiters();
+  }
+
+  private destroy(connection: Connection): void {
+    if (!this.connections.delete(connection)) return;
+    this.idle = this.idle.filter((each) => each.connection !== connection);
+    this.destroyConnection(connection);
   }
 }
 

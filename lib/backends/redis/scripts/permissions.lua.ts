@@ -1,6 +1,7 @@
 /**
  * The Lua script that tries each command that `calls.lua.ts` needs, and leaves nothing behind. Most of them run only
- * when two processes want the same key, so a missing permission would otherwise show only in production.
+ * when two processes want the same key, so a missing permission would otherwise show only in production. It also
+ * reads a key that is not in KEYS, as `calls.lua.ts` does with the markers of evicted claims.
  *
  * ```text
  * KEYS[1]  a key in the bucket that is used for nothing else
@@ -24,6 +25,7 @@ try('zrank', key, 'member')
 try('zscore', key, 'member')
 try('zrem', key, 'member')
 try('get', key)
+try('get', key .. ':undeclared')
 try('mget', key)
 try('pttl', key)
 try('pexpire', key, 1)

@@ -26,7 +26,6 @@ import { MemoryBackend } from 'nestjs-locked/memory';
 import { LockTelemetryModule } from 'nestjs-locked/opentelemetry';
 import { RedisBackend } from 'nestjs-locked/redis';
 import { LockHealthIndicator } from 'nestjs-locked/terminus';
-import pg from 'pg';
 import { createClient } from 'redis';
 
 process.env.TZ = 'Europe/Berlin';
@@ -310,21 +309,6 @@ async function contend(connect) {
   }
 }
 
-/** Returns whether a write is committed although the pool has a connection with an open transaction. */
-async function writeBesideTransaction(connectionString) {
-  const pool = new pg.Pool({ connectionString, max: 1 });
-  await pool.query('BEGIN');
-  const options = { commandTimeoutMs, createTable: true, listen: false };
-  const writer = new PostgresBackend({ pool, ...options });
-  const reader = new PostgresBackend({ url: connectionString, ...options });
-  const key = `written-${process.pid}`;
-  await writer.claim({ key, id: key, maxHolders: 1, leaseMs: 600_000 }).attempt({ enqueue: false });
-  const isCommitted = (await reader.inspect(key)).length === 1;
-  await Promise.all([writer.close(), reader.close()]);
-  await pool.end();
-  return isCommitted;
-}
-
 async function clients(urls) {
   const { redis, postgres, mysql, mongodb } = JSON.parse(urls);
   const onRedis = { commandTimeoutMs, onWarning: () => undefined };
@@ -335,7 +319,6 @@ async function clients(urls) {
     pg: await contend(() => new PostgresBackend({ url: postgres, ...onSql })),
     mysql2: await contend(() => new MysqlBackend({ url: mysql, ...onSql })),
     mongodb: await contend(() => new MongoBackend({ url: mongodb, commandTimeoutMs })),
-    isCommitted: await writeBesideTransaction(postgres),
   };
 }
 

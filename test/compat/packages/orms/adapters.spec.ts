@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { cpSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it, jest } from '@jest/globals';
@@ -247,6 +247,8 @@ function createProject(installation: Installation, name: string): void {
   const base = BASE_OF_VARIANT[name] ?? name;
   for (const folder of new Set([base, name]))
     cpSync(join(SNIPPETS_FOLDER, folder), join(project, 'src'), { recursive: true });
+  // schema-tools.spec.ts installs Drizzle Kit, and runs it with this file.
+  if (base === 'drizzle') rmSync(join(project, 'src/drizzle.config.ts'));
   if (base !== 'prisma') return;
   mkdirSync(join(project, 'prisma'));
   renameSync(join(project, 'src/schema.prisma'), join(project, 'prisma/schema.prisma'));

@@ -1,0 +1,9 @@
+import { defineConfig } from 'drizzle-kit';
+
+export default defineConfig({
+  dialect: 'postgresql',
+  schema: 'src/schema.ts',
+  dbCredentials: { url: process.env['DATABASE_URL']! },
+  schemaFilter: ['public'],
+  tablesFilter: ['!nestjs_locks', '!nestjs_locked_fences'],
+});
