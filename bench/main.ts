@@ -6,13 +6,21 @@ import { describeRun, renderSection, type Scenario, writeSection } from './page.
 import { reportProgress } from './report-progress.js';
 import { type RunSettings } from './rounds.js';
 import { otherBackends } from './scenarios/backends.js';
+import { busyKeyOnDatabases } from './scenarios/busy-key-on-databases.js';
 import { busyKey } from './scenarios/busy-key.js';
 import { heldLocks } from './scenarios/held-locks.js';
 import { httpOnDatabases } from './scenarios/http-on-databases.js';
 import { httpOnRedis } from './scenarios/http-on-redis.js';
 import { readRedisVersion } from './versions.js';
 
-const scenarios: readonly Scenario[] = [...httpOnRedis, ...httpOnDatabases, busyKey, heldLocks, otherBackends];
+const scenarios: readonly Scenario[] = [
+  ...httpOnRedis,
+  ...httpOnDatabases,
+  busyKey,
+  busyKeyOnDatabases,
+  heldLocks,
+  otherBackends,
+];
 
 const FULL: RunSettings = {
   processes: 5,

@@ -6,11 +6,23 @@ import { readCommit } from './versions.js';
 /** The cells of a row, by the heads of their columns. */
 export type Row = Readonly<Record<string, string>>;
 
+interface BarChart {
+  readonly title: string;
+  readonly bars: Readonly<Record<string, number>>;
+}
+
+interface LineChart {
+  readonly title: string;
+  readonly xAxis: { readonly title: string; readonly values: readonly number[] };
+  /** Each line has one figure for each value of the axis. There can be as many lines as `LINE_COLORS` has colors. */
+  readonly lines: Readonly<Record<string, readonly number[]>>;
+}
+
 /** What the page says about one scenario. */
 export interface Section {
   /** What was measured, and how to read it. */
   readonly text: string;
-  readonly chart: { readonly title: string; readonly bars: Readonly<Record<string, number>> };
+  readonly chart: BarChart | LineChart;
   readonly rows: readonly Row[];
   /** The packages and servers that were measured, each with its version. */
   readonly versions: readonly string[];
@@ -31,6 +43,17 @@ const INTRODUCTION =
   '`npm run bench` writes this page. The contenders take short turns on the same server, which shares the machine ' +
   'with them and with the client. Each figure is the median of several processes or rounds, with the lowest and the ' +
   'highest in brackets. A difference or a ratio compares contenders that took turns with each other.';
+
+/** The colors of the lines of a chart, by the symbols that stand for them in its legend. */
+const LINE_COLORS = {
+  '🟥': '#dd2e44',
+  '🟦': '#55acee',
+  '🟪': '#aa8ed6',
+  '🟧': '#f4900c',
+  '🟨': '#fdcb58',
+  '🟩': '#78b159',
+  '🟫': '#c1694f',
+};
 
 /** Formats a number with three significant digits. */
 export function formatNumber(value: number): string {
@@ -56,7 +79,8 @@ export function describeRun(): string {
 /** Each section ends with its own run and versions, because a later run may replace only some sections. */
 export function renderSection(title: string, { text, chart, rows, versions }: Section, run: string): string {
   const conditions = `${run} Versions: ${[`Node ${process.version}`, ...versions].join(', ')}.`;
-  return [`## ${title}`, text, renderChart(chart), renderTable(rows), conditions].join('\n\n');
+  const picture = 'bars' in chart ? renderBarChart(chart) : renderLineChart(chart);
+  return [`## ${title}`, text, picture, renderTable(rows), conditions].join('\n\n');
 }
 
 /** Adds a section to the page in `file`, or replaces it. The page keeps the sections of `titles`, in this order. */
@@ -68,7 +92,7 @@ export function writeSection(file: string, section: string, titles: readonly str
   writeFileSync(file, `${[INTRODUCTION, ...sections].join('\n\n')}\n`);
 }
 
-function renderChart({ title, bars }: Section['chart']): string {
+function renderBarChart({ title, bars }: BarChart): string {
   const names = Object.keys(bars).map((name) => `"${name}"`);
   const values = Object.values(bars).map((value) => Number(value.toPrecision(3)));
   return [
@@ -84,6 +108,30 @@ function renderChart({ title, bars }: Section['chart']): string {
     `  y-axis 0 --> ${Math.max(...values)}`,
     `  bar [${values.join(', ')}]`,
     '```',
+  ].join('\n');
+}
+
+/** Mermaid draws no legend, so one follows the chart as text. */
+function renderLineChart({ title, xAxis, lines }: LineChart): string {
+  const symbols = Object.keys(LINE_COLORS);
+  const legend = Object.keys(lines).map((name, index) => `- ${symbols[index]} ${name}`);
+  const figures = Object.values(lines).map((line) => line.map((value) => Number(value.toPrecision(3))));
+  return [
+    '```mermaid',
+    '---',
+    'config:',
+    '  themeVariables:',
+    '    xyChart:',
+    `      plotColorPalette: "${Object.values(LINE_COLORS).join(', ')}"`,
+    '---',
+    'xychart-beta',
+    `  title "${title}"`,
+    `  x-axis "${xAxis.title}" [${xAxis.values.map((value) => `"${value}"`).join(', ')}]`,
+    `  y-axis 0 --> ${Math.max(...figures.flat())}`,
+    ...figures.map((line) => `  line [${line.join(', ')}]`),
+    '```',
+    '',
+    ...legend,
   ].join('\n');
 }
 

@@ -1,6 +1,6 @@
 import { type DynamicModule } from '@nestjs/common';
-import type { LockBackend } from 'nestjs-locked/backend';
-import { COMMAND_TIMEOUT_MS, LEASE_MS, POLL_MS, type Run } from '../contenders/contender.js';
+import { LEASE_MS, POLL_MS, type Run } from '../contenders/contender.js';
+import { createBackend } from '../contenders/create-backend.js';
 import { loadPeer } from '../contenders/load-peer.js';
 
 /** What a contender adds to the application. */
@@ -50,24 +50,6 @@ export function toKey(id: string): string {
 async function importLockModule(url: string): Promise<DynamicModule[]> {
   const { LockModule } = await import('nestjs-locked');
   return [LockModule.forRoot({ backend: await createBackend(url) })];
-}
-
-async function createBackend(url: string): Promise<LockBackend> {
-  const options = { url, commandTimeoutMs: COMMAND_TIMEOUT_MS };
-  if (url.startsWith('postgres:')) {
-    const { PostgresBackend } = await import('nestjs-locked/postgres');
-    return new PostgresBackend({ ...options, createTable: true });
-  }
-  if (url.startsWith('mysql:')) {
-    const { MysqlBackend } = await import('nestjs-locked/mysql');
-    return new MysqlBackend({ ...options, createTable: true });
-  }
-  if (url.startsWith('mongodb:')) {
-    const { MongoBackend } = await import('nestjs-locked/mongodb');
-    return new MongoBackend(options);
-  }
-  const { RedisBackend } = await import('nestjs-locked/redis');
-  return new RedisBackend(options);
 }
 
 /** Locks with `using`, which renews the lock while the function runs, as `@Locked` does. */

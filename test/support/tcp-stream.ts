@@ -15,7 +15,8 @@ type StreamEvent = Buffer | 'end' | 'reset';
 
 /** One direction of all connections of a proxy. A test can change at any time how it treats messages. */
 export class TcpDirection {
-  /** How many messages were dropped. */
+  /** How many messages were delivered, and how many were dropped. */
+  deliveredCount = 0;
   droppedCount = 0;
   delayMs = 0;
   silent = false;
@@ -130,7 +131,10 @@ export class TcpStream {
       if (event instanceof Buffer) direction.droppedCount += 1;
     } else if (event === 'end') to.end();
     else if (event === 'reset') reset(to);
-    else if (this.canDeliver(event)) to.write(event);
+    else if (this.canDeliver(event)) {
+      direction.deliveredCount += 1;
+      to.write(event);
+    }
   }
 }
 

@@ -4,6 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { type Run } from '../../../bench/contenders/contender.js';
+import { Callers } from '../../../bench/contention/callers.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { ROOT } from '../../support/source.js';
 
@@ -48,6 +50,26 @@ describe('npm run bench -- --redis', () => {
     expect(page).toMatch(/^# What a lock costs\n.*\n## A busy key\n.*\n## Held locks\n\nKept\.\n$/s);
     // With a lock by hand, each section needs at least two commands.
     expect(readFigure(page, 'by hand', 'commands for a section')).toBeGreaterThanOrEqual(2);
+  });
+});
+
+describe.each([{ inBursts: false }, { inBursts: true }])('the callers of a busy key, with %j', ({ inBursts }) => {
+  it('fail if two sections overlap', async () => {
+    const runWithoutLock: Run = (_key, body) => body();
+    const callers = new Callers([runWithoutLock, runWithoutLock], { key: 'busy', inBursts });
+    await expect(callers.start()).rejects.toThrow('Two sections of "busy" overlap');
+    await expect(callers.stop()).rejects.toThrow('Two sections of "busy" overlap');
+  });
+
+  it('count as many sections for each caller of a fair lock', async () => {
+    let queue: Promise<unknown> = Promise.resolve();
+    const runInOrder: Run = (_key, body) => (queue = queue.then(body));
+    const callers = new Callers([runInOrder, runInOrder, runInOrder], { key: 'busy', inBursts });
+    await callers.start();
+    const { sections } = await callers.measure(1);
+    await callers.stop();
+    expect(sections).toBeGreaterThan(0);
+    expect(sections % 3).toBe(0);
   });
 });
 
