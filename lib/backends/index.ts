@@ -26,5 +26,5 @@ export {
 export { ResponseTimeouts } from '../core/response-timeouts.js';
 export { NotSentError } from '../errors/not-sent.error.js';
 export { CasBackend, type CasBackendOptions } from './cas/cas.backend.js';
-export type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from './cas/cas-store.interface.js';
+export type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from './cas/cas-store.interface.js';
 export { MemoryStore } from './cas/memory.store.js';

@@ -319,7 +319,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     this.transition('held');
     this.grant = status;
     this.grantTime = now;
-    this.lease.start(this.lastAnsweredAttemptSentAt, status.leaseMs);
+    this.lease.start(getLeaseStart(status, this.lastAnsweredAttemptSentAt), status.leaseMs);
     this.listener.onGranted(this);
   }
 
@@ -432,6 +432,11 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
   }
 }
 
-function isGrantTooOld({ leaseMs }: HeldStatus, sentAt: Instant, now: number): boolean {
-  return now >= getLeaseDeadline(sentAt, MAX_GRANT_AGE_FRACTION * leaseMs);
+/** Returns the time from which the lease of a grant counts, given the send time of its attempt. */
+function getLeaseStart({ leaseAgeMs = 0 }: HeldStatus, sentAt: Instant): Instant {
+  return leaseAgeMs === 0 ? sentAt : { monotonic: sentAt.monotonic - leaseAgeMs, wall: sentAt.wall - leaseAgeMs };
+}
+
+function isGrantTooOld(status: HeldStatus, sentAt: Instant, now: number): boolean {
+  return now >= getLeaseDeadline(getLeaseStart(status, sentAt), MAX_GRANT_AGE_FRACTION * status.leaseMs);
 }

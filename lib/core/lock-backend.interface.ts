@@ -181,7 +181,8 @@ export interface ReservationResponse {
 /** The requests that the core can send to the backend for one claim. */
 export interface BackendClaim {
   /**
-   * Adds the claim to the queue unless it is already there, restarts its lease, and returns its status.
+   * Adds the claim to the queue unless it is already there, restarts its lease, and returns its status. A grant may
+   * instead continue a recent lease (see `HeldStatus.leaseAgeMs`).
    *
    * With `enqueue: false`, a claim that is not granted is removed from the queue in the same atomic step. This also
    * applies to a claim that has been waiting, so the final attempt of a waiting claim also acts as its withdrawal.
@@ -249,6 +250,11 @@ export interface HeldStatus {
    * `MemoryBackend`.
    */
   readonly leaseMs: number;
+  /**
+   * How much of the lease had already passed when the attempt was sent, in milliseconds, if the attempt has not
+   * restarted it. It must include any time in which the machine was suspended. Default: 0.
+   */
+  readonly leaseAgeMs?: number;
 }
 
 /** The status of a claim that does not hold the key, because other claims are ahead of it. */

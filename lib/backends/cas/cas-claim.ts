@@ -1,12 +1,20 @@
-import type { BackendClaim, ClaimRequest, ClaimStatus, RenewResult } from '../../core/lock-backend.interface.js';
-import type { Clock, Random } from '../../core/clock.js';
+import type {
+  BackendClaim,
+  ClaimRequest,
+  ClaimStatus,
+  HeldStatus,
+  RenewResult,
+} from '../../core/lock-backend.interface.js';
+import { type Clock, type Instant, NEVER, type Random, readClocks } from '../../core/clock.js';
+import { getRemainingLeaseMs } from '../../core/lease.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
-import { type ClaimEntry, createEntry, PENDING_VERSION } from './queue-codec.js';
+import { type ClaimEntry, createEntry, decodeFirstClaim, type FirstClaim, PENDING_VERSION } from './queue-codec.js';
 import type { CasStore, Version } from './cas-store.interface.js';
-import type { RoundTrip } from './queue-cache.js';
+import type { EditKind } from './create-edit.js';
 import type { LeaseExpiry } from './lease-expiry.js';
-import { QueueDraft } from './queue-draft.js';
-import type { ResultFactory, QueueWriter, WritingClaim } from './queue-writer.js';
+import { PollSchedule } from './poll-schedule.js';
+import type { QueueDraft } from './queue-draft.js';
+import type { Heartbeat, ResultFactory, QueueWriter, WritingClaim } from './queue-writer.js';
 import { countRequiredDepartures, WakeupFilter } from './wakeup-filter.js';
 
 /**
@@ -28,12 +36,10 @@ const MIN_RETRY_FRACTION = 0.9;
 /** How long a write may still take effect after its request has failed, in milliseconds. See `CasStore`. */
 const MAX_WRITE_DELAY_MS = 250;
 /**
- * How often a waiting claim polls a store that has no notifications. For the first waiter, the average delay is
- * `waitFraction` of the time since the waiter last moved up in the queue. That average is kept between `minMs` and
- * `maxMs`. So a lock that was held briefly is also handed off quickly. If _n_ claims must leave before a waiter is
- * granted the key, the waiter's delay is _n_ times as long.
+ * A claim is granted without another write if its last heartbeat is younger than this fraction of its lease. A holder
+ * renews its lease at the same age, so the claim is no closer to its expiry than any other holder.
  */
-const POLL = { waitFraction: 1 / 2, minMs: 5, maxMs: 100 };
+const RECENT_HEARTBEAT_FRACTION = 1 / 3;
 
 /** The objects that all claims of one `CasBackend` share. */
 export interface CasContext {
@@ -54,24 +60,29 @@ export class CasClaim implements BackendClaim, WritingClaim {
   private unconfirmedWrites = 0;
   /** When a write for this claim last failed with an unknown outcome. */
   private lastWriteFailedAt = Infinity;
-  /** The last confirmed write that restarted the lease, with the duration of that lease. */
-  private heartbeat: (RoundTrip & { readonly leaseMs: number }) | undefined;
+  /** When a write last failed with an unknown outcome while the claim was not known to be in the queue. */
+  private lastJoinFailedAt = -Infinity;
+  /** When an operation last decided to remove the claim. A queue from before the removal may still show it. */
+  private lastRemovalAt = -Infinity;
+  private heartbeat: Heartbeat | undefined;
   /** When the next heartbeat is due while the claim is waiting. */
   private heartbeatDueAt = -Infinity;
   /** The number of attempts that have started. Attempts are numbered from 1. */
   private attemptCount = 0;
+  private lastAttemptStartedAt: Instant = NEVER;
   /** The number of the newest attempt that has returned a status. */
   private lastCompletedAttempt = 0;
   /** How many times in a row an attempt of this claim has had a write conflict with another process. */
   private consecutiveConflicts = 0;
   /** The sequence number that the last completed attempt returned. */
   private sequence: Version | undefined;
+  /** The ordinal of the claim's entry when an attempt last found it waiting. */
+  private ordinal = 0;
   private isWithdrawn = false;
   private withdrawal: Promise<boolean> | undefined;
-  private notify: (() => void) | undefined;
+  private notify: ((status?: ClaimStatus) => void) | undefined;
   private readonly wakeupFilter: WakeupFilter;
-  /** How many claims must leave before this claim is granted, and when that number last changed. */
-  private position = { departures: 0, since: 0 };
+  private pollSchedule: PollSchedule | undefined;
   /** Unsubscribes from the store's notifications. */
   private unwatchStore: (() => void) | undefined;
 
@@ -83,7 +94,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
   }
 
   async attempt({ enqueue }: { readonly enqueue: boolean }): Promise<ClaimStatus> {
-    const startedAt = this.context.clock.now();
+    const startedAt = (this.lastAttemptStartedAt = readClocks(this.context.clock));
     const attemptNumber = (this.attemptCount += 1);
     this.wakeupFilter.onAttemptStarted();
     const decide = (draft: QueueDraft): ResultFactory<ClaimStatus> | 'postponed' => {
@@ -93,11 +104,17 @@ export class CasClaim implements BackendClaim, WritingClaim {
         throw new Error('a later attempt has replaced this one');
       return this.decideAttempt(draft, enqueue, startedAt);
     };
+    const canEdit = (kind: EditKind, hasFreshQueue: boolean): boolean => {
+      if (kind === 'join') return enqueue;
+      // A final attempt leaves only if it has seen that it is not granted, and a later attempt may have been granted.
+      return kind === 'heartbeat' || (hasFreshQueue && attemptNumber === this.attemptCount);
+    };
     const onConflict = enqueue ? this.onConflict.bind(this) : undefined;
     const status = await this.context.writer.submit(this.request.key, {
       kind: 'attempt',
       claim: this,
       decide,
+      canEdit,
       onConflict,
     });
     // Responses can arrive out of order. An older attempt must not overwrite the state of a newer one.
@@ -110,7 +127,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
 
   renew(leaseMs: number): Promise<RenewResult> {
     const decide = (draft: QueueDraft): ResultFactory<RenewResult> => this.decideRenewal(draft, leaseMs);
-    return this.context.writer.submit(this.request.key, { kind: 'renew', claim: this, decide });
+    return this.context.writer.submit(this.request.key, { kind: 'renew', claim: this, decide, canEdit: () => true });
   }
 
   /**
@@ -118,18 +135,17 @@ export class CasClaim implements BackendClaim, WritingClaim {
    * claim, and would report it as lost.
    */
   withdraw(): Promise<boolean> {
-    const decide = (draft: QueueDraft): ResultFactory<boolean> => this.decideRemoval(draft, (wasInQueue) => wasInQueue);
     this.isWithdrawn = true;
-    this.withdrawal ??= this.context.writer
-      .submit(this.request.key, { kind: 'remove', claim: this, decide })
-      .finally(() => (this.withdrawal = undefined));
+    this.withdrawal ??= this.leave().finally(() => (this.withdrawal = undefined));
     return this.withdrawal;
   }
 
-  watch(notify: () => void): () => void {
+  watch(notify: (status?: ClaimStatus) => void): () => void {
     const { key, id } = this.request;
     const removeWriteListener = this.context.writer.addWriteListener(key, (queue) => {
-      if (this.wakeupFilter.isWaiting && queue.isHeld(id)) this.notify?.();
+      if (!this.wakeupFilter.isWaiting || !queue.isHeld(id)) return;
+      // The claims that have expired may still be stored, and only an attempt removes them.
+      this.onTurn(queue.hasExpiredClaims ? undefined : queue.get(id));
     });
     this.notify = notify;
     return () => {
@@ -149,18 +165,72 @@ export class CasClaim implements BackendClaim, WritingClaim {
 
   onWriteFailed(): void {
     this.lastWriteFailedAt = this.context.clock.now();
+    if (this.heartbeat === undefined || this.hasExpired()) this.lastJoinFailedAt = this.lastWriteFailedAt;
   }
 
   /**
    * Records a confirmed heartbeat, and sets the time of the next one. Ignores a heartbeat that is older than the
    * recorded one, because responses can arrive out of order.
    */
-  onHeartbeatWritten(heartbeat: RoundTrip, leaseMs: number): void {
-    if (this.heartbeat !== undefined && heartbeat.sentAt <= this.heartbeat.sentAt) return;
+  onHeartbeatWritten(heartbeat: Heartbeat): void {
+    if (this.heartbeat !== undefined && heartbeat.sentAt < this.heartbeat.sentAt) return;
     const { min, max } = HEARTBEAT_LEASE_FRACTION;
-    this.heartbeat = { leaseMs, ...heartbeat };
+    this.heartbeat = heartbeat;
     const leaseFraction = min + (max - min) * this.context.random.fraction();
     this.heartbeatDueAt = heartbeat.sentAt + this.request.leaseMs * leaseFraction;
+  }
+
+  private leave(): Promise<boolean> {
+    const { clock, store, writer } = this.context;
+    const decide = (draft: QueueDraft): ResultFactory<boolean> => this.decideRemoval(draft, (wasInQueue) => wasInQueue);
+    const submit = (): Promise<boolean> =>
+      writer.submit(this.request.key, { kind: 'remove', claim: this, decide, canEdit: () => true });
+    // A failed join that arrives late has no effect only while a later join keeps the claim in the queue.
+    const delayMs = this.lastJoinFailedAt + MAX_WRITE_DELAY_MS - clock.now();
+    if (delayMs <= 0 || store.edit === undefined || this.heartbeat === undefined) return submit();
+    return new Promise<void>((resolve) => void clock.setTimeout(resolve, delayMs)).then(submit);
+  }
+
+  private onStoreChange(head: Uint8Array | undefined): void {
+    const { id, maxHolders } = this.request;
+    const first = head && decodeFirstClaim(head);
+    if (first?.id === id) this.onTurn(first);
+    else this.wakeupFilter.onChange(first !== undefined && maxHolders === 1);
+  }
+
+  /** Grants the key if a confirmed queue shows the waiting claim as a holder, or else asks for an attempt. */
+  private onTurn(entry: FirstClaim | undefined): void {
+    const now = readClocks(this.context.clock);
+    const isWaiting = this.lastCompletedAttempt === this.attemptCount;
+    if (entry === undefined || !isWaiting || !this.canRelyOnHeartbeat(entry, now)) {
+      this.notify?.();
+      return;
+    }
+    this.stopWatchingStore();
+    this.notify?.(this.createGrant(entry.sequence, this.ordinal, this.lastAttemptStartedAt));
+  }
+
+  /**
+   * Returns whether an entry that holds the key can be granted at this time without another heartbeat. See
+   * docs/adr/0048-the-store-edits-a-busy-queue.md for the proof.
+   */
+  private canRelyOnHeartbeat({ sequence, needsRenumbering }: FirstClaim, time: Instant): boolean {
+    const { heartbeat } = this;
+    // The entry may be from an old message, and the claim may have been dropped and have joined again since then.
+    if (heartbeat?.sequence !== sequence || needsRenumbering) return false;
+    if (heartbeat.sentAt >= time.monotonic) return true;
+    // The leave of a final attempt may have taken effect, or may still do so, unless a heartbeat has followed it.
+    if (heartbeat.sentAt <= this.lastRemovalAt) return false;
+    // If the two clocks disagree, the machine may have been suspended for any time.
+    const sentAt = { monotonic: heartbeat.sentAt, wall: heartbeat.sentAtWall };
+    if (getRemainingLeaseMs(this.context.clock, sentAt, heartbeat.leaseMs) === undefined) return false;
+    return getAgeMs(heartbeat, time) < heartbeat.leaseMs * RECENT_HEARTBEAT_FRACTION;
+  }
+
+  private createGrant(sequence: Version, ordinal: number, attemptStartedAt: Instant): HeldStatus {
+    const heartbeat = this.heartbeat!;
+    const leaseMs = this.context.leaseExpiry.getOwnerLeaseMs(heartbeat, this.request.leaseMs);
+    return { held: true, sequence, ordinal, leaseMs, leaseAgeMs: getAgeMs(heartbeat, attemptStartedAt) };
   }
 
   private stopWatchingStore(): void {
@@ -170,15 +240,14 @@ export class CasClaim implements BackendClaim, WritingClaim {
   }
 
   /**
-   * Adds the claim to the draft if it is not in the queue yet. Also adds a heartbeat if the claim is granted, or if its
-   * next heartbeat is due.
+   * Adds the claim to the draft if it is not in the queue yet. Also adds a heartbeat if the next one is due, or if the
+   * claim is granted and cannot rely on its last one.
    */
   private decideAttempt(
     draft: QueueDraft,
     enqueue: boolean,
-    startedAt: number,
+    startedAt: Instant,
   ): ResultFactory<ClaimStatus> | 'postponed' {
-    const { leaseExpiry } = this.context;
     const { key, id, leaseMs, maxHolders, reservationSequence } = this.request;
     if (this.isWithdrawn) throw new Error('the claim was withdrawn meanwhile');
     if (draft.isEvicted(id)) throw new LockLostError(key, 'forced');
@@ -206,30 +275,32 @@ export class CasClaim implements BackendClaim, WritingClaim {
       draft.renumber(queuedEntry, ordinal);
     }
 
-    // A grant always writes a new heartbeat, because the machine may have been suspended since the last one.
-    if (isHeld || startedAt >= this.heartbeatDueAt) draft.renew(id, leaseMs);
+    const needsHeartbeat = isHeld
+      ? !this.canRelyOnHeartbeat(draft.get(id)!, startedAt)
+      : startedAt.monotonic >= this.heartbeatDueAt;
+    if (needsHeartbeat) draft.renew(id, leaseMs);
     draft.forceWriteIfAnyExpired();
     const entry = draft.get(id)!;
     const { ordinal } = entry;
     const resolveSequence = (version: Version): Version =>
       entry.sequence === PENDING_VERSION ? version : entry.sequence;
-    if (isHeld) {
-      return (version) => {
-        const ownerLeaseMs = leaseExpiry.getOwnerLeaseMs(this.heartbeat!, leaseMs);
-        return { held: true, sequence: resolveSequence(version), ordinal, leaseMs: ownerLeaseMs };
-      };
-    }
+    if (isHeld) return (version) => this.createGrant(resolveSequence(version), ordinal, startedAt);
     // Subscribe before the queue is written or read, so that no later change is missed. A claim that is granted at once
     // does not subscribe, because watching one key may make the store receive the changes of all keys.
+    const wasWatching = this.unwatchStore !== undefined;
     if (this.notify !== undefined)
-      this.unwatchStore ??= this.context.store.watch?.(key, () => this.wakeupFilter.onChange());
+      this.unwatchStore ??= this.context.store.watch?.(key, (head) => this.onStoreChange(head));
+    const hasJustSubscribed = !wasWatching && this.unwatchStore !== undefined;
     const ahead = draft.getClaimsAhead(id);
     const departures = countRequiredDepartures(maxHolders, ahead);
     const expiresInMs = draft.getFirstExpiryMs(ahead);
     return (version) => {
       this.consecutiveConflicts = 0;
+      this.ordinal = ordinal;
       this.wakeupFilter.onAttemptRefused(departures);
-      const retryAfterMs = this.getRetryAfterMs(expiresInMs, departures);
+      // The response to an edit may be the first sign that the claim must wait. It is older than the subscription.
+      const mayHaveMissedChange = hasJustSubscribed && !draft.needsWrite;
+      const retryAfterMs = mayHaveMissedChange ? 1 : this.getRetryAfterMs(expiresInMs, departures);
       return { held: false, sequence: resolveSequence(version), ahead: ahead.length, retryAfterMs };
     };
   }
@@ -237,14 +308,15 @@ export class CasClaim implements BackendClaim, WritingClaim {
   /**
    * Handles a write conflict with another process. A claim that has to wait anyway backs off for a random time, which
    * grows with each conflict. The backoff is proportional to the duration of the failed write, because the store slows
-   * down when many processes write.
+   * down when many processes write. A claim that has not joined yet is back before the queue can have run empty,
+   * because each departure takes a write, too.
    *
    * @returns A waiting status if the claim could not join and should try again with its next attempt, or undefined if
    * the writer should decide the attempt again now.
    */
   private onConflict(current: QueueDraft, roundTripMs: number): ClaimStatus | undefined {
-    const { id, leaseMs } = this.request;
-    const { clock, random } = this.context;
+    const { id, leaseMs, maxHolders } = this.request;
+    const { clock, random, writer } = this.context;
     this.consecutiveConflicts += 1;
     const isJoining = current.get(id) === undefined;
     const { threshold, maxLeaseFraction } = isJoining ? CONFLICT_BACKOFF.joining : CONFLICT_BACKOFF.heartbeat;
@@ -252,11 +324,15 @@ export class CasClaim implements BackendClaim, WritingClaim {
     // serves to fetch the current one. Only an immediate second write is likely to succeed.
     if (this.consecutiveConflicts < threshold || this.consecutiveConflicts % 2 === 1 || current.isHeld(id))
       return undefined;
-    const backoffMs =
-      Math.min(roundTripMs * 2 ** (this.consecutiveConflicts / 2), leaseMs * maxLeaseFraction) * random.fraction();
-    if (isJoining) return { held: false, ahead: current.claims.length, retryAfterMs: 1 + backoffMs };
-    this.heartbeatDueAt = clock.now() + backoffMs;
-    return undefined;
+    const maxBackoffMs = Math.min(roundTripMs * 2 ** (this.consecutiveConflicts / 2), leaseMs * maxLeaseFraction);
+    if (!isJoining) {
+      this.heartbeatDueAt = clock.now() + maxBackoffMs * random.fraction();
+      return undefined;
+    }
+    if (current.canAdmit(maxHolders)) return undefined;
+    const drainMs = countRequiredDepartures(maxHolders, current.claims) * writer.minRoundTripMs;
+    const retryAfterMs = 1 + Math.min(maxBackoffMs, drainMs) * random.fraction();
+    return { held: false, ahead: current.claims.length, retryAfterMs };
   }
 
   /** Refuses an attempt whose claim must not wait (`enqueue` is false), and removes the claim from the queue. */
@@ -283,16 +359,15 @@ export class CasClaim implements BackendClaim, WritingClaim {
   /** Removes the claim from the queue, and makes sure that no delayed write can add it again. */
   private decideRemoval<T>(draft: QueueDraft, createResult: (wasInQueue: boolean) => T): ResultFactory<T> {
     const { id } = this.request;
+    this.lastRemovalAt = this.context.clock.now();
     const wasInQueue = draft.get(id) !== undefined && !this.hasExpired();
     if (draft.remove(id)) return () => createResult(wasInQueue);
     if (this.unconfirmedWrites === 0) return () => createResult(false);
     // Write the unchanged queue. Its new version makes the unconfirmed write fail if that write arrives later.
-    if (draft.version !== null) {
-      draft.needsWrite = true;
-      return () => createResult(false);
-    }
-    // An empty queue has no version to change. Fail instead, so that the core retries the withdrawal until the
-    // unconfirmed write can no longer arrive.
+    draft.needsWrite ||= draft.version !== null;
+    if (draft.version !== null && this.context.store.edit === undefined) return () => createResult(false);
+    // An empty queue has no version to change, and a join by an edit does not depend on the version. Fail instead, so
+    // that the core retries the withdrawal until the unconfirmed write can no longer arrive.
     const remainingMs = this.lastWriteFailedAt + MAX_WRITE_DELAY_MS - this.context.clock.now();
     return () => {
       if (remainingMs > 0) throw new Error('an earlier write of the claim may still arrive');
@@ -318,18 +393,15 @@ export class CasClaim implements BackendClaim, WritingClaim {
    * claim ahead may expire earlier or if the store has to be polled.
    */
   private getRetryAfterMs(expiresInMs: number, departures: number): number {
-    const { clock, store } = this.context;
+    const { clock, random, store, writer } = this.context;
     const heartbeatDelayMs = (this.heartbeatDueAt - clock.now()) / MIN_RETRY_FRACTION;
-    const pollDelayMs = store.watch === undefined ? this.getPollDelayMs(departures) : Infinity;
+    if (store.watch === undefined) this.pollSchedule ??= new PollSchedule(clock, random);
+    const pollDelayMs = this.pollSchedule?.getNextDelayMs(departures, writer.minRoundTripMs) ?? Infinity;
     return Math.max(1, Math.min(heartbeatDelayMs, expiresInMs + 1, pollDelayMs));
   }
+}
 
-  private getPollDelayMs(departures: number): number {
-    const { clock, random } = this.context;
-    const now = clock.now();
-    if (this.position.departures !== departures) this.position = { departures, since: now };
-    const { waitFraction, minMs, maxMs } = POLL;
-    const perDepartureMs = Math.min(maxMs, Math.max(minMs, (now - this.position.since) * waitFraction));
-    return departures * perDepartureMs * (0.5 + random.fraction());
-  }
+/** Returns how long before `time` a heartbeat was sent. Only the wall clock counts the time of a suspend. */
+function getAgeMs({ sentAt, sentAtWall }: Heartbeat, time: Instant): number {
+  return sentAt > time.monotonic ? 0 : Math.max(time.monotonic - sentAt, time.wall - sentAtWall);
 }

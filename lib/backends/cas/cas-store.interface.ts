@@ -86,12 +86,25 @@ export interface CasStore {
   writeBatch?(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]>;
 
   /**
-   * Calls `onChange` when the value of the key may have changed, until the returned function is called. Notifications
-   * only speed up hand-offs, and safety never depends on them: they may be late, duplicated, spurious or lost. Waiting
-   * claims count the notifications, so merging several changes into one notification delays their grants. A store
-   * without `watch` is polled.
+   * Applies an edit to whatever version the key has, in one atomic step. An edit is a write in every other respect: it
+   * is as durable, and it gets a new version and a new `writtenAt`. A store with this method must report `ageMs` and
+   * `writtenAt`. Without it, joining and leaving a busy queue need a read and a write, and may conflict.
+   *
+   * @returns The value after the edit, or a later one, or null if the key has no value then. Returns undefined if the
+   * edit had no effect, because one of its conditions is not met or for any other reason. The backend then uses
+   * `write`.
    */
-  watch?(key: string, onChange: () => void): () => void;
+  edit?(edit: CasEdit): Promise<VersionedValue | null | undefined>;
+
+  /**
+   * Calls `onChange` when the value of the key may have changed, until the returned function is called. Notifications
+   * may be late, duplicated, spurious or lost. Waiting claims count the notifications, so merging several changes into
+   * one notification delays their grants. A store without `watch` is polled.
+   *
+   * A notification may have a `head`: the first 128 bytes or more of the value that a write has stored. The claim that
+   * it names then holds the key without another request, so the write must be confirmed, as for a read.
+   */
+  watch?(key: string, onChange: (head?: Uint8Array) => void): () => void;
 
   /**
    * Returns the existing keys that start with `prefix`. If a store does not implement this method, the lock dashboard
@@ -126,6 +139,26 @@ export interface CasWrite {
   readonly notify: boolean;
   readonly claimLifetimeMs: number | undefined;
   readonly timer?: number | 'keep' | undefined;
+}
+
+/**
+ * A change of one or two lines of a value, for `CasStore.edit`. Each line begins with a line feed. The store:
+ *
+ * 1. Replaces each `\t<write version>` in the value with the value's version, and each `\t<time>` with its `writtenAt`,
+ *    rounded up to a whole number. (`\t` is a tab.) These placeholders stand for the last write, which now changes.
+ * 2. Applies `replace` and `append`, or neither if the condition of one is not met.
+ * 3. Deletes the key if the value is now empty. A key without a value counts as empty.
+ */
+export interface CasEdit {
+  readonly key: string;
+  /** Replaces the line that begins with `prefix`, which must exist. An empty `line` removes it. */
+  readonly replace: { readonly prefix: string; readonly line: string } | undefined;
+  /** Appends `line`. No line may begin with `prefix`, and the value must be empty or begin with a line feed. */
+  readonly append: { readonly prefix: string; readonly line: string } | undefined;
+  /** Whether watchers need to be notified, unless the key is deleted. */
+  readonly notify: boolean;
+  /** As for `CasStore.write`, but an edit must never make the value expire earlier than it would have. */
+  readonly claimLifetimeMs: number;
 }
 
 /** The value of a key in a `CasStore`, with its version. */

@@ -40,13 +40,16 @@ export interface ClaimEntry {
   readonly evicted: boolean;
 }
 
-/**
- * A placeholder for the version of the write that is being prepared. The real version is only known from the store's
- * response. The placeholder is stored as it is, and readers replace it with the version that the store reports for the
- * queue. No real version has more digits than the placeholder, so replacing it never makes the queue grow beyond a
- * store's size limit.
- */
+/** Stands for the version of the write that is being prepared, which is only known from the store's response. */
 export const PENDING_VERSION: Version = BigInt(Number.MAX_SAFE_INTEGER);
+
+/**
+ * The stored form of `PENDING_VERSION`. JSON escapes tabs, so no string contains a placeholder. No real version is
+ * longer, so replacing it never makes the queue grow beyond a store's size limit.
+ */
+export const VERSION_PLACEHOLDER = '\t<write version>';
+/** Stands for the `writtenAt` of the stored value. */
+export const TIME_PLACEHOLDER = '\t<time>';
 
 /** Returns the entry for a claim or a reservation that the next write adds to the queue. */
 export function createEntry(
@@ -71,25 +74,29 @@ export function createEntry(
   };
 }
 
+const STATES = { queued: 0, needsRenumbering: 1, evicted: 2 } as const;
+
 /**
- * The stored form of a `ClaimEntry`:
+ * The stored form of a `ClaimEntry`. A queue has one line for each entry, so that a store can edit it (see `CasEdit`).
  * - `maxHolders` is 0 for Infinity.
  * - `heartbeatAgeMs` is padded to a fixed length, so that a heartbeat never makes the queue longer.
- * - `ownerOrFlag` is the owner, 0 if there is no owner, or 1 if the claim was evicted. An evicted claim needs no owner.
- * - `extra` is the reservation, or 1 for `needsRenumbering`. Other entries leave it out.
+ * - `storedAt` is when the line was written, by the store's clock. Null stands for `TIME_PLACEHOLDER`.
+ * - `owner` is 0 if there is no owner.
  * - `heartbeatAt` is padded like `heartbeatAgeMs`, and is blank if it is not known.
  */
 type EncodedEntry = [
   id: string,
+  sequence: number,
+  heartbeat: number,
+  state: (typeof STATES)[keyof typeof STATES],
+  storedAt: number | null,
   maxHolders: number,
   leaseMs: number,
   since: number,
-  sequence: number,
   ordinal: number,
-  heartbeat: number,
   heartbeatAgeMs: string,
-  ownerOrFlag: string | 0 | 1,
-  extra?: [reservedBy: string, revision: number, expiresAt: number, heartbeatAt?: string] | 1,
+  owner: string | 0,
+  reservation?: [reservedBy: string, revision: number, expiresAt: number, heartbeatAt: string] | 0,
 ];
 
 /**
@@ -102,32 +109,44 @@ export function encodeQueue(
   getHeartbeatAgeMs: (entry: ClaimEntry) => number,
 ): Uint8Array | null {
   if (entries.length === 0) return null;
-  const encodedEntries = entries.map((entry): EncodedEntry => {
-    const { id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat } = entry;
-    const { owner = 0, evicted, reservation } = entry;
-    const limit = maxHolders === Infinity ? 0 : maxHolders;
-    const ageMs = Math.min(Math.floor(getHeartbeatAgeMs(entry)), MAX_HEARTBEAT_AGE_MS);
-    const paddedAge = String(ageMs).padStart(HEARTBEAT_AGE_DIGITS);
-    const encoded: EncodedEntry = [
-      id,
-      limit,
-      leaseMs,
-      since,
-      Number(sequence),
-      ordinal,
-      Number(heartbeat),
-      paddedAge,
-      evicted ? 1 : owner,
-    ];
-    if (reservation !== undefined) {
-      const paddedTime = String(entry.heartbeatAt ?? '').padStart(HEARTBEAT_TIME_DIGITS);
-      encoded[9] = [reservation.reservedBy, reservation.revision, reservation.expiresAt, paddedTime];
-    } else if (entry.needsRenumbering) {
-      encoded[9] = 1;
-    }
-    return encoded;
-  });
-  return Buffer.from(JSON.stringify(encodedEntries));
+  return Buffer.from(entries.map((entry) => encodeEntry(entry, getHeartbeatAgeMs(entry))).join(''));
+}
+
+/** Returns the line of an entry. */
+export function encodeEntry(entry: ClaimEntry, heartbeatAgeMs: number): string {
+  const { maxHolders, leaseMs, since, ordinal, owner = 0, reservation } = entry;
+  const paddedAge = String(Math.min(Math.floor(heartbeatAgeMs), MAX_HEARTBEAT_AGE_MS)).padStart(HEARTBEAT_AGE_DIGITS);
+  const fields: unknown[] = [maxHolders === Infinity ? 0 : maxHolders, leaseMs, since, ordinal, paddedAge, owner];
+  if (reservation !== undefined) {
+    const paddedTime = String(entry.heartbeatAt ?? '').padStart(HEARTBEAT_TIME_DIGITS);
+    fields.push([reservation.reservedBy, reservation.revision, reservation.expiresAt, paddedTime]);
+  }
+  return `${getEntryPrefix(entry)}${TIME_PLACEHOLDER},${JSON.stringify(fields).slice(1)}`;
+}
+
+/** Returns how every line of the claim begins. */
+export function getClaimPrefix(id: string): string {
+  return `\n[${JSON.stringify(id)},`;
+}
+
+/** Returns how the line of an entry begins until the claim is renewed, renumbered or evicted. */
+export function getEntryPrefix({ id, sequence, heartbeat, evicted, needsRenumbering }: ClaimEntry): string {
+  const state = evicted ? STATES.evicted : needsRenumbering ? STATES.needsRenumbering : STATES.queued;
+  return `${getClaimPrefix(id)}${encodeVersion(sequence)},${encodeVersion(heartbeat)},${state},`;
+}
+
+function encodeVersion(version: Version): string {
+  return version === PENDING_VERSION ? VERSION_PLACEHOLDER : String(version);
+}
+
+/** The claim at the front of a queue, which always holds the key. */
+export type FirstClaim = Pick<ClaimEntry, 'id' | 'sequence' | 'needsRenumbering'>;
+
+/** Returns the first claim of a queue that begins with `head`, or undefined if the head does not tell. */
+export function decodeFirstClaim(head: Uint8Array): FirstClaim | undefined {
+  const [, id, sequence, state] = /^\n\["([^"\\]+)",(\d+),[^,]+,([01]),/.exec(Buffer.from(head).toString()) ?? [];
+  if (id === undefined || sequence === undefined) return undefined;
+  return { id, sequence: BigInt(sequence), needsRenumbering: Number(state) === STATES.needsRenumbering };
 }
 
 /** The number of characters to which `heartbeatAgeMs` is padded. It is enough for the longest reservation. */
@@ -155,37 +174,14 @@ export function resolvePendingVersions(entry: ClaimEntry, version: Version): Cla
  * @throws LockBackendError if the value is not a queue.
  */
 export function decodeQueue(key: string, stored: VersionedValue): readonly ClaimEntry[] {
-  const { version, value, ageMs = 0 } = stored;
-  // `ageMs` is negative if the store's clock was set back after the write.
-  const writeAgeMs = ageMs > 0 ? ageMs : 0;
   try {
-    const encodedEntries = JSON.parse(Buffer.from(value).toString()) as EncodedEntry[];
-    return encodedEntries.map(
-      ([id, maxHolders, leaseMs, since, sequence, ordinal, heartbeat, heartbeatAgeMs, ownerOrFlag, extra]) => {
-        const storedAgeMs = Number(heartbeatAgeMs);
-        const { ageAtWriteMs, heartbeatAt } = Array.isArray(extra)
-          ? measureReservation(stored, storedAgeMs, extra[3])
-          : { ageAtWriteMs: storedAgeMs, heartbeatAt: undefined };
-        const entry = {
-          id,
-          maxHolders: maxHolders || Infinity,
-          leaseMs,
-          reservation: Array.isArray(extra)
-            ? { reservedBy: extra[0], revision: extra[1], expiresAt: extra[2] }
-            : undefined,
-          since,
-          sequence: BigInt(sequence),
-          needsRenumbering: extra === 1,
-          ordinal,
-          heartbeat: BigInt(heartbeat),
-          heartbeatAgeMs: ageAtWriteMs + writeAgeMs,
-          heartbeatAt,
-          owner: typeof ownerOrFlag === 'string' ? ownerOrFlag : undefined,
-          evicted: ownerOrFlag === 1,
-        };
-        return resolvePendingVersions(entry, version);
-      },
-    );
+    const text = Buffer.from(stored.value).toString();
+    if (!text.startsWith('\n')) throw new Error('the value does not begin with a line feed');
+    const json = text
+      .replaceAll(VERSION_PLACEHOLDER, String(stored.version))
+      .replaceAll(TIME_PLACEHOLDER, 'null')
+      .replaceAll('\n', ',');
+    return (JSON.parse(`[${json.slice(1)}]`) as EncodedEntry[]).map((encoded) => decodeEntry(encoded, stored));
   } catch (error) {
     throw new LockBackendError(
       key,
@@ -195,14 +191,50 @@ export function decodeQueue(key: string, stored: VersionedValue): readonly Claim
   }
 }
 
+function decodeEntry(encoded: EncodedEntry, stored: VersionedValue): ClaimEntry {
+  const [id, sequence, heartbeat, state, storedAt, maxHolders, leaseMs, since, ordinal, storedAge, owner, reservation] =
+    encoded;
+  const line = getLineTimes(stored, storedAt);
+  const { ageAtWriteMs, heartbeatAt } = reservation
+    ? measureReservation(line, Number(storedAge), reservation[3])
+    : { ageAtWriteMs: Number(storedAge), heartbeatAt: undefined };
+  return {
+    id,
+    maxHolders: maxHolders || Infinity,
+    leaseMs,
+    reservation: reservation
+      ? { reservedBy: reservation[0], revision: reservation[1], expiresAt: reservation[2] }
+      : undefined,
+    since,
+    sequence: BigInt(sequence),
+    needsRenumbering: state === STATES.needsRenumbering,
+    ordinal,
+    heartbeat: BigInt(heartbeat),
+    // `ageMs` is negative if the store's clock was set back after the write.
+    heartbeatAgeMs: ageAtWriteMs + (line.ageMs !== undefined && line.ageMs > 0 ? line.ageMs : 0),
+    heartbeatAt,
+    owner: owner === 0 ? undefined : owner,
+    evicted: state === STATES.evicted,
+  };
+}
+
+type WriteTimes = Pick<VersionedValue, 'ageMs' | 'writtenAt' | 'isTimerRunning'>;
+
+/** Returns the times of the write that stored a line. Later edits of other lines do not make the line younger. */
+function getLineTimes(stored: WriteTimes, storedAt: number | null): WriteTimes {
+  const { ageMs, writtenAt } = stored;
+  if (storedAt === null || ageMs === undefined || writtenAt === undefined) return stored;
+  return { ageMs: ageMs + writtenAt - storedAt, writtenAt: storedAt };
+}
+
 /**
- * Returns the minimum age of a reservation when its queue was written, and its `heartbeatAt`. Both the stored age and
+ * Returns the minimum age of a reservation when its line was written, and its `heartbeatAt`. Both the stored age and
  * the stored time give a lower bound on the age. The time gives the higher one, unless the store's clock was set back.
  */
 function measureReservation(
-  { ageMs, writtenAt, isTimerRunning }: VersionedValue,
+  { ageMs, writtenAt, isTimerRunning }: WriteTimes,
   storedAgeMs: number,
-  storedTime = '',
+  storedTime: string,
 ): { readonly ageAtWriteMs: number; readonly heartbeatAt: number | undefined } {
   if (isTimerRunning === false) return { ageAtWriteMs: Infinity, heartbeatAt: undefined };
   if (ageMs === undefined || writtenAt === undefined) return { ageAtWriteMs: storedAgeMs, heartbeatAt: undefined };

@@ -8,6 +8,13 @@ import type { LeaseExpiry } from './lease-expiry.js';
 /** The highest ordinal that fits into a fencing token. See `HeldStatus.ordinal`. */
 const MAX_ORDINAL = 1023;
 
+/** How a draft differs from the stored queue in one entry. `stored` is undefined for a join, and `next` for a leave. */
+export interface EntryChange {
+  readonly id: string;
+  readonly stored: ClaimEntry | undefined;
+  readonly next: ClaimEntry | undefined;
+}
+
 /**
  * A mutable copy of a key's queue. The operations of one batch are applied to the draft in order, and then the draft is
  * written to the store. Expired claims are left out. The cost of an operation does not grow with the number of holders.
@@ -59,6 +66,11 @@ export class QueueDraft {
     return [...this.inQueue.values()];
   }
 
+  /** Whether the draft has left out claims that are still stored. */
+  get hasExpiredClaims(): boolean {
+    return this.expiredIds.size > 0;
+  }
+
   /** The claim at the front of the queue. */
   get first(): ClaimEntry | undefined {
     return this.inQueue.values().next().value;
@@ -108,6 +120,20 @@ export class QueueDraft {
   canAdmit(maxHolders: number): boolean {
     const holders = this.getHolders();
     return holders.size === this.inQueue.size && holders.canAdmit(maxHolders);
+  }
+
+  /** Returns the entries that the operations have added, changed or removed. Expired claims do not count. */
+  listChanges(): readonly EntryChange[] {
+    const changes: EntryChange[] = [];
+    for (const stored of this.queue.entries) {
+      const { id } = stored;
+      const next = this.inQueue.get(id) ?? this.evicted.get(id);
+      if (next !== stored && (next !== undefined || !this.expiredIds.has(id))) changes.push({ id, stored, next });
+    }
+    for (const [id, next] of this.inQueue) {
+      if (!this.queue.observations.has(id)) changes.push({ id, stored: undefined, next });
+    }
+    return changes;
   }
 
   /** Returns the shortest remaining lease among these claims, in milliseconds. */
@@ -196,8 +222,8 @@ export class QueueDraft {
    * fails.
    */
   forceWriteIfAnyExpired(): void {
-    this.needsWrite ||= this.expiredIds.size > 0;
-    this.affectsOtherClaims ||= this.expiredIds.size > 0;
+    this.needsWrite ||= this.hasExpiredClaims;
+    this.affectsOtherClaims ||= this.hasExpiredClaims;
   }
 
   /** Forces a write if the draft has corrected the join time of a claim. See `LeaseExpiry.correctJoinTime`. */

@@ -1,9 +1,10 @@
-import type { TimerHandle, Clock } from '../../core/clock.js';
+import { type TimerHandle, type Clock, readClocks } from '../../core/clock.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import type { ClaimRequest } from '../../core/lock-backend.interface.js';
-import { resolvePendingVersions, encodeQueue, PENDING_VERSION } from './queue-codec.js';
-import type { Version } from './cas-store.interface.js';
+import { type ClaimEntry, resolvePendingVersions, encodeQueue, PENDING_VERSION } from './queue-codec.js';
+import type { CasEdit, Version } from './cas-store.interface.js';
+import { createEdit, type EditKind, getEditKind } from './create-edit.js';
 import { type RoundTrip, type CachedQueue, QueueCache } from './queue-cache.js';
 import type { LeaseExpiry } from './lease-expiry.js';
 import { QueueDraft } from './queue-draft.js';
@@ -14,12 +15,23 @@ import { TransientMap } from '../../core/utils/transient-map.js';
 const MAX_BATCH_WAIT_FRACTION = 1 / 20;
 /** The `leaseMs` that is used with `MAX_BATCH_WAIT_FRACTION` for an operation without a claim, such as an eviction. */
 const FALLBACK_LEASE_MS = 10_000;
+/** After this many conflicts, an operation is sent by itself, so that it can be an edit. */
+const MAX_CONFLICTS_IN_BATCH = 2;
 
 /**
  * Creates the result of an operation. It is called once the store has confirmed the queue that `decide` relied on.
  * `version` is the version of the write, or 0 if nothing was written.
  */
 export type ResultFactory<T> = (version: Version) => T;
+
+/** A confirmed write that has restarted the lease of a claim. */
+export interface Heartbeat extends RoundTrip {
+  /** When the write was sent, by the wall clock, which keeps running while the machine is suspended. */
+  readonly sentAtWall: number;
+  readonly leaseMs: number;
+  /** The sequence of the claim's entry after the write, or undefined if the entry was gone again. */
+  readonly sequence: Version | undefined;
+}
 
 /** The callbacks through which `QueueWriter` informs a claim about the writes for that claim. */
 export interface WritingClaim {
@@ -29,8 +41,8 @@ export interface WritingClaim {
   onWriteSettled(): void;
   /** A write has failed with an unknown outcome, so it may have taken effect or may still do so. */
   onWriteFailed(): void;
-  /** The store has confirmed a write that restarted the claim's lease with the duration `leaseMs`. */
-  onHeartbeatWritten(heartbeat: RoundTrip, leaseMs: number): void;
+  /** The store has confirmed a write that restarted the claim's lease. */
+  onHeartbeatWritten(heartbeat: Heartbeat): void;
 }
 
 /** An operation on the queue of a key, such as an attempt or a renewal. */
@@ -48,6 +60,13 @@ export interface QueueOperation<T> {
    */
   readonly decide: (draft: QueueDraft) => ResultFactory<T> | 'postponed';
   /**
+   * Returns whether this change of the claim's entry is right whatever the rest of the queue is by now, so that it can
+   * be sent as an edit. After an edit, an attempt is decided again with the new queue.
+   *
+   * @param hasFreshQueue Whether the store has returned the queue since the operation was submitted.
+   */
+  readonly canEdit?: (kind: EditKind, hasFreshQueue: boolean) => boolean;
+  /**
    * Called after a write conflict, with the current queue and the duration of the failed write. The callback may return
    * a result to end the operation, which reduces contention between processes. Otherwise the operation is decided
    * again.
@@ -60,6 +79,7 @@ class PendingOperation {
   isSettled = false;
   /** Whether the store has returned the queue since the operation was submitted. */
   hasFreshQueue = false;
+  conflictCount = 0;
 
   constructor(
     readonly operation: QueueOperation<unknown>,
@@ -78,6 +98,14 @@ class PendingOperation {
       throw error;
     });
   }
+}
+
+/** How the request for some operations is sent. */
+interface Delivery {
+  /** That of the most urgent operation which has to wait for the request. */
+  readonly priority: RequestPriority;
+  /** Whether an edit may instead be written in a batch with other keys. */
+  readonly mayBatch: boolean;
 }
 
 /** The operations on one key that wait for the request in flight. */
@@ -104,11 +132,14 @@ const OPERATION_ORDER = { remove: 0, renew: 1, attempt: 2, reservation: 2 };
  *
  * An operation that changes the queue can rely on the cached queue, because the write fails if the cache is stale. An
  * operation that changes nothing needs a fresh queue: one that the store returned after the operation was submitted.
+ *
+ * If the store has `CasStore.edit`, a join, a heartbeat or a leave is sent as an edit, which a stale cache cannot fail.
  */
 export class QueueWriter {
   private readonly backlogs = new TransientMap<string, Backlog>();
   private readonly listeners = new TransientMap<string, Set<(queue: QueueDraft) => void>>();
   private readonly cache: QueueCache;
+  private fastestRequestMs = Infinity;
 
   constructor(
     private readonly scheduler: RequestScheduler,
@@ -122,11 +153,16 @@ export class QueueWriter {
     );
   }
 
+  /** The shortest time that a request has taken. It estimates the fastest hand-off between two processes. */
+  get minRoundTripMs(): number {
+    return this.fastestRequestMs;
+  }
+
   /** Reads the queue of a key. See `QueueCache.setFromStore` for `mayWriteNext`. */
   async read(key: string, priority: RequestPriority = 'normal', mayWriteNext = false): Promise<CachedQueue> {
     const sentAt = this.clock.now();
     const current = await this.scheduler.read(key, priority);
-    return this.cache.setFromStore(key, current, { sentAt, receivedAt: this.clock.now() }, mayWriteNext);
+    return this.cache.setFromStore(key, current, this.endRoundTrip(sentAt), mayWriteNext);
   }
 
   /** Deletes the value of a key, unless it has changed since `queue` was read. Returns whether it was deleted. */
@@ -134,7 +170,7 @@ export class QueueWriter {
     const sentAt = this.clock.now();
     const write = { key, next: null, expected: queue.version, notify: false, claimLifetimeMs: undefined };
     const result = await this.scheduler.write(write, 'background');
-    this.cache.setFromStore(key, result.ok ? null : result.current, { sentAt, receivedAt: this.clock.now() });
+    this.cache.setFromStore(key, result.ok ? null : result.current, this.endRoundTrip(sentAt));
     return result.ok;
   }
 
@@ -184,10 +220,12 @@ export class QueueWriter {
       if (batch.length === 0) break;
       if (batch.length > 1)
         batch = batch.toSorted((a, b) => OPERATION_ORDER[a.operation.kind] - OPERATION_ORDER[b.operation.kind]);
+      const starving = this.scheduler.canEdit ? takeStarving(batch) : undefined;
+      const operations = starving === undefined ? batch : [starving];
       try {
-        queue = await this.processBatch(key, batch, queue);
+        queue = await this.processBatch(key, operations, queue, { priority: getPriority(batch), mayBatch: !starving });
       } catch (error) {
-        rejectAffected(batch, error);
+        rejectAffected(operations, error);
         queue = this.cache.get(key);
       }
     }
@@ -202,14 +240,15 @@ export class QueueWriter {
     key: string,
     batch: readonly PendingOperation[],
     queue: CachedQueue,
+    delivery: Delivery,
   ): Promise<CachedQueue> {
     const draft = new QueueDraft(queue, this.leaseExpiry);
     const resultFactories = applyToDraft(batch, draft);
-    if (draft.needsWrite) return this.write(key, batch, resultFactories, queue, draft);
+    if (draft.needsWrite) return this.write(key, batch, resultFactories, queue, draft, delivery);
     for (const [pending, createResult] of resultFactories)
       if (pending.hasFreshQueue) pending.settle(() => createResult(0n));
     if (batch.every(({ isSettled }) => isSettled)) return queue;
-    const current = await this.read(key, getPriority(batch), true);
+    const current = await this.read(key, delivery.priority, true);
     for (const pending of batch) pending.hasFreshQueue = true;
     return current;
   }
@@ -224,16 +263,18 @@ export class QueueWriter {
     resultFactories: ReadonlyMap<PendingOperation, ResultFactory<unknown>>,
     queue: CachedQueue,
     draft: QueueDraft,
+    { priority, mayBatch }: Delivery,
   ): Promise<CachedQueue> {
     const { leaseExpiry, cache, scheduler } = this;
     const claims = [...resultFactories.keys()].flatMap(({ operation }) => operation.claim ?? []);
     const value = encodeQueue(draft.entries, (entry) => leaseExpiry.getHeartbeatAgeMs(queue, entry));
-    const sentAt = this.clock.now();
-    for (const claim of claims) claim.onWriteSent();
+    const { monotonic: sentAt, wall: sentAtWall } = readClocks(this.clock);
     const claimLifetimeMs = leaseExpiry.getMaxLifetimeMs(queue, draft.entries);
     const timer = leaseExpiry.getTimer(queue, draft.reservationEntry);
     const write = { key, next: value, expected: queue.version, notify: draft.shouldNotify, claimLifetimeMs, timer };
-    const request = scheduler.write(write, getPriority(batch));
+    const plan = scheduler.canEdit ? planEdit(write, [...resultFactories.keys()], queue, draft) : undefined;
+    for (const claim of claims) claim.onWriteSent();
+    const request = plan ? scheduler.edit(plan.edit, write, priority, mayBatch) : scheduler.write(write, priority);
     const writeResult = await request.catch((error: unknown) => {
       for (const claim of claims) {
         if (error instanceof NotSentError) claim.onWriteSettled();
@@ -241,29 +282,97 @@ export class QueueWriter {
       }
       throw error;
     });
-    const roundTrip = { sentAt, receivedAt: this.clock.now() };
+    const roundTrip = this.endRoundTrip(sentAt);
     for (const claim of claims) claim.onWriteSettled();
-    if (!writeResult.ok) {
+    if ('current' in writeResult) {
       const current = cache.setFromStore(key, writeResult.current, roundTrip);
       const currentDraft = new QueueDraft(current, leaseExpiry);
       for (const pending of batch) pending.hasFreshQueue = true;
       for (const pending of resultFactories.keys()) {
+        pending.conflictCount += 1;
         const result = pending.operation.onConflict?.(currentDraft, roundTrip.receivedAt - sentAt);
         if (result !== undefined) pending.settle(() => result);
       }
       return current;
     }
+    const confirmHeartbeats = (getWritten: (entry: ClaimEntry) => ClaimEntry | undefined): void => {
+      for (const claim of claims) {
+        const entry = draft.get(claim.request.id);
+        if (entry?.heartbeat !== PENDING_VERSION) continue;
+        const { leaseMs } = entry;
+        claim.onHeartbeatWritten({ ...roundTrip, sentAtWall, leaseMs, sequence: getWritten(entry)?.sequence });
+      }
+    };
+    if ('edited' in writeResult) {
+      const current = cache.setFromStore(key, writeResult.edited, roundTrip);
+      confirmHeartbeats(({ id }) => current.entries.find((entry) => entry.id === id));
+      for (const [pending, createResult] of resultFactories) {
+        if (plan?.completed.includes(pending)) pending.settle(() => createResult(0n));
+      }
+      for (const pending of batch) pending.hasFreshQueue = true;
+      this.notifyListeners(key, () => new QueueDraft(current, leaseExpiry));
+      return current;
+    }
     const { version } = writeResult;
     const entries = draft.entries.map((entry) => resolvePendingVersions(entry, version));
     const current = cache.setFromWrite(key, queue, version, entries, roundTrip);
-    for (const claim of claims) {
-      const entry = draft.get(claim.request.id);
-      if (entry?.heartbeat === PENDING_VERSION) claim.onHeartbeatWritten(roundTrip, entry.leaseMs);
-    }
+    confirmHeartbeats((entry) => resolvePendingVersions(entry, version));
     for (const [pending, createResult] of resultFactories) pending.settle(() => createResult(version));
-    this.listeners.get(key)?.forEach((listener) => listener(draft));
+    this.notifyListeners(key, () => draft);
     return current;
   }
+
+  private endRoundTrip(sentAt: number): RoundTrip {
+    const receivedAt = this.clock.now();
+    this.fastestRequestMs = Math.min(this.fastestRequestMs, receivedAt - sentAt);
+    return { sentAt, receivedAt };
+  }
+
+  private notifyListeners(key: string, getQueue: () => QueueDraft): void {
+    const listeners = this.listeners.get(key);
+    if (listeners === undefined) return;
+    const queue = getQueue();
+    for (const listener of listeners) listener(queue);
+  }
+}
+
+/**
+ * Returns the edit that can replace the write of a draft, and the operations that are complete after it. Returns
+ * undefined unless each changed entry belongs to an operation that allows its change as an edit.
+ */
+function planEdit(
+  write: Parameters<typeof createEdit>[0],
+  decided: readonly PendingOperation[],
+  queue: CachedQueue,
+  draft: QueueDraft,
+): { readonly edit: CasEdit; readonly completed: readonly PendingOperation[] } | undefined {
+  // Evictions and reservations change entries that belong to no operation.
+  if (decided.some(({ operation }) => operation.claim === undefined)) return undefined;
+  const changes = draft.listChanges();
+  // One edit replaces one line and appends one, so a large batch needs no further look.
+  if (changes.length > 2) return undefined;
+  const completed: PendingOperation[] = [];
+  for (const change of changes) {
+    const kind = getEditKind(change);
+    // A claim without waiters is renewed by a write, because a store may need a second request for the result of an
+    // edit.
+    if (kind === undefined || (kind === 'heartbeat' && queue.entries.length === 1)) return undefined;
+    const own = decided.filter(({ operation }) => operation.claim?.request.id === change.id);
+    if (!own.some(({ operation, hasFreshQueue }) => operation.canEdit?.(kind, hasFreshQueue))) return undefined;
+    completed.push(...own.filter(({ operation }) => operation.kind !== 'attempt'));
+  }
+  const edit = createEdit(write, changes);
+  return edit && { edit, completed };
+}
+
+/**
+ * Returns the first operation of a claim that has had too many conflicts, if there is one. The others then start to
+ * count again, because one write for all of them is much cheaper than an edit for each.
+ */
+function takeStarving(batch: readonly PendingOperation[]): PendingOperation | undefined {
+  const starving = batch.find((each) => each.conflictCount >= MAX_CONFLICTS_IN_BATCH && each.operation.canEdit);
+  if (starving !== undefined) for (const pending of batch) pending.conflictCount = 0;
+  return starving;
 }
 
 /** Returns the priority of the most urgent operation in a batch. */

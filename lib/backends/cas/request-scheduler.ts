@@ -3,7 +3,7 @@ import { ResponseTimeouts } from '../../core/response-timeouts.js';
 import type { Timer } from '../../core/utils/timer-heap.js';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
-import type { CasStore, CasWrite, VersionedValue, WriteResult } from './cas-store.interface.js';
+import type { CasEdit, CasStore, CasWrite, VersionedValue, WriteResult } from './cas-store.interface.js';
 import { TurnFlusher } from '../../core/utils/turn-flusher.js';
 
 /**
@@ -19,6 +19,11 @@ const DEFAULT_MAX_CONCURRENT_REQUESTS = 16;
 const DEFAULT_MAX_BATCH_SIZE = 64;
 /** How long a request may wait in the scheduler before it fails with a NotSentError, in milliseconds. */
 const MAX_QUEUE_TIME_MS = 2_000;
+
+/** The result of a write that was sent as an edit. */
+export interface EditResult {
+  readonly edited: VersionedValue | null;
+}
 
 /** A request that has not been sent yet. */
 interface QueuedRequest {
@@ -82,6 +87,11 @@ export class RequestScheduler {
     this.flusher = new TurnFlusher(clock, () => this.dispatch());
   }
 
+  /** Whether the store has `CasStore.edit`. */
+  get canEdit(): boolean {
+    return this.store.edit !== undefined;
+  }
+
   /** Schedules a call of `CasStore.read`. */
   read(key: string, priority: RequestPriority): Promise<VersionedValue | null> {
     return new Promise((resolve, reject) => {
@@ -100,12 +110,31 @@ export class RequestScheduler {
 
   /** Schedules a write, which is sent with `CasStore.write` or `CasStore.writeBatch`. */
   write(write: CasWrite, priority: RequestPriority): Promise<WriteResult> {
-    const { key, next, expected, notify, claimLifetimeMs, timer } = write;
     return new Promise((resolve, reject) => {
-      const sendAlone = async (): Promise<void> =>
-        resolve(await this.store.write(key, next, expected, notify, claimLifetimeMs, timer));
+      const sendAlone = async (): Promise<void> => resolve(await this.sendWrite(write));
       const request: WriteRequest = { priority, reject, sendAlone, write, resolve };
       this.enqueue(request);
+    });
+  }
+
+  /**
+   * Schedules a change that is sent as an edit, which cannot conflict. `write` makes the same change. It is sent
+   * instead if the edit has no effect, or if it can share a batch and `mayBatch` is true.
+   */
+  edit(
+    edit: CasEdit,
+    write: CasWrite,
+    priority: RequestPriority,
+    mayBatch: boolean,
+  ): Promise<WriteResult | EditResult> {
+    return new Promise((resolve, reject) => {
+      const sendAlone = async (): Promise<void> => {
+        const edited = await this.store.edit?.(edit);
+        if (edited === undefined) resolve(await this.sendWrite(write));
+        else resolve(edited !== null && hasCreated(write, edited) ? { ok: true, version: edited.version } : { edited });
+      };
+      const request: WriteRequest = { priority, reject, sendAlone, write, resolve };
+      this.enqueue(mayBatch ? request : { priority, reject, sendAlone });
     });
   }
 
@@ -229,6 +258,10 @@ export class RequestScheduler {
     return [...batch.values()];
   }
 
+  private sendWrite({ key, next, expected, notify, claimLifetimeMs, timer }: CasWrite): Promise<WriteResult> {
+    return this.store.write(key, next, expected, notify, claimLifetimeMs, timer);
+  }
+
   private async sendWrites(batch: readonly WriteRequest[]): Promise<void> {
     const results = await this.store.writeBatch?.(batch.map(({ write }) => write));
     for (const [index, { priority, sendAlone, resolve, reject }] of batch.entries()) {
@@ -268,4 +301,9 @@ function isRead(request: QueuedRequest | ReadRequest): request is ReadRequest {
 /** Returns whether both writes are insertions, both are updates, or both are deletions. */
 function isSameKind(a: CasWrite, b: CasWrite): boolean {
   return (a.next === null) === (b.next === null) && (a.expected === null) === (b.expected === null);
+}
+
+/** Returns whether an edit has created the same value as the write would have. A free key then needs no decoding. */
+function hasCreated({ expected, next }: CasWrite, { value }: VersionedValue): boolean {
+  return expected === null && next !== null && Buffer.compare(next, value) === 0;
 }

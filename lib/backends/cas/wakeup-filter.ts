@@ -28,6 +28,8 @@ export class WakeupFilter {
   private changeCountAtAttempt = 0;
   /** The value of `changeCount` at which the claim may be granted, or Infinity while the filter is paused. */
   private wakeupThreshold = Infinity;
+  /** Whether the last change is known to have left the key to another claim, whatever the count suggests. */
+  private isBlocked = false;
   private fallbackTimer: TimerHandle | undefined;
 
   constructor(
@@ -52,8 +54,9 @@ export class WakeupFilter {
     if (this.changeCount > this.changeCountAtAttempt) this.notifyOrSchedule();
   }
 
-  /** Counts a change that the store has reported. */
-  onChange(): void {
+  /** Counts a change that the store has reported. `isBlocked` says that the claim did not hold the key after it. */
+  onChange(isBlocked: boolean): void {
+    this.isBlocked = isBlocked;
     this.changeCount += 1;
     if (this.wakeupThreshold < Infinity) this.notifyOrSchedule();
   }
@@ -66,8 +69,8 @@ export class WakeupFilter {
   }
 
   private notifyOrSchedule(): void {
-    const departures = this.wakeupThreshold - this.changeCount;
-    if (departures <= 0) {
+    const departures = Math.max(this.wakeupThreshold - this.changeCount, this.isBlocked ? 1 : 0);
+    if (departures === 0) {
       this.notify();
       return;
     }

@@ -1,5 +1,6 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
+import { EXPIRY_STEP_SECONDS } from '../cas/utils/row-expiry.js';
 
 /**
  * An SQL expression for the microseconds since 1970, independent of the connection's time zone.
@@ -7,6 +8,15 @@ import { quote } from '../../errors/messages.js';
  * @internal
  */
 export const NOW_MICROS_SQL = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`;
+
+/**
+ * Returns an SQL expression for `expires_at`, given one for the result of `getRetentionSeconds`.
+ *
+ * @internal
+ */
+export function buildExpirySql(retentionSeconds: string): string {
+  return `CEIL((${NOW_MICROS_SQL} / 1000000 + ${retentionSeconds}) / ${EXPIRY_STEP_SECONDS}) * ${EXPIRY_STEP_SECONDS}`;
+}
 
 /**
  * Returns the SQL that creates the table of a `MysqlBackend`, for use in a migration. The SQL is idempotent.

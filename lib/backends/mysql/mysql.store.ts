@@ -1,16 +1,17 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ResultSetHeader } from 'mysql2';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
-import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { resolvePoolSettings } from '../cas/utils/resolve-options.js';
-import { EXPIRY_STEP_SECONDS, getRetentionSeconds } from '../cas/utils/row-expiry.js';
+import { getRetentionSeconds } from '../cas/utils/row-expiry.js';
 import type { Statement } from '../cas/utils/sql-pool.js';
 import { deleteExpiredRows, PAGE_SIZE } from './delete-expired-rows.js';
+import { buildAppendStatement, buildReplaceStatement, EDIT_OUTCOMES } from './edit-statements.js';
 import { isDeadlock, MysqlPool } from './mysql-pool.js';
 import type { MysqlBackendOptions } from './mysql.options.js';
-import { mysqlTableSql, NOW_MICROS_SQL, quoteTableName } from './mysql.schema.js';
+import { buildExpirySql, mysqlTableSql, NOW_MICROS_SQL, quoteTableName } from './mysql.schema.js';
 import { verifyTable } from './verify-table.js';
 
 /** Adding this to any version exceeds the largest integer, which is `~0`, and so fails with ER_DATA_OUT_OF_RANGE. */
@@ -76,6 +77,11 @@ export class MysqlStore implements CasStore {
     return this.pool.availableConcurrency;
   }
 
+  /** Whether one more write may wait for a locked row. See `writeSingle`. */
+  private get canWait(): boolean {
+    return this.waitingWrites < Math.max(1, Math.floor(this.maxConcurrentRequests / 3));
+  }
+
   async read(key: string): Promise<VersionedValue | null> {
     return (await this.readBatch([key])).get(key) ?? null;
   }
@@ -106,6 +112,24 @@ export class MysqlStore implements CasStore {
     if (batch.length === 0) return writes.map(() => undefined);
     const results = await (batch[0]?.expected === null ? this.insertBatch(batch) : this.updateBatch(batch));
     return writes.map(({ key }) => results.get(key));
+  }
+
+  async edit(edit: CasEdit): Promise<VersionedValue | null | undefined> {
+    await this.verify();
+    // An edit waits for a locked row. `write` can do without waiting.
+    if (!this.canWait) return undefined;
+    const outcome = await this.runWaitingWrite(() => this.runEdit(edit));
+    if (outcome === undefined || outcome <= EDIT_OUTCOMES.noEffect) return undefined;
+    if (outcome === EDIT_OUTCOMES.deleted) {
+      this.leftRows += 1;
+      return null;
+    }
+    if (outcome !== EDIT_OUTCOMES.edited)
+      return { version: BigInt(outcome), value: Buffer.from(edit.append?.line ?? ''), ageMs: 0 };
+    return this.read(edit.key).catch((error: unknown) => {
+      // The edit has taken effect, even if the read was not sent.
+      throw error instanceof NotSentError ? error.cause : error;
+    });
   }
 
   deleteExpired(): Promise<boolean> {
@@ -183,19 +207,39 @@ export class MysqlStore implements CasStore {
   private async writeSingle(write: Write): Promise<WriteResult> {
     const { key, expected } = write;
     const deadline = this.lastWaitStartedAt + MAX_COMMIT_MS;
-    while (this.waitingWrites >= Math.max(1, Math.floor(this.maxConcurrentRequests / 3))) {
+    while (!this.canWait) {
       const result = (await (expected === null ? this.insertBatch([write]) : this.updateBatch([write]))).get(key);
       if (result !== undefined) return result;
       if (performance.now() > deadline)
         throw new NotSentError(new Error('another transaction has locked the row of the key'));
       await sleep(LOCKED_ROW_POLL_MS);
     }
+    const version = await this.runWaitingWrite(() =>
+      expected === null ? this.insert(write) : this.update(write, expected),
+    );
+    return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
+  }
+
+  /** Runs a write that waits if its row is locked. Returns undefined if a deadlock has rolled it back. */
+  private runWaitingWrite<T>(write: () => Promise<T>): Promise<T | undefined> {
     this.waitingWrites += 1;
     this.lastWaitStartedAt = performance.now();
-    const version = await (expected === null ? this.insert(write) : this.update(write, expected))
+    return write()
       .catch(ignoreDeadlock)
       .finally(() => (this.waitingWrites -= 1));
-    return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
+  }
+
+  /** Returns one of `EDIT_OUTCOMES`, or the version of an inserted key. */
+  private async runEdit(edit: CasEdit): Promise<number> {
+    const { replace, append } = edit;
+    if (replace === undefined) {
+      if (append === undefined) return EDIT_OUTCOMES.noEffect;
+      return this.runInsertion(buildAppendStatement(this.table, edit, append));
+    }
+    const statement = buildReplaceStatement(this.table, edit, replace);
+    const { affectedRows, insertId } = await this.pool.run<ResultSetHeader>(statement);
+    if (affectedRows === 0) return EDIT_OUTCOMES.noEffect;
+    return insertId === EDIT_OUTCOMES.deleted ? insertId : EDIT_OUTCOMES.edited;
   }
 
   /** Inserts a row, or reuses the row of a deleted key. Returns the version, or undefined after a conflict. */
@@ -326,10 +370,6 @@ export class MysqlStore implements CasStore {
 
 function getRetention({ claimLifetimeMs }: Write): number | null {
   return getRetentionSeconds(claimLifetimeMs);
-}
-
-function buildExpirySql(retentionSeconds: string): string {
-  return `CEIL((${NOW_MICROS_SQL} / 1000000 + ${retentionSeconds}) / ${EXPIRY_STEP_SECONDS}) * ${EXPIRY_STEP_SECONDS}`;
 }
 
 function ignoreDeadlock(error: unknown): undefined {

@@ -25,7 +25,11 @@ export async function receiveNotifications(
   const runQuery = (text: string): Promise<unknown> =>
     awaitCallback((callback) => client.query(text, callback), timeoutMs, `${text} was not answered`);
   let settleProbe: (error?: unknown) => void = () => undefined;
-  client.on('notification', ({ payload = '' }) => (payload === PROBE_PAYLOAD ? settleProbe() : notify(payload)));
+  client.on('notification', ({ payload = '' }) => {
+    const [topic = '', head = ''] = payload.split(' ');
+    if (topic === PROBE_PAYLOAD) settleProbe();
+    else notify(topic, Buffer.from(head, 'hex'));
+  });
   for (const event of ['error', 'end']) client.once(event, () => connection.abort());
   signal.addEventListener('abort', () => settleProbe(signal.reason));
   const probe = async (): Promise<void> => {

@@ -1,6 +1,6 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
-import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { resolvePoolSettings } from '../cas/utils/resolve-options.js';
@@ -13,12 +13,21 @@ import type { PostgresBackendOptions } from './postgres.options.js';
 import { buildSchemaLockSql, type ObjectNames, postgresTableSql, resolveObjectNames } from './postgres.schema.js';
 import { qualifyTable } from './qualify-table.js';
 import { verifySchema } from './verify-schema.js';
-import { buildDeleteExpiredSql, buildWriteStatements, type WriteStatements } from './write-statements.js';
+import {
+  buildDeleteExpiredSql,
+  buildEditStatements,
+  buildWriteStatements,
+  type EditStatements,
+  VALUE_COLUMNS,
+  type WriteStatements,
+} from './write-statements.js';
 
 /** How long a write first waits for a locked key, in milliseconds. Another write usually commits in this time. */
 const SHORT_LOCK_TIMEOUT_MS = 25;
 /** PostgreSQL's shortest lock timeout. The value 0 would disable the timeout. */
 const MIN_LOCK_TIMEOUT_MS = 1;
+/** An edit waits this many times as long for the other edits of its key, because each of them needs a commit. */
+const EDIT_WAIT_FACTOR = 10;
 
 /** How many expired rows one statement deletes. */
 const CLEANUP_PAGE_SIZE = 256;
@@ -28,21 +37,23 @@ const NOT_NULL_VIOLATION = '23502';
 /** Concurrent writes fail with these errors if the isolation level of the database is higher than READ COMMITTED. */
 const CONCURRENCY_FAILURES = ['40001', '40P01'];
 
-/** The result of any statement in this file. Each statement returns only some of these columns. */
-type Rows = {
-  readonly rows: readonly Readonly<Record<'key_index' | 'version' | 'value' | 'age' | 'written_ms', string>>[];
-};
+/** A row of any statement in this file. Each statement returns only some of these columns. */
+type Row = Readonly<Record<'key_index' | 'version' | 'value' | 'age' | 'written_ms', string>>;
+type Rows = { readonly rows: readonly Row[] };
+/** Why the server has rolled back a statement: it waited too long for a lock, or the schema has changed. */
+type Rollback = 'locked' | 'schema-changed';
 /** The new versions of the keys that a statement has written, by the index of the write. */
 type WrittenVersions = ReadonlyMap<number, Version>;
 
 /** The compare-and-swap store of `PostgresBackend`. */
 export class PostgresStore implements CasStore {
   readonly name = 'postgres';
-  readonly watch?: (key: string, onChange: () => void) => () => void;
+  readonly watch?: (key: string, onChange: (head?: Uint8Array) => void) => () => void;
   private readonly table: ObjectNames;
   private readonly pool: PostgresPool;
   private readonly watchers: Watchers | undefined;
   private readonly statements: Readonly<Record<'single' | 'batch', WriteStatements>>;
+  private readonly editStatements: EditStatements;
   /** Half of `commandTimeoutMs`, so that a waiting write does not take effect after its caller has given up. */
   private readonly longLockTimeoutMs: number;
   /** How many writes are waiting for a locked key with the long timeout. */
@@ -66,6 +77,7 @@ export class PostgresStore implements CasStore {
       single: buildWriteStatements(this.table, 'wait', this.longLockTimeoutMs),
       batch: buildWriteStatements(this.table, 'skip', this.longLockTimeoutMs),
     };
+    this.editStatements = buildEditStatements(this.table, this.longLockTimeoutMs);
     if (!listen) return;
     const watchers = new Watchers((...connection) => receiveNotifications(this.pool, channel, ...connection));
     this.watchers = watchers;
@@ -81,22 +93,10 @@ export class PostgresStore implements CasStore {
   }
 
   async readBatch(keys: readonly string[]): Promise<ReadonlyMap<string, VersionedValue>> {
-    const text = `SELECT array_position($1::bytea[], key)::text AS key_index, version::text AS version,
-      encode(value, 'base64') AS value, (extract(epoch FROM clock_timestamp() - written_at) * 1000)::text AS age,
-      (extract(epoch FROM written_at) * 1000)::text AS written_ms
+    const text = `SELECT array_position($1::bytea[], key)::text AS key_index, ${VALUE_COLUMNS}
       FROM ${this.table.name} WHERE key = ANY ($1::bytea[])`;
     const { rows } = await this.pool.run<Rows>({ name: 'read', text, values: [keys.map((key) => Buffer.from(key))] });
-    return new Map(
-      rows.map((row) => [
-        String(keys[Number(row.key_index) - 1]),
-        {
-          version: BigInt(row.version),
-          value: Buffer.from(row.value, 'base64'),
-          ageMs: Number(row.age),
-          writtenAt: Number(row.written_ms),
-        },
-      ]),
-    );
+    return new Map(rows.map((row) => [String(keys[Number(row.key_index) - 1]), toVersionedValue(row)]));
   }
 
   async write(
@@ -110,7 +110,8 @@ export class PostgresStore implements CasStore {
       const current = await this.read(key);
       return current === null ? { ok: true, version: 0n } : { ok: false, current };
     }
-    const version = await this.writeSingle({ key, next, expected, notify, claimLifetimeMs });
+    const write = { key, next, expected, notify, claimLifetimeMs };
+    const version = (await this.waitForKey((lockTimeoutMs) => this.runWrites([write], lockTimeoutMs))).get(0);
     return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
   }
 
@@ -127,6 +128,27 @@ export class PostgresStore implements CasStore {
       // A key that still has the expected version was skipped, because another transaction has locked it.
       return values === undefined || (current?.version ?? null) === expected ? undefined : { ok: false, current };
     });
+  }
+
+  async edit({ key, replace, append, notify, claimLifetimeMs }: CasEdit): Promise<VersionedValue | null | undefined> {
+    // A release must also work while the schema cannot be verified, so it is left to `write` then.
+    const fingerprint = replace === undefined ? await this.verify() : this.schemaFingerprint;
+    if (fingerprint === undefined) return undefined;
+    const kind = replace === undefined ? 'append' : 'replace';
+    const toBytes = ({ prefix, line } = { prefix: '', line: '' }): Buffer[] => [Buffer.from(prefix), Buffer.from(line)];
+    const values = [fingerprint, getRetentionSeconds(claimLifetimeMs), ...toBytes(append)];
+    const replaceValues = replace === undefined ? [] : [...toBytes(replace), notify && this.watchers !== undefined];
+    const rows = await this.waitForKey((lockTimeoutMs) => {
+      const timeouts = [1, EDIT_WAIT_FACTOR].map((factor) => this.formatLockTimeout(factor * lockTimeoutMs));
+      const text = this.editStatements[kind];
+      return this.runStatement({
+        name: kind,
+        text,
+        values: [Buffer.from(key), ...timeouts, ...values, ...replaceValues],
+      });
+    });
+    const row = rows === 'schema-changed' ? undefined : rows[0];
+    return row && (row.version === null ? null : toVersionedValue(row));
   }
 
   async deleteExpired(): Promise<boolean> {
@@ -152,19 +174,19 @@ export class PostgresStore implements CasStore {
   }
 
   /**
-   * Writes one key, and returns its new version, or undefined after a conflict. If the key stays locked, only a third
-   * of the connections may keep waiting for such keys, so that the others remain free for other locks. While that many
-   * are waiting, any further write to a locked key fails at once.
+   * Runs a statement for one key. If the key stays locked, only a third of the connections may keep waiting for such
+   * keys, so that the others remain free for other locks. While that many are waiting, any further write to a locked
+   * key fails at once.
    */
-  private async writeSingle(write: CasWrite): Promise<Version | undefined> {
+  private async waitForKey<T>(run: (lockTimeoutMs: number) => Promise<T | 'locked'>): Promise<T> {
     const maxBlockedWrites = Math.round(this.maxConcurrentRequests / 3);
     const isCongested = this.blockedWrites >= Math.max(1, maxBlockedWrites);
-    let versions = await this.runWrites([write], isCongested ? MIN_LOCK_TIMEOUT_MS : SHORT_LOCK_TIMEOUT_MS);
-    if (versions === 'locked' && this.blockedWrites < maxBlockedWrites) {
+    let result = await run(isCongested ? MIN_LOCK_TIMEOUT_MS : SHORT_LOCK_TIMEOUT_MS);
+    if (result === 'locked' && this.blockedWrites < maxBlockedWrites) {
       this.blockedWrites += 1;
-      versions = await this.runWrites([write], this.longLockTimeoutMs).finally(() => (this.blockedWrites -= 1));
+      result = await run(this.longLockTimeoutMs).finally(() => (this.blockedWrites -= 1));
     }
-    if (versions !== 'locked') return versions.get(0);
+    if (result !== 'locked') return result;
     throw new NotSentError(
       new Error(
         `lock timeout: another transaction has locked the key's row in ${this.table.name}. Look for it in pg_locks`,
@@ -181,18 +203,28 @@ export class PostgresStore implements CasStore {
     lockTimeoutMs: number,
     isRepetition = false,
   ): Promise<WrittenVersions | 'locked'> {
-    const statement = await this.createStatement(writes, Math.min(lockTimeoutMs, this.longLockTimeoutMs));
+    const rows = await this.runStatement(await this.createStatement(writes, lockTimeoutMs), isRepetition);
+    if (rows === 'locked') return rows;
+    if (rows === 'schema-changed') return this.runWrites(writes, lockTimeoutMs, true);
+    return new Map(rows.map((row) => [Number(row.key_index) - 1, BigInt(row.version)]));
+  }
+
+  /** Runs a statement that writes, and returns its rows. It has none if a concurrent write has made it fail. */
+  private async runStatement(statement: Statement, isRepetition = false): Promise<readonly Row[] | Rollback> {
     try {
-      const { rows } = await this.pool.run<Rows>(statement);
-      return new Map(rows.map((row) => [Number(row.key_index) - 1, BigInt(row.version)]));
+      return (await this.pool.run<Rows>(statement)).rows;
     } catch (error) {
       const { code } = getErrorDetails(error);
       if (code === LOCK_NOT_AVAILABLE) return 'locked';
-      if (CONCURRENCY_FAILURES.includes(code)) return new Map();
+      if (CONCURRENCY_FAILURES.includes(code)) return [];
       if (code !== NOT_NULL_VIOLATION || isRepetition) throw error;
       this.schemaFingerprint = undefined;
-      return this.runWrites(writes, lockTimeoutMs, true);
+      return 'schema-changed';
     }
+  }
+
+  private formatLockTimeout(lockTimeoutMs: number): string {
+    return String(Math.min(lockTimeoutMs, this.longLockTimeoutMs));
   }
 
   /** Verifies the schema unless that has been done, and returns its fingerprint. */
@@ -208,7 +240,7 @@ export class PostgresStore implements CasStore {
     const create = (kind: keyof WriteStatements, ...values: unknown[]): Statement => ({
       name: `${size} ${kind}`,
       text: this.statements[size][kind],
-      values: [writes.map(({ key }) => Buffer.from(key)), String(lockTimeoutMs), ...values],
+      values: [writes.map(({ key }) => Buffer.from(key)), this.formatLockTimeout(lockTimeoutMs), ...values],
     });
     const expectedVersions = writes.map(({ expected }) => String(expected));
     if (writes.every(({ next }) => next === null)) return create('delete', expectedVersions);
@@ -219,4 +251,13 @@ export class PostgresStore implements CasStore {
     const notifyFlags = writes.map(({ notify }) => notify && this.watchers !== undefined);
     return create('update', nextValues, fingerprint, retentions, expectedVersions, notifyFlags);
   }
+}
+
+function toVersionedValue({ version, value, age, written_ms: writtenAt }: Row): VersionedValue {
+  return {
+    version: BigInt(version),
+    value: Buffer.from(value, 'base64'),
+    ageMs: Number(age),
+    writtenAt: Number(writtenAt),
+  };
 }

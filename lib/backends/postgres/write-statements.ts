@@ -1,3 +1,4 @@
+import { TIME_PLACEHOLDER, VERSION_PLACEHOLDER } from '../cas/queue-codec.js';
 import { EXPIRY_STEP_SECONDS } from '../cas/utils/row-expiry.js';
 import { type ObjectNames, VERSION_FLOOR } from './postgres.schema.js';
 import { buildFingerprintSql } from './verify-schema.js';
@@ -7,6 +8,11 @@ const KEY_INDEX = 'array_position($1::bytea[], key)';
 const RETURNING = `RETURNING ${KEY_INDEX}::text AS key_index, version::text AS version`;
 /** A condition that is true, and sets the lock timeout before the statement looks at its first row. */
 const SET_LOCK_TIMEOUT = `(SELECT set_config('lock_timeout', $2, true)) IS NOT NULL`;
+
+/** The columns from which `PostgresStore` makes a `VersionedValue`. */
+export const VALUE_COLUMNS = `version::text AS version, encode(value, 'base64') AS value,
+  (extract(epoch FROM clock_timestamp() - written_at) * 1000)::text AS age,
+  (extract(epoch FROM written_at) * 1000)::text AS written_ms`;
 
 /**
  * The statements that write any number of keys, and return the index and the version of each key that they wrote.
@@ -45,7 +51,7 @@ export function buildWriteStatements(
   onLockedKey: 'wait' | 'skip',
   commitLockTimeoutMs: number,
 ): WriteStatements {
-  const { name: table, channel } = names;
+  const { name: table } = names;
   const shouldSkip = onLockedKey === 'skip';
   const lockId = buildKeyLockIdSql(table);
   const lockKey = shouldSkip ? `pg_try_advisory_xact_lock(${lockId})` : `pg_advisory_xact_lock(${lockId}) IS NOT NULL`;
@@ -69,9 +75,65 @@ export function buildWriteStatements(
     update: `UPDATE ${table} SET value = ($3::bytea[])[${KEY_INDEX}], version = ${nextVersion},
       written_at = clock_timestamp(), expires_at = ${buildExpirySql(`($5::bigint[])[${KEY_INDEX}]`)}
       WHERE ${SET_LOCK_TIMEOUT} AND ${matchRows('$1::bytea[]', '$6')} ${RETURNING},
-      CASE WHEN ($7::boolean[])[${KEY_INDEX}] THEN pg_notify('${channel}', encode(key, 'hex'))::text END,
+      CASE WHEN ($7::boolean[])[${KEY_INDEX}] THEN ${buildNotifySql(names)} END,
       set_config('lock_timeout', '${commitLockTimeoutMs}', true)`,
     delete: `DELETE FROM ${table} WHERE ${matchRows(lockedKeys, '$3')} ${RETURNING}`,
+  };
+}
+
+/**
+ * The statements for a `CasEdit`. They return `VALUE_COLUMNS`, which are NULL after a deletion, or no row if the edit
+ * had no effect. $1 is the key, $2 and $3 are how many milliseconds they may wait for the row lock and for the advisory
+ * lock, $4 is the verified schema's fingerprint, $5 the result of `getRetentionSeconds`, and $6 and $7 are the prefix
+ * and the line of `append`, which are empty if there is none.
+ */
+export interface EditStatements {
+  readonly append: string;
+  /** $8 and $9 are the prefix and the line of `replace`, and $10 is the notify flag. */
+  readonly replace: string;
+}
+
+/**
+ * Builds the statements for edits. An edit may insert or delete the row, so it takes the advisory lock of its key (see
+ * `buildWriteStatements`). That lock also serves the edits of a busy key in their order of arrival.
+ *
+ * The format `escape` turns bytes into text whatever the encoding of the database is, and keeps tabs and line feeds.
+ */
+export function buildEditStatements(names: ObjectNames, commitLockTimeoutMs: number): EditStatements {
+  const { name: table } = names;
+  const toText = (bytes: string): string => `encode(${bytes}::bytea, 'escape')`;
+  const lockKey = `(SELECT concat(set_config('lock_timeout', $3, true),
+    pg_advisory_xact_lock(${buildKeyLockIdSql(table, '$1::bytea')}), set_config('lock_timeout', $2, true))) <> ''`;
+  const resolved = `replace(replace(${toText('stored.value')}, '${VERSION_PLACEHOLDER}', stored.version::text),
+    '${TIME_PLACEHOLDER}', ceil(extract(epoch FROM stored.written_at) * 1000)::bigint::text)`;
+  const expiry = buildExpirySql('$5::bigint');
+  // `greatest` ignores NULL, which stands for a row that never expires.
+  const setOtherColumns = `version = ${buildNextVersionSql(names)}, written_at = clock_timestamp(),
+    expires_at = CASE WHEN stored.expires_at IS NOT NULL AND $5::bigint IS NOT NULL
+      THEN greatest(stored.expires_at, ${expiry}) END`;
+  const restOfLine = `split_part(split_part(lines, ${toText('$8')}, 2), chr(10), 1)`;
+  return {
+    append: `INSERT INTO ${table} AS stored (key, value, version, written_at, expires_at)
+      SELECT $1::bytea, $7::bytea, ${buildNextVersionSql(names)}, clock_timestamp(), ${expiry} WHERE ${lockKey}
+      ON CONFLICT (key) DO UPDATE SET value = decode(${resolved}, 'escape') || $7::bytea, ${setOtherColumns}
+        WHERE position(decode('0a', 'hex') IN stored.value) = 1 AND position($6::bytea IN stored.value) = 0
+      RETURNING ${VALUE_COLUMNS}`,
+    // FOR UPDATE returns the latest version of the row, even if that is newer than the snapshot of the statement.
+    replace: `WITH latest AS (
+        SELECT ${resolved} AS lines FROM ${table} AS stored WHERE key = $1::bytea AND ${lockKey} FOR UPDATE
+      ), edited AS (
+        SELECT decode(replace(lines, ${toText('$8')} || ${restOfLine}, ${toText('$9')}), 'escape') || $7::bytea AS value
+        FROM latest
+        WHERE strpos(lines, ${toText('$8')}) > 0 AND ($6::bytea = '' OR strpos(lines, ${toText('$6')}) = 0)
+      ), deleted AS (
+        DELETE FROM ${table} WHERE key = $1::bytea AND (SELECT value = '' FROM edited) RETURNING key
+      ), updated AS (
+        UPDATE ${table} AS stored SET value = (SELECT value FROM edited), ${setOtherColumns}
+        WHERE key = $1::bytea AND (SELECT value <> '' FROM edited)
+        RETURNING ${VALUE_COLUMNS}, CASE WHEN $10::boolean THEN ${buildNotifySql(names)} END,
+          set_config('lock_timeout', '${commitLockTimeoutMs}', true)
+      )
+      SELECT version, value, age, written_ms FROM updated UNION ALL SELECT NULL, NULL, NULL, NULL FROM deleted`,
   };
 }
 
@@ -93,8 +155,13 @@ export function buildDeleteExpiredSql({ name: table }: ObjectNames, limit: numbe
 }
 
 /** The hash includes the table name, because other tables and programs may use advisory locks in the same database. */
-function buildKeyLockIdSql(table: string): string {
-  return `hashtextextended('nestjs-locked ${table} ' || encode(key, 'hex'), 0)`;
+function buildKeyLockIdSql(table: string, key = 'key'): string {
+  return `hashtextextended('nestjs-locked ${table} ' || encode(${key}, 'hex'), 0)`;
+}
+
+/** The payload is the key and the head of the value (see `CasStore.watch`), both in hexadecimal. */
+function buildNotifySql({ channel }: ObjectNames): string {
+  return `pg_notify('${channel}', encode(key, 'hex') || ' ' || encode(substring(value FOR 128), 'hex'))::text`;
 }
 
 function buildExpirySql(retentionSeconds: string): string {

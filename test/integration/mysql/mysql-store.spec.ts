@@ -14,7 +14,7 @@ import { LockBackendError, LockConfigError, LockManager } from '../../../lib/cor
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { type MySqlServer, startMySql } from '../../support/mysql-server.js';
-import { createWrite, getVersion, testValues, writeAll } from '../../support/suites/store-contract.js';
+import { createWrite, getVersion, testEdits, testValues, writeAll } from '../../support/suites/store-contract.js';
 import {
   A,
   afterTest,
@@ -193,6 +193,14 @@ describe.each([
       await store.deleteExpired();
       expect(await readExpiries(table)).toEqual([1, 0]);
       expect(await countLockWaits()).toBe(waits);
+    });
+  });
+
+  describe('an edit', () => {
+    testEdits(() => {
+      const table = createTableName();
+      const readExpiry = async () => (await readExpiries(table))[0];
+      return { store: open({ table }), other: open({ table }), readExpiry };
     });
   });
 

@@ -146,7 +146,7 @@ describe('the options of PostgreSQL', () => {
 describe('the connections to PostgreSQL', () => {
   it('are opened for a url, and closed with the store', async () => {
     const store = openStore({ url: `${server.url}?application_name=own` });
-    const notified = new Promise<void>((resolve) => store.watch!('own', resolve));
+    const notified = new Promise<void>((resolve) => store.watch!('own', () => resolve()));
     expect(await store.write('own', A, null)).toMatchObject({ ok: true });
     await notified;
     expect(await server.connections('own')).toBeGreaterThan(0);

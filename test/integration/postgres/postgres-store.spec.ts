@@ -9,7 +9,7 @@ import { PostgresStore } from '../../../lib/backends/postgres/postgres.store.js'
 import { LockConfigError, LockManager } from '../../../lib/core/index.js';
 import { NotSentError } from '../../../lib/errors/not-sent.error.js';
 import { until } from '../../support/until.js';
-import { createWrite, getVersion, testValues, writeAll } from '../../support/suites/store-contract.js';
+import { createWrite, getVersion, testEdits, testValues, writeAll } from '../../support/suites/store-contract.js';
 import {
   countBlocked,
   inOpenTransaction,
@@ -42,6 +42,15 @@ function ignoreLockedKey(error: unknown): { readonly ok: false } {
   if (error instanceof NotSentError) return { ok: false };
   throw error;
 }
+
+describe('an edit in PostgreSQL', () => {
+  testEdits(() => {
+    const table = createTableName();
+    const sql = `SELECT extract(epoch FROM expires_at)::float8 AS seconds FROM ${table}`;
+    const readExpiry = async () => (await server.admin.query<{ seconds: number | null }>(sql)).rows[0]?.seconds;
+    return { store: openStore({ table }), other: openStore({ table }), readExpiry };
+  });
+});
 
 describe('a value in PostgreSQL', () => {
   testValues(() => {

@@ -15,17 +15,30 @@ export interface RawStore {
   advanceCounter(): Promise<bigint>;
 }
 
-/** Stands for the version of the write that has stored the queue. */
-const THIS_VERSION = 9_007_199_254_740_991;
-const ZERO_AGE = '          0';
+/** Stand for the version and the time of the write that has stored the queue. */
+const THIS_VERSION = '\t<write version>';
+export const THIS_TIME = '\t<time>';
+export const ZERO_AGE = '          0';
 /** Stands for the time at which a reservation was created or extended, until a process has read it from the store. */
 const UNKNOWN_TIME = ' '.repeat(13);
-/** Marks a waiter that needs a new sequence number when it gets the lock. */
-const NEEDS_RENUMBERING = 1;
+const [QUEUED, NEEDS_RENUMBERING, EVICTED] = [0, 1, 2];
+
+/** Returns the value for a queue: a line for each entry, which is a JSON array except for the placeholders. */
+export function formatQueue(...entries: readonly unknown[][]): string {
+  return entries.map((entry) => `\n${JSON.stringify(entry).replaceAll(/"\\t(<.+?>)"/g, '\t$1')}`).join('');
+}
+
+function parseQueue(value: string): unknown[][] {
+  const [beforeFirstLine, ...lines] = value.split('\n');
+  expect(beforeFirstLine).toBe('');
+  return lines.map((line) => JSON.parse(line.replaceAll(/\t(<.+?>)/g, '"\\t$1"')));
+}
 
 export function testCasFormats(raw: RawStore): void {
-  const readQueue = async (key: string): Promise<unknown[][]> => JSON.parse((await raw.read(key))?.value ?? '[]');
+  const readQueue = async (key: string): Promise<unknown[][]> => parseQueue((await raw.read(key))?.value ?? '');
   const [id, number, age] = [expect.any(String), expect.any(Number), expect.stringMatching(/^[ \d]{11}$/)];
+  /** A number if a later edit has replaced the placeholder. */
+  const any = expect.anything();
 
   it('writes a holder, a shared waiter and an evicted claim', async () => {
     const locks = openLocks(raw.openBackend());
@@ -33,33 +46,39 @@ export function testCasFormats(raw: RawStore): void {
     const version = Number((await raw.read('order:1'))?.version);
     expect(lock.fencingToken).toBe(BigInt(version) * 1_024n);
     expect(await readQueue('order:1')).toEqual([
-      [id, 1, 600_000, number, THIS_VERSION, 0, THIS_VERSION, ZERO_AGE, OWN_OWNER],
+      [id, THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 1, 600_000, number, 0, ZERO_AGE, OWN_OWNER],
     ]);
 
     const waiting = openLocks(raw.openBackend()).acquire('order:1', { ...PATIENT, mode: 'shared' });
     await until('the second caller waits', async () => (await readQueue('order:1')).length === 2);
     expect(await readQueue('order:1')).toEqual([
-      [id, 1, 600_000, number, version, 0, version, age, OWN_OWNER],
-      [id, 0, 600_000, number, number, 0, number, age, OWN_OWNER],
+      [id, version, version, QUEUED, any, 1, 600_000, number, 0, age, OWN_OWNER],
+      [id, THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 0, 600_000, number, 0, ZERO_AGE, OWN_OWNER],
     ]);
     await lock.release();
     await (await waiting).release();
     expect(await raw.read('order:1')).toBeUndefined();
 
-    await raw.plant('order:2', JSON.stringify([['other', 1, 600_000, Date.now(), 1, 0, 1, ZERO_AGE, OTHER_OWNER]]));
+    await raw.plant(
+      'order:2',
+      formatQueue(['other', 1, 1, QUEUED, THIS_TIME, 1, 600_000, Date.now(), 0, ZERO_AGE, OTHER_OWNER]),
+    );
     await locks.forceRelease('order:2', { claim: 'other' });
-    expect(await readQueue('order:2')).toEqual([['other', 1, 600_000, number, 1, 0, 1, age, 1]]);
+    expect(await readQueue('order:2')).toEqual([
+      ['other', 1, 1, EVICTED, THIS_TIME, 1, 600_000, number, 0, age, OTHER_OWNER],
+    ]);
   });
 
   it('is blocked by a stored holder, also if its entry has a field of a later version', async () => {
-    const entry = ['other', 1, 600_000, Date.now(), THIS_VERSION, 0, THIS_VERSION, ZERO_AGE, OTHER_OWNER, 0, 'later'];
-    const version = await raw.plant('order:3', JSON.stringify([entry]));
+    const entry = ['other', THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 1, 600_000, Date.now(), 0, ZERO_AGE];
+    const version = await raw.plant('order:3', formatQueue([...entry, OTHER_OWNER, 0, 'later']));
     await expectHeldByOther(openLocks(raw.openBackend()), 'order:3', version);
   });
 
   it('shares a key with a stored shared holder, and ignores an evicted claim', async () => {
-    const evicted = ['evicted', 1, 600_000, Date.now(), 1, 0, 1, ZERO_AGE, 1];
-    await raw.plant('order:4', JSON.stringify([evicted, ['reader', 0, 600_000, Date.now(), 1, 3, 1, ZERO_AGE, 0]]));
+    const evicted = ['evicted', 1, 1, EVICTED, THIS_TIME, 1, 600_000, Date.now(), 0, ZERO_AGE, 0];
+    const reader = ['reader', 1, 1, QUEUED, THIS_TIME, 0, 600_000, Date.now(), 3, ZERO_AGE, 0];
+    await raw.plant('order:4', formatQueue(evicted, reader));
     const locks = openLocks(raw.openBackend());
     expect((await locks.inspect('order:4')).holders).toMatchObject([{ claim: 'reader', fencingToken: '1027' }]);
     expect(await locks.tryAcquire('order:4', PATIENT)).toBeNull();
@@ -70,58 +89,37 @@ export function testCasFormats(raw: RawStore): void {
     const result = await openLocks(raw.openBackend()).reserve('seat:1', { ...PATIENT, owner: 'alice', ttlMs: 500_000 });
     const reservation = ['alice', 0, result.reserved && result.reservation.expiresAt.getTime(), UNKNOWN_TIME];
     expect(await readQueue('seat:1')).toEqual([
-      [id, 1, 500_000, number, THIS_VERSION, 0, THIS_VERSION, ZERO_AGE, OWN_OWNER, reservation],
+      [id, THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 1, 500_000, number, 0, ZERO_AGE, OWN_OWNER, reservation],
     ]);
   });
 
   it('extends a stored reservation by its owner and by its handle', async () => {
     const expiresAt = Date.now() + 500_000;
-    const entry = [
-      'other',
-      1,
-      500_000,
-      Date.now(),
-      7,
-      0,
-      THIS_VERSION,
-      ZERO_AGE,
-      OTHER_OWNER,
-      ['alice', 2, expiresAt, UNKNOWN_TIME],
-    ];
-    await raw.plant('seat:7', JSON.stringify([entry]));
+    const entry = ['other', 7, THIS_VERSION, QUEUED, THIS_TIME, 1, 500_000, Date.now(), 0, ZERO_AGE, OTHER_OWNER];
+    await raw.plant('seat:7', formatQueue([...entry, ['alice', 2, expiresAt, UNKNOWN_TIME]]));
     await expectReservedForAlice(openLocks(raw.openBackend()), expiresAt);
   });
 
   it('marks a waiter for renumbering when a run starts under the reservation ahead of it', async () => {
     const reservation = ['alice', 0, Date.now() + 500_000];
-    const reserved = [
-      'reserved',
-      1,
-      500_000,
-      Date.now(),
-      7,
-      0,
-      THIS_VERSION,
-      ZERO_AGE,
-      0,
-      [...reservation, UNKNOWN_TIME],
-    ];
-    const waiter = ['waiter', 1, 600_000, Date.now(), 8, 0, THIS_VERSION, ZERO_AGE, 0];
-    await raw.plant('seat:8', JSON.stringify([reserved, waiter]));
+    const reserved = ['reserved', 7, THIS_VERSION, QUEUED, THIS_TIME, 1, 500_000, Date.now(), 0, ZERO_AGE, 0];
+    const waiter = ['waiter', 8, THIS_VERSION, QUEUED, THIS_TIME, 1, 600_000, Date.now(), 0, ZERO_AGE, 0];
+    await raw.plant('seat:8', formatQueue([...reserved, [...reservation, UNKNOWN_TIME]], waiter));
     const target = { key: 'seat:8', owner: 'alice' };
+    const withTime = [...reservation, expect.stringMatching(/^[ \d]{13}$/)];
     expect(await openLocks(raw.openBackend()).runWithReservation(target, PATIENT, () => readQueue('seat:8'))).toEqual([
-      [id, 1, number, number, THIS_VERSION, 0, THIS_VERSION, ZERO_AGE, OWN_OWNER],
-      ['reserved', 1, 500_000, number, 7, 0, number, age, 0, [...reservation, expect.stringMatching(/^[ \d]{13}$/)]],
-      ['waiter', 1, 600_000, number, 8, 0, number, age, 0, NEEDS_RENUMBERING],
+      [id, THIS_VERSION, THIS_VERSION, QUEUED, THIS_TIME, 1, number, number, 0, ZERO_AGE, OWN_OWNER],
+      ['reserved', 7, number, QUEUED, THIS_TIME, 1, 500_000, number, 0, age, 0, withTime],
+      ['waiter', 8, number, NEEDS_RENUMBERING, THIS_TIME, 1, 600_000, number, 0, age, 0],
     ]);
   });
 
   it('keeps the stored mark for renumbering when it rewrites a queue', async () => {
-    const holder = ['holder', 1, 600_000, Date.now(), 9, 0, THIS_VERSION, ZERO_AGE, 0];
-    const waiter = ['waiter', 1, 600_000, Date.now(), 8, 0, THIS_VERSION, ZERO_AGE, 0, NEEDS_RENUMBERING];
-    await raw.plant('seat:9', JSON.stringify([holder, waiter]));
+    const holder = ['holder', 9, THIS_VERSION, QUEUED, THIS_TIME, 1, 600_000, Date.now(), 0, ZERO_AGE, 0];
+    const waiter = ['waiter', 8, THIS_VERSION, NEEDS_RENUMBERING, THIS_TIME, 1, 600_000, Date.now(), 0, ZERO_AGE, 0];
+    await raw.plant('seat:9', formatQueue(holder, waiter));
     await openLocks(raw.openBackend()).forceRelease('seat:9', { claim: 'holder' });
-    const rewritten = ['waiter', 1, 600_000, number, 8, 0, number, age, 0, NEEDS_RENUMBERING];
+    const rewritten = ['waiter', 8, number, NEEDS_RENUMBERING, THIS_TIME, 1, 600_000, number, 0, age, 0];
     expect(await readQueue('seat:9')).toContainEqual(rewritten);
   });
 

@@ -8,7 +8,7 @@ import { MongoBackend } from 'nestjs-locked/mongodb';
 import { fromMongoose } from 'nestjs-locked/transactions';
 import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
 import { closeAfterTest } from '../../support/store-setup.js';
-import { testCasFormats } from './cas-formats.js';
+import { formatQueue, testCasFormats, THIS_TIME, ZERO_AGE } from './cas-formats.js';
 import { FUTURE_SEQUENCE, openLocks, PATIENT } from './version-1.js';
 
 interface StoredDocument {
@@ -52,8 +52,8 @@ it('writes the fields of a document, its index, and the field that announces a r
   expect(await getCollection().indexes()).toContainEqual(expect.objectContaining({ name: 'expiresAt_1' }));
   await lock.release();
 
-  const queue = ['holder', 'waiter'].map((id) => [id, 1, 600_000, Date.now(), 1, 0, 1, '          0', 0]);
-  const value = Buffer.from(JSON.stringify(queue));
+  const queue = ['holder', 'waiter'].map((id) => [id, 1, 1, 0, THIS_TIME, 1, 600_000, Date.now(), 0, ZERO_AGE, 0]);
+  const value = Buffer.from(formatQueue(...queue));
   await getCollection().insertOne({ _id: 'xyz', value, version: 1_000n, writtenAt: new Date() });
   await locks.forceRelease('xyz', { claim: 'holder' });
   expect(await getCollection().findOne({ _id: 'xyz' })).toMatchObject({ version: 1_001n, notifyVersion: 1_001n });

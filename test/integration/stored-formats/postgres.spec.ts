@@ -59,21 +59,23 @@ it('creates the table and its sequence', async () => {
   ]);
 });
 
-it('announces a release on the notification channel, with the key in hexadecimal', async () => {
+it('announces a release on the notification channel, with the key and the head of its queue in hexadecimal', async () => {
   const listener = await server.admin.connect();
   afterTest(() => listener.release(true));
-  const payloads: unknown[] = [];
-  listener.on('notification', ({ payload }) => payloads.push(payload));
+  const payloads: string[] = [];
+  listener.on('notification', ({ payload = '' }) => payload === 'probe' || payloads.push(payload));
   await listener.query('LISTEN "nestjs-lock:nestjs_locks"');
 
   const locks = openLocks(openBackend());
   const lock = await locks.acquire('abc');
   const waiting = openLocks(openBackend()).run('abc', () => undefined);
   await until('the second caller waits', async () => (await locks.inspect('abc')).waiters.length === 1);
+  const [, waiter] = await locks.backend.inspect('abc');
   await lock.release();
   await waiting;
-  await until('the notifications arrive', () => payloads.includes('616263'));
-  expect(payloads.filter((payload) => payload !== '616263' && payload !== 'probe')).toEqual([]);
+  await until('the notification arrives', () => payloads.length > 0);
+  const head = Buffer.from(`\n["${waiter?.id}",`).toString('hex');
+  expect(payloads).toEqual([expect.stringMatching(new RegExp(`^616263 ${head}[\\da-f]+$`))]);
 });
 
 it('takes the advisory lock of a key before it inserts the key', async () => {

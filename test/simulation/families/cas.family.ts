@@ -1,9 +1,17 @@
-import { CasBackend, type CasStore, MemoryStore } from '../../../lib/backends/index.js';
+import { CasBackend, type CasEdit, type CasStore, MemoryStore } from '../../../lib/backends/index.js';
+import { withEdits } from '../../support/with-edits.js';
 import { withTimers } from '../../support/with-timers.js';
 import { type SimulationContext } from '../world/simulation-context.js';
 import { type Network } from '../world/network.js';
 import { type Family, type Store } from './family.js';
 import { COMMON_FAULTS } from '../history.js';
+
+/**
+ * - `plain`: only compare-and-swap, with notifications, as on etcd.
+ * - `notified`: with edits, and notifications that have the head of the value, as on PostgreSQL.
+ * - `polled`: with edits whose result takes a second request, and without notifications, as on MySQL.
+ */
+type StoreStyle = 'plain' | 'notified' | 'polled';
 
 /** Settings of the simulated processes. Planted bugs change them. */
 export interface CasSettings {
@@ -14,9 +22,13 @@ export interface CasSettings {
   readonly setForwardMs: number;
   /** Wraps the store that a process uses. */
   readonly through: (store: CasStore) => CasStore;
+  /** Each process uses the store in one of these ways. */
+  readonly styles: readonly StoreStyle[];
 }
 
 const DRIFT = 0.05;
+/** Polling makes a simulation slow, so it is rare. */
+const STYLES = ['plain', 'plain', 'plain', 'notified', 'notified', 'notified', 'notified', 'polled'] as const;
 
 const REQUEST_TIMEOUT_MS = 1_000;
 const LATE_WRITE_MS = 6_000;
@@ -32,7 +44,7 @@ const DELETED_KEY = 'c';
  */
 export function createCasFamily(settings: Partial<CasSettings> = {}): Family {
   const { drift = DRIFT, driftRatio = drift, setForwardMs = SET_FORWARD.byMs } = settings;
-  const { through = (store: CasStore) => store } = settings;
+  const { through = (store: CasStore) => store, styles = STYLES } = settings;
   return {
     name: 'cas',
     drift,
@@ -53,7 +65,7 @@ export function createCasFamily(settings: Partial<CasSettings> = {}): Family {
       const server = withExpiringKey(store, context, drift);
       return {
         connect({ machine: clock, network, random }) {
-          const remoteStore = through(createRemoteStore(server, network));
+          const remoteStore = through(createRemoteStore(server, network, context.rng.oneOf(...styles)));
           const processStore = context.rng.chance(0.5) ? withBatches(remoteStore, context) : remoteStore;
           return new CasBackend({ store: processStore, driftRatio }, { clock, random });
         },
@@ -105,13 +117,26 @@ function withBatches(store: CasStore, { rng }: SimulationContext): CasStore {
   return Object.assign(Object.create(store) as CasStore, { writeBatch, maxConcurrentRequests: rng.oneOf(4, 10) });
 }
 
-function createRemoteStore(store: CasStore, network: Network): CasStore {
+function createRemoteStore(plainStore: CasStore, network: Network, style: StoreStyle): CasStore {
+  const store = withEdits(plainStore);
   const delivery = { timeoutMs: REQUEST_TIMEOUT_MS, lateMs: LATE_WRITE_MS };
-  return {
+  const remote: CasStore = {
     name: 'far-store',
     read: (key) => network.request(() => store.read(key), delivery),
     write: (...call) => network.request(() => store.write(...call), delivery),
-    list: (...call) => store.list!(...call),
-    watch: (key, changed) => store.watch!(key, () => network.deliver(changed)),
+    list: (...call) => plainStore.list!(...call),
   };
+  const edit = (request: CasEdit) => network.request(() => store.edit(request), delivery);
+  switch (style) {
+    case 'plain':
+      return { ...remote, watch: (key, changed) => plainStore.watch!(key, () => network.deliver(changed)) };
+    case 'notified':
+      return {
+        ...remote,
+        edit,
+        watch: (key, changed) => store.watch(key, (head) => network.deliver(() => changed(head))),
+      };
+    case 'polled':
+      return { ...remote, edit: async (request) => (await edit(request)) && remote.read(request.key) };
+  }
 }

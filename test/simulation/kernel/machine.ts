@@ -17,6 +17,8 @@ export class Machine implements Clock {
   onWake: () => void = () => undefined;
   /** True time at which its event loop began to run, or will run again. */
   private awakeSince = -1;
+  /** When `onWake` was last called. Another event of the same moment may come before that call. */
+  private wokeAt = -1;
   /** Whether its monotonic clock and its wall clock were moved apart. */
   private isClockDisturbed = false;
   private sleptBefore = 0;
@@ -70,12 +72,12 @@ export class Machine implements Clock {
   }
 
   get isAwake(): boolean {
-    return this.simulation.time >= this.awakeSince;
+    return this.wokeAt === this.awakeSince;
   }
 
   /** Whether it begins to run at this very moment, so that no code of it has run yet. */
   get isWakingUp(): boolean {
-    return this.simulation.time === this.awakeSince;
+    return this.isAwake && this.simulation.time === this.awakeSince;
   }
 
   get isDead(): boolean {
@@ -127,7 +129,9 @@ export class Machine implements Clock {
   private freezeUntil(instant: number): void {
     this.awakeSince = max(this.awakeSince, instant);
     this.simulation.at(this.awakeSince, () => {
-      if (this.isWakingUp) this.onWake();
+      if (this.simulation.time !== this.awakeSince) return;
+      this.wokeAt = this.awakeSince;
+      this.onWake();
     });
   }
 

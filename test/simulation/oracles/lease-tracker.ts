@@ -16,6 +16,8 @@ interface QueueMembership extends KnownLease {
   readonly queue: string;
   readonly sequence: bigint;
   readonly maxHolders: number;
+  /** When the call was sent that last granted the key or confirmed the lease. A grant may continue an older lease. */
+  readonly confirmedAt: number;
 }
 
 interface SentRequest {
@@ -93,9 +95,9 @@ export class LeaseTracker {
   private onGranted(process: string, key: string, claim: string, held: HeldStatus, requested: SentRequest): void {
     const id = getMembershipId(process, key, held);
     const present = this.byMembership.get(this.membershipByClaim.get(claim) ?? id);
-    if (requested.from <= (present?.from ?? -1)) return;
+    if (requested.from <= (present?.confirmedAt ?? -1)) return;
     this.membershipByClaim.set(claim, id);
-    const { sequence, leaseMs } = held;
+    const { sequence, leaseMs, leaseAgeMs = 0 } = held;
     const queue = `${process} ${key}`;
     const maxHolders = this.maxHolders.get(claim)!;
     this.byMembership.set(id, {
@@ -103,8 +105,9 @@ export class LeaseTracker {
       sequence,
       maxHolders,
       leaseMs,
-      from: requested.from,
-      fromAt: requested.fromAt,
+      confirmedAt: requested.from,
+      from: requested.from - leaseAgeMs,
+      fromAt: requested.fromAt - leaseAgeMs,
       gone: false,
     });
     // No earlier claim of this process can hold the key beside an exclusive one.
@@ -130,7 +133,12 @@ export class LeaseTracker {
   private onConfirmed(id: string | undefined, requested: SentRequest, now: number): void {
     const lease = this.byMembership.get(id ?? '');
     if (lease !== undefined && now < getLeaseEnd(lease) - getDriftMargin(lease) && requested.from > lease.from)
-      this.byMembership.set(id!, { ...lease, from: requested.from, fromAt: requested.fromAt });
+      this.byMembership.set(id!, {
+        ...lease,
+        confirmedAt: requested.from,
+        from: requested.from,
+        fromAt: requested.fromAt,
+      });
   }
 
   private onGone(id: string | undefined): void {

@@ -1,6 +1,9 @@
-import { type CasStore } from '../../../lib/backends/index.js';
+import { type CasEdit, type CasStore } from '../../../lib/backends/index.js';
+import { CasClaim } from '../../../lib/backends/cas/cas-claim.js';
 import { leaseRule, LeaseExpiry } from '../../../lib/backends/cas/lease-expiry.js';
+import { VERSION_PLACEHOLDER } from '../../../lib/backends/cas/queue-codec.js';
 import { createCasFamily } from '../families/cas.family.js';
+import { type Family } from '../families/family.js';
 import { type PlantedBug, replaceMethod } from './planted-bug.js';
 
 /** The allowance for drift also makes up for short delays. With nearly exact clocks, it is next to nothing. */
@@ -13,6 +16,7 @@ export const casBugs: readonly PlantedBug[] = [
   {
     name: 'the lease rule allows for half of the clock drift',
     caughtBy: 'mutual exclusion',
+    firstSeed: 378,
     family: createCasFamily({ drift: 0.4, driftRatio: 0.2 }),
   },
   {
@@ -35,7 +39,7 @@ export const casBugs: readonly PlantedBug[] = [
   {
     name: 'an observer counts the lease of a claim from its request, which is too early',
     caughtBy: 'mutual exclusion',
-    firstSeed: 974,
+    firstSeed: 1_463,
     // If a read takes long, the heartbeat is often written meanwhile, and the next one follows soon.
     family: {
       ...createCasFamily({ drift: LOW_DRIFT, through: withSlowReads }),
@@ -74,7 +78,48 @@ export const casBugs: readonly PlantedBug[] = [
         };
       }),
   },
+  {
+    name: 'a join appends its claim although the claim is in the queue',
+    caughtBy: 'token order',
+    firstSeed: 335,
+    family: createEditingFamily((edit) => ({ ...edit, append: edit.append && { ...edit.append, prefix: '\nnever' } })),
+  },
+  {
+    name: 'a heartbeat keeps the version of the last one, so that other processes do not notice it',
+    caughtBy: 'mutual exclusion',
+    family: createEditingFamily(({ replace, ...edit }) => {
+      const lastHeartbeat = replace?.prefix.split(',')[2] ?? '';
+      return {
+        ...edit,
+        replace: replace && { ...replace, line: replace.line.replace(VERSION_PLACEHOLDER, lastHeartbeat) },
+      };
+    }),
+  },
+  {
+    name: 'a leave removes the first line, although its claim may be a waiter',
+    caughtBy: 'mutual exclusion',
+    family: createEditingFamily((edit) =>
+      edit.replace?.line === '' ? { ...edit, replace: { prefix: '\n', line: '' } } : edit,
+    ),
+  },
+  {
+    name: 'a grant continues an older lease, but counts it from the last attempt',
+    caughtBy: 'mutual exclusion',
+    family: { ...createCasFamily({ drift: LOW_DRIFT, styles: ['polled'] }), leasesMs: [1_000] },
+    plant: () =>
+      replaceMethod(CasClaim.prototype, 'createGrant', (createGrant) => {
+        return function (this: never, ...args) {
+          return { ...(createGrant.apply(this, args) as object), leaseAgeMs: 0 };
+        };
+      }),
+  },
 ];
+
+/** Returns the family in which all processes use edits, and send each as `change` returns it. */
+function createEditingFamily(change: (edit: CasEdit) => CasEdit): Family {
+  const through = (store: CasStore): CasStore => ({ ...store, edit: (edit) => store.edit!(change(edit)) });
+  return createCasFamily({ styles: ['notified'], through });
+}
 
 type LeaseRule = typeof leaseRule;
 

@@ -51,6 +51,11 @@ describe('model', () => {
       property: 'accepts writes in the order of the grants, and loses none',
       checks: ['P2', 'SUM'],
     },
+    {
+      model: 'queue-edits.pml',
+      property: 'never has two holders, and grants rising sequences',
+      checks: [],
+    },
   ])('$model $property', ({ model, checks }) => {
     const { states, errors } = check(model, checks);
     expect(errors).toBe(0);
@@ -69,6 +74,17 @@ describe('model', () => {
     ['fencing.pml', 'COUNTER_RESET', 'P2'],
     ['fencing.pml', 'FENCE_FOR_WRITES_ONLY', 'SUM'],
     ['fencing.pml', 'HANDED_OVER_WITH_ITS_TOKEN', 'SUM'],
+    ['queue-edits.pml', 'JOIN_KEEPS_VERSION'],
+    ['queue-edits.pml', 'JOIN_REPLACES_LINE'],
+    ['queue-edits.pml', 'LEASE_FROM_REPEATED_JOIN'],
+    ['queue-edits.pml', 'RENEW_KEEPS_VERSION'],
+    ['queue-edits.pml', 'RENEW_WITHOUT_MATCH'],
+    ['queue-edits.pml', 'RENEW_OF_ANOTHER_SEQUENCE'],
+    ['queue-edits.pml', 'LEAVE_WITHOUT_MATCH'],
+    ['queue-edits.pml', 'GRANT_DESPITE_UNCONFIRMED_WRITE'],
+    ['queue-edits.pml', 'GRANT_OF_ANOTHER_SEQUENCE'],
+    ['queue-edits.pml', 'LEASE_FROM_READ'],
+    ['queue-edits.pml', 'MONOTONIC_CLOCK_ONLY'],
   ])('%s fails with the mistake %s', (model, ...defined) => {
     expect(check(model, defined, '-O0').errors).toBe(1);
   });

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from '@jest/globals';
-import type { CasStore, CasWrite, Version, WriteResult } from '../../../lib/backends/index.js';
+import { TIME_PLACEHOLDER, VERSION_PLACEHOLDER } from '../../../lib/backends/cas/queue-codec.js';
+import type { CasEdit, CasStore, CasWrite, Version, WriteResult } from '../../../lib/backends/index.js';
 import { edgeCaseKeys } from '../../../lib/testing/conformance/edge-case-keys.js';
 import { until } from '../until.js';
 import { A, B, listKeys, getWrittenVersion, watchKey } from '../store-setup.js';
@@ -169,6 +170,123 @@ export function testValues(open: () => readonly [CasStore, CasStore]): void {
       );
       last = updated;
     }
+  });
+}
+
+interface EditFixture {
+  readonly store: CasStore;
+  /** Another store with the same values. */
+  readonly other: CasStore;
+  /** Returns when the only key expires, as a number that grows with the time, or null if it never does. */
+  readExpiry(): Promise<number | null | undefined>;
+}
+
+/** Tests a store that has `edit`. */
+export function testEdits(open: () => EditFixture): void {
+  const append = (id: string, rest = ''): Partial<CasEdit> => ({
+    append: { prefix: `\n${id},`, line: `\n${id},${rest}` },
+  });
+  const replace = (prefix: string, line = ''): Partial<CasEdit> => ({ replace: { prefix, line } });
+  const edit = async (store: CasStore, ...parts: Partial<CasEdit>[]): Promise<string | null | undefined> => {
+    const defaults = { key: 'key', replace: undefined, append: undefined, notify: true, claimLifetimeMs: 1_000 };
+    const result = await store.edit!(Object.assign(defaults, ...parts));
+    return result && Buffer.from(result.value).toString();
+  };
+  const openVerified = async (): Promise<EditFixture> => {
+    const fixture = open();
+    await Promise.all([fixture.store.read('key'), fixture.other.read('key')]);
+    return fixture;
+  };
+
+  it('appends, replaces and removes lines of any text, and deletes an empty value', async () => {
+    const { store, other } = await openVerified();
+    const text = String.raw`é😀 \ \\ \012 ' " ? $1 % _`;
+    expect(await edit(store, append('a', text))).toBe(`\na,${text}`);
+    expect(await edit(other, append('ba', '1'))).toBe(`\na,${text}\nba,1`);
+    expect(await edit(store, replace('\nba,1', `\nba,${text}`), append('c'))).toBe(`\na,${text}\nba,${text}\nc,`);
+    expect(await edit(other, replace('\na,é😀 \\'))).toBe(`\nba,${text}\nc,`);
+    expect(await edit(other, replace('\nc,'))).toBe(`\nba,${text}`);
+    const { version = 0n } = (await store.read('key')) ?? {};
+    expect(await edit(store, replace('\nba,'))).toBeNull();
+    expect(await listKeys(other, '')).toEqual([]);
+    expect(await edit(store, append('a'))).toBe('\na,');
+    expect((await store.read('key'))?.version).toBeGreaterThan(version);
+  });
+
+  it('has no effect unless both of its conditions are met', async () => {
+    const { store } = await openVerified();
+    expect(await edit(store, replace('\na,'), append('b'))).toBeUndefined();
+    expect(await store.read('key')).toBeNull();
+    await edit(store, append('a', '1'));
+    await edit(store, append('b', '1'));
+    const { version, value, writtenAt } = (await store.read('key'))!;
+    expect(await edit(store, append('a', '2'))).toBeUndefined();
+    expect(await edit(store, replace('\na,2'), append('c'))).toBeUndefined();
+    expect(await edit(store, replace('\nA,1'))).toBeUndefined();
+    expect(await edit(store, replace('\na,1'), append('b'))).toBeUndefined();
+    expect(await store.read('key')).toMatchObject({ version, value, writtenAt });
+  });
+
+  it('leaves a value alone that is not made of lines', async () => {
+    const { store } = await openVerified();
+    const version = await getWrittenVersion(store.write('key', Buffer.from([0xff, 0, 10]), null));
+    expect(await edit(store, append('a'))).toBeUndefined();
+    expect(await store.read('key')).toMatchObject({ version });
+  });
+
+  it.each([
+    ['an append', append('c'), '\nb,\nc,'],
+    ['a replacement', replace('\nb,'), ''],
+  ])('replaces the placeholders of the last write, and keeps its own: %s', async (_name, change, rest) => {
+    const { store } = await openVerified();
+    const placeholders = `${VERSION_PLACEHOLDER},${TIME_PLACEHOLDER},${VERSION_PLACEHOLDER}`;
+    await edit(store, append('b'));
+    const first = (await store.read('key'))!;
+    await getWrittenVersion(store.write('key', Buffer.from(`\na,${placeholders}\nb,`), first.version));
+    const { version, writtenAt = NaN } = (await store.read('key'))!;
+    expect(await edit(store, change)).toBe(`\na,${version},${Math.ceil(writtenAt)},${version}${rest}`);
+    expect(await edit(store, replace(`\na,${version},`, `\na,${placeholders}`))).toBe(`\na,${placeholders}${rest}`);
+    const last = (await store.read('key'))!;
+    expect([last.version > version, Number(last.writtenAt) > writtenAt]).toEqual([true, true]);
+    expect(await edit(store, replace(`\na,${last.version},`, '\na,'))).toBe(`\na,${rest}`);
+  });
+
+  it('makes a value expire later, and never earlier', async () => {
+    const { store, readExpiry } = await openVerified();
+    await edit(store, append('a'), { claimLifetimeMs: 3_600_000 });
+    const first = await readExpiry();
+    await edit(store, append('b'));
+    await edit(store, replace('\nb,'));
+    expect(await readExpiry()).toBe(first);
+    await edit(store, append('c'), { claimLifetimeMs: 7_200_000 });
+    const second = await readExpiry();
+    await edit(store, replace('\nc,', '\nc,1'), { claimLifetimeMs: 10_800_000 });
+    expect([Number(first) < Number(second), Number(second) < Number(await readExpiry())]).toEqual([true, true]);
+    await edit(store, append('d'), { claimLifetimeMs: Infinity });
+    await edit(store, append('e'));
+    await edit(store, replace('\ne,'));
+    expect(await readExpiry()).toBeNull();
+  });
+
+  it('loses no line while two stores append and remove lines at the same time', async () => {
+    const { store, other } = await openVerified();
+    const editUntilApplied = async (each: CasStore, change: Partial<CasEdit>): Promise<string | null> => {
+      // A store may decline an edit, for example after a deadlock.
+      for (let attempt = 0; attempt < 10; attempt += 1) {
+        const value = await edit(each, change);
+        if (value !== undefined) return value;
+      }
+      throw new Error('the edit had no effect');
+    };
+    await Promise.all(
+      [store, other].map(async (each, index) => {
+        for (let round = 0; round < 30; round += 1) {
+          expect(await editUntilApplied(each, append(`${index}`))).toContain(`\n${index},`);
+          expect((await editUntilApplied(each, replace(`\n${index},`))) ?? '').not.toContain(`\n${index},`);
+        }
+      }),
+    );
+    expect(await store.read('key')).toBeNull();
   });
 }
 

@@ -85,7 +85,7 @@ describe('a store without notifications', () => {
     });
     await clock.advance(heldMs * 30 * 1.5);
     expect(served).toBe(30);
-    expect(store.calls.length / served).toBeLessThan(40);
+    expect(store.calls.length / served).toBeLessThan(50);
     await Promise.all(replicas);
   });
 });

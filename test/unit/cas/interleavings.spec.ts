@@ -118,7 +118,7 @@ describe('two claims', () => {
 });
 
 describe('a lease', () => {
-  it('starts with a heartbeat when the claim is granted, and again at each further attempt', async () => {
+  it('continues from the last heartbeat when the claim is granted, or restarts if a third of it has passed', async () => {
     const world = new World();
     const [one, two] = [world.process(0.05), world.process(0.05)];
     const holder = one.claim('holder');
@@ -127,10 +127,10 @@ describe('a lease', () => {
     await waiter.attempt(enqueue);
     await world.clock.advance(250);
     await holder.withdraw();
-    for (let round = 0; round < 3; round += 1) {
+    for (const leaseAgeMs of [250, 0, 250]) {
       const writes = two.gate.count('write');
-      expect(await waiter.attempt(enqueue)).toMatchObject({ held: true, leaseMs: LEASE * 0.95 });
-      expect(two.gate.count('write')).toBe(writes + 1);
+      expect(await waiter.attempt(enqueue)).toMatchObject({ held: true, leaseMs: LEASE * 0.95, leaseAgeMs });
+      expect(two.gate.count('write') - writes).toBe(leaseAgeMs === 0 ? 1 : 0);
       await world.clock.advance(250);
     }
   });
@@ -275,7 +275,7 @@ describe('a renewal that is answered after a later one', () => {
 });
 
 describe('a lock on a compare-and-swap store', () => {
-  it('costs two writes, and two writes and a read more if it is contended', async () => {
+  it('costs two writes, and a write and a read more if it is contended', async () => {
     const world = new World();
     const [one, two] = [world.process(), world.process()];
     const first = one.claim('first');
@@ -292,6 +292,6 @@ describe('a lock on a compare-and-swap store', () => {
     await waiter.attempt(enqueue);
     await waiter.withdraw();
     // The first write fails, because the process did not know the queue.
-    expect(two.gate.calls).toEqual(['write', 'write', 'read', 'write', 'write']);
+    expect(two.gate.calls).toEqual(['write', 'write', 'read', 'write']);
   });
 });

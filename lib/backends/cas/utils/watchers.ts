@@ -14,13 +14,14 @@ const IDLE_TIMEOUT_MS = 4_000;
 const toEventName = (topic: string): string => `change of ${topic}`;
 
 /**
- * Opens a connection for notifications, and calls `notify` with the topic of each change. Calls `onConnected` as soon
- * as no further change can be missed. Rejects when the connection is lost or `connection` is aborted.
+ * Opens a connection for notifications, and calls `notify` with the topic of each change (and its `head`, see
+ * `CasStore.watch`). Calls `onConnected` as soon as no further change can be missed. Rejects when the connection is
+ * lost or `connection` is aborted.
  */
 export type ChangeReceiver = (
   connection: AbortController,
   onConnected: () => void,
-  notify: (topic: string) => void,
+  notify: (topic: string, head?: Uint8Array) => void,
 ) => Promise<void>;
 
 /**
@@ -46,7 +47,7 @@ export class Watchers {
   constructor(private readonly receive: ChangeReceiver) {}
 
   /** Calls `onChange` after each change of the topic, until the returned function is called. */
-  add(topic: string, onChange: () => void): () => void {
+  add(topic: string, onChange: (head?: Uint8Array) => void): () => void {
     let isRemoved = false;
     this.emitter.on(toEventName(topic), onChange);
     this.watcherCount += 1;
@@ -98,7 +99,7 @@ export class Watchers {
     if (delayMs > 0) await sleep(delayMs, undefined, { signal: this.connection.signal, ref: false });
     if (!this.needsConnection) return;
     try {
-      await this.receive(this.connection, onConnected, (topic) => this.emitter.emit(toEventName(topic)));
+      await this.receive(this.connection, onConnected, (topic, head) => this.emitter.emit(toEventName(topic), head));
     } finally {
       this.failures += 1;
       this.reconnectAt = performance.now() + getReconnectDelayMs(this.failures);

@@ -1,0 +1,41 @@
+import type { Clock, Random } from '../../core/clock.js';
+
+/** While the queue stands still, the delay grows by this fraction of that time, for each claim that must leave. */
+const STANDSTILL_FRACTION = 1 / 4;
+/** How long a key may stay unused because its next holder has not polled yet, in milliseconds. */
+const MAX_OVERSLEEP_MS = 100;
+
+/**
+ * Decides how long a waiting claim sleeps between two reads of a store that has no notifications.
+ *
+ * The claim sleeps for half of the time that the waiters ahead of it need at the pace that it has last observed, so it
+ * reads the queue about log(_n_) times on its way from position _n_. The pace may change at any time, but a hand-off
+ * takes at least a round trip. That gives an estimate for the earliest time of the claim's turn, which limits the
+ * delay.
+ */
+export class PollSchedule {
+  /** How many claims must leave before the claim is granted, and when that number last changed. */
+  private position = { departures: 0, since: 0 };
+  /** The time from one departure to the next, when the queue last moved. */
+  private paceMs = 0;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly random: Random,
+  ) {}
+
+  /** Records the result of an attempt, and returns the delay in milliseconds. */
+  getNextDelayMs(departures: number, minRoundTripMs: number): number {
+    const now = this.clock.now();
+    const { position } = this;
+    if (departures < position.departures) this.paceMs = (now - position.since) / (position.departures - departures);
+    if (departures !== position.departures) this.position = { departures, since: now };
+    const waitersAhead = departures - 1;
+    // In a slow queue, even the first delays need not be short.
+    const standstillMs = Math.max(now - this.position.since, this.paceMs * STANDSTILL_FRACTION);
+    const delayMs =
+      (waitersAhead * Math.max(this.paceMs, minRoundTripMs)) / 2 + departures * standstillMs * STANDSTILL_FRACTION;
+    const maxDelayMs = waitersAhead * minRoundTripMs + MAX_OVERSLEEP_MS;
+    return Math.min(delayMs, maxDelayMs) * (1 - this.random.fraction() / 4);
+  }
+}

@@ -1,0 +1,65 @@
+import type { CasEdit } from '../cas/cas-store.interface.js';
+import { TIME_PLACEHOLDER, VERSION_PLACEHOLDER } from '../cas/queue-codec.js';
+import { getRetentionSeconds } from '../cas/utils/row-expiry.js';
+import type { Statement } from '../cas/utils/sql-pool.js';
+import { buildExpirySql, NOW_MICROS_SQL } from './mysql.schema.js';
+
+/** What the `insertId` of an edit means. Any larger number is the version with which an append has inserted the key. */
+export const EDIT_OUTCOMES = { noEffect: 1, edited: 2, deleted: 3 } as const;
+
+type Line = NonNullable<CasEdit['append']>;
+
+/**
+ * Builds the statement for an edit that only appends. It inserts a missing key by the rules of `MysqlStore`. Like every
+ * statement in this file, it relies on each assignment seeing the results of the earlier ones.
+ *
+ * @param table The quoted name of the table.
+ */
+export function buildAppendStatement(table: string, { key, claimLifetimeMs }: CasEdit, append: Line): Statement {
+  const { noEffect, edited } = EDIT_OUTCOMES;
+  const [value, version, expiry] = [`${table}.value`, `${table}.version`, `${table}.expires_at`];
+  const canAppend = `LEFT(${value}, 1) = X'0a' AND LOCATE(?, ${value}) = 0`;
+  const text = `INSERT INTO ${table} (lock_key, value, expires_at, version)
+    SELECT ?, ?, ${buildExpirySql('?')}, LAST_INSERT_ID(GREATEST(floor_row.version, ${NOW_MICROS_SQL}) + 1)
+    FROM ${table} AS floor_row WHERE floor_row.lock_key = '' LOCK IN SHARE MODE
+    ON DUPLICATE KEY UPDATE
+      version = CASE WHEN ${value} IS NULL THEN LAST_INSERT_ID(GREATEST(${version} + 1, VALUES(version)))
+        WHEN ${canAppend} THEN ${version} + 1 + 0 * LAST_INSERT_ID(${edited})
+        ELSE ${version} + 0 * LAST_INSERT_ID(${noEffect}) END,
+      expires_at = CASE WHEN ${value} IS NULL THEN VALUES(expires_at)
+        WHEN ${canAppend} THEN GREATEST(${expiry}, VALUES(expires_at)) ELSE ${expiry} END,
+      value = CASE WHEN ${value} IS NULL THEN VALUES(value)
+        WHEN ${canAppend} THEN CONCAT(${buildResolvedSql(table, `${version} - 1`)}, VALUES(value)) ELSE ${value} END`;
+  const prefix = Buffer.from(append.prefix);
+  const row = [Buffer.from(key), Buffer.from(append.line), getRetentionSeconds(claimLifetimeMs)];
+  return { name: 'append', text, values: [...row, prefix, prefix, prefix] };
+}
+
+/** Builds the statement for an edit that replaces a line. It changes no row if the edit has no effect. */
+export function buildReplaceStatement(table: string, edit: CasEdit, replace: Line): Statement {
+  const { edited, deleted } = EDIT_OUTCOMES;
+  const { key, append, claimLifetimeMs } = edit;
+  const lines = buildResolvedSql(table, 'version');
+  const oldLine = `CONCAT(?, SUBSTRING_INDEX(SUBSTRING_INDEX(${lines}, ?, -1), X'0a', 1))`;
+  const text = `UPDATE ${table} SET
+      value = NULLIF(CONCAT(REPLACE(${lines}, ${oldLine}, ?), ?), X''),
+      expires_at = IF(value IS NULL, 0, GREATEST(expires_at, ${buildExpirySql('?')})),
+      version = version + 1 + 0 * LAST_INSERT_ID(IF(value IS NULL, ${deleted}, ${edited}))
+    WHERE lock_key = ? AND LOCATE(?, ${lines}) > 0 AND (LENGTH(?) = 0 OR LOCATE(?, value) = 0)`;
+  const [prefix, appendPrefix] = [Buffer.from(replace.prefix), Buffer.from(append?.prefix ?? '')];
+  const newLines = [Buffer.from(replace.line), Buffer.from(append?.line ?? '')];
+  const conditions = [Buffer.from(key), prefix, appendPrefix, appendPrefix];
+  const values = [prefix, prefix, ...newLines, getRetentionSeconds(claimLifetimeMs), ...conditions];
+  return { name: 'replace', text, values };
+}
+
+/** Returns an SQL expression for the value without its placeholders. `version` is the version before the edit. */
+function buildResolvedSql(table: string, version: string): string {
+  const writtenAt = `CEIL(UNIX_TIMESTAMP(${table}.written_at) * 1000)`;
+  return `REPLACE(REPLACE(${table}.value, ${toLiteral(VERSION_PLACEHOLDER)}, ${version}),
+    ${toLiteral(TIME_PLACEHOLDER)}, ${writtenAt})`;
+}
+
+function toLiteral(text: string): string {
+  return `X'${Buffer.from(text).toString('hex')}'`;
+}
