@@ -1,3 +1,4 @@
+import { INTERNAL_KEY_PREFIX } from './keys.js';
 import { describeLeaseExpiry, LockLostError, type LossReason } from '../errors/lock-lost.error.js';
 import type { LocalClaim, LocalLock, LocalWaiter } from './local-claim.js';
 import { getClaimName } from './lock-backend.interface.js';
@@ -75,8 +76,9 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
       lock.cancelDeferredRelease();
       // A released lock whose `minHoldMs` is not over counts as lost too, because other callers can now get the key
       // early. Exception: in a shutdown, the released lock does not count as lost, because the key stays locked in the
-      // backend.
-      if (!lock.isReleaseDeferred || reason !== 'closed') this.markLockLost(lock, reason);
+      // backend. Neither does the key of a job's finished run, which is kept for up to days only as a second check.
+      const isHarmless = lock.isReleaseDeferred && (reason === 'closed' || this.key.startsWith(INTERNAL_KEY_PREFIX));
+      if (!isHarmless) this.markLockLost(lock, reason);
     }
     if (claim.locks.size === 0) this.removeClaim(claim);
   }

@@ -50,6 +50,7 @@ export type LockEventPayload =
  * - `'completed'`: the method returned.
  * - `'failed'`: the method threw an error.
  * - `'skipped'`: an earlier run was still in progress, and the job does not allow overlaps (`@WithoutOverlapping`).
+ *   Or the tick was late by less than 30 seconds, and a later tick has run in its place.
  * - `'crashed'`: the replica that ran the tick has sent no heartbeat for 30 seconds. If that replica was only paused,
  *   it still reports the result of the run later.
  * - `'missed'`: no replica ran the tick.
@@ -76,6 +77,8 @@ interface TickDetails {
   readonly ranMs: number | undefined;
   /** For `'crashed'`, the process that ran the tick. For `'skipped'`, the process of the earlier run. */
   readonly owner: LockOwner | undefined;
+  /** For `'failed'`, what the method has thrown. */
+  readonly error: unknown;
 }
 
 interface BaseEvent<Type extends string> {

@@ -1,9 +1,9 @@
 import type { OnOneInstanceOptions } from '../scheduling/job-options.interface.js';
-import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-job.js';
+import { type JobDecorator, createOnOneInstanceDecorator } from '../scheduling/scheduled-job.js';
 
 /**
- * Runs each tick (each planned run) of a scheduled method on only one replica. Put the decorator above or below
- * `@Cron`, `@Interval` or `@Timeout`:
+ * Runs each tick (each planned run) of a scheduled method on only one replica. Use it with `@Cron`,
+ * `@Interval` or `@Timeout`. The order of the decorators does not matter, and all others run only where the tick runs:
  *
  * ```ts
  * @Cron('0 7 * * *')
@@ -18,7 +18,7 @@ import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-j
  *
  * Without a schedule decorator, every call runs the method. Runs may overlap, unless you add `@WithoutOverlapping()`.
  *
- * If your code calls a `@Cron` method or `fireOnTick()` of its cron job, the method runs, and the call is not a tick.
+ * If your code calls the method, or `fireOnTick()` of its cron job, the method runs, and the call is not a tick.
  * For a schedule that is known only at run time, use JobScheduler.
  *
  * A tick may run twice only if the backend loses its newest data.
@@ -26,9 +26,10 @@ import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-j
  * A job never runs if its class is request-scoped or belongs to a lazy module, or if the application has no LockModule.
  * In these cases, a warning is logged.
  *
- * @throws LockConfigError at startup if no LockModule has the name in `service`, if an option is invalid, or if two
- * jobs have the same name. If a class is provided several times, make `key` a function of the instance.
+ * @throws LockConfigError at startup if no LockModule has the name in `service`, if an option is invalid, if the
+ * installed version of `@nestjs/schedule` cannot be protected, or if two jobs have the same name. If a class is
+ * provided several times, make `key` a function of the instance.
  */
 export function OnOneInstance<Instance>(options: OnOneInstanceOptions<Instance> = {}): JobDecorator {
-  return createJobDecorator('oneInstance', options);
+  return createOnOneInstanceDecorator(options);
 }

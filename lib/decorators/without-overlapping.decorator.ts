@@ -1,5 +1,5 @@
 import type { JobOptions } from '../scheduling/job-options.interface.js';
-import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-job.js';
+import { type JobDecorator, createWithoutOverlappingDecorator } from '../scheduling/scheduled-job.js';
 
 /**
  * Skips a tick (a planned run) of a scheduled method while an earlier run is still in progress on any replica. Put the
@@ -15,5 +15,5 @@ import { type JobDecorator, createJobDecorator } from '../scheduling/scheduled-j
  * instances of a class have the same key. Different methods may share a `key`.
  */
 export function WithoutOverlapping<Instance>(options: JobOptions<Instance> = {}): JobDecorator {
-  return createJobDecorator('withoutOverlapping', options);
+  return createWithoutOverlappingDecorator(options);
 }

@@ -5,7 +5,7 @@ import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-
 import { type Method, unwrapMethod, walkPrototypeChain } from '../invocation/wrap-method.util.js';
 import type { LockService } from '../lock.service.js';
 import { JobScheduler } from '../scheduling/job-scheduler.js';
-import { checkScheduleVersion } from '../scheduling/schedule.adapter.js';
+import { ScheduleAdapter } from '../scheduling/schedule.adapter.js';
 import { getEagerModules, getStaticInstances } from './adapters/nest-core.adapter.js';
 import { detachEmittedListeners } from './detach-listeners.js';
 import { getLockModules } from './lock-modules.util.js';
@@ -37,6 +37,7 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
   onModuleInit(): void {
     this.usages = this.explore();
     validateLocks(this.modules, this.usages);
+    ScheduleAdapter.watchRegistries(this.modules);
     if (getLockModules(this.modules).some(({ options }) => options.transactions !== undefined))
       detachEmittedListeners(this.modules);
     this.warnAboutClassesWithoutInstance();
@@ -50,14 +51,11 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
   onApplicationBootstrap(): void {
     clearTimeout(this.bootstrapTimer);
     const jobs = getEffectiveUsages(this.usages).filter(({ declaration }) => declaration.isOnOneInstance);
-    for (const { declaration, instance } of jobs) {
-      checkScheduleVersion(declaration.operation, Reflect.get(instance, declaration.name) as object, this.modules);
-      declaration.start?.(instance);
-    }
+    for (const { declaration, instance } of jobs) declaration.start?.(instance, this.modules);
     const names = jobs.flatMap(({ declaration, instance }) => declaration.getKey?.(instance) ?? []);
     JobScheduler.of(this.modules).start(new Set(names));
     for (const { declaration, instance } of this.usages)
-      if (declaration.kind === 'leader' && instance !== undefined) declaration.start?.(instance);
+      if (declaration.kind === 'leader' && instance !== undefined) declaration.start?.(instance, this.modules);
   }
 
   onModuleDestroy(): void {

@@ -105,8 +105,8 @@ function getMethodError(
 
 /** Returns a warning if a subclass overrides a locked method without repeating the lock decorator. */
 function getOverrideWarnings({ declaration, overriddenIn }: DecoratorUsage): string[] {
-  // A subclass may override the hook of a leader, because the hook does not acquire the lock.
-  if (declaration.kind === 'leader') return [];
+  // The hook of a leader and a method with @OnOneInstance do not acquire the lock themselves, so an override is safe.
+  if (declaration.kind === 'leader' || declaration.isOnOneInstance) return [];
   // Ignore an override on the instance, which is usually a test stub. Only a prototype has its own `constructor`.
   if (overriddenIn === undefined || !Object.hasOwn(overriddenIn, 'constructor')) return [];
   if (getLockDeclarations(overriddenIn).some(({ name }) => name === declaration.name)) return [];

@@ -22,7 +22,7 @@ const logger = new Logger('LockModule');
 
 /**
  * Makes Nest inject the `ModulesContainer` into each instance of a class, for two purposes:
- * - `getModules` can tell to which application an instance belongs.
+ * - A declaration can prepare an instance for its application, before `@nestjs/schedule` looks at the instance.
  * - A warning is logged if LockExplorer will never start the jobs or the leader of the class. Nest calls no hook in a
  *   lazy module, but it injects properties there, so the property has a setter that checks the class.
  *
@@ -34,16 +34,12 @@ export function watchInstances(prototype: object): void {
     configurable: true,
     set(this: object, modules: ModulesContainer) {
       Object.defineProperty(this, MODULES, { value: modules, configurable: true, writable: true });
+      for (const { prepare } of [...walkPrototypeChain(this)].flatMap(getLockDeclarations)) prepare?.(this, modules);
       checkClass(this.constructor, modules);
     },
   });
   Inject(ModulesContainer)(prototype, MODULES);
   Optional()(prototype, MODULES);
-}
-
-/** Returns the modules of the application that has created an instance of a watched class. */
-export function getModules(instance: { readonly [MODULES]?: ModulesContainer }): ModulesContainer | undefined {
-  return instance[MODULES];
 }
 
 /** Records the classes that LockExplorer has found, and warns about the other classes that Nest has instantiated. */

@@ -1,4 +1,5 @@
 import 'reflect-metadata';
+import type { ModulesContainer } from '@nestjs/core';
 import type { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interface.js';
 
@@ -51,22 +52,25 @@ export interface LockDeclaration {
   readonly isOnOneInstance?: boolean;
   /** The error for an invalid key or option, or undefined if all are valid. */
   readonly configError: LockConfigError | undefined;
+  /** Called when Nest injects the properties of an instance, and so before any lifecycle hook. It must not throw. */
+  readonly prepare?: (instance: object, modules: ModulesContainer) => void;
   /** Starts the job or the leader election for an instance. Further calls for the same instance do nothing. */
-  readonly start?: (instance: object) => void;
+  readonly start?: (instance: object, modules: ModulesContainer) => void;
 }
 
 /**
  * Records a lock decorator in the metadata of its class.
  *
- * @param metadata If given, it is stored on the method, where `getLockedMetadata` finds it. The declaration is then
- * stored on the method too, so that LockExplorer finds it if a mixin copies the method to another class.
+ * @param metadata If given, it is stored on the method, where `getLockedMetadata` finds it. The declaration of
+ * such a method or of a job is stored on the method too, so that LockExplorer finds it if a mixin copies the method to
+ * another class.
  * @internal
  */
 export function addLockDeclaration(prototype: object, declaration: LockDeclaration, metadata?: LockedMetadata): void {
   const { method } = declaration;
   Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(prototype), declaration], prototype);
-  if (metadata === undefined) return;
-  Reflect.defineMetadata(LOCKED_METADATA, [...getLockedMetadata(method), metadata], method);
+  if (metadata !== undefined) Reflect.defineMetadata(LOCKED_METADATA, [...getLockedMetadata(method), metadata], method);
+  else if (declaration.kind !== 'job') return;
   Reflect.defineMetadata(DECLARATIONS_METADATA, [...getLockDeclarations(method), declaration], method);
 }
 

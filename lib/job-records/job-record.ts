@@ -10,13 +10,11 @@
  * NAME                             KIND    CONTENT                                   KEPT FOR
  * job/<job>                        record  `JobRecord`: cursor, runs and outcomes    35 days after the last write (*)
  * run/<id>                         record  the heartbeat of a run, every 2.5 s       30 s, or until the run ends
- * skips/<job>                      record  `SkipRecord`: a run that causes skips     8 days
- * nestjs-locked:tick:<job>@<tick>  lock    none; the key of a retry ends with `#2`   60 s after the tick's deadline
+ * nestjs-locked:tick:<job>@<tick>  lock    none; the key of a retry ends with `#2`   60 s after the tick's window
  *
  * (*) 400 days if the next tick is more than 5 days away, and 1 day if the job was stopped or removed.
  *
- * The outcomes are 'completed', 'failed', 'skipped', 'missed', 'crashed' and 'unknown'. The replica that skips a tick
- * because of an earlier run writes `skips/<job>` (see `SkipMonitor`).
+ * The outcomes are 'completed', 'failed', 'skipped', 'missed', 'crashed' and 'unknown'.
  *
  * WHAT A REPLICA DOES
  *
@@ -25,18 +23,18 @@
  * and finds none, it creates one. The cursor then starts when the replica got the schedule, or now if a request has
  * failed, or at 0 without an expression.
  *
- * A tick has a deadline: it may start up to 30 s late. The latest tick may also start within `catchUpMs`, which ends at
- * the next tick. If the timer fires late, the latest tick gets 30 s from then, but not beyond the next tick.
+ * Only the latest tick that is due may start. Its window is open until the next tick is due, but at most for 7 days. It
+ * closes earlier if the application or the backend has been down for more than `catchUpMs` since the tick came due.
  *
  * - A tick is due. One write moves the cursor to the tick and adds an entry to `running`. The writer takes the tick's
  *   lock, calls the method and sends heartbeats. A second write moves the entry to `recent`. The other replicas find
  *   that the cursor has reached the tick, and do not run it. If the lock is refused, the writer records 'unknown'
- *   ('skipped' for a `@Timeout`). If the backend fails until the deadline, it records 'missed'.
- * - `running` is full, for example with crashed runs and the ticks of an outage. The cursor stays before the ticks that
- *   find no room, and they start at a later tick, oldest first. A tick that cannot wait that long is 'skipped'.
- * - Ticks are missed: they are after the cursor, and their deadline has passed. One write moves the cursor over all of
- *   them and adds one 'missed' entry to `recent`, which the writer reports. If the record names another schedule, the
- *   ticks from before this replica had its own schedule do not count.
+ *   ('skipped' for a `@Timeout`). If the backend fails until the window closes, it records 'missed'.
+ * - `running` is full. The tick is 'skipped'.
+ * - Several ticks are due. The same write moves the cursor over all of them, and adds entries to `recent`, which the
+ *   writer reports: 'skipped' for the ticks of the last 30 s if the latest replaces them, and 'missed' for the others.
+ * - The record names another schedule. The ticks from before this replica had its own schedule do not count. The
+ *   record keeps the newer of the two schedules, unless no replica has accounted for its last tick within 30 s.
  * - A run crashes: its entry stays in `running`, but 2 polls in a row find no heartbeat from the last 30 s. It takes 7
  *   polls after a failed request, or while the run is young, because a run writes no heartbeat in its first 2.5 s. One
  *   write moves the entry to `recent` as 'crashed'. If `crashRetries` allows, the same write adds the next attempt,
@@ -47,7 +45,8 @@
  *
  * `@Interval`, `@Timeout` and `@Cron` with a date use the same record. Their ticks come only from the calls of the
  * scheduler, so nobody counts the ticks for which there was no call. An `@Interval` has no read before its tick, so a
- * loss usually makes one tick 'unknown'. If its next call comes before the backend answers, the earlier tick is missed.
+ * loss usually makes one tick 'unknown'. If its next call comes before the backend answers, it replaces the earlier
+ * tick.
  *
  * WHY NO TICK RUNS TWICE
  *
@@ -64,13 +63,12 @@
  * - The backend loses the outcome of a run before another replica has read it, and the replica of that run does not
  *   repair the record in time, for example because it has stopped. The run counts as crashed, and may be retried.
  */
-import type { LockOwner, TickOutcome } from '../core/lock-event.interface.js';
+import type { TickOutcome } from '../core/lock-event.interface.js';
 
 export const JOB_PREFIX = 'job/';
 export const RUN_PREFIX = 'run/';
-export const SKIPS_PREFIX = 'skips/';
 
-/** How late any tick may start. It is also the largest allowed difference between the clocks of two replicas. */
+/** The default of `catchUpMs`. It is also the largest allowed difference between the clocks of two replicas. */
 export const GRACE_PERIOD_MS = 30_000;
 /** The lifetime of a heartbeat. It is long, because a job may block its event loop for a while. */
 export const HEARTBEAT_TIMEOUT_MS = 30_000;
@@ -105,6 +103,8 @@ export interface JobRecord {
   readonly revision: number;
   /** The name of a `CronSchedule`, `'every <ms>'` or `'once'`. It is null if the job was stopped or removed. */
   readonly schedule: string | null;
+  /** Since when the replica that wrote `schedule` had had it. Undefined counts as the oldest time. */
+  readonly scheduleSince?: number | undefined;
   /** When this epoch began. Nothing is known about earlier ticks. */
   readonly epochStartedAt: number;
   /** Every tick up to this time is accounted for, and never starts again. The cursor never decreases. */
@@ -115,7 +115,7 @@ export interface JobRecord {
   readonly recent: readonly OutcomeEntry[];
   /** Up to 15 outcomes before the last 5, as one of the `TRAIL_LETTERS` each. The newest is first. */
   readonly trail?: string | undefined;
-  /** The first tick after the cursor, if the job has a cron expression. It is only shown, and decides nothing. */
+  /** The first tick after the cursor, if the job has a cron expression. It shows whether `schedule` is in use. */
   readonly nextTick?: number | undefined;
   /**
    * The ID of the latest failed run, and its error from `describeError`. The record has no room for the errors of all
@@ -141,22 +141,17 @@ export interface RunEntry {
 export interface OutcomeEntry extends RunEntry {
   readonly outcome: TickOutcome;
   readonly ranMs?: number | undefined;
+  /** Set if the ticks were skipped because a later tick has replaced them, and not because of an earlier run. */
+  readonly isReplaced?: boolean | undefined;
   /** Set if the entry stands for several consecutive ticks. `tick` is then the last of them. */
   readonly gap?: { readonly firstTick: number; readonly count: number } | undefined;
 }
 
-/** The value of `skips/<name>`. It counts the ticks that were skipped because of one run. */
-export interface SkipRecord {
-  /** The name of that run's claim on the key of `@WithoutOverlapping`, or else of its `RunEntry` (`getClaimName`). */
-  readonly blockingRunId?: string | undefined;
-  readonly count: number;
-  /** When that run started. */
-  readonly since?: number | undefined;
-  readonly owner?: LockOwner | undefined;
-}
-
 /** Returns whether the skips of a run count as repeated at the time `now`, which means that the run may hang. */
-export function areSkipsRepeated({ count, since }: Pick<SkipRecord, 'count' | 'since'>, now: number): boolean {
+export function areSkipsRepeated(
+  { count, since }: { readonly count: number; readonly since?: number | undefined },
+  now: number,
+): boolean {
   return count >= REPEATED_SKIP_COUNT || (since !== undefined && now - since > LONG_RUN_MS);
 }
 
@@ -173,12 +168,6 @@ export function parseJobRecord(value: string): JobRecord | undefined {
     [record.revision, record.cursor].every(Number.isFinite) &&
     [record.running, record.recent].every(Array.isArray);
   return isValid ? (record as JobRecord) : undefined;
-}
-
-/** Returns undefined if the value has an unknown format. */
-export function parseSkipRecord(value: string): SkipRecord | undefined {
-  const record = parseObject<SkipRecord>(value);
-  return typeof record?.count === 'number' ? { ...record, count: record.count } : undefined;
 }
 
 function parseObject<T>(json: string): Partial<T> | undefined {

@@ -44,8 +44,8 @@ export function describeOutcome({
     case 'missed':
       return [
         gapText ? `\`${job}\` ran on no replica ${gapText}.` : `${run} ran on no replica.`,
-        'No replica was running, or the backend did not answer in time. Do its work by hand. A tick may start up to 30 s ' +
-          'late, and the latest tick up to catchUpMs late.',
+        'No replica was running, or the backend did not answer in time. Do its work by hand. After an outage, only ' +
+          'the latest tick runs, and only within catchUpMs.',
       ];
     case 'failed':
       return [

@@ -9,13 +9,15 @@ export type JobTiming =
       /** Whether a scheduler calls `Job.handleScheduledCall`. The job's timer covers the ticks it leaves out. */
       readonly isCalledByScheduler: boolean;
     }
-  | { readonly kind: 'interval'; readonly intervalMs: number }
+  | { readonly kind: 'interval'; readonly intervalMs: number; readonly isEnabled: () => boolean }
   /** A date, which is the same on all replicas, or a `@Timeout`, which counts from the start of each replica. */
   | {
       readonly kind: 'once';
       readonly isTimeout: boolean;
       /** Returns the time of the tick, or undefined while the scheduler does not have the job. */
       readonly getTime: () => number | undefined;
+      /** Returns false if the application has disabled or deleted the job on this replica. */
+      readonly isEnabled: () => boolean;
     };
 
 /** Describes a job, independently of Nest. */
@@ -29,7 +31,11 @@ export interface JobDefinition {
   readonly crashRetries: number;
   /** Whether ticks are skipped while an earlier run of this process is still in progress. */
   readonly waitsForCompletion: boolean;
-  /** Calls the method for a run that no call of a scheduler has brought, such as a catch-up or a retry. */
+  /** Calls the method, with all its decorators. */
   call(): unknown;
-  readonly logger: { log(message: string): void; warn(message: string): void; error(error: unknown): void };
+  readonly logger: {
+    log(message: string): void;
+    warn(message: string): void;
+    error(error: unknown, stack?: string): void;
+  };
 }

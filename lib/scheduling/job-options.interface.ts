@@ -19,11 +19,9 @@ export interface JobOptions<Instance = unknown> {
 /** Options of `@OnOneInstance`. */
 export interface OnOneInstanceOptions<Instance = unknown> extends JobOptions<Instance> {
   /**
-   * How late the latest missed tick of a cron expression may still start, in milliseconds, up to 7 days. Ticks can be
-   * missed during a deployment, a crash of all replicas or a backend outage.
-   *
-   * Every tick may start up to 30 seconds late, so a frequent job can run several times at once after an outage. Set
-   * this option to allow a longer delay for the latest tick. Default: 30,000.
+   * For how long the application or the backend may be down before a tick is missed, in milliseconds, up to 7 days. Of
+   * the ticks that came due during an outage, only the latest runs. A tick that waits only for its own busy replica may
+   * start until the next one is due, whatever this option says. It needs a cron expression or a date. Default: 30,000.
    */
   readonly catchUpMs?: number | undefined;
   /**

@@ -1,3 +1,5 @@
+import { inspect } from 'node:util';
+import { isNativeError } from 'node:util/types';
 import { INTERNALS } from '../core/internals.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { parseOwner } from '../core/lock-owner.js';
@@ -11,9 +13,9 @@ import {
   describeOutcome,
   describeOverdueTick,
 } from '../job-records/job.messages.js';
-import { formatTickName } from './cron-schedule.js';
+import { type CronSchedule, formatTickName } from './cron-schedule.js';
 import type { JobDefinition } from './job-definition.interface.js';
-import type { Transition } from './job-transitions.js';
+import type { StartWindow, Transition } from './job-transitions.js';
 import { SkipMonitor } from './skip-monitor.js';
 
 /** For this long, two schedules of one job count as a deploy. */
@@ -25,8 +27,9 @@ export class JobReporter {
   private readonly skipMonitor: SkipMonitor;
   private readonly createdAt: number;
   private readonly loggedWarnings = new Set<'application' | 'schedule' | 'cursor'>();
-  /** The schedule that another replica has written, and when this replica first saw it. */
-  private otherSchedule: { readonly name: string; readonly since: number } | undefined;
+  /** The schedule that another replica has written, when this replica first saw it, and its last `nextTick`. */
+  private otherSchedule:
+    { readonly name: string; readonly since: number; readonly nextTick: number | undefined } | undefined;
   /** The first tick that has become due since the last successful update. */
   private pendingTick: { readonly time: number; readonly deadline: number } | undefined;
   private hasLoggedOutage = false;
@@ -46,9 +49,9 @@ export class JobReporter {
   }
 
   /** Reports the outcomes that this replica has written. */
-  reportTransition({ record, toReport }: Transition): void {
+  reportTransition({ record, toReport }: Transition, schedule: CronSchedule | undefined): void {
     for (const entry of toReport) {
-      if (entry.outcome !== 'skipped' || entry.gap !== undefined) this.reportOutcome(entry);
+      if (entry.outcome !== 'skipped' || entry.isReplaced) this.reportOutcome(entry);
       else {
         const run = record.running.find(({ owner }) => owner === entry.owner) ?? record.running[0];
         const holder = run && {
@@ -56,19 +59,23 @@ export class JobReporter {
           since: run.startedAt,
           ...(run.owner !== undefined && { owner: run.owner }),
         };
-        void this.skipMonitor.reportSkip(new Date(entry.tick), holder);
+        const countTicksSince = (time: number): number => schedule?.countTicks(time, entry.tick) ?? 0;
+        this.skipMonitor.reportSkip({ plannedAt: new Date(entry.tick), countTicksSince }, holder);
       }
     }
   }
 
-  /** Emits the `'tick'` event, and logs an error if the tick crashed, was missed or has an unknown outcome. */
-  reportOutcome(entry: OutcomeEntry): void {
+  /**
+   * Emits the `'tick'` event, and logs an error unless the tick has completed or was skipped.
+   *
+   * @param error What the method has thrown, if the run has failed.
+   */
+  reportOutcome(entry: OutcomeEntry, error?: unknown): void {
     const { outcome, ranMs, gap } = entry;
-    this.emit(entry);
-    // A failed run needs no log entry here, because the error of the method is logged by its caller.
-    if (outcome === 'completed' || outcome === 'failed' || outcome === 'skipped') return;
+    this.emit(entry, error);
+    if (outcome === 'completed' || outcome === 'skipped') return;
     const owner = parseOwner(entry.owner);
-    const texts = describeOutcome({
+    const [message, remedy] = describeOutcome({
       job: this.definition.name,
       tick: this.formatTick(entry.tick),
       outcome,
@@ -76,7 +83,10 @@ export class JobReporter {
       replica: owner && `${owner.host} (pid ${owner.pid})`,
       gap: gap && { firstTick: formatTickName(gap.firstTick), count: gap.count },
     });
-    this.definition.logger.error(texts.join(' '));
+    const { logger } = this.definition;
+    if (outcome !== 'failed') logger.error(`${message} ${remedy}`);
+    else if (isNativeError(error)) logger.error(`${message} ${error.name}: ${error.message}`, error.stack);
+    else logger.error(`${message} ${inspect(error)}`);
   }
 
   /** Emits the event for a tick that this replica gives up because of a configuration error. */
@@ -85,8 +95,8 @@ export class JobReporter {
   }
 
   /** Notes that a tick is due, so that `reportError` can tell when it is overdue. */
-  expectTick(time: number, deadline: number): void {
-    this.pendingTick ??= { time, deadline };
+  expectTick(time: number, window: StartWindow | undefined): void {
+    this.pendingTick ??= window && { time, deadline: Math.min(window.closesAt, window.dueAt + window.catchUpMs) };
   }
 
   /** Notes that all due ticks are accounted for. */
@@ -121,12 +131,16 @@ export class JobReporter {
     if (record.cursor > now + 2 * GRACE_PERIOD_MS)
       this.warnOnce('cursor', describeFutureCursor(name, formatTickName(record.cursor)));
     if (ownSchedule === null || record.schedule === null || record.schedule === ownSchedule) return;
-    if (this.otherSchedule?.name !== record.schedule) this.otherSchedule = { name: record.schedule, since: now };
-    else if (record.cursor > this.otherSchedule.since + MAX_DEPLOY_MS)
+    const { nextTick } = record;
+    const last = this.otherSchedule?.name === record.schedule ? this.otherSchedule : undefined;
+    this.otherSchedule = { name: record.schedule, since: last?.since ?? now, nextTick };
+    // After a rollback, the record keeps the newer schedule for a while, but nobody moves its next tick.
+    const isInUse = nextTick === undefined || nextTick !== last?.nextTick;
+    if (last !== undefined && isInUse && record.cursor > last.since + MAX_DEPLOY_MS)
       this.warnOnce('schedule', describeOtherSchedule(name, ownSchedule, record.schedule));
   }
 
-  private emit(entry: Omit<OutcomeEntry, 'id' | 'startedAt'>): void {
+  private emit(entry: Omit<OutcomeEntry, 'id' | 'startedAt'>, error?: unknown): void {
     const { outcome, ranMs, gap } = entry;
     this.runtime.events.emit({
       type: 'tick',
@@ -140,6 +154,7 @@ export class JobReporter {
       ranMs,
       owner: outcome === 'crashed' ? parseOwner(entry.owner) : undefined,
       isRepeatedSkip: false,
+      error,
     });
   }
 

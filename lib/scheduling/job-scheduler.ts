@@ -38,6 +38,8 @@ interface RuntimeJob {
   /** The schedule of the cron expression, or the time of a job that runs once. */
   readonly schedule: CronSchedule | number;
   readonly settings: JobSettings;
+  /** See `getFingerprint`. */
+  readonly fingerprint: string;
   handler: () => unknown;
   /** Stops the job. It is undefined until the job has started. */
   stop?: (reason: 'replaced' | 'removed') => Promise<void>;
@@ -91,7 +93,7 @@ export class JobScheduler {
   /**
    * Adds a job, or replaces the job with this name. If the schedule is unchanged, no tick is lost or repeated. A job
    * that is set during startup starts after all `onApplicationBootstrap` hooks. An error of the handler is logged.
-   * A date that is more than 30 seconds in the past does not run, and is reported as missed unless it has a record.
+   * A date that has passed runs if it is within `catchUpMs`. Otherwise it is reported as missed, once.
    *
    * @param name The name of the job, which must be the same in all replicas. At most 800 bytes.
    * @throws LockConfigError if an argument is invalid, if `cron` is not installed, if no LockModule has the name in
@@ -101,15 +103,18 @@ export class JobScheduler {
     // The options are copied, because the caller may change them before this call has its turn.
     const copiedOptions = { ...options };
     return this.runInOrder('set', name, async () => {
+      validateArguments(name, copiedOptions, handler);
+      // An unchanged job keeps running, so that it still notices a crash if the application sets it every few seconds.
+      // Its expression is not parsed again, because that is slow.
+      const existing = this.runtimeJobs.get(name);
+      if (existing?.fingerprint === getFingerprint(copiedOptions)) {
+        existing.handler = handler;
+        return;
+      }
       const next = await createRuntimeJob(name, copiedOptions, handler);
       this.assertNotDecorated(name);
       this.findLockService(next.settings.service);
       const previous = this.runtimeJobs.get(name);
-      // An unchanged job keeps running, so that it still notices a crash if the application sets it every few seconds.
-      if (previous !== undefined && getFingerprint(previous) === getFingerprint(next)) {
-        previous.handler = handler;
-        return;
-      }
       if (previous?.stop !== undefined)
         await previous.stop(previous.settings.service === next.settings.service ? 'replaced' : 'removed');
       this.runtimeJobs.set(name, next);
@@ -195,12 +200,13 @@ export class JobScheduler {
     const call = (): unknown => (guard === undefined ? callHandler() : guard.run(callHandler, getCurrentRun()));
     const timing: JobTiming =
       typeof schedule === 'number'
-        ? { kind: 'once', isTimeout: false, getTime: () => schedule }
+        ? { kind: 'once', isTimeout: false, getTime: () => schedule, isEnabled: () => true }
         : { kind: 'cron', getSchedule: () => schedule, isCalledByScheduler: false };
     const definition = { name, operation: OPERATION, timing, catchUpMs, crashRetries, waitsForCompletion: false, call };
     const job = this.register(locks, definition);
+    const scheduledAt = locks[INTERNALS].runtime.clock.wall();
     const runOnce = async (time: number): Promise<void> => {
-      await job.handleScheduledCall(call, time).catch((error: unknown) => logger.error(error));
+      await job.handleScheduledCall(time, scheduledAt);
       await job.waitForOtherRuns();
       // The job can be released, because its record prevents a second run if the application sets it again.
       if (this.runtimeJobs.get(name) !== runtimeJob) return;
@@ -249,26 +255,34 @@ export class JobScheduler {
   }
 }
 
-/** @throws LockConfigError if an argument of `set` is invalid. */
+/** @throws LockConfigError if an argument of `set` has the wrong form. */
+function validateArguments(name: string, options: ScheduledJobOptions, handler: () => unknown): void {
+  validateJobName(name);
+  validateOptions(options, SCHEDULED_JOB_RULES);
+  if (options.cron === undefined) throw createInvalidOptionError('cron', options.cron, SCHEDULED_JOB_RULES.cron[0]);
+  if (typeof handler !== 'function') throw createInvalidOptionError('the handler', handler, 'a function');
+}
+
+/** @throws LockConfigError if the cron expression is invalid. */
 async function createRuntimeJob(
   name: string,
   options: ScheduledJobOptions,
   handler: () => unknown,
 ): Promise<RuntimeJob> {
-  const { cron, service = DEFAULT_MODULE_NAME, catchUpMs, crashRetries = 0, withoutOverlapping = false } = options;
-  validateJobName(name);
-  validateOptions(options, SCHEDULED_JOB_RULES);
-  if (cron === undefined) throw createInvalidOptionError('cron', cron, SCHEDULED_JOB_RULES.cron[0]);
-  if (typeof handler !== 'function') throw createInvalidOptionError('the handler', handler, 'a function');
-  if (typeof cron !== 'string' && catchUpMs !== undefined)
-    throw new LockConfigError("catchUpMs needs a cron expression, such as '0 3 * * *'");
+  const { cron } = options;
   const schedule = typeof cron === 'string' ? await parseCronExpression(cron, options) : cron.getTime();
-  return { name, schedule, settings: { service, catchUpMs, crashRetries, withoutOverlapping }, handler };
+  return { name, schedule, settings: getSettings(options), fingerprint: getFingerprint(options), handler };
 }
 
-/** Returns a text that is equal for two jobs if they have the same schedule and settings. */
-function getFingerprint({ schedule, settings }: RuntimeJob): string {
-  return JSON.stringify([typeof schedule === 'number' ? schedule : schedule.name, settings]);
+function getSettings(options: ScheduledJobOptions): JobSettings {
+  const { service = DEFAULT_MODULE_NAME, catchUpMs, crashRetries = 0, withoutOverlapping = false } = options;
+  return { service, catchUpMs, crashRetries, withoutOverlapping };
+}
+
+/** Returns a text that is equal for two calls of `set` if they have the same schedule and settings. */
+function getFingerprint(options: ScheduledJobOptions): string {
+  const { cron, timeZone, utcOffset } = options;
+  return JSON.stringify([typeof cron === 'string' ? cron : cron.getTime(), timeZone, utcOffset, getSettings(options)]);
 }
 
 /**

@@ -6,6 +6,7 @@ import { sleep } from '../core/utils/sleep.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { JOB_PREFIX, type JobRecord, parseJobRecord, type RunEntry } from '../job-records/job-record.js';
 import { isConfigError } from './job-reporter.js';
+import type { OutageLog } from './outage-log.js';
 import { findWrittenPart, isOlder, type Transition, type Writer } from './job-transitions.js';
 
 /** Each conflict means that another replica has made progress, so this limit only guards against a faulty backend. */
@@ -44,6 +45,7 @@ export class JobStore {
   /** @param owner The description of this process in the entries that it writes. */
   constructor(
     private readonly runtime: Runtime,
+    private readonly outages: OutageLog,
     jobName: string,
     private readonly owner: string | undefined,
     private readonly delegate: JobStoreDelegate,
@@ -181,11 +183,13 @@ export class JobStore {
   }
 
   private async send<T>(request: () => Promise<T>): Promise<T> {
+    const sentAt = this.runtime.clock.wall();
     try {
       if (this.runtime.stage === 'closed') throw new Error('the lock service is closed');
       return await withTimeout(this.runtime, request);
     } catch (error) {
       this.lastFailureTime = this.runtime.clock.now();
+      if (!isConfigError(error)) this.outages.recordFailure(sentAt);
       this.delegate.onError(error);
       throw error;
     }
@@ -193,6 +197,12 @@ export class JobStore {
 
   private createWriter(): Writer {
     const { clock, random } = this.runtime;
-    return { now: Math.floor(clock.wall()), owner: this.owner, ownRunIds: this.ownRunIds, createId: () => random.id() };
+    return {
+      now: Math.floor(clock.wall()),
+      owner: this.owner,
+      ownRunIds: this.ownRunIds,
+      createId: () => random.id(),
+      getOutageMs: (time) => this.outages.getOutageMs(time),
+    };
   }
 }

@@ -7,6 +7,7 @@ import {
   GRACE_PERIOD_MS,
   type JobRecord,
   LATEST_OUTCOME_COUNT,
+  MAX_CATCH_UP_MS,
   type OutcomeEntry,
   type RunEntry,
   TRAIL_LETTERS,
@@ -26,6 +27,8 @@ export interface Writer {
   /** The IDs of its entries in `running`. */
   readonly ownRunIds: ReadonlySet<string>;
   createId(): string;
+  /** Returns for how many milliseconds since `time` the backend has failed its requests. */
+  getOutageMs(time: number): number;
 }
 
 /** The next record, and what the writer must do if its write succeeds. */
@@ -35,6 +38,8 @@ export interface Transition {
   readonly started: readonly RunEntry[];
   /** The new entries of `recent` that the writer reports. */
   readonly toReport: readonly OutcomeEntry[];
+  /** Before this time, the writer does not write the transition, but waits and decides again. */
+  readonly notBefore?: number;
 }
 
 /** The schedule that a replica has for a job. */
@@ -46,18 +51,26 @@ export interface ActiveSchedule {
 
 /** What a replica knows about the ticks of a job with a cron expression. */
 export interface CronPlan extends ActiveSchedule {
-  /** When a timer of the replica last fired for a tick. */
-  readonly firedAt: number;
+  readonly catchUpMs: number;
+}
+
+/** Says how late a tick may start. */
+export interface StartWindow {
+  /** When the tick came due. For an interval, that is when the timer of this replica fired. */
+  readonly dueAt: number;
+  /** From this time on, the tick does not start, whatever has delayed it. */
+  readonly closesAt: number;
+  /** Since when the replica has had the schedule. The time before counts as an outage of the application. */
+  readonly activeSince: number;
   readonly catchUpMs: number;
 }
 
 /** A tick of a job without a cron expression. */
-export interface SingleTick {
-  readonly schedule: CronSchedule;
+export interface SingleTick extends ActiveSchedule {
   readonly time: number;
-  /** The first tick whose call has had no response from the backend. The ticks from it until `time` are missed. */
+  /** The first tick whose call has had no response from the backend. The ticks from it until `time` do not run. */
   readonly firstWaitingTick: number;
-  readonly deadline: number;
+  readonly window: StartWindow;
   /** The calls of different replicas belong to one tick if their times differ by at most this much. */
   readonly toleranceMs: number;
 }
@@ -68,70 +81,112 @@ export function createRecord(schedule: string | null, cursor: number, writer: Wr
   return { format: 1, epoch, revision: 0, schedule, epochStartedAt: writer.now, cursor, running: [], recent: [] };
 }
 
-/** Returns the time from which a tick may no longer start. Only the latest tick gets more than the grace period. */
-export function getDeadline({ schedule, firedAt, catchUpMs }: CronPlan, tick: number): number {
-  const extendedDeadline = Math.max(tick + catchUpMs, firedAt >= tick ? firedAt + GRACE_PERIOD_MS : tick);
-  return Math.max(tick + GRACE_PERIOD_MS, Math.min(extendedDeadline, schedule.getNextTick(tick)));
+/** Returns the window of a tick that is due at `dueAt`, and is followed by one at `nextDueAt`. */
+export function createStartWindow(
+  { activeSince, catchUpMs }: Pick<StartWindow, 'activeSince' | 'catchUpMs'>,
+  dueAt: number,
+  nextDueAt: number,
+): StartWindow {
+  // A tick that a replica has won may need some retries for its lock, even if the next tick is due by then.
+  const lengthMs = Math.min(Math.max(nextDueAt - dueAt, GRACE_PERIOD_MS), MAX_CATCH_UP_MS);
+  return { dueAt, closesAt: dueAt + lengthMs, activeSince, catchUpMs };
+}
+
+/** Returns how much of `catchUpMs` the outages of the application and the backend have left. It may be negative. */
+export function getCatchUpLeftMs(
+  { dueAt, activeSince, catchUpMs }: StartWindow,
+  writer: Pick<Writer, 'getOutageMs'>,
+): number {
+  const runningSince = Math.max(dueAt, activeSince);
+  return catchUpMs - (runningSince - dueAt) - writer.getOutageMs(runningSince);
 }
 
 /**
- * Moves the cursor over the ticks that are due. From the oldest to the latest, they are missed, are skipped, start or
- * wait. A tick waits if `running` is full, and is decided again at the next tick. It is skipped if its deadline comes
- * before that, or if it exceeds `maxNewRuns`.
+ * Moves the cursor over the ticks that are due. See `decideTicks` for what becomes of them.
  *
- * @param maxNewRuns How many runs the writer can start now.
+ * @param hasRoom Whether the writer can start a run now.
  */
 export function startDueTicks(
   record: JobRecord,
   plan: CronPlan,
-  maxNewRuns: number,
+  hasRoom: boolean,
   writer: Writer,
 ): Transition | undefined {
   const { schedule } = plan;
-  const { now } = writer;
   const from = getAccountedUntil(record, plan);
-  if (schedule.getNextTick(from) > now) return setSchedule({ ...record, cursor: from }, schedule.name);
-  const latest = schedule.getLatestTick(now);
-  const inTime = listTicks(schedule, Math.max(from, now - GRACE_PERIOD_MS), now);
-  if (inTime.length === 0 && now < getDeadline(plan, latest)) inTime.push(latest);
-  const freeSlots = countFreeSlots(record, maxNewRuns);
-  const nextTick = schedule.getNextTick(now);
-  const urgentCount = inTime.filter((tick) => tick + GRACE_PERIOD_MS <= nextTick).length;
-  const firstStarting = Math.max(0, inTime.length - maxNewRuns, urgentCount - freeSlots);
-  const firstWaiting = firstStarting + freeSlots;
-  const getTimeBefore = (index: number): number => (inTime[index] ?? latest + 1) - 1;
-  const started = inTime.slice(firstStarting, firstWaiting).map((tick) => createRun(tick, writer));
-  const toReport = [
-    ...summarizeTicks('missed', schedule, from, getTimeBefore(0), writer),
-    ...summarizeTicks('skipped', schedule, getTimeBefore(0), getTimeBefore(firstStarting), writer),
-  ];
-  if (started.length + toReport.length === 0) return setSchedule({ ...record, cursor: from }, schedule.name);
-  const cursor = schedule.getLatestTick(getTimeBefore(firstWaiting));
-  return addEntries({ ...record, schedule: schedule.name, cursor }, started, toReport);
+  const adopted = adoptSchedule({ ...record, cursor: from }, plan, writer.now);
+  if (schedule.getNextTick(from) > writer.now) {
+    // If a replica with another schedule has moved the cursor over `nextTick`, only this one can calculate the next.
+    const isNextTickStale = record.schedule === schedule.name && (record.nextTick ?? Infinity) <= record.cursor;
+    return adopted.schedule !== record.schedule || isNextTickStale ? addEntries(adopted, [], []) : undefined;
+  }
+  const latest = schedule.getLatestTick(writer.now);
+  const window = createStartWindow(plan, latest, schedule.getNextTick(latest));
+  return decideTicks(adopted, { schedule, from, latest, window }, hasRoom, writer);
 }
 
 /** Moves the cursor to a tick of a job without a cron expression, unless another replica has done so. */
 export function startSingleTick(
   record: JobRecord,
   tick: SingleTick,
-  maxNewRuns: number,
+  hasRoom: boolean,
   writer: Writer,
 ): Transition | undefined {
-  if (tick.time <= record.cursor + tick.toleranceMs) return undefined;
-  const next = { ...record, schedule: tick.schedule.name, cursor: tick.time };
+  const { schedule, time: latest, window } = tick;
+  if (latest <= record.cursor + tick.toleranceMs) return undefined;
   const from = Math.max(record.cursor, tick.firstWaitingTick - 1);
-  const isLate = writer.now >= tick.deadline;
-  const missed = summarizeTicks('missed', tick.schedule, from, isLate ? tick.time : tick.time - 1, writer);
-  if (isLate) return addEntries(next, [], missed);
-  const run = createRun(tick.time, writer);
-  if (countFreeSlots(record, maxNewRuns) === 0)
-    return addEntries(next, [], [...missed, { ...run, outcome: 'skipped' }]);
-  return addEntries(next, [run], missed);
+  return decideTicks(adoptSchedule(record, tick, writer.now), { schedule, from, latest, window }, hasRoom, writer);
 }
 
-/** Records the schedule of the job, or null if the application has stopped or removed the job. */
-export function setSchedule(record: JobRecord, schedule: string | null): Transition | undefined {
-  return record.schedule === schedule ? undefined : addEntries({ ...record, schedule }, [], []);
+/**
+ * The one rule for ticks that are due. The latest starts if its window is open, and is skipped if there is no room for
+ * it. It replaces the earlier ticks of the last 30 seconds, which count as skipped. All other ticks are missed.
+ */
+function decideTicks(
+  record: JobRecord,
+  ticks: {
+    readonly schedule: CronSchedule;
+    readonly from: number;
+    readonly latest: number;
+    readonly window: StartWindow;
+  },
+  hasRoom: boolean,
+  writer: Writer,
+): Transition {
+  const { schedule, from, latest, window } = ticks;
+  const next = { ...record, cursor: latest };
+  if (writer.now >= window.closesAt || getCatchUpLeftMs(window, writer) < 0) {
+    // Another replica may have had no outage, and may still start the tick.
+    const notBefore = window.dueAt + GRACE_PERIOD_MS;
+    return { ...addEntries(next, [], summarizeTicks('missed', schedule, from, latest, writer)), notBefore };
+  }
+  const missedUntil = Math.max(from, Math.min(writer.now - GRACE_PERIOD_MS, latest - 1));
+  const earlier = [
+    ...summarizeTicks('missed', schedule, from, missedUntil, writer),
+    ...summarizeTicks('skipped', schedule, missedUntil, latest - 1, writer).map((each) => ({
+      ...each,
+      isReplaced: true,
+    })),
+  ];
+  const run = createRun(latest, writer);
+  if (hasRoom && record.running.length < MAX_RUNNING) return addEntries(next, [run], earlier);
+  return addEntries(next, [], [...earlier, { ...run, outcome: 'skipped' }]);
+}
+
+/**
+ * Returns the record with the schedule of the writer, unless the record has a newer one that is still in use. During a
+ * deploy, the old replicas must not write their schedule back, because the ticks of the new one would then not count.
+ */
+function adoptSchedule(record: JobRecord, { schedule, activeSince }: ActiveSchedule, now: number): JobRecord {
+  const { scheduleSince = -Infinity, nextTick = -Infinity } = record;
+  const isNewerInUse = record.schedule !== null && scheduleSince > activeSince && now <= nextTick + GRACE_PERIOD_MS;
+  if (record.schedule === schedule.name || isNewerInUse) return record;
+  return { ...record, schedule: schedule.name, scheduleSince: activeSince };
+}
+
+/** Records that the application has stopped or removed the job. */
+export function clearSchedule(record: JobRecord): Transition | undefined {
+  return record.schedule === null ? undefined : addEntries({ ...record, schedule: null }, [], []);
 }
 
 /**
@@ -213,6 +268,7 @@ export function repairRecord(
     ...createRecord(plan?.schedule.name ?? lastSeen.schedule, cursor, writer),
     // The new epoch must count as the later one, even if the clock of the writer is behind.
     epochStartedAt: Math.max(writer.now, lastSeen.epochStartedAt + 1),
+    scheduleSince: plan?.activeSince ?? lastSeen.scheduleSince,
     running: lastSeen.running.filter(isOwn),
     recent: lastSeen.recent,
     trail: lastSeen.trail,
@@ -237,16 +293,6 @@ export function findWrittenPart({ started, toReport }: Transition, record: JobRe
 /** Returns the time after which the ticks of the plan count. A new or restarted schedule has no past. */
 function getAccountedUntil(record: JobRecord, { schedule, activeSince }: ActiveSchedule): number {
   return record.schedule === schedule.name ? record.cursor : Math.max(record.cursor, activeSince);
-}
-
-function countFreeSlots({ running }: JobRecord, maxNewRuns: number): number {
-  return Math.max(0, Math.min(MAX_RUNNING - running.length, maxNewRuns));
-}
-
-function listTicks(schedule: CronSchedule, after: number, until: number): number[] {
-  const ticks: number[] = [];
-  for (let tick = schedule.getNextTick(after); tick <= until; tick = schedule.getNextTick(tick)) ticks.push(tick);
-  return ticks;
 }
 
 /** Returns one entry for all ticks of a period, or none if the period has no tick. */

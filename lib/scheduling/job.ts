@@ -1,11 +1,12 @@
 import { CALL_TIMEOUT_MS } from '../core/backend-call.js';
 import { INTERNALS } from '../core/internals.js';
 import { lockContextStorage } from '../core/lock-context.js';
-import { LockManager } from '../core/lock-manager.js';
+import type { LockManager } from '../core/lock-manager.js';
 import type { Lock } from '../core/lock.interface.js';
 import type { Runtime } from '../core/runtime.js';
 import { onAbort } from '../core/utils/abort.js';
 import { getRetryDelayMs } from '../core/utils/backoff.js';
+import { Semaphore } from '../core/utils/semaphore.js';
 import { sleep } from '../core/utils/sleep.js';
 import { GRACE_PERIOD_MS, type JobRecord, type RunEntry } from '../job-records/job-record.js';
 import { CrashDetector, POLL_INTERVAL_MS } from './crash-detector.js';
@@ -14,19 +15,22 @@ import type { JobDefinition } from './job-definition.interface.js';
 import { isConfigError, JobReporter } from './job-reporter.js';
 import { type Decision, JobStore } from './job-store.js';
 import {
+  clearSchedule,
   createRecord,
+  createStartWindow,
   type CronPlan,
-  getDeadline,
+  getCatchUpLeftMs,
   getLatestTickThatMayHaveRun,
   markCrashed,
   repairRecord,
-  setSchedule,
   showsFasterClock,
   startDueTicks,
   startSingleTick,
+  type StartWindow,
   type Transition,
   type Writer,
 } from './job-transitions.js';
+import { OutageLog } from './outage-log.js';
 import { createDateSchedule, createIntervalSchedule } from './simple-schedules.js';
 import { TickRunner } from './tick-runner.js';
 
@@ -44,6 +48,12 @@ export const SHUTDOWN_DELAY_MS = 1_000;
 const MAX_SLEEP_MS = 3_600_000;
 /** Replicas whose `@Timeout` fires within this time run it once. */
 const TIMEOUT_TOLERANCE_MS = 2 * GRACE_PERIOD_MS;
+/** How long a tick for a date may wait for its own busy replica. Other ticks may wait until the next one is due. */
+const MAX_DATE_DELAY_MS = 15 * 60_000;
+/** An outage of up to a second is never too long, because ticks and retries are no more exact than that. */
+const MIN_CATCH_UP_MS = 1_000;
+/** How many jobs of a lock service compete for their ticks at a time. The others wait, so that locks do not have to. */
+const MAX_CONCURRENT_UPDATES = 8;
 
 /** A run in this process, as seen by the method and its decorators. */
 export interface Run {
@@ -51,28 +61,33 @@ export interface Run {
   readonly plannedAt: Date;
   /** Whether this run retries a run that has crashed. */
   readonly isRetry: boolean;
-  /**
-   * | State       | Meaning                                                                          |
-   * | ----------- | -------------------------------------------------------------------------------- |
-   * | dispatching | `JobDefinition.call` was called, and the call has not reached the method yet     |
-   * | running     | the call has reached the method, or came from the scheduler                      |
-   * | skipped     | `@WithoutOverlapping` skipped the method, because an earlier run is still active |
-   *
-   * A cron job of `JobScheduler.set` has no decorated method, and never reaches the state `running`.
-   */
-  state: 'dispatching' | 'running' | 'skipped';
+  /** Counts the ticks of the job after `time`, up to and including this one. */
+  countTicksSince(time: number): number;
+  /** Records that `@WithoutOverlapping` has skipped the method, because an earlier run is still active. */
+  markSkipped(): void;
 }
 
-/** A tick for which a timer has fired. `body` continues the call of a scheduler. */
-interface DueTick {
-  readonly time: number;
-  readonly deadline: number;
-  readonly body?: (() => unknown) | undefined;
+/**
+ * | State           | Own timers | Calls of a scheduler | Entered by                                            |
+ * | --------------- | ---------- | -------------------- | ----------------------------------------------------- |
+ * | `active`        | run        | are handled          | the constructor                                       |
+ * | `shutting-down` | have ended | are handled          | `beginShutdown`, or the lock service begins to close  |
+ * | `stopped`       | have ended | are ignored          | `stop`, from either of the other states               |
+ *
+ * Runs in progress continue in every state. An active job whose cron job is stopped has no `plan`, and starts nothing.
+ */
+type JobState = 'active' | 'shutting-down' | 'stopped';
+
+/** What the jobs of one lock service share. */
+interface SharedState {
+  readonly updates: Semaphore;
+  readonly outages: OutageLog;
+  /** The turn of the job that was started last. Each job starts in its own turn of the event loop. */
+  lastStartTurn: Promise<unknown>;
 }
 
 const runsByLock = new WeakMap<Lock, Run>();
-/** The turn of the job that was started last. Each job starts in its own turn of the event loop. */
-const lastStartTurns = new WeakMap<Runtime, Promise<unknown>>();
+const sharedStates = new WeakMap<Runtime, SharedState>();
 
 /** Returns the run that the calling code belongs to, or undefined outside of a run. */
 export function getCurrentRun(): Run | undefined {
@@ -87,11 +102,13 @@ export function getCurrentRun(): Run | undefined {
  */
 export class Job {
   private readonly runtime: Runtime;
+  private readonly shared: SharedState;
   private readonly reporter: JobReporter;
   private readonly store: JobStore;
   private readonly runner: TickRunner;
   private readonly crashDetector: CrashDetector;
-  /** Aborts when the job is stopped or the lock service begins to close. */
+  private state: JobState = 'active';
+  /** Aborts when the job leaves the state `active`. */
   private readonly timers = new AbortController();
   private readonly createdAt: number;
   /** Undefined while the job has no active cron expression. */
@@ -103,7 +120,9 @@ export class Job {
   /** The first tick whose call still waits for the backend, if the job has no cron expression. */
   private firstWaitingTick: number | undefined;
   private hasSeenFasterClock = false;
-  private isStopped = false;
+  private isWatchingOtherSchedule = false;
+  /** Ends the wait of an update for its turn, so that a newer update can take its place. */
+  private yieldTurn: (() => void) | undefined;
 
   constructor(
     private readonly locks: LockManager,
@@ -112,32 +131,38 @@ export class Job {
     const { runtime, owner } = locks[INTERNALS];
     const ownerText = owner && JSON.stringify([owner.application, owner.host, owner.pid]);
     this.runtime = runtime;
+    this.shared = sharedStates.get(runtime) ?? {
+      updates: new Semaphore(MAX_CONCURRENT_UPDATES),
+      outages: new OutageLog(runtime.clock),
+      lastStartTurn: Promise.resolve(),
+    };
+    sharedStates.set(runtime, this.shared);
     this.createdAt = this.now;
     this.reporter = new JobReporter(locks, definition);
-    this.store = new JobStore(runtime, definition.name, ownerText, {
+    this.store = new JobStore(runtime, this.shared.outages, definition.name, ownerText, {
       createOrRepair: (lastSeen, writer) => this.createOrRepair(lastSeen, writer),
       getTtlMs: (record) => this.getTtlMs(record),
       getNextTick: (record) => this.getNextTick(record),
       onRecord: (record) => this.observe(record),
-      onWritten: (transition) => this.reporter.reportTransition(transition),
+      onWritten: (transition) => this.reporter.reportTransition(transition, this.repeatingSchedule),
       onError: (error) => this.reporter.reportError(error),
     });
     this.runner = new TickRunner(locks, definition, this.store, this.reporter);
     this.crashDetector = new CrashDetector(runtime, this.store, this.timers.signal, (run, ranMs) =>
       this.handleCrash(run, ranMs),
     );
-    const removeListener = onAbort(runtime.closingSignal, () => this.timers.abort());
+    const removeListener = onAbort(runtime.closingSignal, () => this.beginShutdown());
     onAbort(this.timers.signal, removeListener);
   }
 
   /** Starts the timers. The first read of the record follows in a later turn of the event loop. */
   start(): void {
-    const { runtime } = this;
+    const { shared } = this;
     const { timing } = this.definition;
     this.refreshPlan(this.now);
-    this.runInBackground(async () => {
-      const turn = Promise.resolve(lastStartTurns.get(runtime)).then(() => this.sleep(0));
-      lastStartTurns.set(runtime, turn);
+    void this.runInBackground(async () => {
+      const turn = shared.lastStartTurn.then(() => this.sleep(0));
+      shared.lastStartTurn = turn;
       if (!(await turn)) return;
       if (timing.kind === 'cron') await this.followSchedule(timing.isCalledByScheduler ? SCHEDULER_DELAY_MS : 0);
       // The record may show a run that has crashed. If the scheduler has already called, the record has been read.
@@ -147,32 +172,26 @@ export class Job {
   }
 
   /**
-   * Handles a call of a scheduler. If this replica wins the tick, it calls `body`, and returns its result or rethrows
-   * its error. Otherwise it returns undefined.
+   * Competes for the tick for which a scheduler has called. Resolves when the run has ended, if this replica wins it.
+   * It never rejects, because errors are logged.
    *
    * @param plannedAt The time of the tick. A job with a cron expression calculates that time itself.
+   * @param scheduledAt When the scheduler was given a date, if that may have been after the date.
    */
-  async handleScheduledCall(body: () => unknown, plannedAt = this.now): Promise<unknown> {
-    const { locks, now } = this;
-    const { timing } = this.definition;
-    // A shutdown stops the scheduler, so ask for the schedule before the wait.
-    const plan = this.refreshPlan(now);
-    // The scheduler has called for the latest tick, so that tick counts even if this replica has only just noticed the
-    // schedule.
-    if (plan) this.plan = { ...plan, activeSince: Math.min(plan.activeSince, plan.schedule.getLatestTick(now) - 1) };
-    // A call that already holds a lock does not wait, because it would delay the shutdown.
-    if (locks.isClosing && LockManager.current() === undefined)
-      await sleep(this.runtime, SHUTDOWN_DELAY_MS, undefined, true);
-    if (locks.isClosed || this.isStopped) return undefined;
-    if (timing.kind === 'cron') return plan && this.competeForDueTicks(now, body);
-    const time = Math.floor(plannedAt);
-    // The tick of an interval is the start of the period in which the timer fires, so its deadline counts from now.
-    const deadline = (timing.kind === 'interval' ? now : time) + GRACE_PERIOD_MS;
-    const schedule = timing.kind === 'interval' ? createIntervalSchedule(timing.intervalMs) : createDateSchedule(time);
-    const firstWaitingTick = (this.firstWaitingTick ??= time);
-    const tick = { schedule, time, firstWaitingTick, deadline, toleranceMs: this.toleranceMs };
-    const decide: Decision = (record, writer) => startSingleTick(record, tick, this.maxNewRuns, writer);
-    return this.updateWithRetries(decide, { time, deadline, body });
+  handleScheduledCall(plannedAt = this.now, scheduledAt = -Infinity): Promise<void> {
+    return this.runInBackground(async () => {
+      const { locks, now } = this;
+      // A shutdown stops the scheduler, so ask for the schedule before the wait.
+      const plan = this.refreshPlan(now);
+      // The scheduler has called for the latest tick, so that tick counts even if this replica has only just noticed
+      // the schedule.
+      if (plan) this.plan = { ...plan, activeSince: Math.min(plan.activeSince, plan.schedule.getLatestTick(now) - 1) };
+      if (locks.isClosing) await sleep(this.runtime, SHUTDOWN_DELAY_MS, undefined, true);
+      if (locks.isClosed || this.state === 'stopped') return;
+      if (this.definition.timing.kind !== 'cron')
+        await this.competeForSingleTick(Math.floor(plannedAt), now, scheduledAt);
+      else if (plan) await this.competeForDueTicks(now);
+    });
   }
 
   /**
@@ -180,17 +199,18 @@ export class Job {
    * that the ticks until it returns do not count as missed.
    */
   async stop(reason: 'replaced' | 'removed'): Promise<void> {
-    this.isStopped = true;
+    this.state = 'stopped';
     this.timers.abort();
     if (reason === 'replaced') return;
     const timeout = new AbortController();
-    const write = this.store.update((record) => setSchedule(record, null)).catch(() => undefined);
+    const write = this.store.update(clearSchedule).catch(() => undefined);
     await Promise.race([write, sleep(this.runtime, CALL_TIMEOUT_MS, timeout.signal, true)]);
     timeout.abort();
   }
 
   /** Ends the timers, and keeps the schedule in the record from now on. Calls of a scheduler are still handled. */
   beginShutdown(): void {
+    if (this.state === 'active') this.state = 'shutting-down';
     this.timers.abort();
   }
 
@@ -203,13 +223,21 @@ export class Job {
     return Math.floor(this.runtime.clock.wall());
   }
 
-  private get maxNewRuns(): number {
-    return this.definition.waitsForCompletion ? Number(this.runner.isIdle) : Infinity;
+  private get hasRoom(): boolean {
+    return !this.definition.waitsForCompletion || this.runner.isIdle;
+  }
+
+  private get catchUpMs(): number {
+    return Math.max(this.definition.catchUpMs ?? GRACE_PERIOD_MS, MIN_CATCH_UP_MS);
+  }
+
+  private get isTimeout(): boolean {
+    const { timing } = this.definition;
+    return timing.kind === 'once' && timing.isTimeout;
   }
 
   private get toleranceMs(): number {
-    const { timing } = this.definition;
-    return timing.kind === 'once' && timing.isTimeout ? TIMEOUT_TOLERANCE_MS : 0;
+    return this.isTimeout ? TIMEOUT_TOLERANCE_MS : 0;
   }
 
   /** The schedule of a job that ticks repeatedly. It is undefined for a date, and while the job is stopped. */
@@ -233,7 +261,7 @@ export class Job {
       // If the clock was set back, the last check is in the future, and the next one would have to wait for it.
       this.lastCheckStartedAt = Math.min(this.lastCheckStartedAt, now);
       const plan = this.refreshPlan(now);
-      if (this.scheduleName !== knownName) this.runInBackground(() => this.competeForDueTicks());
+      if (this.scheduleName !== knownName) void this.runInBackground(() => this.competeForDueTicks());
       knownName = this.scheduleName;
       if (plan === undefined) {
         sleepMs = idleMs = Math.min(Math.max(100, 2 * idleMs), GRACE_PERIOD_MS);
@@ -242,7 +270,8 @@ export class Job {
       const getWakeTime = (tick: number): number =>
         this.lastCheckStartedAt < tick - READ_AHEAD_MS ? tick - READ_AHEAD_MS : tick + delayMs;
       const tick = plan.schedule.getNextTick(this.lastCheckStartedAt);
-      if (now >= getWakeTime(tick)) this.runInBackground(() => this.competeForDueTicks(now >= tick ? now : undefined));
+      if (now >= getWakeTime(tick))
+        void this.runInBackground(() => this.competeForDueTicks(now >= tick ? now : undefined));
       sleepMs = Math.min(getWakeTime(plan.schedule.getNextTick(this.lastCheckStartedAt)) - this.now, MAX_SLEEP_MS);
     } while (await this.sleep(sleepMs));
   }
@@ -261,77 +290,128 @@ export class Job {
 
   /** Asks for the current schedule, and notes since when this replica has had it. */
   private refreshPlan(now: number): CronPlan | undefined {
-    const { timing, catchUpMs = 0 } = this.definition;
+    const { timing } = this.definition;
     const schedule = timing.kind === 'cron' ? timing.getSchedule() : undefined;
     if (schedule === undefined) this.plan = undefined;
     else if (schedule.name !== this.plan?.schedule.name) {
       // The schedule may have been set a moment ago, with a tick since then for which the scheduler has yet to call.
       const activeSince = Math.max(this.createdAt, now - SCHEDULER_DELAY_MS);
-      this.plan = { schedule, activeSince, firedAt: 0, catchUpMs };
+      this.plan = { schedule, activeSince, catchUpMs: this.catchUpMs };
     }
     return this.plan;
   }
 
   /** @param firedAt When the timer fired, if it fired for a tick. */
-  private competeForDueTicks(firedAt?: number, body?: () => unknown): Promise<unknown> {
+  private competeForDueTicks(firedAt?: number): Promise<void> {
     this.lastCheckStartedAt = firedAt ?? this.now;
+    let { plan } = this;
     const decide: Decision = (record, writer) => {
-      if (this.plan !== undefined) return startDueTicks(record, this.plan, this.maxNewRuns, writer);
+      if (this.plan !== undefined) return startDueTicks(record, (plan = this.plan), this.hasRoom, writer);
       // A shutdown removes the cron jobs too, but the ticks until the restart must still count.
-      return this.timers.signal.aborted ? undefined : setSchedule(record, null);
+      return this.state === 'active' ? clearSchedule(record) : undefined;
     };
-    if (firedAt === undefined || this.plan === undefined) return this.updateWithRetries(decide);
-    this.plan = { ...this.plan, firedAt };
-    const time = this.plan.schedule.getLatestTick(firedAt);
-    return this.updateWithRetries(decide, { time, deadline: getDeadline(this.plan, time), body });
+    const getWindow = (tick: number): StartWindow | undefined =>
+      plan && createStartWindow(plan, tick, plan.schedule.getNextTick(tick));
+    const time = firedAt === undefined ? undefined : plan?.schedule.getLatestTick(firedAt);
+    return this.updateWithRetries(decide, getWindow, time);
+  }
+
+  private competeForSingleTick(time: number, firedAt: number, scheduledAt: number): Promise<void> {
+    const { catchUpMs, toleranceMs } = this;
+    const { timing } = this.definition;
+    const limits = { activeSince: scheduledAt, catchUpMs };
+    // The tick of an interval is the start of the period in which the timer fires, so its window opens only now.
+    const window =
+      timing.kind === 'interval'
+        ? createStartWindow(limits, firedAt, firedAt + timing.intervalMs)
+        : createStartWindow(limits, time, this.isTimeout ? time : time + catchUpMs + MAX_DATE_DELAY_MS);
+    const schedule = this.repeatingSchedule ?? createDateSchedule(time);
+    const firstWaitingTick = (this.firstWaitingTick ??= time);
+    const tick = { schedule, activeSince: this.createdAt, time, firstWaitingTick, window, toleranceMs };
+    return this.updateWithRetries(
+      (record, writer) => startSingleTick(record, tick, this.hasRoom, writer),
+      () => window,
+      time,
+    );
   }
 
   /**
-   * Applies a decision to the record, and runs the ticks that this replica wins. Retries until the backend responds, or
-   * until a newer update takes over. Returns the result of `due.body`, if that is called.
+   * Applies a decision to the record, and runs the tick if this replica wins one. Retries until the backend responds,
+   * or until a newer update takes over.
+   *
+   * @param dueTick The tick for which a timer has fired, if one has.
    */
-  private async updateWithRetries(decide: Decision, due?: DueTick): Promise<unknown> {
+  private async updateWithRetries(
+    decide: Decision,
+    getWindow: (tick: number) => StartWindow | undefined = () => undefined,
+    dueTick?: number,
+  ): Promise<void> {
     const { locks, runtime, reporter } = this;
     const updateId = (this.latestUpdateId += 1);
-    const isNeeded = (): boolean => updateId === this.latestUpdateId && !this.isStopped && !locks.isClosed;
-    if (due !== undefined) reporter.expectTick(due.time, due.deadline);
+    const isNeeded = (): boolean => updateId === this.latestUpdateId && this.state !== 'stopped' && !locks.isClosed;
+    if (dueTick !== undefined) reporter.expectTick(dueTick, getWindow(dueTick));
     for (let failures = 1; isNeeded(); failures += 1) {
-      let result: Promise<unknown> | undefined;
+      let run: Promise<void> | undefined;
+      let waitMs = 0;
+      const decideOrWait: Decision = (record, writer) => {
+        const transition = decide(record, writer);
+        waitMs = (transition?.notBefore ?? 0) - writer.now;
+        return waitMs > 0 ? undefined : transition;
+      };
       try {
-        await this.updateAndRun(decide, isNeeded, (entry) => {
-          const { plan } = this;
-          const deadline = plan ? getDeadline(plan, entry.tick) : (due?.deadline ?? entry.tick + GRACE_PERIOD_MS);
-          if (due?.body !== undefined && entry.tick === due.time) result = this.run(entry, deadline, due.body);
-          else this.runInBackground(() => this.run(entry, deadline));
-        });
+        await this.inTurn(() =>
+          this.updateAndRun(decideOrWait, isNeeded, (entry) => (run = this.run(entry, getWindow(entry.tick)))),
+        );
       } catch (error) {
         if (isConfigError(error)) {
           this.firstWaitingTick = undefined;
-          return void (due && reporter.reportUndecidedTick(due.time));
+          if (dueTick !== undefined) reporter.reportUndecidedTick(dueTick);
+          return;
         }
         if (await this.sleep(getRetryDelayMs(runtime, failures))) continue;
-        return undefined;
+        return;
       }
+      if (waitMs > 0 && (await this.sleep(waitMs))) continue;
       if (updateId === this.latestUpdateId) {
         this.firstWaitingTick = undefined;
         reporter.endOutage();
       }
-      return result;
+      return run;
     }
-    return undefined;
+  }
+
+  /**
+   * Runs an update when few enough other jobs have one in flight, unless a newer update takes its place. That one keeps
+   * the place, or else the same jobs would wait forever if not all can be served between two ticks.
+   */
+  private async inTurn(update: () => Promise<void>): Promise<void> {
+    const { updates } = this.shared;
+    // A timeout cannot wait for a later tick, and an application has only a few.
+    if (this.isTimeout) return update();
+    this.yieldTurn?.();
+    const hasTurn = await new Promise<boolean>((resolve) => {
+      this.yieldTurn = () => resolve(false);
+      updates.acquire(this, () => resolve(true));
+    });
+    if (!hasTurn) return;
+    try {
+      await update();
+    } finally {
+      updates.release();
+    }
   }
 
   private handleCrash(run: RunEntry, ranMs: number | undefined): Promise<void> {
     const { crashRetries, timing } = this.definition;
-    const isActive = timing.kind !== 'cron' || timing.getSchedule() !== undefined;
+    const isEnabled = (): boolean => (timing.kind === 'cron' ? timing.getSchedule() !== undefined : timing.isEnabled());
     return this.updateAndRun(
       (record, writer) =>
-        // If this replica has no room for the retry, it leaves the crash to another replica or to a later poll.
-        run.attempt <= crashRetries && this.maxNewRuns === 0
+        // If this replica cannot run the retry, it leaves the crash to another replica or to a later poll.
+        run.attempt <= crashRetries && !(this.hasRoom && isEnabled())
           ? undefined
-          : markCrashed(record, run, ranMs, isActive ? crashRetries : 0, writer),
-      () => !this.timers.signal.aborted,
-      (retry) => this.runInBackground(() => this.run(retry, Infinity)),
+          : markCrashed(record, run, ranMs, crashRetries, writer),
+      () => this.state === 'active',
+      (retry) => this.run(retry, undefined),
     );
   }
 
@@ -345,15 +425,25 @@ export class Job {
     }
   }
 
-  private run(entry: RunEntry, deadline: number, body?: () => unknown): Promise<unknown> {
-    const plannedAt = new Date(entry.tick);
-    const run: Run = { job: this, plannedAt, isRetry: entry.attempt > 1, state: body ? 'running' : 'dispatching' };
+  private run(entry: RunEntry, window: StartWindow | undefined): Promise<void> {
+    let isSkipped = false;
+    const run: Run = {
+      job: this,
+      plannedAt: new Date(entry.tick),
+      isRetry: entry.attempt > 1,
+      countTicksSince: (time) => this.repeatingSchedule?.countTicks(time, entry.tick) ?? 0,
+      markSkipped: () => void (isSkipped = true),
+    };
     const call = (lock: Lock): unknown => {
       runsByLock.set(lock, run);
-      return body ? body() : this.definition.call();
+      return this.definition.call();
     };
-    const wasSkipped = (): boolean => run.state === 'skipped';
-    return this.runner.run({ entry, deadline, call, wasSkipped, ticksEvery: (periodMs) => this.ticksEvery(periodMs) });
+    const ticksEvery = (periodMs: number): boolean => this.ticksEvery(periodMs);
+    const closesAt = window?.closesAt ?? Infinity;
+    const catchUpLeftMs = window === undefined ? Infinity : getCatchUpLeftMs(window, this.shared.outages);
+    return this.runInBackground(() =>
+      this.runner.run({ entry, closesAt, catchUpLeftMs, call, wasSkipped: () => isSkipped, ticksEvery }),
+    );
   }
 
   private ticksEvery(periodMs: number): boolean {
@@ -370,7 +460,11 @@ export class Job {
     if (lastSeen === undefined) {
       // If the backend has been down since this replica started, it may have lost ticks that others ran meanwhile.
       const cursor = plan === undefined ? 0 : this.store.lastFailureAt === -Infinity ? plan.activeSince : now;
-      return { record: createRecord(this.scheduleName, cursor, writer), started: [], toReport: [] };
+      return {
+        record: { ...createRecord(this.scheduleName, cursor, writer), scheduleSince: plan?.activeSince },
+        started: [],
+        toReport: [],
+      };
     }
     if (timing.kind === 'once') {
       const date = this.firstWaitingTick ?? timing.getTime() ?? Infinity;
@@ -392,6 +486,19 @@ export class Job {
     this.hasSeenFasterClock ||= showsFasterClock(record, this.now);
     this.reporter.checkRecord(record, this.scheduleName);
     this.crashDetector.watch();
+    this.watchOtherSchedule(record);
+  }
+
+  /** Looks at the record again when the other schedule in it may have missed a tick, as it does after a rollback. */
+  private watchOtherSchedule({ schedule, nextTick }: JobRecord): void {
+    if (this.isWatchingOtherSchedule || nextTick === undefined || [null, schedule].includes(this.scheduleName)) return;
+    this.isWatchingOtherSchedule = true;
+    void this.runInBackground(async () => {
+      const waitMs = Math.max(0, nextTick + GRACE_PERIOD_MS - this.now) + SCHEDULER_DELAY_MS;
+      const isActive = await this.sleep(Math.min(waitMs, MAX_SLEEP_MS));
+      this.isWatchingOtherSchedule = false;
+      if (isActive && this.refreshPlan(this.now) !== undefined) await this.competeForDueTicks();
+    });
   }
 
   private getTtlMs({ schedule }: JobRecord): number {
@@ -414,7 +521,8 @@ export class Job {
     return sleep(this.runtime, delayMs, this.timers.signal, timing.kind === 'cron' && !timing.isCalledByScheduler);
   }
 
-  private runInBackground(task: () => Promise<unknown>): void {
-    this.runtime.runDetached(task).catch((error: unknown) => this.definition.logger.error(error));
+  /** Runs a task without the locks and the tracing context of the caller, and logs its error. */
+  private runInBackground(task: () => Promise<void>): Promise<void> {
+    return this.runtime.runDetached(task).catch((error: unknown) => this.definition.logger.error(error));
   }
 }

@@ -46,9 +46,9 @@ export class OverlapGuard {
 
   private async reportSkip(run: Run | undefined): Promise<void> {
     const { runtime } = this.locks[INTERNALS];
-    if (run !== undefined) run.state = 'skipped';
+    run?.markSkipped();
     const [holder] = await withTimeout(runtime, () => runtime.backend.inspect(this.key)).catch(() => []);
-    await this.skipMonitor.reportSkip(run?.plannedAt, holder);
+    this.skipMonitor.reportSkip(run, holder);
   }
 }
 

@@ -3,410 +3,373 @@
  * 6.1 and 12.0, and with the version of `cron` that each of them installs.
  *
  * NAME                                           WHERE               USED FOR
- * getCronJobs, addCronJob, getTimeouts           SchedulerRegistry   recognizing the package, and finding its jobs
- * SCHEDULER_TYPE                                 method metadata     the kind of schedule
+ * getCronJobs, addCronJob, getTimeouts           SchedulerRegistry   recognizing the package
+ * addCronJob, addInterval, addTimeout, doesExist SchedulerRegistry   finding what the scheduler has made of a method
+ * SCHEDULER_TYPE                                 method metadata     the kind of schedule, and hiding a method
+ * SCHEDULER_NAME                                 method metadata     the name of an interval or a timeout
  * SCHEDULE_{CRON,INTERVAL,TIMEOUT}_OPTIONS       method metadata     the expression or the delay
  * cronTime, lastDate, fireOnTick                 CronJob             whether a call is a planned tick
- * isCallbackRunning, waitForCompletion           CronJob, optional   whether the scheduler is the caller
  * isActive, or running in cron 3                 CronJob             whether missed ticks count
  * source, realDate, getNextDateFrom              CronTime            the planned times
  * second, minute, … dayOfWeek                    CronTime, private   the planned times
  * timeZone, utcOffset                            CronTime, optional  the planned times
  * _getNextDateFrom                               CronTime of cron 2  rejecting `@nestjs/schedule` 3 and older
  */
+import { randomUUID } from 'node:crypto';
+import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { GRACE_PERIOD_MS } from '../job-records/job-record.js';
-import type { JobTiming } from './job-definition.interface.js';
-import { type CronTime, type CronSchedule, createCronSchedule, getTimeZone } from './cron-schedule.js';
-import { onAbort } from '../core/utils/abort.js';
-import type { InstanceWrapper } from '../discovery/adapters/nest-core.adapter.js';
-import { warnProtectionOff } from '../discovery/adapters/warn-protection-off.js';
-import { LockConfigError } from '../errors/lock-config.error.js';
 import { findProvidersWithMethods } from '../discovery/providers.util.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
+import { type Method, wrapMethod } from '../invocation/wrap-method.util.js';
+import { type CronSchedule, type CronTime, createCronSchedule } from './cron-schedule.js';
+import { IntervalTicks } from './interval-ticks.js';
+import type { JobTiming } from './job-definition.interface.js';
+
+/** The kinds of schedules, as `SchedulerRegistry.doesExist` names them, in the order of the enum `SchedulerType`. */
+const SCHEDULE_TYPES = ['cron', 'timeout', 'interval'] as const;
+type ScheduleType = (typeof SCHEDULE_TYPES)[number];
+const ADD_METHODS = { cron: 'addCronJob', timeout: 'addTimeout', interval: 'addInterval' } as const;
 
 /** The `SchedulerRegistry` of `@nestjs/schedule`, reduced to the members that this library uses. */
-interface SchedulerRegistry {
-  getCronJobs(): ReadonlyMap<string, CronJob>;
+interface SchedulerRegistry extends Record<(typeof ADD_METHODS)[ScheduleType], (name: string, handle: object) => void> {
+  doesExist(type: ScheduleType, name: string): boolean;
 }
 
 /** The `CronJob` of the `cron` package, reduced to the members that this library uses. */
 interface CronJob {
-  readonly waitForCompletion?: boolean;
   readonly cronTime: CronTime;
   /** Whether the job is started. */
   readonly isActive?: boolean;
   /** The name of `isActive` in `cron` 3, which `@nestjs/schedule` 4 and 5 use. */
   readonly running?: boolean;
-  /** Whether the job is currently calling its method. */
-  readonly isCallbackRunning?: boolean;
-  /** Calls the method. */
+  start(): void;
+  stop(): unknown;
+  /** Calls the entry point, synchronously. */
   fireOnTick(): unknown;
-  /** Returns when the job last fired. The job sets this date just before it calls the method. */
+  /** Returns when the timer of the job last fired. Each time, the job creates a new Date. */
   lastDate(): Date | null;
 }
 
-/** A cron job, and when it last fired. */
-interface FiredJob {
-  readonly job: CronJob;
-  readonly firedAt: Date;
+/** The options that `@Cron`, `@Interval` or `@Timeout` has stored in the metadata of a method. */
+interface ScheduleOptions {
+  readonly cronTime?: unknown;
+  readonly name?: string | undefined;
+  readonly disabled?: boolean;
+  readonly waitForCompletion?: boolean;
+  readonly timeout?: number;
 }
 
-interface CallState {
-  /** Whether `fireOnTick()` is on the call stack. */
-  isCalling: boolean;
-  /** The `lastDate()` of the latest tick that the job has not skipped. */
-  firedAt: Date | null;
+/** A cron job or a timer that the scheduler has created for an entry point. */
+interface Registration {
+  readonly registry: SchedulerRegistry;
+  readonly name: string;
+  readonly handle: object;
+  isReplaced: boolean;
 }
 
-/** The options that `@Cron`, `@Interval` and `@Timeout` store in the metadata of a method. */
-interface ScheduleMetadata {
-  readonly cron?: {
-    readonly cronTime: unknown;
-    readonly name?: string;
-    readonly timeZone?: string;
-    readonly utcOffset?: number;
-    readonly waitForCompletion?: boolean;
-  };
-  readonly interval?: { readonly timeout: number };
-  readonly timeout?: { readonly timeout: number };
-}
-
-/** The names of the `SchedulerType` enum of `@nestjs/schedule`, indexed by their values. */
-const SCHEDULER_TYPES = [undefined, 'CRON', 'TIMEOUT', 'INTERVAL'] as const;
-
-/** The key under which `@nestjs/schedule` registers a job without a name, which is a UUID. */
-const GENERATED_NAME = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/;
-
-/** What `watchCalls` has seen of each cron job. */
-const callStates = new WeakMap<CronJob, CallState>();
-
-/** The providers of the `SchedulerRegistry` in each application. Cached, because every call of a job needs them. */
-const registryProviders = new WeakMap<ModulesContainer, readonly InstanceWrapper[]>();
-
-/** A call that the scheduler has made. */
+/** A call that the timer of a scheduler has made. */
 export interface ScheduledCall {
   readonly timing: JobTiming;
   /** The planned time of the tick. It is undefined for a cron expression, whose ticks the job calculates itself. */
   readonly plannedAt?: number;
 }
 
+/** A method with a schedule, on one provider instance. */
+interface ScheduledMethod {
+  readonly instance: object;
+  readonly name: string;
+  /** The names of the class and the method, for messages. */
+  readonly operation: string;
+  /** Whether a date may have passed when the application starts. The scheduler itself would fail the start. */
+  readonly acceptsPastDate: boolean;
+  /** Called instead of the method whenever a timer of the scheduler fires. */
+  onTick(call: ScheduledCall): unknown;
+}
+
+const logger = new Logger('LockModule');
+
+/** The adapters of each application, by `<type> <name>` of the entry points that the scheduler may have found. */
+const adaptersByApplication = new WeakMap<ModulesContainer, Map<string, ScheduleAdapter>>();
+
 /**
- * Determines whether a call comes from `@nestjs/schedule`, and which tick it belongs to, because the scheduler does not
- * pass that information. There is one adapter for each scheduled method of each provider instance.
+ * Gives `@nestjs/schedule` an entry point of its own for one method of one instance, and hides the method from it. So
+ * a call of the method is never a tick. See docs/adr/0049-the-scheduler-calls-an-entry-point.md.
  */
 export class ScheduleAdapter {
-  /** When the `@Timeout` is due. It is undefined until the application has started the job. */
+  private readonly registrations: Registration[] = [];
+  /** The cron jobs of the entry point. The one that has last fired is first. */
+  private cronJobs: readonly CronJob[] = [];
+  /** Whether `fireOnTick()` is on the call stack, and was called by the application and not by a timer. */
+  private isFiredByApplication = false;
   private timeoutDueAt: number | undefined;
-  private isTimeoutOver = false;
-  /**
-   * The values of `lastDate()` that have led to a call. A cron job creates a new Date for each planned call, but not
-   * when the application calls `fireOnTick()`.
-   */
-  private readonly handledDates = new WeakSet<Date>();
-  private lastHandledDate: Date | undefined;
-  /**
-   * The cron job that calls the method, or several if it is not known which of them does. Until the first call, they
-   * are the jobs that were registered at startup. So a job that replaces them counts only after it has called.
-   */
-  private ownJobs: readonly CronJob[] | undefined;
-  /** The offset of the first `@Interval` call within its interval, as a fraction from 0 to 1. */
-  private intervalPhase: number | undefined;
-  /** The index of the last `@Interval` tick, counted in intervals since the Unix epoch. */
-  private lastIntervalIndex = Number.NaN;
-  private lastIntervalCallAt = 0;
+  /** The date of `@Cron`, if it had passed before the scheduler could start its job. */
+  private pastDate: number | undefined;
+  private readonly intervalTicks: IntervalTicks;
 
-  constructor(
-    private readonly method: object,
-    private readonly modules: ModulesContainer,
-  ) {}
+  /** Adds the name of a method's entry point to its class, because the scheduler takes the names from there. */
+  static declareEntryPoint(prototype: object, name: string): void {
+    const descriptor = { value: () => undefined, writable: true, configurable: true };
+    Object.defineProperty(prototype, getEntryPointName(name), descriptor);
+  }
 
-  /** Returns the kind of schedule that the decorator of the method has, or undefined if the method has no schedule. */
-  getTiming(): JobTiming | undefined {
-    const { cron, interval, timeout } = getScheduleMetadata(this.method);
-    if (timeout !== undefined) return { kind: 'once', isTimeout: true, getTime: () => this.timeoutDueAt };
-    if (interval !== undefined) return { kind: 'interval', intervalMs: interval.timeout };
-    return cron && this.getCronTiming(typeof cron.cronTime !== 'string');
+  /** Moves the schedule of a method to its entry point. Returns undefined if the method has no schedule. */
+  static install(method: ScheduledMethod, modules: ModulesContainer): ScheduleAdapter | undefined {
+    const { instance, name } = method;
+    const original = Reflect.get(instance, name) as object;
+    const type = getScheduleType(original);
+    const options = type && (Reflect.getMetadata(getOptionsKey(type), original) as ScheduleOptions | undefined);
+    if (type === undefined || options === undefined) return undefined;
+    const scheduleName = Reflect.getMetadata('SCHEDULER_NAME', original) as string | undefined;
+    const adapter = new ScheduleAdapter(method, type, { name: scheduleName, ...options });
+    // The class is shared with other instances and applications, so only a wrapper on the instance loses its metadata.
+    wrapMethod(instance, name, 'schedule', forwardTo);
+    Reflect.deleteMetadata('SCHEDULER_TYPE', Object.getOwnPropertyDescriptor(instance, name)?.value);
+    // The scheduler reads the entry point again for each alias of the provider, and refuses to get a name twice.
+    Object.defineProperty(instance, getEntryPointName(name), {
+      configurable: true,
+      get: () => adapter.createEntryPoint(modules),
+      set: (value) => {
+        Object.defineProperty(instance, getEntryPointName(name), { value, writable: true });
+      },
+    });
+    return adapter;
+  }
+
+  /** Tells each adapter of an application what the scheduler registers for it. Call it before any bootstrap hook. */
+  static watchRegistries(modules: ModulesContainer): void {
+    const adapters = adaptersByApplication.get(modules);
+    if (adapters === undefined) return;
+    for (const registry of findSchedulerRegistries(modules)) {
+      for (const type of SCHEDULE_TYPES) {
+        const add = registry[ADD_METHODS[type]];
+        registry[ADD_METHODS[type]] = (name, handle) => {
+          add.call(registry, name, handle);
+          adapters.get(`${type} ${name}`)?.onRegistered({ registry, name, handle, isReplaced: false });
+        };
+      }
+    }
+  }
+
+  private constructor(
+    private readonly method: ScheduledMethod,
+    private readonly type: ScheduleType,
+    private readonly options: ScheduleOptions,
+  ) {
+    this.intervalTicks = new IntervalTicks(options.timeout ?? 0);
+  }
+
+  /** Whether the method has `@Cron` with the `waitForCompletion` option. */
+  get waitsForCompletion(): boolean {
+    return this.options.waitForCompletion === true;
+  }
+
+  /** Whether the method has `@Cron`, whose ticks have the same times on all replicas. */
+  get isCron(): boolean {
+    return this.type === 'cron';
   }
 
   /**
-   * Starts to measure the delay of a `@Timeout`. Call it after the scheduler has started its timers. A method may be
-   * registered several times, so all calls count as the scheduler's until 30 seconds after these timers have fired.
+   * Returns the schedule that the job has at startup, and the tick that is due already because its date has passed.
+   * Returns undefined if the scheduler has not registered the job, as with `ScheduleModule.forRoot({ cronJobs: false
+   * })`.
    */
-  watchTimeout(closingSignal: AbortSignal): void {
-    const delayMs = getScheduleMetadata(this.method).timeout?.timeout;
-    if (delayMs === undefined) return;
-    this.timeoutDueAt = Date.now() + delayMs;
-    // Timers with the same delay fire in the order of their creation, even after a pause of the process.
-    let timer = setTimeout(() => {
-      timer = setTimeout(() => (this.isTimeoutOver = true), GRACE_PERIOD_MS).unref();
-    }, delayMs).unref();
-    onAbort(closingSignal, () => clearTimeout(timer));
+  getInitialSchedule(): ScheduledCall | undefined {
+    if (this.registrations.length === 0) return undefined;
+    const { pastDate } = this;
+    const timing = this.getTiming(this.cronJobs[0]?.cronTime.realDate === true);
+    return { timing, ...(pastDate !== undefined && { plannedAt: pastDate }) };
   }
 
-  /**
-   * Describes the current call if the scheduler makes it, even if the call is late. Returns undefined if the method has
-   * no schedule, or if the application itself is calling it. Every call of an `@Interval` counts as the scheduler's.
-   *
-   * @param now The current time by the wall clock.
-   */
-  resolveCall(now: number): ScheduledCall | undefined {
-    const { cron } = getScheduleMetadata(this.method);
-    if (cron !== undefined) return this.resolveCronCall(findAndPatchCronJobs(cron, this.modules), now);
-    const timing = this.getTiming();
-    if (timing === undefined || this.isTimeoutOver) return undefined;
-    if (timing.kind === 'interval') return { timing, plannedAt: this.getIntervalTickTime(timing.intervalMs, now) };
-    return { timing, plannedAt: Math.min(now, this.timeoutDueAt ?? now) };
+  /** Whether this adapter starts the cron job instead of the scheduler, because its date may have passed by then. */
+  private get startsCronJob(): boolean {
+    return this.method.acceptsPastDate && typeof this.options.cronTime === 'object' && !this.options.disabled;
   }
 
-  private resolveCronCall(jobs: readonly CronJob[], now: number): ScheduledCall | undefined {
-    const recentJobs = findRecentJobs(jobs, now);
-    const [latest] = recentJobs;
-    const isNew = ({ firedAt }: FiredJob): boolean => !this.handledDates.has(firedAt);
-    // A job that is in its callback counts even if it repeats a tick, which happens if the method is registered twice
-    // or the system clock was set back. Otherwise, another decorator may have delayed the call of the latest job.
-    const caller =
-      recentJobs.find((fired) => isKnownToBeCaller(fired.job) && isNew(fired)) ??
-      recentJobs.find((fired) => fired.job.isCallbackRunning && this.ownJobs?.includes(fired.job) && isNew(fired)) ??
-      (latest !== undefined && isNew(latest) && !this.isTickHandled(latest) ? latest : undefined);
-    if (caller === undefined) return undefined;
-    this.handledDates.add(caller.firedAt);
-    this.lastHandledDate = caller.firedAt;
-    this.ownJobs = isKnownToBeCaller(caller.job) ? [caller.job] : jobs.filter(isStarted);
-    // The kind of schedule is taken from the cron job, because the application may have changed it with `setTime`.
-    const { realDate, source } = caller.job.cronTime;
-    return { timing: this.getCronTiming(realDate), ...(realDate && { plannedAt: Number(source) }) };
+  private createEntryPoint(modules: ModulesContainer): Method {
+    const { type, options } = this;
+    const name = options.name || randomUUID();
+    const adapters = adaptersByApplication.get(modules) ?? new Map<string, ScheduleAdapter>();
+    adaptersByApplication.set(modules, adapters.set(`${type} ${name}`, this));
+    const entryPoint: Method = (...args) => this.handleCall(args);
+    const disabled = this.startsCronJob || options.disabled;
+    Reflect.defineMetadata(getOptionsKey(type), { ...options, name, disabled }, entryPoint);
+    Reflect.defineMetadata('SCHEDULER_NAME', name, entryPoint);
+    Reflect.defineMetadata('SCHEDULER_TYPE', SCHEDULE_TYPES.indexOf(type) + 1, entryPoint);
+    return entryPoint;
   }
 
-  /**
-   * Returns whether the method has been called for the tick of a cron job. That job may belong to another method with
-   * the same expression, so its date alone does not tell.
-   */
-  private isTickHandled({ job: { cronTime }, firedAt }: FiredJob): boolean {
-    if (this.lastHandledDate === undefined) return false;
-    if (cronTime.realDate) return Number(this.lastHandledDate) >= Number(cronTime.source);
-    const schedule = createCronSchedule(cronTime);
-    return schedule.getLatestTick(Number(firedAt)) === schedule.getLatestTick(Number(this.lastHandledDate));
+  /** @throws LockConfigError if the ticks of a cron job cannot be determined. The error fails the start. */
+  private onRegistered(registration: Registration): void {
+    const { registry, name, handle } = registration;
+    const own = this.registrations.find((each) => each.registry === registry && each.name === name);
+    if (own !== undefined) {
+      own.isReplaced = own.handle !== handle;
+      if (own.isReplaced) logger.error(describeReplacement(this.method.operation, name));
+      return;
+    }
+    const job = this.type === 'cron' ? toCronJob(handle, this.method.operation) : undefined;
+    this.registrations.push(registration);
+    if (this.type === 'timeout') this.timeoutDueAt ??= Date.now() + (this.options.timeout ?? 0);
+    if (job === undefined) return;
+    this.watchCronJob(job);
+    try {
+      if (this.startsCronJob) job.start();
+    } catch {
+      // `cron` refuses to start a job whose date has passed.
+      job.stop();
+      this.pastDate = Number(job.cronTime.source);
+    }
   }
 
-  private getCronTiming(hasDate: boolean): JobTiming {
-    if (hasDate) return { kind: 'once', isTimeout: false, getTime: () => findDate(this.method, this.modules) };
-    return {
-      kind: 'cron',
-      getSchedule: () => this.findActiveSchedule(),
-      isCalledByScheduler: true,
+  /** A timer and the application both call `fireOnTick()`, but only a timer first sets a new `lastDate()`. */
+  private watchCronJob(job: CronJob): void {
+    const { fireOnTick } = job;
+    let lastDate = job.lastDate();
+    this.cronJobs = [...this.cronJobs, job];
+    job.fireOnTick = () => {
+      this.isFiredByApplication = job.lastDate() === lastDate;
+      if (!this.isFiredByApplication) this.cronJobs = [job, ...this.cronJobs.filter((other) => other !== job)];
+      // A timer that is late for the next tick too fires twice in a row, and sets only one new date for both calls.
+      void Promise.resolve(job.lastDate()).then((date) => (lastDate = date));
+      try {
+        return fireOnTick.call(job);
+      } finally {
+        this.isFiredByApplication = false;
+      }
     };
   }
 
-  /**
-   * Returns the current schedule of a method with a cron expression. Returns undefined if its cron job is not
-   * registered, or may be stopped.
-   */
-  private findActiveSchedule(): CronSchedule | undefined {
-    const { cron } = getScheduleMetadata(this.method);
-    if (cron === undefined) return undefined;
-    const jobs = findAndPatchCronJobs(cron, this.modules);
-    this.ownJobs ??= cron.name === undefined ? omitNamedJobs(jobs, this.modules) : jobs;
-    const [job] = this.ownJobs;
-    const isActive = this.ownJobs.every((each) => jobs.includes(each) && isStarted(each));
-    return job === undefined || !isActive || job.cronTime.realDate ? undefined : createCronSchedule(job.cronTime);
+  private async handleCall(args: readonly unknown[]): Promise<unknown> {
+    const { instance, name, operation } = this.method;
+    if (this.isFiredByApplication) return (Reflect.get(instance, name) as Method).call(instance, ...args);
+    // If a cron job is due during startup, it fires just before the scheduler registers it.
+    if (this.registrations.length === 0) await Promise.resolve();
+    if (this.registrations.length > 0) return this.method.onTick(this.describeCall(Date.now()));
+    throw new LockConfigError(
+      `${operation} does not run, because @OnOneInstance has not seen how @nestjs/schedule registered it. Import ` +
+        'LockModule.forRoot() in the root module, and provide the class in a module that is loaded at startup.',
+    );
   }
 
-  /**
-   * Returns the planned time of an `@Interval` tick, which is a multiple of the interval since the Unix epoch. This
-   * replica's `intervalPhase` is subtracted before rounding, so that timer jitter does not move a call to a neighboring
-   * tick.
-   */
-  private getIntervalTickTime(intervalMs: number, now: number): number {
-    this.intervalPhase ??= (now / intervalMs) % 1;
-    // A job that is registered twice has two timers, so calls within half an interval belong to the same tick. The
-    // threshold is not a full interval, because two calls of one timer may be slightly less than an interval apart.
-    if (Math.abs(now - this.lastIntervalCallAt) >= intervalMs / 2) {
-      const index = Math.round(now / intervalMs - this.intervalPhase);
-      this.lastIntervalIndex = index === this.lastIntervalIndex ? index + 1 : index;
-      this.lastIntervalCallAt = now;
+  private describeCall(now: number): ScheduledCall {
+    const [job] = this.cronJobs;
+    if (job === undefined) {
+      const plannedAt =
+        this.type === 'interval' ? this.intervalTicks.take(now) : Math.min(now, this.timeoutDueAt ?? now);
+      return { timing: this.getTiming(false), plannedAt };
     }
-    return this.lastIntervalIndex * intervalMs;
+    // The schedule is taken from the cron job, because the application may have changed it with `setTime`.
+    const { cronTime } = job;
+    if (cronTime.realDate) return { timing: this.getTiming(true), plannedAt: Number(cronTime.source) };
+    if (isStarted(job)) return { timing: this.getTiming(false) };
+    // A cron job that has once had a date stops after each tick, also when it has an expression again.
+    return { timing: this.getTiming(true), plannedAt: createCronSchedule(cronTime).getLatestTick(now) };
+  }
+
+  private getTiming(hasDate: boolean): JobTiming {
+    const { type, options } = this;
+    const isEnabled = (): boolean =>
+      this.registrations.some(({ registry, name, isReplaced }) => !isReplaced && registry.doesExist(type, name));
+    if (type === 'interval') return { kind: 'interval', intervalMs: options.timeout ?? 0, isEnabled };
+    if (type === 'timeout') return { kind: 'once', isTimeout: true, getTime: () => this.timeoutDueAt, isEnabled };
+    if (hasDate) {
+      const getTime = (): number | undefined => {
+        const job = this.cronJobs.find(({ cronTime }) => cronTime.realDate);
+        return job && Number(job.cronTime.source);
+      };
+      // A cron job stops itself when it fires for its date.
+      const wasStarted = (job: CronJob): boolean => isStarted(job) || Boolean(job.lastDate());
+      const isPlanned = (): boolean => this.pastDate !== undefined || this.cronJobs.some(wasStarted);
+      return { kind: 'once', isTimeout: false, getTime, isEnabled: () => isEnabled() && isPlanned() };
+    }
+    const getSchedule = (): CronSchedule | undefined => {
+      const job = this.cronJobs.find(isStarted);
+      return job === undefined || job.cronTime.realDate ? undefined : createCronSchedule(job.cronTime);
+    };
+    return { kind: 'cron', getSchedule, isCalledByScheduler: true };
   }
 }
 
-/** Returns whether a method has `@Cron` with a cron expression rather than a date. */
-export function hasCronExpression(method: object): boolean {
-  return typeof getScheduleMetadata(method).cron?.cronTime === 'string';
-}
-
-/** Returns whether a method has `@Cron` with the `waitForCompletion` option. */
-export function waitsForCompletion(method: object): boolean {
-  return getScheduleMetadata(method).cron?.waitForCompletion === true;
-}
-
-function isStarted({ isActive, running }: CronJob): boolean {
-  return isActive ?? running ?? false;
-}
-
-function omitNamedJobs(jobs: readonly CronJob[], modules: ModulesContainer): readonly CronJob[] {
-  const entries = findSchedulerRegistries(modules).flatMap((registry) => [...registry.getCronJobs()]);
-  return entries.filter(([name, job]) => GENERATED_NAME.test(name) && jobs.includes(job)).map(([, job]) => job);
-}
-
-/** Returns the current date of a method that has `@Cron` with a date, or undefined if its job is not registered. */
-function findDate(method: object, modules: ModulesContainer): number | undefined {
-  const { cron } = getScheduleMetadata(method);
-  const job = cron && findAndPatchCronJobs(cron, modules).find(({ cronTime }) => cronTime.realDate);
-  return job && Number(job.cronTime.source);
-}
-
-/**
- * Returns the `SchedulerRegistry` of each `ScheduleModule.forRoot()` that the application imports. Each registry
- * contains all jobs.
- */
+/** Returns the `SchedulerRegistry` of each `ScheduleModule.forRoot()` that the application imports. */
 export function findSchedulerRegistries(modules: ModulesContainer): readonly SchedulerRegistry[] {
-  const providers =
-    registryProviders.get(modules) ?? findProvidersWithMethods(modules, 'getCronJobs', 'addCronJob', 'getTimeouts');
-  registryProviders.set(modules, providers);
   // A test may have replaced the registry with a mock.
-  return providers.flatMap(({ instance }) => {
+  return findProvidersWithMethods(modules, 'getCronJobs', 'addCronJob', 'getTimeouts').flatMap(({ instance }) => {
     const registry = instance as Partial<SchedulerRegistry> | undefined;
-    return typeof registry?.getCronJobs === 'function' ? (registry as SchedulerRegistry) : [];
+    return typeof registry?.addCronJob === 'function' ? (registry as SchedulerRegistry) : [];
   });
 }
 
-/** Returns whether a method has `@Cron`, `@Interval` or `@Timeout`. */
+/** Returns whether a method has `@Cron`, `@Interval` or `@Timeout`, even if it is hidden from the scheduler. */
 export function hasSchedule(method: unknown): boolean {
-  return typeof method === 'function' && Reflect.hasMetadata('SCHEDULER_TYPE', method);
+  if (typeof method !== 'function') return false;
+  return ['SCHEDULER_TYPE', ...SCHEDULE_TYPES.map(getOptionsKey)].some((key) => Reflect.hasMetadata(key, method));
 }
 
 /**
- * Returns the schedule options of a method. If the method has several schedule decorators, `@nestjs/schedule` uses only
- * the topmost one, and so does this function.
- */
-function getScheduleMetadata(method: object): ScheduleMetadata {
-  const type = getSchedulerType(method);
-  return type === undefined ? {} : { [type.toLowerCase()]: Reflect.getMetadata(`SCHEDULE_${type}_OPTIONS`, method) };
-}
-
-function getSchedulerType(method: object): (typeof SCHEDULER_TYPES)[number] {
-  return SCHEDULER_TYPES[Number(Reflect.getMetadata('SCHEDULER_TYPE', method) ?? 0)];
-}
-
-/**
- * Returns the cron jobs that may be making the current call, the latest first: those that are in their callback, and
- * those that fired within the last 30 seconds.
- */
-function findRecentJobs(jobs: readonly CronJob[], now: number): FiredJob[] {
-  return jobs
-    .flatMap((job) => {
-      const firedAt = callStates.get(job)?.firedAt ?? job.lastDate();
-      if (!firedAt) return [];
-      // A job that is known to be the caller counts however long ago it fired, because this process may have been
-      // paused.
-      return isKnownToBeCaller(job) || now - Number(firedAt) < GRACE_PERIOD_MS ? { job, firedAt } : [];
-    })
-    .toSorted((a, b) => Number(b.firedAt) - Number(a.firedAt));
-}
-
-/** Returns whether this job is making the current call. */
-function isKnownToBeCaller(job: CronJob): boolean {
-  return callStates.get(job)?.isCalling ?? job.isCallbackRunning === true;
-}
-
-/**
- * Returns the registered cron jobs that may belong to a method: those with the same name or, if the method has no job
- * name, those with the same expression and time zone. (With `cron` 2, the time zone is not compared.) Applies
- * `watchCalls` to each of these jobs.
- */
-function findAndPatchCronJobs(
-  cron: NonNullable<ScheduleMetadata['cron']>,
-  modules: ModulesContainer,
-): readonly CronJob[] {
-  const { cronTime, name } = cron;
-  const hasSameSchedule = (other: CronTime): boolean =>
-    (other.source === cronTime || Number(other.source) === Number(cronTime)) &&
-    (isCronV2(other) || getTimeZone(other) === getTimeZone(cron));
-  return findSchedulerRegistries(modules)
-    .flatMap((registry) => {
-      const jobs = registry.getCronJobs();
-      if (name !== undefined) return jobs.get(name) ?? [];
-      return [...jobs.values()].filter((job) => hasSameSchedule(job.cronTime));
-    })
-    .map(watchCalls);
-}
-
-/**
- * Wraps `fireOnTick()` of a cron job whose own properties do not tell whether it is calling for a tick. A job of
- * `@nestjs/schedule` 4 lacks `isCallbackRunning`. With `waitForCompletion`, that property stays true for the whole run,
- * and `lastDate()` may be the time of a skipped tick.
- */
-function watchCalls(job: CronJob): CronJob {
-  if (callStates.has(job) || (job.isCallbackRunning !== undefined && !job.waitForCompletion)) return job;
-  // A version of `cron` without these methods is reported by `checkScheduleVersion`.
-  if (typeof job.lastDate !== 'function' || typeof job.fireOnTick !== 'function') return job;
-  const { fireOnTick } = job;
-  let lastDate = job.lastDate();
-  const state: CallState = { isCalling: false, firedAt: lastDate };
-  callStates.set(job, state);
-  job.fireOnTick = () => {
-    const isSkipped = job.isCallbackRunning === true;
-    if (!isSkipped && job.lastDate() !== lastDate) state.firedAt = job.lastDate();
-    lastDate = job.lastDate();
-    state.isCalling = true;
-    try {
-      return fireOnTick.call(job);
-    } finally {
-      state.isCalling = false;
-    }
-  };
-  return job;
-}
-
-/**
- * Checks that the ticks of a method with `@OnOneInstance` can be determined, and logs a warning if a private name is
- * missing. Call it after the scheduler has registered its jobs.
+ * Verifies that the scheduler cannot have found a method with `@OnOneInstance`, because it would then call the method
+ * on every replica.
  *
- * @throws LockConfigError if the cron job comes from `@nestjs/schedule` 3 or older, which stores time zones differently
- * from later versions.
+ * @throws LockConfigError if it can.
  */
-export function checkScheduleVersion(operation: string, method: object, modules: ModulesContainer): void {
-  const { cron } = getScheduleMetadata(method);
-  const missingName = cron === undefined ? findMissingMetadataKey(method) : findMissingCronJobMember(modules);
-  if (missingName !== undefined) {
-    const protection = 'running each tick of an @OnOneInstance job on exactly one replica';
-    warnProtectionOff(modules, { packageName: '@nestjs/schedule', missingName, protection });
-  } else if (cron !== undefined && findAndPatchCronJobs(cron, modules).some(({ cronTime }) => isCronV2(cronTime))) {
-    throw new LockConfigError(
-      `${operation}: @OnOneInstance cannot read the cron jobs of @nestjs/schedule 3 or older. Update @nestjs/schedule ` +
-        'to 4 or later.',
-    );
-  }
-}
-
-/** A schedule decorator sets two metadata keys. Returns the name of the other key if a method has only one of them. */
-function findMissingMetadataKey(method: object): string | undefined {
-  const hasOptions = SCHEDULER_TYPES.some((type) => Reflect.hasMetadata(`SCHEDULE_${type}_OPTIONS`, method));
-  const type = getSchedulerType(method);
-  if (type === undefined) return hasOptions || hasSchedule(method) ? 'SCHEDULER_TYPE' : undefined;
-  const key = `SCHEDULE_${type}_OPTIONS`;
-  return Reflect.hasMetadata(key, method) ? undefined : key;
-}
-
-/**
- * Returns the name of a required member that no registered cron job has. One job with the member is enough, because the
- * application may have added jobs from another version of `cron`.
- */
-function findMissingCronJobMember(modules: ModulesContainer): string | undefined {
-  const jobs = findSchedulerRegistries(modules).flatMap((registry) => [...registry.getCronJobs().values()]);
-  if (jobs.length === 0) return undefined;
-  const cronTimes = jobs.flatMap(({ cronTime }: Partial<CronJob>) => cronTime ?? []);
-  if (cronTimes.length === 0) return 'cronTime';
-  if (cronTimes.some(isCronV2)) return undefined;
-  const isMissingIn = (objects: readonly object[], name: string): boolean => !objects.some((object) => name in object);
-  if (isMissingIn(jobs, 'isActive') && isMissingIn(jobs, 'running')) return 'isActive';
-  return (
-    ['lastDate', 'fireOnTick'].find((name) => isMissingIn(jobs, name)) ??
-    ['source', 'realDate', 'getNextDateFrom'].find((name) => isMissingIn(cronTimes, name))
+export function assertHidden(operation: string, method: object, adapter: ScheduleAdapter | undefined): void {
+  if (adapter === undefined ? !hasSchedule(method) : getScheduleType(method) === undefined) return;
+  throw new LockConfigError(
+    `${operation} would run on every replica, because @OnOneInstance cannot hide it from @nestjs/schedule. Declare ` +
+      'the method in its class or a base class, let Nest create the instance, and do not replace the method on it. ' +
+      'If you do all that, this version of @nestjs/schedule is not supported.',
   );
 }
 
 /** Returns whether a `CronTime` or its prototype comes from `cron` 2, which stores time zones differently. */
 export function isCronV2(cronTime: object): boolean {
   return '_getNextDateFrom' in cronTime;
+}
+
+/** @throws LockConfigError if the job lacks a member from which its ticks are determined. */
+function toCronJob(handle: object, operation: string): CronJob {
+  const cronTime: object = Reflect.get(handle, 'cronTime') ?? {};
+  if (isCronV2(cronTime)) {
+    throw new LockConfigError(
+      `${operation}: @OnOneInstance cannot read the cron jobs of @nestjs/schedule 3 or older. Update @nestjs/schedule ` +
+        'to 4 or later.',
+    );
+  }
+  const missingName =
+    ['lastDate', 'fireOnTick', 'running' in handle ? 'running' : 'isActive'].find((name) => !(name in handle)) ??
+    ['source', 'realDate', 'getNextDateFrom'].find((name) => !(name in cronTime));
+  if (missingName === undefined) return handle as CronJob;
+  throw new LockConfigError(
+    `${operation}: the cron jobs of this version of @nestjs/schedule have no "${missingName}", which @OnOneInstance ` +
+      'needs. Update nestjs-locked, or install a version of @nestjs/schedule that it was tested with.',
+  );
+}
+
+function describeReplacement(operation: string, name: string): string {
+  return (
+    `The application has replaced the schedule "${name}" of ${operation} in SchedulerRegistry. The replacement runs ` +
+    'on every replica, in spite of @OnOneInstance. Call setTime() on the cron job instead, or use JobScheduler.'
+  );
+}
+
+/** If a method has several schedule decorators, `@nestjs/schedule` uses only the topmost one, as this function does. */
+function getScheduleType(method: object): ScheduleType | undefined {
+  return typeof method === 'function' ? SCHEDULE_TYPES[Reflect.getMetadata('SCHEDULER_TYPE', method) - 1] : undefined;
+}
+
+function getOptionsKey(type: ScheduleType): string {
+  return `SCHEDULE_${type.toUpperCase()}_OPTIONS`;
+}
+
+function getEntryPointName(methodName: string): string {
+  return `nestjs-locked:tick:${methodName}`;
+}
+
+function forwardTo(method: Method): Method {
+  return function (...args) {
+    return method.apply(this, args);
+  };
+}
+
+function isStarted({ isActive, running }: CronJob): boolean {
+  return isActive ?? running ?? false;
 }

@@ -1,36 +1,28 @@
 import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { INTERNALS } from '../core/internals.js';
 import type { LockManager } from '../core/lock-manager.js';
-import { validateOptions } from '../core/utils/validate-options.js';
-import { getModules, watchInstances } from '../discovery/watch-instances.js';
+import { type OptionRule, validateOptions } from '../core/utils/validate-options.js';
+import { watchInstances } from '../discovery/watch-instances.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
+import { addLockDeclaration, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { captureConfigError } from '../invocation/resolve-invocation.js';
-import { copyMethodMetadata } from '../invocation/wrap-method.util.js';
+import { copyMethodMetadata, type Method } from '../invocation/wrap-method.util.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import { createKeyResolver } from './create-key-resolver.js';
-import type { OnOneInstanceOptions } from './job-options.interface.js';
+import type { JobOptions, OnOneInstanceOptions } from './job-options.interface.js';
 import { ON_ONE_INSTANCE_RULES, validateJobName, WITHOUT_OVERLAPPING_RULES } from './job-options.js';
 import { JobScheduler } from './job-scheduler.js';
 import type { JobTiming } from './job-definition.interface.js';
 import { getCurrentRun, type Job, type Run } from './job.js';
 import { isMock, OverlapGuard } from './overlap-guard.js';
 import {
-  hasSchedule,
-  hasCronExpression,
+  assertHidden,
   findSchedulerRegistries,
+  hasSchedule,
   ScheduleAdapter,
-  waitsForCompletion,
+  type ScheduledCall,
 } from './schedule.adapter.js';
-
-/** A provider instance that has a scheduled method. */
-type ScheduledInstance = Readonly<Record<string | symbol, unknown>>;
-type Method = (this: object, ...args: unknown[]) => unknown;
-
-const OPTION_RULES = { withoutOverlapping: WITHOUT_OVERLAPPING_RULES, oneInstance: ON_ONE_INSTANCE_RULES };
-type DecoratorName = keyof typeof OPTION_RULES;
 
 /** The options of one `@OnOneInstance` or `@WithoutOverlapping` decorator, and how it reads an instance. */
 interface DecoratorConfig extends OnOneInstanceOptions<never> {
@@ -38,19 +30,10 @@ interface DecoratorConfig extends OnOneInstanceOptions<never> {
   readonly getKey: (instance: object) => string;
 }
 
-/** The state of one method with `@OnOneInstance` on one provider instance. */
-interface JobState {
-  readonly adapter: ScheduleAdapter;
-  /** Returns the job that JobScheduler runs for the method, and starts it if necessary. */
-  readonly register: (timing: JobTiming) => Job;
-  /** The last result of `register`. */
-  job?: Job;
-}
-
 const logger = new Logger('LockModule');
 
-/** The job of each wrapped method, keyed by the wrapper, so that both decorators on one method share the job. */
-const jobsByMethod = new WeakMap<object, ScheduledJob>();
+/** The methods with `@OnOneInstance` of each provider instance, by their names. */
+const jobsByInstance = new WeakMap<object, Map<string | symbol, ScheduledJob>>();
 
 /** A decorator for methods that return nothing or a promise. */
 export type JobDecorator = <Method extends (...args: never[]) => PromiseLike<unknown> | void>(
@@ -70,202 +53,171 @@ export function currentTick(): Date | undefined {
 }
 
 /**
- * Creates the `@OnOneInstance` or `@WithoutOverlapping` decorator.
+ * Creates the `@OnOneInstance` decorator. It leaves the method as it is, because ticks arrive at an entry point.
  *
  * @internal
  */
-export function createJobDecorator(decorator: DecoratorName, options: OnOneInstanceOptions<never>): JobDecorator {
+export function createOnOneInstanceDecorator(options: OnOneInstanceOptions<never>): JobDecorator {
   return (target, name, descriptor) => {
-    ScheduledJob.getOrCreate(target, name, descriptor).addDecorator(decorator, target, descriptor.value!, options);
+    const { config, declaration } = describeDecorator(target, name, options, ON_ONE_INSTANCE_RULES);
+    ScheduleAdapter.declareEntryPoint(target, String(name));
+    addLockDeclaration(target, {
+      ...declaration,
+      method: descriptor.value!,
+      isOnOneInstance: true,
+      prepare: (instance, modules) => {
+        const jobs = jobsByInstance.get(instance) ?? new Map<string | symbol, ScheduledJob>();
+        jobsByInstance.set(instance, jobs);
+        // If a subclass repeats the decorator, its declaration comes first.
+        if (!jobs.has(name)) jobs.set(name, new ScheduledJob(instance, name, config, modules));
+      },
+      start: (instance, modules) => {
+        const job = jobsByInstance.get(instance)?.get(name);
+        if (job !== undefined) return job.start(target);
+        // Nest has not created the instance, or a mixin has copied the method from another class.
+        if (findSchedulerRegistries(modules).length > 0)
+          assertHidden(getOperation(instance, name), Reflect.get(instance, name) as object, undefined);
+      },
+    });
   };
 }
 
 /**
- * A scheduled method with `@OnOneInstance`, `@WithoutOverlapping` or both. JobScheduler runs its ticks, and this
- * class passes the calls of `@nestjs/schedule` on to it.
+ * Creates the `@WithoutOverlapping` decorator, which wraps the method, so that it applies to every call.
+ *
+ * @internal
+ */
+export function createWithoutOverlappingDecorator(options: JobOptions<never>): JobDecorator {
+  return (target, name, descriptor: PropertyDescriptor) => {
+    const { config, declaration } = describeDecorator(target, name, options, WITHOUT_OVERLAPPING_RULES);
+    const method = descriptor.value as Method;
+    const guards = new WeakMap<object, OverlapGuard>();
+    const wrapper = async function (this: object, ...args: unknown[]): Promise<unknown> {
+      const guard =
+        guards.get(this) ??
+        new OverlapGuard(config.getLockManager(this), config.getKey(this), getOperation(this, name));
+      guards.set(this, guard);
+      return guard.run(() => method.apply(this, args), jobsByInstance.get(this)?.get(name)?.currentRun);
+    };
+    copyMethodMetadata(wrapper, method);
+    descriptor.value = wrapper;
+    addLockDeclaration(target, { ...declaration, method: wrapper });
+  };
+}
+
+/** Does what both decorators have in common. Invalid options are reported when the application starts. */
+function describeDecorator(
+  target: object,
+  name: string | symbol,
+  options: OnOneInstanceOptions<never>,
+  rules: Record<string, OptionRule>,
+): { readonly config: DecoratorConfig; readonly declaration: Omit<LockDeclaration, 'method'> } {
+  const { key, service = DEFAULT_MODULE_NAME } = options;
+  const operation = getOperation(target, name);
+  const configError =
+    captureConfigError(operation, () => validateOptions(options, rules)) ??
+    (typeof key === 'string' ? captureConfigError(operation, () => validateJobName(key)) : undefined);
+  const resolveKey = key === undefined ? (instance: object) => getOperation(instance, name) : createKeyResolver(key);
+  const getKey = (instance: object): string => {
+    const jobName = resolveKey(instance);
+    validateJobName(jobName);
+    return jobName;
+  };
+  watchInstances(target);
+  return {
+    config: { ...options, getKey, getLockManager: injectLockService(target, service, operation) },
+    declaration: { kind: 'job', name, operation, service, configError, getKey, isNamedByClass: key === undefined },
+  };
+}
+
+/**
+ * A method with `@OnOneInstance` on one provider instance. JobScheduler runs its ticks, and this class passes the calls
+ * of `@nestjs/schedule` on to it.
  *
  * @internal
  */
 export class ScheduledJob {
-  private oneInstance: DecoratorConfig | undefined;
-  private withoutOverlapping: DecoratorConfig | undefined;
-  private readonly stateByInstance = new WeakMap<object, JobState>();
-  private readonly guardByInstance = new WeakMap<object, OverlapGuard>();
-  private readonly startedInstances = new WeakSet<object>();
+  private readonly operation: string;
+  /** Undefined if the method has no schedule. */
+  private readonly adapter: ScheduleAdapter | undefined;
+  private job: Job | undefined;
+  private isStarted = false;
 
-  /**
-   * Returns the job of a method. The first call creates the job, and replaces the method with a wrapper that runs it.
-   */
-  static getOrCreate(target: object, name: string | symbol, descriptor: PropertyDescriptor): ScheduledJob {
-    const method = descriptor.value as Method;
-    const existing = jobsByMethod.get(method);
-    if (existing !== undefined) return existing;
-    const job = new ScheduledJob(name, method);
-    const wrapper = async function (this: ScheduledInstance, ...args: unknown[]): Promise<unknown> {
-      return job.run(this, args);
-    };
-    copyMethodMetadata(wrapper, method);
-    jobsByMethod.set(wrapper, job);
-    descriptor.value = wrapper;
-    watchInstances(target);
-    return job;
+  constructor(
+    private readonly instance: object,
+    private readonly name: string | symbol,
+    private readonly config: DecoratorConfig,
+    private readonly modules: ModulesContainer,
+  ) {
+    const operation = (this.operation = getOperation(instance, name));
+    const acceptsPastDate = config.catchUpMs !== undefined;
+    const onTick = (call: ScheduledCall): unknown => this.handleTick(call);
+    // The scheduler does not find a method that is named by a symbol.
+    if (typeof name === 'string')
+      this.adapter = ScheduleAdapter.install({ instance, name, operation, acceptsPastDate, onTick }, modules);
   }
 
-  private constructor(
-    private readonly name: string | symbol,
-    private readonly method: Method,
-  ) {}
-
-  /** Applies one of the two decorators to the job. Invalid options are reported when the application starts. */
-  addDecorator(decorator: DecoratorName, target: object, method: object, options: OnOneInstanceOptions<never>): void {
-    const { key, service = DEFAULT_MODULE_NAME } = options;
-    const operation = this.getOperation(target);
-    const configError = captureConfigError(operation, () => validateOptions(options, OPTION_RULES[decorator]));
-    const resolveKey = key === undefined ? (instance: object) => this.getOperation(instance) : createKeyResolver(key);
-    const getKey = (instance: object): string => {
-      const name = resolveKey(instance);
-      validateJobName(name);
-      return name;
-    };
-    const config = { ...options, getKey, getLockManager: injectLockService(target, service, operation) };
-    this[decorator] = config;
-    const start = (instance: object): void => {
-      if (this.startedInstances.has(instance)) return;
-      this.startedInstances.add(instance);
-      this.warnIfNotScheduled(operation, [target, instance], getModules(instance));
-      this.start(instance as ScheduledInstance, config);
-    };
-    addLockDeclaration(target, {
-      kind: 'job',
-      name: this.name,
-      operation,
-      method,
-      service,
-      configError:
-        configError ??
-        (typeof key === 'string' ? captureConfigError(operation, () => validateJobName(key)) : undefined),
-      getKey,
-      isNamedByClass: key === undefined,
-      ...(decorator === 'oneInstance' && { isOnOneInstance: true, start }),
-    });
+  /** The run that the calling code belongs to, unless it is that of another job which calls this method. */
+  get currentRun(): Run | undefined {
+    const run = getCurrentRun();
+    return run?.job === this.job ? run : undefined;
   }
 
   /**
    * Registers the job with JobScheduler, so that it catches up on missed ticks and notices crashed runs.
    *
-   * @throws LockConfigError if `catchUpMs` is set on a method without a cron expression.
+   * @param prototype The prototype that declares the method.
+   * @throws LockConfigError if the job cannot be protected, or if `catchUpMs` is set on a method without `@Cron`.
    */
-  private start(instance: ScheduledInstance, config: DecoratorConfig): void {
-    const method = instance[this.name] as object;
-    const modules = getModules(instance);
-    if (config.catchUpMs !== undefined && !hasCronExpression(method))
-      throw new LockConfigError(
-        `${this.getOperation(instance)}: catchUpMs needs @Cron with an expression, such as '0 3 * * *'`,
-      );
-    const locks = config.getLockManager(instance);
-    if (modules === undefined || isMock(locks)) return;
-    const state = this.getState(instance, config, modules);
-    state.adapter.watchTimeout(locks[INTERNALS].runtime.closingSignal);
-    const timing = state.adapter.getTiming();
-    if (timing !== undefined) state.job ??= state.register(timing);
-  }
-
-  /**
-   * Logs a warning if the scheduler will never call the method.
-   *
-   * @param objects The prototype that declares the method, and the instance. Both are checked, because a subclass may
-   * override the method and add the schedule.
-   */
-  private warnIfNotScheduled(
-    operation: string,
-    objects: readonly object[],
-    modules: ModulesContainer | undefined,
-  ): void {
-    if (!objects.some((target) => hasSchedule(Reflect.get(target, this.name)))) {
+  start(prototype: object): void {
+    const { adapter, config, operation } = this;
+    if (this.isStarted) return;
+    this.isStarted = true;
+    assertHidden(operation, this.method, adapter);
+    if (config.catchUpMs !== undefined && adapter?.isCron !== true)
+      throw new LockConfigError(`${operation}: catchUpMs needs @Cron. It does not apply to @Interval and @Timeout.`);
+    // A test may have replaced the method of the instance with a stub, which has no schedule.
+    if (adapter === undefined && !hasSchedule(Reflect.get(prototype, this.name)))
       logger.warn(
         `${operation} has @OnOneInstance, but no schedule, so each call runs. Add @Cron, @Interval or @Timeout.`,
       );
-    } else if (modules !== undefined && findSchedulerRegistries(modules).length === 0) {
+    else if (findSchedulerRegistries(this.modules).length === 0)
       logger.warn(`${operation} has a schedule, but never runs. Import ScheduleModule.forRoot() of @nestjs/schedule.`);
-    }
+    const initial = adapter?.getInitialSchedule();
+    if (initial === undefined || this.job !== undefined || isMock(config.getLockManager(this.instance))) return;
+    const job = this.register(initial.timing);
+    if (initial.plannedAt !== undefined) void job.handleScheduledCall(initial.plannedAt, Date.now());
   }
 
-  /**
-   * Handles a call of the method. Acquires the lock of the tick before the lock of `@WithoutOverlapping`, so that a
-   * replica that does not get the tick cannot block the replica that does.
-   */
-  private async run(instance: ScheduledInstance, args: unknown[]): Promise<unknown> {
-    const config = this.oneInstance;
-    const modules = getModules(instance);
-    const body = (): Promise<unknown> => this.callMethod(instance, args);
-    if (config === undefined || !this.isScheduled(instance, modules) || isMock(config.getLockManager(instance)))
-      return body();
-    const run = this.getOwnRun(instance);
-    // The job itself is calling the method for a catch-up or a retry, and already holds the lock of the tick.
-    if (run?.state === 'dispatching') {
-      run.state = 'running';
-      return body();
-    }
-    const state = this.getState(instance, config, modules);
-    const resolveCall = () => state.adapter.resolveCall(Date.now());
-    // If a job is due during startup, the scheduler calls the method just before it registers the job. So try again one
-    // microtask later.
-    const call = resolveCall() ?? (await Promise.resolve().then(resolveCall));
-    if (call === undefined) return body();
-    state.job = state.register(call.timing);
-    return state.job.handleScheduledCall(body, call.plannedAt);
+  /** The method is looked up for each call, so that it includes every decorator and every spy. */
+  private get method(): Method {
+    return Reflect.get(this.instance, this.name) as Method;
   }
 
-  /** Returns false for an instance of a unit test, which has neither been started nor has a scheduler. */
-  private isScheduled(instance: object, modules: ModulesContainer | undefined): modules is ModulesContainer {
-    return (
-      modules !== undefined && (this.startedInstances.has(instance) || findSchedulerRegistries(modules).length > 0)
-    );
+  private handleTick({ timing, plannedAt }: ScheduledCall): unknown {
+    if (isMock(this.config.getLockManager(this.instance))) return this.method.call(this.instance);
+    return this.register(timing).handleScheduledCall(plannedAt);
   }
 
-  /** Calls the method, unless `@WithoutOverlapping` skips the call. */
-  private async callMethod(instance: ScheduledInstance, args: unknown[]): Promise<unknown> {
-    const config = this.withoutOverlapping;
-    const body = (): unknown => this.method.apply(instance, args);
-    if (config === undefined) return body();
-    const guard =
-      this.guardByInstance.get(instance) ??
-      new OverlapGuard(config.getLockManager(instance), config.getKey(instance), this.getOperation(instance));
-    this.guardByInstance.set(instance, guard);
-    return guard.run(body, this.getOwnRun(instance));
+  /** Returns the job that JobScheduler runs for the method, and starts it if necessary. */
+  private register(timing: JobTiming): Job {
+    const { config, instance } = this;
+    return (this.job = JobScheduler.of(this.modules).register(config.getLockManager(instance), {
+      name: config.getKey(instance),
+      operation: this.operation,
+      timing,
+      catchUpMs: config.catchUpMs,
+      crashRetries: config.crashRetries ?? 0,
+      waitsForCompletion: this.adapter?.waitsForCompletion === true,
+      call: () => this.method.call(instance),
+    }));
   }
+}
 
-  /** Returns the current run, unless it is that of another job which calls this method. */
-  private getOwnRun(instance: object): Run | undefined {
-    const run = getCurrentRun();
-    return run?.job === this.stateByInstance.get(instance)?.job ? run : undefined;
-  }
-
-  private getState(instance: ScheduledInstance, config: DecoratorConfig, modules: ModulesContainer): JobState {
-    const existing = this.stateByInstance.get(instance);
-    if (existing !== undefined) return existing;
-    const method = instance[this.name] as Method;
-    const register = (timing: JobTiming): Job =>
-      JobScheduler.of(modules).register(config.getLockManager(instance), {
-        name: config.getKey(instance),
-        operation: this.getOperation(instance),
-        timing,
-        catchUpMs: config.catchUpMs,
-        crashRetries: config.crashRetries ?? 0,
-        waitsForCompletion: waitsForCompletion(method),
-        // Call the method through the instance, as the scheduler does, so that the decorators above this one apply.
-        call: () => (instance[this.name] as Method).call(instance),
-      });
-    const state = { adapter: new ScheduleAdapter(method, modules), register };
-    this.stateByInstance.set(instance, state);
-    return state;
-  }
-
-  /**
-   * Returns the operation name, such as `'Reports.send'`. It uses the class of the instance, so that each subclass that
-   * inherits the method has a separate job.
-   */
-  private getOperation(instance: object): string {
-    return `${instance.constructor.name}.${String(this.name)}`;
-  }
+/**
+ * Returns the operation name, such as `'Reports.send'`. It uses the class of the instance, so that each subclass that
+ * inherits the method has a separate job.
+ */
+function getOperation(instance: object, name: string | symbol): string {
+  return `${instance.constructor.name}.${String(name)}`;
 }

@@ -1,21 +1,18 @@
-import { withTimeout } from '../core/backend-call.js';
 import { INTERNALS } from '../core/internals.js';
-import { getClaimName, type QueueEntry } from '../core/lock-backend.interface.js';
+import type { QueueEntry } from '../core/lock-backend.interface.js';
 import type { LockOwner } from '../core/lock-event.interface.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { parseOwner } from '../core/lock-owner.js';
 import { formatDuration } from '../errors/messages.js';
-import {
-  areSkipsRepeated,
-  parseSkipRecord,
-  REPEATED_SKIP_COUNT,
-  type SkipRecord,
-  SKIPS_PREFIX,
-} from '../job-records/job-record.js';
+import { areSkipsRepeated, REPEATED_SKIP_COUNT } from '../job-records/job-record.js';
 import { HANGING_RUN_REMEDY, SHARED_NAME_REMEDY } from '../job-records/job.messages.js';
 
-/** The skip record outlasts the time between two ticks of a weekly job. */
-const SKIP_RECORD_TTL_MS = 8 * 86_400_000;
+/** A tick that only this replica has skipped. */
+interface SkippedTick {
+  readonly plannedAt: Date;
+  /** Counts the ticks of the job after `time`, up to and including this one. */
+  countTicksSince(time: number): number;
+}
 
 /**
  * The run that causes a skip. For `@WithoutOverlapping`, it is the claim that holds the key. For `waitForCompletion`,
@@ -26,12 +23,11 @@ export type BlockingRun = Pick<QueueEntry, 'id' | 'since' | 'owner'>;
 /**
  * Reports the skipped ticks of one job. A single skip is normal, but a run that hangs makes the job skip for ever. So
  * the monitor counts the skips that each run causes, and warns at 3, 6, 12 and so on. It also warns at the first two
- * skips if the run is older than an hour. The replicas share the count in the skip record, which the dashboard reads
- * too.
+ * skips if the run is older than an hour.
  */
 export class SkipMonitor {
-  /** The last run that caused a skip in this process, and its count. It is used if the record cannot be read. */
-  private lastSkips: SkipRecord | undefined;
+  /** The last run that caused a skip in this process, and its count. */
+  private lastSkips: { readonly blockingRunId: string; readonly count: number } | undefined;
   private hasWarnedOfOtherApplication = false;
 
   constructor(
@@ -41,18 +37,19 @@ export class SkipMonitor {
   ) {}
 
   /**
-   * Counts a skip, emits its `'tick'` event and logs it. Backend errors do not cause a rejection.
+   * Counts a skip, emits its `'tick'` event and logs it.
    *
-   * @param plannedAt The skipped tick, or undefined if the job has no `@OnOneInstance`.
+   * @param tick The skipped tick, or undefined if the job has no `@OnOneInstance`.
    * @param holder The run that is still in progress. If it is not known, the skip is not counted.
    */
-  async reportSkip(plannedAt: Date | undefined, holder: BlockingRun | undefined): Promise<void> {
+  reportSkip(tick: SkippedTick | undefined, holder: BlockingRun | undefined): void {
+    const plannedAt = tick?.plannedAt;
     const { clock, events } = this.locks[INTERNALS].runtime;
     const { name: job, operation } = this.job;
     const owner = parseOwner(holder?.owner);
     const since = holder?.since;
     const ranMs = since && Math.max(0, clock.wall() - since);
-    const count = holder === undefined ? 0 : await this.countSkip(holder, plannedAt !== undefined);
+    const count = holder === undefined ? 0 : this.countSkip(holder, tick);
     const isRepeatedSkip = areSkipsRepeated({ count, since }, clock.wall());
     events.emit({
       type: 'tick',
@@ -66,6 +63,7 @@ export class SkipMonitor {
       count: 1,
       firstPlannedAt: undefined,
       isRepeatedSkip,
+      error: undefined,
     });
     const tickText = plannedAt === undefined ? '' : ` of ${plannedAt.toISOString()}`;
     const earlierRunText = since === undefined ? 'an earlier run' : `the run of ${new Date(since).toISOString()}`;
@@ -79,28 +77,12 @@ export class SkipMonitor {
     this.warnIfOtherApplication(owner);
   }
 
-  /**
-   * Returns how many skips the run has caused, including this one, and stores that number in the skip record.
-   *
-   * @param isSkippedByOneReplica Whether no other replica skips the same tick. Otherwise, the counts of the replicas
-   * must not be added up, because a single tick would count once for each replica.
-   */
-  private async countSkip({ id, since, owner }: BlockingRun, isSkippedByOneReplica: boolean): Promise<number> {
-    const { runtime } = this.locks[INTERNALS];
-    const { records } = runtime.backend;
-    const name = SKIPS_PREFIX + this.job.name;
-    const blockingRunId = getClaimName(id);
-    const getCount = (skips: SkipRecord | undefined): number =>
-      skips?.blockingRunId === blockingRunId ? skips.count : 0;
-    const stored = await withTimeout(runtime, () => records.read(name)).catch(() => undefined);
-    const storedCount = getCount(stored && parseSkipRecord(stored.value));
-    const count = Math.max(getCount(this.lastSkips), isSkippedByOneReplica ? storedCount : 0) + 1;
-    this.lastSkips = { blockingRunId, count, since, owner: parseOwner(owner) };
-    if (count <= storedCount) return count;
-    const next = { value: JSON.stringify(this.lastSkips), ttlMs: SKIP_RECORD_TTL_MS };
-    // A conflict or an error is ignored, because the next skip writes the record again.
-    await withTimeout(runtime, () => records.write(name, next, stored?.version)).catch(() => undefined);
-    return count;
+  /** Returns how many skips the run has caused, including this one. */
+  private countSkip({ id, since }: BlockingRun, tick: SkippedTick | undefined): number {
+    const count = (this.lastSkips?.blockingRunId === id ? this.lastSkips.count : 0) + 1;
+    this.lastSkips = { blockingRunId: id, count };
+    // Other replicas may have skipped the earlier ticks. A job without `@OnOneInstance` gets each tick on each replica.
+    return Math.max(count, (since === undefined ? undefined : tick?.countTicksSince(since)) ?? 0);
   }
 
   private warnIfOtherApplication(owner: LockOwner | undefined): void {

@@ -18,7 +18,7 @@ import { sendHeartbeats } from './run-heartbeat.js';
 
 /** How long a run waits for its key at least, which an earlier request of this replica may still occupy. */
 const LOCK_WAIT_MS = 5_000;
-/** How long the key of a tick stays locked after the tick's deadline, for replicas whose clocks are behind. */
+/** How long the key of a tick stays locked after its window has closed, for replicas whose clocks are behind. */
 const KEY_RETENTION_MS = 2 * GRACE_PERIOD_MS;
 /**
  * The time before each of the two reads that follow a run. A `CrashDetector` reads the outcome within one poll, and
@@ -29,8 +29,10 @@ const RECHECK_DELAY_MS = 0.8 * POLL_INTERVAL_MS;
 /** A run that this replica has won. */
 export interface WonRun {
   readonly entry: RunEntry;
-  /** After this time, a backend failure makes the run 'missed'. It is Infinity for a retry. */
-  readonly deadline: number;
+  /** When the `StartWindow` of the tick closes. It is Infinity for a retry, which is never late. */
+  readonly closesAt: number;
+  /** For how long the backend may still fail before the run is 'missed'. */
+  readonly catchUpLeftMs: number;
   /** Calls the method. */
   call(lock: Lock): unknown;
   /** Returns whether `@WithoutOverlapping` has skipped the method, and has reported that. */
@@ -58,8 +60,8 @@ export class TickRunner {
     return this.activeRunCount === 0;
   }
 
-  /** Returns the result of the method and rethrows its error. Returns undefined if the method was not called. */
-  async run(run: WonRun): Promise<unknown> {
+  /** Resolves when the method has ended, or will not be called. An error of the method is reported, and not thrown. */
+  async run(run: WonRun): Promise<void> {
     const { runtime } = this;
     const { entry } = run;
     const pendingCall = this.locks[INTERNALS].addPendingCall();
@@ -72,26 +74,24 @@ export class TickRunner {
     let recordOutcome = cancelAs('missed');
     this.activeRunCount += 1;
     try {
-      return await this.runUnderLock(
+      await this.runUnderLock(
         run,
         (outcome) => (recordOutcome = cancelAs(outcome)),
         async (lock) => {
           const startedAt = runtime.clock.now();
-          let outcome: TickOutcome = 'failed';
-          let errorText: string | undefined;
+          const finish = (outcome: TickOutcome, error?: unknown, errorText?: string): void => {
+            const result = { ...entry, outcome, ranMs: Math.round(runtime.clock.now() - startedAt) };
+            recordOutcome = (record) => finishRun(record, result, errorText);
+            if (outcome !== 'skipped') this.reporter.reportOutcome(result, error);
+          };
           try {
-            const returnValue = await run.call(lock);
-            outcome = run.wasSkipped() ? 'skipped' : 'completed';
-            return returnValue;
+            await run.call(lock);
           } catch (error) {
             // With `owner: false`, the application wants no details about its processes in the backend.
-            errorText = describeError(error, { includeMessage: this.locks[INTERNALS].owner !== undefined });
-            throw error;
-          } finally {
-            const result = { ...entry, outcome, ranMs: Math.round(runtime.clock.now() - startedAt) };
-            if (outcome !== 'skipped') this.reporter.reportOutcome(result);
-            recordOutcome = (record) => finishRun(record, result, errorText);
+            const includeMessage = this.locks[INTERNALS].owner !== undefined;
+            return finish('failed', error, describeError(error, { includeMessage }));
           }
+          finish(run.wasSkipped() ? 'skipped' : 'completed');
         },
       );
     } finally {
@@ -111,28 +111,30 @@ export class TickRunner {
   }
 
   /**
-   * Calls `body` under the lock of the run, and retries after backend errors until the deadline.
+   * Calls `body` under the lock of the run, and retries after backend errors while the window of the run is open.
    *
    * @param onRefused Called instead of `body` if the key is taken.
    */
   private async runUnderLock(
     run: WonRun,
     onRefused: (outcome: TickOutcome) => void,
-    body: (lock: Lock) => Promise<unknown>,
-  ): Promise<unknown> {
+    body: (lock: Lock) => Promise<void>,
+  ): Promise<void> {
     const { locks, runtime, definition } = this;
-    const { entry, deadline } = run;
+    const { entry, closesAt, catchUpLeftMs } = run;
+    const giveUpAt = Math.min(closesAt, runtime.clock.wall() + catchUpLeftMs);
     const key = `${INTERNAL_KEY_PREFIX}tick:${this.reporter.getRunName(entry)}`;
-    const isLate = (): boolean => runtime.clock.wall() >= deadline;
+    const isLate = (): boolean => runtime.clock.wall() >= closesAt;
     // The run is recorded as missed if it is late after a recent backend failure. If only this process was blocked,
     // the run may still start.
-    if (isLate() && runtime.clock.now() - this.store.lastFailureAt < GRACE_PERIOD_MS) return undefined;
+    if (catchUpLeftMs < 0 || (isLate() && runtime.clock.now() - this.store.lastFailureAt < GRACE_PERIOD_MS)) return;
     for (let failures = 1; ; failures += 1) {
-      const leftMs = deadline === Infinity ? 0 : Math.max(0, Math.ceil(deadline - runtime.clock.wall()));
+      const sentAt = runtime.clock.wall();
+      const leftMs = closesAt === Infinity ? 0 : Math.max(0, Math.ceil(closesAt - sentAt));
       const minHoldMs = (this.isTimeout ? 0 : leftMs) + KEY_RETENTION_MS;
       // A failed attempt may have left a claim on the key, which stays until the backend gets the withdrawal or ends
       // the session. That claim must not be mistaken for the run of another replica, so the next attempt waits longer.
-      const retryWaitMs = Math.min(Math.ceil(deadline - runtime.clock.wall()), GRACE_PERIOD_MS);
+      const retryWaitMs = Math.ceil(Math.min(giveUpAt - sentAt, GRACE_PERIOD_MS));
       const options = {
         operation: definition.operation,
         waitMs: failures === 1 ? LOCK_WAIT_MS : Math.max(LOCK_WAIT_MS, retryWaitMs),
@@ -146,16 +148,16 @@ export class TickRunner {
       try {
         return await locks[INTERNALS].runInternal(key, options, async (lock) => {
           isGranted = true;
-          return !isLate() || (await this.confirmOwnership(entry)) ? body(lock) : undefined;
+          if (!isLate() || (await this.confirmOwnership(entry))) await body(lock);
         });
       } catch (error) {
         if (isGranted || !isLockError(error)) throw error;
         // All ticks of a `@Timeout` have the same key, which an earlier run may hold. Any other key is taken only if
         // the record has gone back in time.
-        if (error.code === 'LOCK_NOT_ACQUIRED') return void onRefused(this.isTimeout ? 'skipped' : 'unknown');
+        if (error.code === 'LOCK_NOT_ACQUIRED') return onRefused(this.isTimeout ? 'skipped' : 'unknown');
         if (error.code !== 'LOCK_BACKEND') throw error;
         if (!locks.isClosed) await sleep(runtime, getRetryDelayMs(runtime, failures));
-        if (locks.isClosed || isLate()) return undefined;
+        if (locks.isClosed || runtime.clock.wall() >= giveUpAt) return;
       }
     }
   }
@@ -166,7 +168,7 @@ export class TickRunner {
   }
 
   /**
-   * Returns whether a run may still start although this process was blocked beyond the deadline. The key of the tick
+   * Returns whether a run may still start although this process was blocked beyond its window. The key of the tick
    * proves nothing by then, because an earlier claim on it may have expired.
    */
   private async confirmOwnership(entry: RunEntry): Promise<boolean> {

@@ -10,11 +10,9 @@ import {
   LATEST_OUTCOME_COUNT,
   type OutcomeEntry,
   parseJobRecord,
-  parseSkipRecord,
   RUN_PREFIX,
   type RunEntry,
-  type SkipRecord,
-  SKIPS_PREFIX,
+  TRAIL_LETTERS,
 } from '../job-records/job-record.js';
 
 /** The status of one run of a job, or of consecutive ticks that did not run, at the time of a scan. */
@@ -34,8 +32,15 @@ export interface JobSnapshot extends Pick<JobRecord, 'schedule' | 'nextTick' | '
 }
 
 /** A run that is still in progress, and has made its job skip repeatedly. */
-export interface SkipSnapshot extends SkipRecord {
+export interface SkipSnapshot {
   readonly job: string;
+  /** The name of the run's claim on the key of `@WithoutOverlapping` (see `getClaimName`), if it has one. */
+  readonly blockingRunId?: string | undefined;
+  /** How many skips the run has caused, as far as the record of the job goes back. */
+  readonly count: number;
+  /** When the run started. */
+  readonly since?: number | undefined;
+  readonly owner?: LockOwner | undefined;
 }
 
 /** What the records say about the jobs of a lock service. */
@@ -81,12 +86,9 @@ export async function readJobRuns(backend: LockBackend): Promise<JobsSnapshot> {
     jobs.push({ job: name.slice(JOB_PREFIX.length), schedule, nextTick, trail, lastError, runs });
   }
   const skips: SkipSnapshot[] = [];
-  for await (const { name, value } of backend.records.list(SKIPS_PREFIX)) {
-    const record = parseSkipRecord(value);
-    if (record === undefined) unreadableJobCount += 1;
-    if (record === undefined || !areSkipsRepeated(record, now)) continue;
-    const skip = { ...record, job: name.slice(SKIPS_PREFIX.length) };
-    if (await isCauseInProgress(skip, jobs, backend)) skips.push(skip);
+  for (const job of jobs) {
+    const skip = await findSkips(job, backend);
+    if (skip !== undefined && areSkipsRepeated(skip, now)) skips.push(skip);
   }
   return { jobs: jobs.toSorted(compareJobNames), skips: skips.toSorted(compareJobNames), unreadableJobCount };
 }
@@ -109,13 +111,22 @@ function describeFinishedRun(entry: OutcomeEntry): RunSnapshot {
   return { ...entry, owner: hasOwner ? parseOwner(entry.owner) : undefined };
 }
 
-/** A skip record outlasts the run that it is about, so it counts only while that run is still in progress. */
-async function isCauseInProgress(
-  { blockingRunId, job }: SkipSnapshot,
-  jobs: readonly JobSnapshot[],
+/** If the latest outcomes of a job are skips, returns the run in progress that has caused them. */
+async function findSkips(
+  { job, runs, trail = '' }: JobSnapshot,
   backend: LockBackend,
-): Promise<boolean> {
-  const isCause = ({ id }: { readonly id: string }): boolean => getClaimName(id) === blockingRunId;
-  const runs = jobs.find((candidate) => candidate.job === job)?.runs ?? [];
-  return runs.some((run) => run.outcome === 'running' && isCause(run)) || (await backend.inspect(job)).some(isCause);
+): Promise<SkipSnapshot | undefined> {
+  const finished = runs.filter(({ outcome, isInTrail }) => outcome !== 'running' && !isInTrail);
+  const end = finished.findIndex(({ outcome, isReplaced }) => outcome !== 'skipped' || isReplaced);
+  const latestSkips = end === -1 ? finished : finished.slice(0, end);
+  if (latestSkips.length === 0) return undefined;
+  const [holder] = await backend.inspect(job);
+  const run = runs.findLast(({ outcome }) => outcome === 'running');
+  const since = holder?.since ?? run?.startedAt;
+  if (since === undefined) return undefined;
+  let count = latestSkips.filter(({ startedAt }) => startedAt >= since).length;
+  if (count === 0) return undefined;
+  if (count === LATEST_OUTCOME_COUNT) count += `${trail} `.search(new RegExp(`[^${TRAIL_LETTERS.skipped}]`));
+  const owner = holder === undefined ? run?.owner : parseOwner(holder.owner);
+  return { job, blockingRunId: holder && getClaimName(holder.id), count, since, owner };
 }

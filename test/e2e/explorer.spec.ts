@@ -1,7 +1,8 @@
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { Inject, Injectable, Module, type ModuleMetadata, type Provider, Scope, type Type } from '@nestjs/common';
 import { LazyModuleLoader, ModuleRef, REQUEST } from '@nestjs/core';
-import { Cron, Interval, ScheduleModule, SchedulerRegistry, Timeout } from '@nestjs/schedule';
+import { Cron, Interval, ScheduleModule, Timeout } from '@nestjs/schedule';
+import { CronJob } from 'cron';
 import {
   currentTick,
   LeaderElection,
@@ -311,31 +312,50 @@ describe('a locked method that a mixin has copied', () => {
   });
 });
 
-describe('a version of @nestjs/schedule with other private names', () => {
-  it.each<[name: string, remove: (method: object, job: { cronTime: object }) => void]>([
-    ['SCHEDULER_TYPE', (method) => Reflect.deleteMetadata('SCHEDULER_TYPE', method)],
-    ['SCHEDULE_CRON_OPTIONS', (method) => Reflect.deleteMetadata('SCHEDULE_CRON_OPTIONS', method)],
-    ['realDate', (_method, job) => Reflect.deleteProperty(job.cronTime, 'realDate')],
-  ])('causes one warning for all jobs if %s is missing', async (name, remove) => {
+describe('a job that cannot be protected', () => {
+  function createReports(onModuleInit = (_instance: object): unknown => undefined): Type {
     @Injectable()
     class Reports {
-      constructor(@Inject(SchedulerRegistry) private readonly registry: SchedulerRegistry) {}
-
-      onApplicationBootstrap(): void {
-        for (const job of ['daily', 'weekly'] as const) remove(this[job], this.registry.getCronJob(job));
+      onModuleInit(): void {
+        onModuleInit(this);
       }
 
-      @Cron('0 6 * * *', { name: 'daily' })
+      @Cron('0 6 * * *')
       @OnOneInstance()
       async daily(): Promise<void> {}
-
-      @Cron('0 6 * * 1', { name: 'weekly' })
-      @OnOneInstance()
-      async weekly(): Promise<void> {}
     }
-    await startApp(withLocks([Reports]), log);
-    expect(log.warnings.filter((warning) => warning.includes(name))).toEqual([
-      expect.stringContaining('@nestjs/schedule'),
-    ]);
+    return Reports;
+  }
+
+  it('fails the start if the scheduler finds methods by other metadata', async () => {
+    const type = createReports();
+    Reflect.deleteMetadata('SCHEDULER_TYPE', type.prototype.daily);
+    await expect(startApp(withLocks([type]))).rejects.toThrow('Reports.daily would run on every replica');
+  });
+
+  it('fails the start if other code has put the method back', async () => {
+    const type = createReports((instance) => Reflect.deleteProperty(instance, 'daily'));
+    await expect(startApp(withLocks([type]))).rejects.toThrow('Reports.daily would run on every replica');
+  });
+
+  it('fails the start if its cron job lacks a member', async () => {
+    const { prototype } = CronJob;
+    const { lastDate } = prototype;
+    Reflect.deleteProperty(prototype, 'lastDate');
+    try {
+      await expect(startApp(withLocks([createReports()]))).rejects.toThrow('have no "lastDate"');
+    } finally {
+      prototype.lastDate = lastDate;
+    }
+  });
+
+  it('fails the start if a mixin has copied it to another class', async () => {
+    @Injectable()
+    class Orders {
+      @Locked('orders')
+      async ship(): Promise<void> {}
+    }
+    Object.assign(Orders.prototype, { daily: createReports().prototype.daily });
+    await expect(startApp(withLocks([Orders]))).rejects.toThrow('Orders.daily would run on every replica');
   });
 });

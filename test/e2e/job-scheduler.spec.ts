@@ -2,6 +2,7 @@ import { beforeAll, beforeEach, describe, expect, it, jest } from '@jest/globals
 import { type INestApplication, Inject, Injectable, type OnModuleInit, type Provider } from '@nestjs/common';
 import { Interval, ScheduleModule } from '@nestjs/schedule';
 import { Test } from '@nestjs/testing';
+import { CronTime } from 'cron';
 import {
   currentTick,
   JobScheduler,
@@ -137,6 +138,66 @@ describe('JobScheduler', () => {
     expect([outcomes, log.errors.length]).toEqual([[`report ${time} ${outcome}`], Number(outcome === 'missed')]);
   });
 
+  it('runs a job once whose date has passed within catchUpMs', async () => {
+    const onEach = await startReplicas();
+    const options = { cron: new Date('2026-12-24T05:30:00Z'), catchUpMs: 60 * MINUTE };
+    await onEach((scheduler) => scheduler.set('report', options, record));
+    await pass(MINUTE);
+    expect(outcomes).toEqual(['report 05:30:00 completed']);
+  });
+
+  it('does not parse the expression of an unchanged job again', async () => {
+    const scheduler = (await startReplica()).get(JobScheduler);
+    await scheduler.set('report', EACH_TEN_SECONDS, record);
+    const parse = jest.spyOn(CronTime.prototype as unknown as { _parse(): void }, '_parse');
+    await scheduler.set('report', { ...EACH_TEN_SECONDS }, record);
+    const callsIfUnchanged = parse.mock.calls.length;
+    await scheduler.set('report', { ...EACH_TEN_SECONDS, timeZone: 'Asia/Kolkata' }, record);
+    expect([callsIfUnchanged, parse.mock.calls.length]).toEqual([0, 1]);
+    parse.mockRestore();
+  });
+
+  describe('with 100 jobs that are due at once, on a backend that needs 4 s for a read', () => {
+    async function startJobs(catchUpMs: number, cron = '0 7 * * *') {
+      const scheduler = (await startReplica()).get(JobScheduler);
+      for (let n = 0; n < 100; n += 1) await scheduler.set(`job ${n}`, { cron, timeZone: 'UTC', catchUpMs }, record);
+      await pass(Date.parse('2026-12-24T06:59:59Z') - Date.now());
+      const { records } = backend;
+      const read = records.read.bind(records);
+      const state = { isDown: false, reads: 0 };
+      jest.spyOn(records, 'read').mockImplementation(async (name) => {
+        state.reads += 1;
+        await new Promise((resolve) => setTimeout(resolve, 4 * SECOND));
+        if (state.isDown) throw new Error('connection reset');
+        return read(name);
+      });
+      return state;
+    }
+
+    it('claims a few ticks at a time, and runs all of them, whatever catchUpMs is', async () => {
+      const state = await startJobs(0);
+      await pass(2 * SECOND);
+      expect(state.reads).toBe(8);
+      await pass(2 * MINUTE);
+      expect([runs.length, log.errors]).toEqual([100, []]);
+    });
+
+    it('serves each job in turn if it cannot serve all between two ticks', async () => {
+      await startJobs(0, '*/10 * 7 * * *');
+      await pass(2 * MINUTE);
+      expect(new Set(outcomes.map((each) => each.split(' ')[1])).size).toBe(100);
+    });
+
+    it('counts an outage also against the jobs that were still waiting for their turn', async () => {
+      const state = await startJobs(10 * SECOND);
+      state.isDown = true;
+      await pass(20 * SECOND);
+      state.isDown = false;
+      await pass(2 * MINUTE);
+      expect([runs, outcomes.filter((each) => each.endsWith('missed')).length]).toEqual([[], 100]);
+    });
+  });
+
   it('keeps a job with a date while its run is in progress on any replica', async () => {
     const onEach = await startReplicas();
     const room = new CriticalSection();
@@ -191,7 +252,10 @@ describe('JobScheduler', () => {
       throw new Error('out of paper');
     });
     await pass(MINUTE);
-    expect([outcomes, log.errors]).toEqual([['report 06:00:10 failed'], [new Error('out of paper')]]);
+    expect([outcomes, log.errors]).toEqual([
+      ['report 06:00:10 failed'],
+      [expect.stringMatching(/^`report` of .* out of paper$/)],
+    ]);
   });
 
   it('uses the lock service in service, and not the locks of the caller', async () => {
@@ -226,7 +290,6 @@ describe('JobScheduler', () => {
     ['the schedule "0 0 30 2 *" is invalid', { cron: '0 0 30 2 *' }],
     ['Invalid timezone', { ...EACH_TEN_SECONDS, timeZone: 'Europe/Atlantis' }],
     ['unknown option "key"', { ...EACH_TEN_SECONDS, key: 'other' }],
-    ['catchUpMs needs a cron expression', { cron: new Date(0), catchUpMs: MINUTE }],
     ["there is no lock service 'other'", { ...EACH_TEN_SECONDS, service: 'other' }],
     ['is longer than 800 bytes', EACH_TEN_SECONDS, 'ä'.repeat(401)],
   ])('rejects a wrong argument: %s', async (...[message, options, name = 'report']) => {

@@ -178,7 +178,51 @@ describe('@OnOneInstance', () => {
     const { activeCount: inside } = room;
     room.open();
     expect([inside, runs.length]).toEqual([3, 3]);
-    expect(log.errors.map((error) => (error as Error).message)).toEqual(Array(3).fill('out of paper'));
+    expect(log.errors).toEqual(
+      Array(3).fill(expect.stringMatching(/^`Jobs.fails` of \S+ failed .* Error: out of paper$/)),
+    );
+  });
+
+  it('runs the decorators above and below it only where the tick runs, and leaves them the options of @Cron', async () => {
+    const monitor =
+      (label: string): AnyDecorator =>
+      (target, name, descriptor) => {
+        const method = descriptor.value as () => unknown;
+        descriptor.value = async function (this: object) {
+          const { cronTime } = Reflect.getMetadata('SCHEDULE_CRON_OPTIONS', Reflect.get(this, name));
+          await new Promise((resolve) => setTimeout(resolve, 40_000));
+          runs.push(`${label} ${cronTime} ${Reflect.hasMetadata('SCHEDULER_TYPE', Reflect.get(target, name))}`);
+          return method.call(this);
+        };
+      };
+    class Jobs {
+      async report(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    decorate(Jobs, 'report', [monitor('below'), OnOneInstance(), monitor('above'), Cron('5 0 * * * *')]);
+    await startReplicas(3, [Jobs]);
+    await pass(100_000);
+    expect(runs).toEqual(['above 5 0 * * * * true', 'below 5 0 * * * * true', 'Jobs.report@2026-12-24T06:00:05Z']);
+  });
+
+  it('protects an override that adds the schedule, and uses the topmost of two schedules', async () => {
+    class Base {
+      @OnOneInstance()
+      async report(): Promise<void> {}
+    }
+    @Injectable()
+    class Jobs extends Base {
+      @Timeout(100)
+      @Interval(100)
+      override async report(): Promise<void> {
+        runs.push(key());
+      }
+    }
+    const log = new LogCollector();
+    await startReplicas(2, [Jobs], log);
+    await pass(1_000);
+    expect([runs, log.warnings]).toEqual([['Jobs.report@start'], []]);
   });
 
   it('runs a method that a test calls without a schedule', async () => {
@@ -247,7 +291,7 @@ describe('@OnOneInstance', () => {
     const outcomes: string[] = [];
     app.get(LockService).subscribe((event) => event.type === 'tick' && outcomes.push(event.outcome));
     await pass(1_500);
-    const [job] = app.get(SchedulerRegistry).getCronJobs().values();
+    const job = [...app.get(SchedulerRegistry).getCronJobs().values()].at(-1);
     for (let presses = 0; presses < 3; presses += 1) await Promise.all([job!.fireOnTick(), pass(100)]);
     expect(runs).toEqual([...Array(tickCount).fill('tick'), 'no tick', 'no tick', 'no tick']);
     expect(outcomes).toEqual(Array(tickCount).fill('completed'));
@@ -333,7 +377,7 @@ describe('@OnOneInstance', () => {
     expect([runs.length, log.errors]).toEqual([1, []]);
   });
 
-  it('does not run a @Timeout if the replica was paused before its timer rang, but runs later calls', async () => {
+  it('does not run a @Timeout if the replica was paused before its timer rang, but runs every call of the application', async () => {
     class Jobs {
       async report(): Promise<void> {
         runs.push(key());
@@ -348,7 +392,6 @@ describe('@OnOneInstance', () => {
     jest.setSystemTime(Date.now() + 68_000);
     await pass(2_000);
     expect([runs, log.errors]).toEqual([[], [expect.stringContaining('`Jobs.report` of the start ran on no')]]);
-    await pass(30_000);
     await Promise.all([replica.get(Jobs).report(), replica.get(Jobs).report()]);
     expect(runs).toEqual(['no tick', 'no tick']);
   });
@@ -405,38 +448,29 @@ describe('@OnOneInstance', () => {
   });
 
   it('leaves a tick to other replicas while the application shuts down, and runs it if none does', async () => {
-    @Injectable()
-    class Jobs {
-      @Timeout(60_000)
-      @OnOneInstance()
-      async shared(replica: string): Promise<void> {
-        runs.push(`${key()} on the replica that ${replica}`);
-      }
-
-      @Timeout(60_000)
-      @OnOneInstance()
-      async alone(replica: string): Promise<void> {
-        runs.push(`${key()} on the replica that ${replica}`);
-      }
-    }
-    const log = new LogCollector();
-    const replica = (backend: MemoryBackend) =>
-      startApp({ imports: [LockModule.forRoot({ backend })], providers: [Jobs] }, log);
-    const backend = new MemoryBackend();
-    const [leaving, staying, closed] = [await replica(backend), await replica(backend), await replica(backend)];
-    void leaving.get(LockService).drain();
-    await closed.get(LockService).close();
-    const jobs = leaving.get(Jobs);
+    const replica = async (backend: MemoryBackend, label: string, keys: readonly string[]): Promise<LockService> => {
+      const providers = keys.map((jobKey) => {
+        @Injectable()
+        class Jobs {
+          @Timeout(100)
+          @OnOneInstance({ key: jobKey })
+          async run(): Promise<void> {
+            runs.push(`${key()} on the replica that ${label}`);
+          }
+        }
+        return Jobs;
+      });
+      const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend })];
+      return (await startApp({ imports, providers }, log)).get(LockService);
+    };
+    const [backend, log] = [new MemoryBackend(), new LogCollector()];
+    await (await replica(backend, 'has closed', ['alone'])).close();
+    void (await replica(backend, 'leaves', ['shared', 'alone'])).drain();
+    await replica(backend, 'stays', ['shared']);
     // The replicas that shut down wait for a second.
-    await Promise.all([
-      closed.get(Jobs).alone('has closed'),
-      jobs.shared('leaves'),
-      jobs.alone('leaves'),
-      staying.get(Jobs).shared('stays'),
-      pass(2_000),
-    ]);
+    await pass(2_000);
     expect([runs, log.errors]).toEqual([
-      ['Jobs.shared@start on the replica that stays', 'Jobs.alone@start on the replica that leaves'],
+      ['shared@start on the replica that stays', 'alone@start on the replica that leaves'],
       [],
     ]);
   });

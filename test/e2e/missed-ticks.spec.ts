@@ -50,10 +50,15 @@ class Shop {
   readonly replicas: { readonly app: INestApplication; readonly network: FaultyNetwork }[] = [];
   work = async (): Promise<unknown> => undefined;
   leaseMs: number | undefined;
+  scheduleOptions = {};
 
   constructor(private readonly memory = new MemoryBackend({ expires: true })) {}
 
-  job(options: OnOneInstanceOptions = {}, expression = '0 6 * * *', apart: MethodDecorator = () => undefined): Type {
+  job(
+    options: OnOneInstanceOptions = {},
+    expression: string | Date = '0 6 * * *',
+    apart: MethodDecorator = () => undefined,
+  ): Type {
     const run = (): Promise<unknown> => {
       this.runs.push(timeOf(currentTick()));
       return this.work();
@@ -95,7 +100,10 @@ class Shop {
   /** Starts a replica while the time stands still. */
   async add(...providers: readonly Provider[]): Promise<INestApplication> {
     const network = new Network(this.memory);
-    const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: network, leaseMs: this.leaseMs })];
+    const imports = [
+      ScheduleModule.forRoot(this.scheduleOptions),
+      LockModule.forRoot({ backend: network, leaseMs: this.leaseMs }),
+    ];
     const app = await createApp({ imports, providers: [...providers] }, this.log);
     this.replicas.push({ app, network });
     app.get(LockService).subscribe((event) => event.type === 'tick' && this.events.push(event));
@@ -146,12 +154,20 @@ describe('a job with @OnOneInstance', () => {
     expect([shop.runs, shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00'], ['24 06:00:00 completed'], []]);
   });
 
-  it('runs the ticks that the schedule has left out meanwhile, and reports those that are older than 30 s', async () => {
+  it('runs the latest of the ticks that came due meanwhile, and reports the others', async () => {
     await shop.start(shop.job({}, '*/20 * * * * *'));
     block(65 * SECOND);
     await pass(20 * SECOND);
-    expect(shop.runs.toSorted()).toEqual(['24 06:00:00', '24 06:00:20']);
-    expect(shop.outcomes.filter((each) => each.includes('missed'))).toEqual(['24 05:59:40 missed (2 ticks)']);
+    expect(shop.outcomes).toEqual(['24 05:59:40 missed (2 ticks)', '24 06:00:00 skipped', '24 06:00:20 completed']);
+  });
+
+  it('takes both calls for ticks if its cron job fires twice in a row', async () => {
+    const app = await shop.start(shop.job());
+    jest.spyOn(app.get(SchedulerRegistry).getCronJob('send').cronTime, 'getTimeout').mockReturnValueOnce(-1);
+    const warn = jest.spyOn(console, 'warn').mockReturnValue();
+    await pass(2 * MINUTE);
+    expect([shop.runs, warn.mock.calls.length]).toEqual([['24 06:00:00'], 1]);
+    warn.mockRestore();
   });
 
   it('does not make up for the time in which the application had stopped it', async () => {
@@ -167,6 +183,7 @@ describe('a job with @OnOneInstance', () => {
   it.each([
     { backAt: '06:00:25', options: {}, outcome: 'completed' },
     { backAt: '06:00:35', options: {}, outcome: 'missed' },
+    { backAt: '06:00:10', options: { catchUpMs: 5 * SECOND }, outcome: 'missed' },
     { backAt: '06:04:00', options: { catchUpMs: 5 * MINUTE }, outcome: 'completed' },
     { backAt: '06:06:00', options: { catchUpMs: 5 * MINUTE }, outcome: 'missed' },
   ])('is $outcome with $options if the backend is back at $backAt', async ({ backAt, options, outcome }) => {
@@ -194,31 +211,6 @@ describe('a job with @OnOneInstance', () => {
     expect([shop.outcomes, shop.log.errors.at(-1)]).toEqual([['24 06:00:00 unknown'], error]);
   });
 
-  it('runs its tick once below a decorator that takes seconds, and runs the next call of the application', async () => {
-    const run = (): number => shop.runs.push(timeOf(currentTick()));
-    const slow: MethodDecorator = (_target, _name, descriptor: PropertyDescriptor) => {
-      const method = descriptor.value as () => unknown;
-      descriptor.value = function (this: object) {
-        return new Promise((resolve) => setTimeout(resolve, 5 * SECOND)).then(() => method.call(this));
-      };
-    };
-    @Injectable()
-    class Reports {
-      @Cron('0 6 * * *', { timeZone: 'UTC', name: 'send' })
-      @slow
-      @OnOneInstance()
-      async send(): Promise<void> {
-        run();
-      }
-    }
-    await shop.start(Reports);
-    const app = await shop.start(Reports);
-    await passUntil('24 06:00:06');
-    app.get(SchedulerRegistry).getCronJob('send').setTime(new CronTime('0 5 * * *', 'UTC'));
-    await Promise.all([app.get(Reports).send(), pass(5 * SECOND)]);
-    expect(shop.runs).toEqual(['24 06:00:00', 'no tick']);
-  });
-
   it('catches up on the latest tick once, and reports those before (recipe "import each night")', async () => {
     const days: string[] = [];
     const providers = [
@@ -236,15 +228,19 @@ describe('a job with @OnOneInstance', () => {
     expect([days, shop.outcomes.toSorted()]).toEqual([['2026-12-25'], ['25 03:00:00 missed', '26 03:00:00 completed']]);
   });
 
-  it('runs each tick of the last 30 seconds after an outage, and reports the older ticks', async () => {
+  it('runs only the latest tick after an outage, and skips those of the last 30 seconds without an alarm', async () => {
     const job = shop.job({}, '*/10 * * * * *');
     await shop.start(job);
     await shop.stop();
     await passUntil('24 06:01:05');
     shop.runs.length = 0;
     await shop.start(job);
-    expect(shop.runs).toEqual(['24 06:00:40', '24 06:00:50', '24 06:01:00']);
-    expect(shop.outcomes).toContainEqual(expect.stringMatching(/ missed \(\d+ ticks\)$/));
+    expect(shop.outcomes).toEqual([
+      '24 06:00:30 missed (9 ticks)',
+      '24 06:00:50 skipped (2 ticks)',
+      '24 06:01:00 completed',
+    ]);
+    expect([shop.runs, shop.log.errors.length, shop.log.warnings]).toEqual([['24 06:01:00'], 1, []]);
   });
 
   it.each([
@@ -317,7 +313,11 @@ describe('a job with @OnOneInstance', () => {
     await shop.stop();
     await shop.start(shop.job({ crashRetries: 1 }));
     await pass(2 * MINUTE);
-    expect([shop.outcomes, shop.log.errors]).toEqual([['24 06:00:00 failed'], [new Error('out of paper')]]);
+    expect([shop.outcomes, shop.log.errors]).toEqual([
+      ['24 06:00:00 failed'],
+      [expect.stringContaining('out of paper')],
+    ]);
+    expect(shop.events[0]?.error).toEqual(new Error('out of paper'));
   });
 
   it('runs a tick although the first responses for its lock are lost', async () => {
@@ -331,17 +331,54 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.outcomes).toEqual(['24 06:00:00 completed']);
   });
 
-  it('does not repeat a run that crashed long ago, or while the application has stopped the job', async () => {
+  it('leaves the retry of a crashed run to a replica on which the application has not stopped the job', async () => {
     await shop.start(shop.job({ crashRetries: 1 }));
     const app = await shop.start(shop.job({ crashRetries: 1 }));
     shop.work = () => new Promise(() => undefined);
     await passUntil('24 06:00:01');
+    shop.work = async () => undefined;
     await app.get(SchedulerRegistry).getCronJob('send').stop();
     await shop.stop('crash');
     await pass(2 * MINUTE);
+    expect(shop.runs).toHaveLength(1);
     await shop.start(shop.job({ crashRetries: 1 }));
     await pass(MINUTE);
-    expect([shop.runs.length, shop.outcomes]).toEqual([1, ['24 06:00:00 crashed']]);
+    expect(shop.outcomes).toEqual(['24 06:00:00 crashed', '24 06:00:00 completed']);
+  });
+
+  it.each(['its module has intervals: false', 'the interval was deleted'])(
+    'does not retry a crashed interval on a replica if %s',
+    async (how) => {
+      @Injectable()
+      class Orders {
+        @Interval('poll', MINUTE)
+        @OnOneInstance({ crashRetries: 1 })
+        poll(): Promise<void> {
+          shop.runs.push('ran');
+          return new Promise(() => undefined);
+        }
+      }
+      await shop.start(Orders);
+      await pass(MINUTE);
+      shop.scheduleOptions = { intervals: !how.includes('false') };
+      const app = await shop.start(Orders);
+      if (how.includes('deleted')) app.get(SchedulerRegistry).deleteInterval('poll');
+      await shop.stop('crash');
+      await pass(3 * MINUTE);
+      expect(shop.runs).toEqual(['ran']);
+    },
+  );
+
+  it.each([
+    { backAt: '06:10:00', outcome: 'completed' },
+    { backAt: '07:10:00', outcome: 'missed' },
+  ])('is $outcome once if its date passes during an outage until $backAt', async ({ backAt, outcome }) => {
+    const job = shop.job({ catchUpMs: HOUR }, new Date('2026-12-24T06:00:00Z'));
+    await shop.start(job);
+    await shop.stop();
+    await passUntil(`24 ${backAt}`);
+    for (let replicas = 0; replicas < 2; replicas += 1) await shop.start(job);
+    expect(shop.outcomes).toEqual([`24 06:00:00 ${outcome}`]);
   });
 
   it('does not catch up on the times that the application has replaced', async () => {
@@ -350,15 +387,6 @@ describe('a job with @OnOneInstance', () => {
     await passUntil('24 06:10:00');
     await shop.start(shop.job({ catchUpMs: HOUR }));
     expect([shop.outcomes, shop.log.warnings]).toEqual([['24 06:05:00 completed'], []]);
-  });
-
-  it('catches up on all ticks that are younger than 30 s after a restart', async () => {
-    await shop.start(shop.job({}, '*/10 * * * * *'));
-    await shop.stop();
-    await passUntil('24 05:59:32');
-    await shop.start(shop.job({}, '*/10 * * * * *'));
-    await passUntil('24 05:59:55');
-    expect(shop.runs).toEqual(['24 05:59:10', '24 05:59:20', '24 05:59:30', '24 05:59:40', '24 05:59:50']);
   });
 
   it('catches up after a shutdown in which a hook waits after the scheduler has closed its jobs', async () => {
@@ -374,18 +402,15 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.outcomes).toEqual(['24 06:00:00 completed']);
   });
 
-  it.each([
-    { callsMethod: false, runs: [] },
-    { callsMethod: true, runs: ['24 05:59:20', '24 05:59:40', '24 06:00:00', '24 06:00:20'] },
-  ])('follows a replaced cron job only if that calls the method: $callsMethod', async ({ callsMethod, runs }) => {
-    const type = shop.job();
-    const app = await shop.start(type);
-    const registry = app.get(SchedulerRegistry);
+  it('logs an error if the application replaces its cron job, and runs no tick of the old one', async () => {
+    const registry = (await shop.start(shop.job())).get(SchedulerRegistry);
     registry.deleteCronJob('send');
-    const onTick = (): void => void (callsMethod && app.get(type).send());
-    registry.addCronJob('send', CronJob.from({ cronTime: '*/20 * * * * *', onTick, start: true }));
+    registry.addCronJob('send', CronJob.from({ cronTime: '*/20 * * * * *', onTick: () => undefined, start: true }));
     await passUntil('24 06:00:25');
-    expect(shop.runs).toEqual(runs);
+    expect([shop.runs, shop.log.errors]).toEqual([
+      [],
+      [expect.stringContaining('The replacement runs on every replica')],
+    ]);
   });
 
   describe('and no name', () => {
@@ -404,6 +429,18 @@ describe('a job with @OnOneInstance', () => {
       return Reports;
     }
 
+    it('catches up beside a disabled job with the same expression', async () => {
+      @Injectable()
+      class Cleanup {
+        @Cron('*/10 * * * * *', { disabled: true })
+        run(): void {}
+      }
+      await shop.start(createJobs(false));
+      await shop.stop();
+      await shop.start(createJobs(false), Cleanup);
+      expect(shop.runs).toEqual(['24 05:59:10']);
+    });
+
     it('runs if it is disabled, and started later', async () => {
       const app = await shop.start(createJobs(true));
       await passUntil('24 05:59:15');
@@ -418,7 +455,7 @@ describe('a job with @OnOneInstance', () => {
     ])('stops at $stopAt, although a job with the same expression goes on', async ({ stopAt, runs }) => {
       const app = await shop.start(createJobs(false));
       await passUntil(`24 ${stopAt}`);
-      const [job] = app.get(SchedulerRegistry).getCronJobs().values();
+      const job = [...app.get(SchedulerRegistry).getCronJobs().values()].at(-1);
       await job!.stop();
       await pass(MINUTE);
       expect(shop.runs).toEqual(runs);

@@ -2,11 +2,12 @@ import { beforeEach, expect, it, jest } from '@jest/globals';
 import type { INestApplication, ModuleMetadata } from '@nestjs/common';
 import { ConfigModule } from '@nestjs/config';
 import { ScheduleModule } from '@nestjs/schedule';
-import { LockModule } from 'nestjs-locked';
+import { JobScheduler, LockModule } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { BackupsService } from '../../../docs/snippets/task-scheduling/backups.service.js';
 import { ImportsService } from '../../../docs/snippets/task-scheduling/imports.service.js';
 import { NewsletterService } from '../../../docs/snippets/task-scheduling/newsletter.service.js';
+import { reportJobErrors } from '../../../docs/snippets/task-scheduling/report-job-errors.js';
 import { ReportsService } from '../../../docs/snippets/task-scheduling/reports.service.js';
 import { SchedulesRepository } from '../../../docs/snippets/task-scheduling/schedules.repository.js';
 import { SyncModule, SyncService } from '../../../docs/snippets/task-scheduling/sync.module.js';
@@ -56,6 +57,15 @@ it('skips a tick during an earlier run, and a manual call too', async () => {
   await app.get(ImportsService).importOrders();
   await advanceSeconds(30);
   expect(log.getMessages(ImportsService).filter((message) => message === 'Importing orders')).toHaveLength(1);
+});
+
+it('passes the error of a job to an error tracker', async () => {
+  const app = await startTwoReplicas({});
+  const [error, captured] = [new Error('out of paper'), jest.fn()];
+  reportJobErrors(app, captured);
+  await app.get(JobScheduler).set('print', { cron: '*/5 * * * * *' }, () => Promise.reject(error));
+  await advanceSeconds(5);
+  expect(captured.mock.calls).toEqual([[error]]);
 });
 
 it('adds and removes the jobs of a database on all replicas', async () => {

@@ -93,6 +93,7 @@ it('writes the record of a job, the heartbeat of a run, and the keys of a run', 
     epochStartedAt: expect.any(Number),
     cursor: FIRST_TICK,
     trail: '',
+    scheduleSince: expect.any(Number),
     nextTick: SECOND_TICK,
   };
   const stored = await read(`job/${JOB}`);
@@ -123,18 +124,13 @@ it('repeats a stored run that has crashed, under the key of a retry', async () =
   await advanceSeconds(15);
 });
 
-it('continues the stored count of skipped ticks', async () => {
+it('skips a tick for a stored holder', async () => {
   await holdAsOther(JOB);
-  await plant(`skips/${JOB}`, { blockingRunId: 'other', count: 4 });
+  await plant(`job/${JOB}`, JOB_RECORD);
   await startReplica();
   await advanceSeconds(62);
   expect(ticks).toEqual([]);
-  expect(await read(`skips/${JOB}`)).toEqual({
-    blockingRunId: 'other',
-    count: 5,
-    since: expect.any(Number),
-    owner: PARSED_OTHER_OWNER,
-  });
+  expect((await read(`job/${JOB}`)).recent).toMatchObject([{ tick: FIRST_TICK, outcome: 'skipped' }]);
 });
 
 it('writes the report of a process', async () => {

@@ -83,6 +83,10 @@ export class Cluster {
     this.memory = new MemoryBackend({ clock: this.trueClock, expires: true });
   }
 
+  async readRecord(): Promise<unknown> {
+    return JSON.parse((await this.memory.records.read(`${JOB_PREFIX}job`))?.value ?? 'null');
+  }
+
   /** Returns a function that sets the job's record back to its current value. */
   async takeSnapshot(): Promise<() => Promise<unknown>> {
     const name = `${JOB_PREFIX}job`;
@@ -136,7 +140,7 @@ export class Cluster {
         () => {
           if (locks.isClosing) return;
           schedule();
-          void engine.handleScheduledCall(call);
+          void engine.handleScheduledCall();
         },
         cronSchedule.getNextTick(now) - now + 1,
       );
@@ -144,11 +148,10 @@ export class Cluster {
     const scheduleInterval = (intervalMs: number): void =>
       void machine.setTimeout(() => {
         scheduleInterval(intervalMs);
-        void engine.handleScheduledCall(call, Math.floor(machine.wall() / intervalMs) * intervalMs);
+        void engine.handleScheduledCall(Math.floor(machine.wall() / intervalMs) * intervalMs);
       }, intervalMs);
     const date = timing?.kind === 'once' ? timing.getTime() : undefined;
-    if (date !== undefined)
-      machine.setTimeout(() => void engine.handleScheduledCall(call, date), date - machine.wall());
+    if (date !== undefined) machine.setTimeout(() => void engine.handleScheduledCall(date), date - machine.wall());
     else if (timing?.kind === 'interval') scheduleInterval(timing.intervalMs);
     else if (isCalledByScheduler) schedule();
     engine.start();

@@ -76,6 +76,16 @@ describe('a job whose backend loses data', () => {
     expect([getOutcomes(cluster), cluster.errors]).toEqual([['completed', 'completed', 'completed'], []]);
   });
 
+  it('reports no lost lock for a run that has ended', async () => {
+    const { cluster, pass } = startCluster('0 6 * * *', [0]);
+    const types: string[] = [];
+    cluster.replicas[0]!.locks.subscribe(({ type }) => types.push(type));
+    await pass(7 * HOUR);
+    cluster.flush();
+    await pass(20 * HOUR);
+    expect([types.includes('tick'), types.includes('lost')]).toEqual([true, false]);
+  });
+
   it('is stopped by the lock of the tick if only a new replica sees the older record', async () => {
     const { cluster, pass } = startCluster('0 6 * * *', [0]);
     await pass(HOUR);
@@ -126,7 +136,7 @@ describe('a job whose backend refuses to write its record', () => {
 describe('an interval', () => {
   it('reports the tick that a loss of data costs as unknown', async () => {
     const { cluster, pass } = startCluster(EVERY_SECOND, []);
-    cluster.start(0, { clockErrorMs: 0, timing: { kind: 'interval', intervalMs: HOUR } });
+    cluster.start(0, { clockErrorMs: 0, timing: { kind: 'interval', intervalMs: HOUR, isEnabled: () => true } });
     await pass(90 * MINUTE);
     cluster.flush();
     await pass(2 * HOUR);
@@ -134,24 +144,23 @@ describe('an interval', () => {
     expect(cluster.events[1]).toMatchObject({ plannedAt: new Date('2027-03-01T02:00Z'), count: 1 });
   });
 
-  it('reports the ticks of an outage as one gap', async () => {
+  it('runs only the latest tick of an outage', async () => {
     const { cluster, pass } = startCluster(EVERY_SECOND, []);
-    const timing = { kind: 'interval', intervalMs: 10 * SECOND } as const;
+    const timing = { kind: 'interval', intervalMs: 10 * SECOND, isEnabled: () => true } as const;
     for (const at of [0, 1]) cluster.start(at, { clockErrorMs: 0, timing });
     await pass(15 * SECOND);
     cluster.isBackendUp = false;
     await pass(37 * SECOND);
     cluster.isBackendUp = true;
     await pass(13 * SECOND);
-    expect(getOutcomes(cluster)).toEqual(['completed', 'missed', 'completed', 'completed']);
-    expect(cluster.errors.at(-1)).toContain('from 2027-03-01T00:00:20Z to 2027-03-01T00:00:40Z (3 ticks)');
+    expect(getOutcomes(cluster)).toEqual(['completed', 'missed', 'skipped', 'completed', 'completed']);
   });
 });
 
 describe('a job for a date', () => {
   function startReplicas(date: number, clockErrorsMs: readonly number[]) {
     const started = startCluster(EVERY_SECOND, []);
-    const timing = { kind: 'once', isTimeout: false, getTime: () => date } as const;
+    const timing = { kind: 'once', isTimeout: false, getTime: () => date, isEnabled: () => true } as const;
     for (const [at, clockErrorMs] of clockErrorsMs.entries()) started.cluster.start(at, { clockErrorMs, timing });
     return started;
   }
@@ -204,27 +213,15 @@ describe('a job', () => {
     expect(cluster.errors).toEqual([
       expect.stringContaining('`job` ran on no replica from 2027-03-01T00:00:06Z to 2027-03-01T00:01:15Z (70 ticks).'),
     ]);
-    expect(cluster.runs).toHaveLength(110 - 70);
+    expect(cluster.events.filter(({ outcome }) => outcome === 'skipped')).toMatchObject([{ count: 29 }]);
+    expect(cluster.runs).toHaveLength(110 - 70 - 29);
   });
 
-  it('skips no tick of an outage although crashed runs leave no room for all of them at once', async () => {
-    const { cluster, pass } = startCluster(EVERY_SECOND, []);
-    cluster.start(0, { clockErrorMs: 0, method: (machine) => machine.after(HOUR) });
-    await pass(25 * SECOND);
-    cluster.replicas[0]!.machine.crash();
-    await pass(25 * SECOND);
-    for (const at of [0, 1]) cluster.start(at, { clockErrorMs: 0 });
-    await pass(MINUTE);
-    expect(new Set(getOutcomes(cluster))).toEqual(new Set(['completed', 'crashed']));
-    expect([cluster.runs.length, findRepeatedTicks(cluster)]).toEqual([110, []]);
-  });
-
-  it('reports the ticks that find no room until their deadline as skipped', async () => {
+  it('reports the ticks that find no room as skipped', async () => {
     const { cluster, pass } = startCluster(EVERY_SECOND, []);
     for (const at of [0, 1]) cluster.start(at, { clockErrorMs: 0, method: (machine) => machine.after(HOUR) });
     await pass(100 * SECOND);
-    // Of the 100 ticks, 40 are running and the last 29 still wait.
-    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([40, Array(31).fill('skipped')]);
+    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([40, Array(60).fill('skipped')]);
   });
 
   it('runs a tick whose key is occupied by its own failed attempt for a while', async () => {
@@ -269,7 +266,59 @@ describe('a job', () => {
     expect(cluster.runs.map(({ plannedAt }) => new Date(plannedAt).getUTCMinutes())).toEqual([2, 3, 4, 6, 8, 9]);
     expect([cluster.errors, cluster.warnings]).toEqual([[], []]);
     await pass(HOUR);
-    expect(cluster.warnings).toEqual(Array(2).fill(expect.stringContaining('on another replica')));
+    expect(cluster.warnings).toEqual([expect.stringContaining('on another replica')]);
+  });
+
+  it('catches up on the first tick of a new schedule, although an old replica had the last word', async () => {
+    const { cluster, pass } = startCluster('*/2 * * * * *', [0]);
+    const daily = { clockErrorMs: 0, cronTime: new CronTime('0 6 * * *', 'UTC'), catchUpMs: HOUR };
+    await pass(10 * SECOND);
+    cluster.start(1, daily);
+    await pass(5 * SECOND);
+    for (const { machine } of cluster.replicas) machine.crash();
+    await pass(6 * HOUR + 10 * MINUTE);
+    cluster.start(0, daily);
+    await pass(MINUTE);
+    expect([cluster.runs.at(-1)?.plannedAt, cluster.errors]).toEqual([Date.parse('2027-03-01T06:00Z'), []]);
+  });
+
+  it('does not warn about a newer schedule that was rolled back', async () => {
+    const { cluster, pass } = startCluster('* * * * *', [0]);
+    await pass(10 * SECOND);
+    cluster.start(1, { clockErrorMs: 0, cronTime: new CronTime('0 6 * * *', 'UTC') });
+    await pass(5 * SECOND);
+    cluster.replicas[1]!.machine.crash();
+    await pass(HOUR);
+    expect([cluster.runs.length, cluster.errors, cluster.warnings]).toEqual([60, [], []]);
+  });
+
+  it('restores its schedule before the tick of one that was rolled back is overdue', async () => {
+    const { cluster, pass } = startCluster('0 3 * * *', [0]);
+    await pass(HOUR);
+    cluster.start(1, { clockErrorMs: 0, cronTime: new CronTime('0 4 * * *', 'UTC') });
+    await pass(5 * SECOND);
+    cluster.replicas[1]!.machine.crash();
+    await pass(3 * HOUR + 50 * SECOND);
+    expect(await cluster.readRecord()).toMatchObject({ schedule: '0 3 * * * UTC' });
+  });
+
+  it('is not missed because a replica with a fast clock starts just before the tick', async () => {
+    const { cluster, pass } = startCluster('0 * * * *', [0], { catchUpMs: 0 });
+    await pass(HOUR - 3 * SECOND);
+    cluster.start(1, { clockErrorMs: 10 * SECOND });
+    await pass(MINUTE);
+    expect(getOutcomes(cluster)).toEqual(['completed']);
+  });
+
+  it('is not run again by a replica that was blocked for hours, and finds an older record', async () => {
+    const { cluster, pass } = startCluster('0 6 * * *', [0, 0]);
+    await pass(6 * HOUR - 10 * SECOND);
+    const restoreSnapshot = await cluster.takeSnapshot();
+    cluster.replicas[1]!.machine.stall(3 * HOUR);
+    await pass(HOUR);
+    await restoreSnapshot();
+    await pass(3 * HOUR);
+    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([1, ['completed', 'unknown']]);
   });
 
   it('warns once if another application takes its ticks', async () => {

@@ -138,7 +138,7 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
         () => undefined,
       );
 
-      // Replicas catch up on the ticks of the last 30 s. On a busy machine, an outage may take longer than that.
+      // The ticks of a short outage are skipped, and not missed. On a busy machine, an outage may take longer than that.
       const long = gaps.filter((gap) => gap.until - gap.from > 20 * SECOND);
       const hadReplica = ticks.filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until));
       const all = [...replicas.told.keys()].filter((key) => key.startsWith('job'));
@@ -152,9 +152,10 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
         twice: describe(
           all.filter((key) => replicas.count(key, 'began', ...NOT_RUN) > 1 || replicas.count(key, 'crashed') > 1),
         ),
-        notRun: describe(keysOf(hadReplica).filter((key) => has(key, 'unknown', ...NOT_RUN))),
+        notRun: describe(keysOf(hadReplica).filter((key) => has(key, 'unknown', 'missed'))),
+        hasRuns: all.filter((key) => has(key, 'ended')).length > all.length / 4,
         hasCrashes: all.some((key) => has(key, 'crashed')),
-      }).toEqual({ withoutOutcome: [], twice: [], notRun: [], hasCrashes: true });
+      }).toEqual({ withoutOutcome: [], twice: [], notRun: [], hasRuns: true, hasCrashes: true });
     } finally {
       await replicas.end();
       await server.stop();

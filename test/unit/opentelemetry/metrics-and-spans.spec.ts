@@ -53,6 +53,7 @@ describe('the metrics of locks', () => {
       plannedAt: new Date(101_000),
       count: 102,
       isRepeatedSkip: false,
+      error: undefined,
       ranMs: undefined,
       owner: undefined,
     });
@@ -61,7 +62,7 @@ describe('the metrics of locks', () => {
 
   it('count the skips of a job as repeated from the third that one run causes', async () => {
     const monitor = new SkipMonitor(locks, { name: 'import', ...SITE }, { log: jest.fn(), warn: jest.fn() });
-    for (let skips = 0; skips < 4; skips += 1) await monitor.reportSkip(undefined, { id: 'run' });
+    for (let skips = 0; skips < 4; skips += 1) monitor.reportSkip(undefined, { id: 'run' });
     expect(await telemetry.total('lock.job.ticks', { 'lock.job.outcome': 'skipped' })).toBe(4);
     expect(await telemetry.total('lock.job.repeated_skips', { 'lock.job': 'import' })).toBe(2);
   });

@@ -8,6 +8,7 @@ import { type JobRecord, parseJobRecord, type RunEntry } from '../../../lib/job-
 import {
   cancelRun,
   createRecord,
+  createStartWindow,
   type CronPlan,
   findWrittenPart,
   finishRun,
@@ -32,16 +33,28 @@ function every(seconds: number): CronSchedule {
 }
 
 function at(seconds: number, overrides: Partial<Writer> = {}): Writer {
-  return { now: seconds * SECOND, owner: undefined, ownRunIds: new Set(), createId: randomUUID, ...overrides };
+  return {
+    now: seconds * SECOND,
+    owner: undefined,
+    ownRunIds: new Set(),
+    createId: randomUUID,
+    getOutageMs: () => 0,
+    ...overrides,
+  };
 }
 
 function createPlan(period: number, overrides: Partial<CronPlan> = {}): CronPlan {
-  return { schedule: every(period), activeSince: 0, firedAt: 0, catchUpMs: 0, ...overrides };
+  return { schedule: every(period), activeSince: 0, catchUpMs: 30 * SECOND, ...overrides };
+}
+
+/** Returns the plan of a replica that has started after the tick at 100 s. */
+function startedAt(seconds: number, catchUpSeconds = 30): CronPlan {
+  return createPlan(100, { activeSince: seconds * SECOND, catchUpMs: catchUpSeconds * SECOND });
 }
 
 /** Returns a record whose tick at 100 s is running. */
 function startRun(): { record: JobRecord; run: RunEntry } {
-  const { record, started } = startDueTicks(createRecord('every 100 s', 0, at(0)), createPlan(100), 1, at(100))!;
+  const { record, started } = startDueTicks(createRecord('every 100 s', 0, at(0)), createPlan(100), true, at(100))!;
   return { record, run: started[0]! };
 }
 
@@ -61,34 +74,48 @@ describe('startDueTicks', () => {
   it.each([
     { what: 'no tick is due', plan: createPlan(100), now: 99, expected: undefined },
     { what: 'a tick is due', plan: createPlan(100), now: 100, expected: 'start 100, cursor 100' },
-    { what: 'a tick is 29 s old', plan: createPlan(100), now: 129, expected: 'start 100, cursor 100' },
-    { what: 'a tick is 30 s old', plan: createPlan(100), now: 130, expected: 'missed 100, cursor 100' },
     {
-      what: 'the timer fired late',
-      plan: createPlan(100, { firedAt: 170 * SECOND }),
-      now: 171,
+      what: 'the replica was busy',
+      plan: createPlan(100, { catchUpMs: 0 }),
+      now: 199,
       expected: 'start 100, cursor 100',
     },
     {
+      what: 'the replica was busy for a week',
+      plan: createPlan(1e6),
+      now: 1.7e6,
+      expected: 'missed 1000000, cursor 1000000',
+    },
+    { what: 'the application was down for 30 s', plan: startedAt(130), now: 190, expected: 'start 100, cursor 100' },
+    { what: 'the application was down for 31 s', plan: startedAt(131), now: 131, expected: 'missed 100, cursor 100' },
+    {
+      what: 'the backend was down for 31 s',
+      plan: createPlan(100),
+      outage: 31,
+      now: 131,
+      expected: 'missed 100, cursor 100',
+    },
+    { what: 'each was down for 16 s', plan: startedAt(116), outage: 16, now: 132, expected: 'missed 100, cursor 100' },
+    { what: 'catchUpMs is short', plan: startedAt(103, 2), now: 103, expected: 'missed 100, cursor 100' },
+    {
       what: 'catchUpMs covers several ticks',
-      plan: createPlan(100, { catchUpMs: 900 * SECOND }),
+      plan: startedAt(350, 900),
       now: 350,
       expected: 'missed 100-200 (2), start 300, cursor 300',
     },
     {
       what: 'several ticks are young',
-      plan: createPlan(20),
+      plan: createPlan(10),
       now: 105,
-      expected: 'missed 20-60 (3), start 80, start 100, cursor 100',
+      expected: 'missed 10-70 (7), skipped 80-90 (2), start 100, cursor 100',
     },
     {
-      what: 'there is room for one run',
-      plan: createPlan(10),
-      now: 40,
-      room: 1,
-      expected: 'missed 10, skipped 20-30 (2), start 40, cursor 40',
+      what: 'no tick replaces the young ones',
+      plan: createPlan(10, { activeSince: 25 * SECOND, catchUpMs: 0 }),
+      now: 25,
+      expected: 'missed 10-20 (2), cursor 20',
     },
-    { what: 'there is no room', plan: createPlan(10), now: 10, room: 0, expected: 'skipped 10, cursor 10' },
+    { what: 'there is no room', plan: createPlan(10), now: 10, hasRoom: false, expected: 'skipped 10, cursor 10' },
     {
       what: 'the schedule is new',
       plan: createPlan(10, { activeSince: 95 * SECOND }),
@@ -103,20 +130,35 @@ describe('startDueTicks', () => {
       now: 100,
       expected: 'start 100, cursor 100',
     },
-  ])('decides "$expected" if $what', ({ plan, now, room = Infinity, stored = plan.schedule.name, expected }) => {
-    expect(summarize(startDueTicks(createRecord(stored, 0, at(0)), plan, room, at(now)))).toBe(expected);
+  ])(
+    'decides "$expected" if $what',
+    ({ plan, now, hasRoom = true, outage = 0, stored = plan.schedule.name, expected }) => {
+      const writer = at(now, { getOutageMs: () => outage * SECOND });
+      expect(summarize(startDueTicks(createRecord(stored, 0, at(0)), plan, hasRoom, writer))).toBe(expected);
+    },
+  );
+
+  it.each([
+    { now: 530, expected: 'newer' },
+    { now: 531, expected: 'every 1 s' },
+  ])('leaves the schedule "$expected" at $now if a newer one is due at 500', ({ now, expected }) => {
+    const record = { ...createRecord('newer', 0, at(0)), scheduleSince: SECOND, nextTick: 500 * SECOND };
+    expect(startDueTicks(record, createPlan(1), true, at(now))).toMatchObject({
+      record: { schedule: expected },
+      started: [{}],
+    });
   });
 
   it('never moves the cursor back, even for another schedule', () => {
-    expect(summarize(startDueTicks(startRun().record, createPlan(7), 1, at(99)))).toBe('cursor 100');
+    expect(summarize(startDueTicks(startRun().record, createPlan(7), true, at(99)))).toBe('cursor 100');
   });
 
   it('skips ticks before the record gets too large', () => {
     const owner = JSON.stringify(['"'.repeat(23), 'h'.repeat(58), 2 ** 31]);
     const start = 1_800_000_000;
     let record = createRecord('every 1 s', start * SECOND, at(start));
-    for (let outages = 1; outages <= 12; outages += 1)
-      record = startDueTicks(record, createPlan(1), Infinity, at(start + 100 * outages, { owner }))!.record;
+    for (let outages = 1; outages <= 50; outages += 1)
+      record = startDueTicks(record, createPlan(1), true, at(start + 100 * outages, { owner }))!.record;
     expect([record.running.length, record.recent.length]).toEqual([MAX_RUNNING, 8]);
     const lastError = { id: randomUUID(), text: 'e'.repeat(MAX_ERROR_BYTES) };
     const fullRecord = { ...record, lastError, trail: 'f'.repeat(15), nextTick: record.cursor };
@@ -135,10 +177,11 @@ describe('startSingleTick', () => {
       schedule: createDateSchedule(time * SECOND),
       firstWaitingTick: time * SECOND,
       time: time * SECOND,
-      deadline: (time + 30) * SECOND,
+      activeSince: 0,
+      window: createStartWindow({ activeSince: 0, catchUpMs: 30 * SECOND }, time * SECOND, time * SECOND),
       toleranceMs: 60 * SECOND,
     };
-    expect(summarize(startSingleTick(startRun().record, tick, 1, at(now)))).toBe(expected);
+    expect(summarize(startSingleTick(startRun().record, tick, true, at(now)))).toBe(expected);
   });
 });
 
@@ -147,7 +190,7 @@ describe('the history of a job', () => {
   function runTicks(outcomes: readonly TickOutcome[]): JobRecord {
     let record = createRecord('every 100 s', 0, at(0));
     for (const [index, outcome] of outcomes.entries()) {
-      const { record: next, started } = startDueTicks(record, createPlan(100), 1, at(100 * (index + 1)))!;
+      const { record: next, started } = startDueTicks(record, createPlan(100), true, at(100 * (index + 1)))!;
       record = finishRun(next, { ...started[0]!, outcome }, outcome === 'failed' ? `error ${index}` : undefined).record;
     }
     return record;

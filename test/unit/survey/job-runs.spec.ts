@@ -2,8 +2,7 @@ import { beforeEach, describe, expect, it } from '@jest/globals';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { LockManager } from '../../../lib/core/index.js';
 import { readJobRuns } from '../../../lib/survey/job-runs.js';
-import type { JobRecord, RunEntry } from '../../../lib/job-records/job-record.js';
-import { SkipMonitor } from '../../../lib/scheduling/skip-monitor.js';
+import type { JobRecord, OutcomeEntry, RunEntry } from '../../../lib/job-records/job-record.js';
 
 const HOUR = 3_600_000;
 
@@ -29,11 +28,8 @@ function createEntry(id: string, hoursAgo: number): RunEntry {
   return { id, tick, attempt: 1, startedAt: tick, owner: '["shop","web-1",7]' };
 }
 
-/** Reports skips of the job that the run with this ID has caused. */
-async function skip(id: string, times: number): Promise<void> {
-  const logger = { log: () => undefined, warn: () => undefined };
-  const monitor = new SkipMonitor(locks, { name: 'import', operation: 'Orders.import' }, logger);
-  for (let skips = 0; skips < times; skips += 1) await monitor.reportSkip(new Date(), { id });
+function createSkips(count: number): OutcomeEntry[] {
+  return Array.from({ length: count }, (_, index) => ({ ...createEntry(`skip ${index}`, 0), outcome: 'skipped' }));
 }
 
 describe('readJobRuns', () => {
@@ -60,30 +56,22 @@ describe('readJobRuns', () => {
 
   it('returns skips from the third, while the run that causes them holds the key', async () => {
     const lock = await locks.acquire('import');
-    const [holder] = await backend.inspect('import');
-    await skip(holder!.id, 2);
+    await storeJob({ recent: createSkips(2) });
     expect((await readJobRuns(backend)).skips).toEqual([]);
-    await skip(holder!.id, 1);
-    expect((await readJobRuns(backend)).skips).toMatchObject([{ job: 'import', count: 3 }]);
+    await storeJob({ recent: createSkips(5), trail: 'ssc' });
+    expect((await readJobRuns(backend)).skips).toMatchObject([{ job: 'import', count: 7 }]);
     await lock.release();
-    await locks.run('import', async () => expect((await readJobRuns(backend)).skips).toEqual([]));
+    expect((await readJobRuns(backend)).skips).toEqual([]);
   });
 
-  it('returns the first skip once the run that has caused it is older than an hour', async () => {
-    await storeJob({ running: [createEntry('run', 2)] });
+  it.each([
+    { hoursAgo: 0.5, isReplaced: false, count: 0 },
+    { hoursAgo: 2, isReplaced: false, count: 1 },
+    { hoursAgo: 2, isReplaced: true, count: 0 },
+  ])('returns $count skips beside a run of $hoursAgo hours, with isReplaced: $isReplaced', async (row) => {
+    const recent = createSkips(1).map((skip) => ({ ...skip, isReplaced: row.isReplaced }));
+    await storeJob({ running: [createEntry('run', row.hoursAgo)], recent });
     await store('run/run', {});
-    await store('skips/import', { blockingRunId: 'run', count: 1, since: Date.now() - HOUR / 2 });
-    expect((await readJobRuns(backend)).skips).toEqual([]);
-    await store('skips/import', { blockingRunId: 'run', count: 1, since: Date.now() - 2 * HOUR });
-    expect((await readJobRuns(backend)).skips).toMatchObject([{ job: 'import', count: 1 }]);
-  });
-
-  it('returns the skips that a run without that key causes, until it ends', async () => {
-    const entry = createEntry('run', -1);
-    await storeJob({ running: [entry] });
-    await skip(entry.id, 3);
-    expect((await readJobRuns(backend)).skips).toHaveLength(1);
-    await storeJob({ recent: [{ ...entry, outcome: 'completed' }] });
-    expect((await readJobRuns(backend)).skips).toEqual([]);
+    expect((await readJobRuns(backend)).skips).toHaveLength(row.count);
   });
 });
