@@ -22,6 +22,8 @@ export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 
    * receives the error and the default response. It returns a custom response, or undefined to send the default
    * response. Set this option in only one LockModule, because it applies to the whole application. Default: the
    * responses that are listed in the documentation of LockErrorFilter.
+   *
+   * If the status is 500 and the application has a global catch-all filter, that filter responds to an HTTP request.
    */
   readonly errorResponseFactory?: LockErrorResponseFactory | undefined;
 }

@@ -1,6 +1,16 @@
-import { type ArgumentsHost, Catch, HttpException, HttpStatus, Inject, Logger } from '@nestjs/common';
-import { BaseExceptionFilter, ModulesContainer } from '@nestjs/core';
-import { type Observable, throwError } from 'rxjs';
+import { isNativeError } from 'node:util/types';
+import {
+  type ArgumentsHost,
+  Catch,
+  type ExceptionFilter,
+  HttpException,
+  HttpStatus,
+  Inject,
+  Logger,
+} from '@nestjs/common';
+import { ApplicationConfig, BaseExceptionFilter, ModulesContainer } from '@nestjs/core';
+import { isObservable, type Observable, throwError } from 'rxjs';
+import { catchesError, getGlobalFilters } from '../discovery/adapters/nest-core.adapter.js';
 import { getLockModules } from '../discovery/lock-modules.util.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import type { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
@@ -31,6 +41,9 @@ const DEFAULT_RESPONSES: Record<LockErrorCode, Pick<LockErrorResponse, 'status' 
   LOCK_CONFIG: INTERNAL_ERROR_RESPONSE,
 };
 
+/** The requests whose error has gone to a filter of the application, which may pass it back to a LockErrorFilter. */
+const delegatedHosts = new WeakSet<ArgumentsHost>();
+
 /**
  * Makes `@Catch` match every lock error. `@Catch` uses `instanceof`, and `instanceof LockError` is false for the errors
  * of another copy of this package.
@@ -57,6 +70,9 @@ class AnyLockError {
  * and GraphQL. On other transports, the caller receives the error itself. `docs/responses.md` describes each format. It
  * also explains where Nest needs `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
  *
+ * If an HTTP response would have the status 500, and the application has a global catch-all filter, that filter
+ * receives the error instead. It then responds, logs and reports as for any other unexpected error.
+ *
  * LockBackendError is logged as a warning. LockNotAcquiredError is logged (as a warning) only for RPC, because the
  * sender of an RPC event receives no response. All other lock errors are logged as errors.
  */
@@ -64,7 +80,10 @@ class AnyLockError {
 export class LockErrorFilter extends BaseExceptionFilter {
   private readonly lockLogger = new Logger(LockErrorFilter.name);
 
-  constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
+  constructor(
+    @Inject(ModulesContainer) private readonly modules: ModulesContainer,
+    @Inject(ApplicationConfig) private readonly application: ApplicationConfig,
+  ) {
     super();
   }
 
@@ -73,8 +92,42 @@ export class LockErrorFilter extends BaseExceptionFilter {
     const transport = host.getType<string>();
     // If the filter returns undefined, Nest rethrows the error.
     if (!['http', 'rpc', 'ws', 'graphql'].includes(transport)) return undefined;
+    const response = this.createResponse(error);
+    const isUnexpected = transport === 'http' && response.status === HttpStatus.INTERNAL_SERVER_ERROR;
+    const filter = isUnexpected ? this.findApplicationFilter(error, host) : undefined;
+    if (filter === undefined) return this.respond(error, host, response);
+    void this.delegate(filter, error, host, response);
+  }
+
+  /** Returns the global filter that Nest would choose if this filter did not exist. */
+  private findApplicationFilter(error: LockError, host: ArgumentsHost): ExceptionFilter | undefined {
+    if (delegatedHosts.has(host)) return undefined;
+    const filters = getGlobalFilters(this.application, host.switchToHttp().getRequest<object>());
+    return filters.findLast((filter) => catchesError(filter, error));
+  }
+
+  /** Lets a filter of the application respond to an HTTP request. Sends `fallback` if that filter cannot do so. */
+  private async delegate(
+    filter: ExceptionFilter,
+    error: LockError,
+    host: ArgumentsHost,
+    fallback: LockErrorResponse,
+  ): Promise<void> {
+    delegatedHosts.add(host);
+    try {
+      const result: unknown = await filter.catch(error, host);
+      // A filter that was written for RPC or GraphQL returns its response, and leaves an HTTP request unanswered.
+      if (!isObservable(result) && !isNativeError(result)) return;
+    } catch (filterError) {
+      if (filterError !== error) this.lockLogger.error(filterError);
+    }
+    this.respond(error, host, fallback);
+  }
+
+  private respond(error: LockError, host: ArgumentsHost, response: LockErrorResponse): Observable<never> | void {
+    const transport = host.getType<string>();
     this.logUnlessExpected(error, transport);
-    const { status, code, message, retryAfterSeconds, details } = this.createResponse(error);
+    const { status, code, message, retryAfterSeconds, details } = response;
     const fields = { code, ...(retryAfterSeconds !== undefined && { retryAfterSeconds }), ...details };
     // Produce the formats of RpcException, WsException and GraphQLError without importing their packages.
     switch (transport) {

@@ -10,12 +10,13 @@
  * | `__interceptors__`                                        | finding the handlers that LockInterceptor covers |
  * | `__sse__`                                                 | ending the wait of a disconnected `@Sse` client  |
  * | `path`                                                    | keeping the order of the routes                  |
+ * | `__filterCatchExceptions__`, `getGlobalRequestFilters`    | passing the status 500 to a catch-all filter     |
  * | `self:paramtypes`, `optional:paramtypes`,                 | finding the classes that inject a lock service   |
  * | `self:properties_metadata`                                |                                                  |
  */
 import 'reflect-metadata';
-import { Inject, Sse, type Type, UseInterceptors } from '@nestjs/common';
-import type { DiscoveryService, ModulesContainer } from '@nestjs/core';
+import { Catch, type ExceptionFilter, Inject, Sse, type Type, UseInterceptors } from '@nestjs/common';
+import { type ApplicationConfig, ContextIdFactory, type DiscoveryService, type ModulesContainer } from '@nestjs/core';
 import { STATIC_CONTEXT } from '@nestjs/core/injector/constants.js';
 import { warnProtectionOff } from './warn-protection-off.js';
 
@@ -24,6 +25,7 @@ export type InstanceWrapper = ReturnType<DiscoveryService['getProviders']>[numbe
 
 const INTERCEPTORS_METADATA = '__interceptors__';
 const SSE_METADATA = '__sse__';
+const CAUGHT_TYPES_METADATA = '__filterCatchExceptions__';
 const PATH_METADATA = 'path';
 const PARAMETER_TOKENS_METADATA = 'self:paramtypes';
 const OPTIONAL_PARAMETERS_METADATA = 'optional:paramtypes';
@@ -135,6 +137,22 @@ export function isSseHandler(method: object): boolean {
   return Reflect.hasMetadata(SSE_METADATA, method);
 }
 
+/**
+ * Returns whether a filter catches all errors, or a class that the error extends. Unlike Nest, this function ignores
+ * `Symbol.hasInstance`, so it returns false for the filters of every copy of this package.
+ */
+export function catchesError(filter: ExceptionFilter, error: Error): boolean {
+  const types = (Reflect.getMetadata(CAUGHT_TYPES_METADATA, filter.constructor) as Type[] | undefined) ?? [];
+  return types.length === 0 || types.some((type) => Function.prototype[Symbol.hasInstance].call(type, error));
+}
+
+/** Returns the global filters of an HTTP request, with its request-scoped ones. Nest tries the last one first. */
+export function getGlobalFilters(application: ApplicationConfig, request: object): ExceptionFilter[] {
+  const contextId = ContextIdFactory.getByRequest(request);
+  const scoped = application.getGlobalRequestFilters().map((wrapper) => wrapper.getInstanceByContextId(contextId));
+  return [...application.getGlobalFilters(), ...scoped.flatMap((host) => (host.isResolved ? host.instance : []))];
+}
+
 /** Applies Nest's decorators to a class of its own, and logs a warning for each metadata key that they did not set. */
 export function checkNestMetadata(modules: ModulesContainer): void {
   class Probe {
@@ -144,12 +162,14 @@ export function checkNestMetadata(modules: ModulesContainer): void {
   const descriptor = { value: prototype.handle };
   UseInterceptors({ intercept: (_context, next) => next.handle() })(Probe);
   Sse()(prototype, 'handle', descriptor);
+  Catch()(Probe);
   Inject(Probe)(Probe, undefined, 0);
   Inject(Probe)(prototype, 'property');
   const detachingListeners = 'running listeners outside the locks of their callers';
   for (const [missingName, target, protection] of [
     [INTERCEPTORS_METADATA, Probe, 'holding the lock of LockInterceptor until an abandoned handler has finished'],
     [SSE_METADATA, descriptor.value, 'ending the wait of a locked @Sse method when its client disconnects'],
+    [CAUGHT_TYPES_METADATA, Probe, 'telling catch-all exception filters from other filters'],
     [PARAMETER_TOKENS_METADATA, Probe, detachingListeners],
     [PROPERTY_TOKENS_METADATA, Probe, detachingListeners],
   ] as const) {
