@@ -10,14 +10,11 @@ import {
   type OnApplicationBootstrap,
 } from '@nestjs/common';
 import { ApplicationConfig, type ModuleRef } from '@nestjs/core';
-import { INTERNALS } from '../../core/internals.js';
 import {
   validateDashboardOptions,
   type LockDashboardExtras,
   type LockDashboardOptions,
 } from '../lock-dashboard.options.js';
-import { LockDashboardService } from '../lock-dashboard.service.js';
-import { BasicAuthGuard } from './basic-auth.guard.js';
 import type { FrameworkRequest } from './framework-request.interface.js';
 
 /** The injection token of the `AccessConfig`. */
@@ -57,7 +54,6 @@ export async function createAccessConfig(
 export class AccessGuard implements CanActivate, OnApplicationBootstrap {
   constructor(
     @Inject(ACCESS_CONFIG) private readonly config: AccessConfig,
-    @Inject(LockDashboardService) private readonly dashboardService: LockDashboardService,
     @Inject(ApplicationConfig) private readonly application: ApplicationConfig,
   ) {}
 
@@ -77,9 +73,6 @@ export class AccessGuard implements CanActivate, OnApplicationBootstrap {
     const { guard, hosts } = this.config;
     const request = context.switchToHttp().getRequest<FrameworkRequest>();
     assertKnownHost(request, hosts);
-    const [scanner] = this.dashboardService.scanners;
-    if (guard instanceof BasicAuthGuard && scanner !== undefined)
-      return guard.prepare(request, scanner.locks[INTERNALS].runtime).then(() => guard.canActivate(context));
     return guard === undefined || guard.canActivate(context);
   }
 }

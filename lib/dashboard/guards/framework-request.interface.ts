@@ -9,7 +9,6 @@ export type FrameworkRequest = IncomingMessage & {
    * The IP address of the client. Behind a proxy, it is the user's address only if the application trusts the proxy.
    */
   readonly ip?: string;
-  readonly protocol?: string;
   /** The authenticated user, if a guard or a middleware of the application has set it. */
   user?: unknown;
 };

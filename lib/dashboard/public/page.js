@@ -35,7 +35,7 @@ let releaseTarget;
 
 // Requests to the server.
 
-/** The server has answered with status 429, for example because someone is guessing passwords. */
+/** The server has answered with status 429, for example because the application limits requests. */
 class TooManyRequestsError extends Error {}
 
 /**

@@ -25,21 +25,21 @@ describe('docs/dashboard.md', () => {
     await expect(startApp({ imports: [LockModule.forRoot(), DashboardModule] })).rejects.toThrow(
       /"LOCKS_PASSWORD" does not exist/,
     );
-    process.env['LOCKS_PASSWORD'] = 'sesame';
+    process.env['LOCKS_PASSWORD'] = 'open-sesame-20-chars';
     const { url } = await startApp({ imports: [LockModule.forRoot(), DashboardModule] });
-    const authorization = `Basic ${Buffer.from('ops:sesame').toString('base64')}`;
+    const authorization = `Basic ${Buffer.from('ops:open-sesame-20-chars').toString('base64')}`;
     expect((await fetch(`${url}/locks`)).status).toBe(401);
     expect((await fetch(`${url}/locks`, { headers: { authorization } })).status).toBe(200);
   });
 
   it('shows a dashboard behind a global guard for bearer tokens', async () => {
-    process.env['LOCKS_PASSWORD'] = 'sesame';
+    process.env['LOCKS_PASSWORD'] = 'open-sesame-20-chars';
     const { url } = await startApp({
       imports: [LockModule.forRoot(), PublicDashboardModule],
       providers: [{ provide: APP_GUARD, useClass: BearerGuard }],
     });
     expect((await fetch(`${url}/locks`)).status).toBe(401);
-    const authorization = `Basic ${btoa('ops:sesame')}`;
+    const authorization = `Basic ${btoa('ops:open-sesame-20-chars')}`;
     expect((await fetch(`${url}/locks`, { headers: { authorization } })).status).toBe(200);
   });
 

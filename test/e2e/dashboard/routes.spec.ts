@@ -22,7 +22,7 @@ import { HangingBackend } from './hanging.backend.js';
 
 @Injectable()
 class Words {
-  readonly secret = 'sesame';
+  readonly secret = 'open-sesame-20-chars';
 }
 
 @Module({ providers: [Words], exports: [Words] })
@@ -43,7 +43,7 @@ const RELEASE = { service: 'default', key: 'a', claim: '0' };
 
 /** Returns all URLs that the page loads, its own included. */
 async function addressesOf(page: string): Promise<string[]> {
-  const html = await (await fetch(page, { headers: { 'x-secret': 'sesame' } })).text();
+  const html = await (await fetch(page, { headers: { 'x-secret': 'open-sesame-20-chars' } })).text();
   const linked = [...html.matchAll(/(?:href|src)="([^"]+)"/g)].map(([, link]) => new URL(link!, page).href);
   return [page, ...linked];
 }
@@ -111,12 +111,12 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
       expect([address, (await fetch(address)).status]).toEqual([address, 403]);
     }
     expect((await post(`${url}/locks/state`)).status).toBe(403);
-    expect((await post(`${url}/locks/state`, {}, { 'x-secret': 'sesame' })).status).toBe(200);
+    expect((await post(`${url}/locks/state`, {}, { 'x-secret': 'open-sesame-20-chars' })).status).toBe(200);
     const { holders } = await app.get(LockService).inspect('a');
     const request = { ...RELEASE, claim: holders[0]!.claim };
     expect((await post(`${url}/locks/release`, request)).status).toBe(403);
     expect(lock.held).toBe(true);
-    const allowed = await post(`${url}/locks/release`, request, { 'x-secret': 'sesame' });
+    const allowed = await post(`${url}/locks/release`, request, { 'x-secret': 'open-sesame-20-chars' });
     expect([allowed.status, await allowed.json()]).toEqual([200, { released: true }]);
     await until('the lock is lost', () => !lock.held);
   });
@@ -138,7 +138,7 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     const imports = [LockModule.forRoot(), LockDashboardModule.forRoot({ guard: ScopedGuard, imports: [WordsModule] })];
     const { url } = await startApp({ imports }, { platform });
     expect((await fetch(`${url}/locks`)).status).toBe(403);
-    expect((await fetch(`${url}/locks`, { headers: { 'x-secret': 'sesame' } })).status).toBe(200);
+    expect((await fetch(`${url}/locks`, { headers: { 'x-secret': 'open-sesame-20-chars' } })).status).toBe(200);
 
     const module = await Test.createTestingModule({ imports })
       .overrideGuard(ScopedGuard)
@@ -158,9 +158,10 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
     expect((await fetch(`${url}/locks`)).status).toBe(403);
   });
 
-  it('asks for the password of basicAuth, and checks one a second after a wrong one', async () => {
+  it('asks for the password of basicAuth', async () => {
     const log = new LogCollector();
-    const dashboard = LockDashboardModule.forRoot({ guard: basicAuth({ user: 'ops', password: 'pässword:1' }) });
+    const password = 'pässword:with-a-colon';
+    const dashboard = LockDashboardModule.forRoot({ guard: basicAuth({ user: 'ops', password }) });
     const { url } = await startApp(
       { imports: [LockModule.forRoot(), dashboard] },
       { platform, prepare: (application) => application.useLogger(log) },
@@ -175,17 +176,12 @@ describe.each(Object.keys(PLATFORMS) as (keyof typeof PLATFORMS)[])('the page on
       401,
       'Basic realm="Locks", charset="UTF-8"',
     ]);
-    expect((await open('ops:pässword:1')).status).toBe(200);
-    for (const wrong of ['ops:', 'ops:pässword', 'root:pässword:1']) {
+    expect((await open(`ops:${password}`)).status).toBe(200);
+    for (const wrong of ['ops:', 'ops:pässword', `root:${password}`])
       expect([wrong, (await open(wrong)).status]).toEqual([wrong, 401]);
-      await advanceSeconds(0.9);
-      // Not even the right one, because an attacker could send thousands at once.
-      expect((await open('ops:pässword:1')).status).toBe(429);
-      await advanceSeconds(0.1);
-    }
-    expect((await open('ops:pässword:1')).status).toBe(200);
-    const warning = expect.stringContaining('Wrong user name or password for the lock dashboard from ');
-    expect(log.warnings).toEqual([warning, warning, warning]);
+    // A browser sends no credentials at first, which is not a failed login.
+    await advanceSeconds(1);
+    expect(log.warnings).toEqual([expect.stringContaining('Wrong user name'), expect.stringContaining('and 1 more')]);
   });
 
   it('rejects a host name that it does not know, and says what to set', async () => {
@@ -324,9 +320,11 @@ describe('LockDashboardModule', () => {
     });
     const statusWith = async (path: string, headers: Record<string, string>): Promise<number> =>
       (await fetch(`${url}/${path}`, { headers })).status;
-    const authorization = `Basic ${Buffer.from('ops:sesame').toString('base64')}`;
+    const authorization = `Basic ${Buffer.from('ops:open-sesame-20-chars').toString('base64')}`;
     expect([await statusWith('ops', {}), await statusWith('ops', { authorization })]).toEqual([401, 200]);
-    expect([await statusWith('locks', {}), await statusWith('locks', { 'x-secret': 'sesame' })]).toEqual([403, 200]);
+    expect([await statusWith('locks', {}), await statusWith('locks', { 'x-secret': 'open-sesame-20-chars' })]).toEqual([
+      403, 200,
+    ]);
   });
 
   it.each([
@@ -339,7 +337,7 @@ describe('LockDashboardModule', () => {
     [{ path: 'ops' }, 'set path next to useFactory'],
     [undefined, 'must return an options object, not undefined'],
     // Such as `config.getOrThrow('LOCKS_PASSWORD')`, which must not be in a log.
-    ['sesame', 'must return an options object, not string'],
+    ['open-sesame-20-chars', 'must return an options object, not string'],
   ])('rejects the options %j of a factory', async (options, message) => {
     const useFactory = (): object => options as object;
     const started = startApp({ imports: [LockModule.forRoot(), LockDashboardModule.forRootAsync({ useFactory })] });
@@ -350,9 +348,13 @@ describe('LockDashboardModule', () => {
   it.each([
     [{ user: 'ops', password: process.env['NO_SUCH_VARIABLE'] }, 'password must be .* Is its variable set'],
     [{ user: 'ops', password: '' }, 'password must be .* Is its variable set'],
-    [{ user: 'a:b', password: 'c' }, 'must not contain a colon'],
-  ])('rejects the login %j of basicAuth', (login, message) => {
-    expect(() => basicAuth(login as BasicAuthOptions)).toThrow(new RegExp(message));
+    [{ user: 'ops', password: 'sesame'.padEnd(19, '!') }, 'at least 20 characters.*openssl rand'],
+    [{ user: 'ops', password: ['sesame'] }, 'password must be a string'],
+    [{ user: 'ops:sesame', password: 'c'.repeat(20) }, 'must not contain a colon'],
+  ])('rejects the login %j of basicAuth, and does not print the password', (login, message) => {
+    const create = (): unknown => basicAuth(login as BasicAuthOptions);
+    expect(create).toThrow(new RegExp(message));
+    expect(create).not.toThrow('sesame');
   });
 
   it('rejects a wrong path, and an application without LockModule', async () => {

@@ -7,8 +7,6 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { currentTick, LockModule, LockService, OnOneInstance, WithoutOverlapping } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
-import { INTERNALS } from '../../../lib/core/internals.js';
-import { DeviceCookies } from '../../../lib/dashboard/guards/device-cookies.js';
 import { readReports } from '../../../lib/diagnostics/process-report.js';
 import { advanceSeconds, freezeTime, startApp } from '../../support/apps.js';
 import { FaultyNetwork, trackPromise } from '../../support/test-cluster.js';
@@ -215,18 +213,4 @@ it('stores the locks of @nestjs/locks as reservations, and hashes a key that it 
   for (const key of ['order:1', '\0sha256:jkoKYShqLebrzTJ-8mGsEQNPaGXANnJERKXbX_QkKcM']) {
     expect(await backend.inspect(key)).toMatchObject([{ reservation: { reservedBy: 'alice' } }]);
   }
-});
-
-it('writes the login key of the dashboard', async () => {
-  await new DeviceCookies(Buffer.from('digest')).refreshKey((await startReplica())[INTERNALS].runtime);
-  expect((await backend.records.read('dashboard/login-key'))?.value).toMatch(/^[\da-f]{64}$/);
-});
-
-it('signs and accepts the cookie of the dashboard with the stored login key', async () => {
-  await backend.records.write('dashboard/login-key', { value: 'ab'.repeat(32), ttlMs: 60_000 }, undefined);
-  const cookies = new DeviceCookies(Buffer.from('digest'));
-  await cookies.refreshKey((await startReplica())[INTERNALS].runtime);
-  const cookie = 'nestjs-locked-device=1894104001000.3d86534819be0e4c52534ddc5c6b154047727c1f9f9966bcd7d9ecae51a38aa5';
-  expect(cookies.create(false).split(';')[0]).toBe(cookie);
-  expect(cookies.findDevice(cookie)).toBeDefined();
 });
