@@ -30,12 +30,13 @@ export async function surveyBackend(
 
 /** Redacts the errors that the findings and the gaps quote, and leaves the rest of each sentence as it is. */
 function redactQuotedErrors(scanner: LockScanner, redact: CommandContext['redact']): void {
-  const { backendError, jobs } = scanner.snapshot;
-  const errors = [backendError, ...jobs.map(({ lastError }) => lastError?.text)].filter((error) => error !== undefined);
-  scanner.findings = scanner.findings.map((finding) => ({
-    ...finding,
-    sentence: errors.reduce((sentence, error) => sentence.replace(escapeText(error), redact), finding.sentence),
-  }));
+  const { backendError } = scanner.snapshot;
+  if (backendError !== undefined) {
+    scanner.findings = scanner.findings.map((finding) => ({
+      ...finding,
+      sentence: finding.sentence.replace(escapeText(backendError), redact),
+    }));
+  }
   scanner.gaps = scanner.gaps.map((gap) =>
     // The gap of a failed listing quotes the error after a colon.
     gap.kind === 'unread-keys' || gap.kind === 'unread-jobs'

@@ -87,9 +87,7 @@ export class TickRunner {
           try {
             await run.call(lock);
           } catch (error) {
-            // With `owner: false`, the application wants no details about its processes in the backend.
-            const includeMessage = this.locks[INTERNALS].owner !== undefined;
-            return finish('failed', error, describeError(error, { includeMessage }));
+            return finish('failed', error, describeError(error));
           }
           finish(run.wasSkipped() ? 'skipped' : 'completed');
         },

@@ -23,10 +23,7 @@ export const jobsCommand: Command = {
   async run(context) {
     const { scanner, error } = await surveyBackend(context);
     if (error !== undefined) throw error;
-    const jobs = buildJobRows(scanner).map((job) => ({
-      ...job,
-      error: job.error && { ...job.error, text: context.redact(job.error.text) },
-    }));
+    const jobs = buildJobRows(scanner);
     const { gaps } = scanner;
     return {
       exitCode: getListingExitCode(gaps),

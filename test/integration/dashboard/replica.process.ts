@@ -135,7 +135,7 @@ async function failLast(jobs: readonly string[], message: string): Promise<void>
   const cron = new Date();
   for (const job of jobs) {
     await app.get(JobScheduler).set(job, { cron }, () => {
-      if (job === jobs.at(-1)) throw new Error(message);
+      if (job === jobs.at(-1)) throw new TypeError(message);
     });
   }
 }

@@ -174,7 +174,7 @@ describe('status with a short timeout', () => {
       nextTick: now + 3_600_000,
       running: [],
       recent: [{ id: 'a', tick: now, attempt: 1, startedAt: now, outcome: 'failed' }],
-      lastError: { id: 'a', text: 'Error: refused hunter@2' },
+      lastError: { id: 'a', text: 'Error [ECONNREFUSED]' },
     };
     await backend.records.write('job/Reports.send', { value: JSON.stringify(record), ttlMs: 600_000 }, undefined);
     jest.spyOn(backend, 'list').mockImplementation(async function* () {
@@ -183,7 +183,7 @@ describe('status with a short timeout', () => {
     expect(await runJson(['status', '--timeout', '5'])).toMatchObject({
       code: 1,
       json: {
-        findings: [{ job: 'Reports.send', sentence: expect.stringContaining('refused ***') }],
+        findings: [{ job: 'Reports.send', sentence: expect.stringContaining('Error [ECONNREFUSED]') }],
         gaps: [{ kind: 'unread-keys' }],
       },
     });

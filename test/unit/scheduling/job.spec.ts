@@ -7,14 +7,11 @@ import { createIntervalSchedule } from '../../../lib/scheduling/simple-schedules
 import { advanceSeconds, freezeTime } from '../../support/apps.js';
 
 describe('the record of a job', () => {
-  it.each([
-    { owner: {}, text: 'Error: no connection to redis://***@cache' },
-    { owner: false as const, text: 'Error' },
-  ])('has the next tick, and the error without secrets, with owner: $owner', async ({ owner, text }) => {
+  it('has the next tick, and the error without its message', async () => {
     freezeTime();
     jest.setSystemTime(1_000_500);
     const backend = new MemoryBackend();
-    const locks = new LockManager({ backend, owner });
+    const locks = new LockManager({ backend });
     const schedule = createIntervalSchedule(10_000);
     const job = new Job(locks, {
       name: 'report',
@@ -32,7 +29,7 @@ describe('the record of a job', () => {
     expect((await read()).nextTick).toBe(1_010_000);
     await advanceSeconds(10);
     const record = await read();
-    expect(record).toMatchObject({ nextTick: 1_020_000, lastError: { id: record.recent[0]!.id, text } });
+    expect(record).toMatchObject({ nextTick: 1_020_000, lastError: { id: record.recent[0]!.id, text: 'Error' } });
     await job.stop('removed');
     expect((await read()).nextTick).toBeUndefined();
     await locks.close();
