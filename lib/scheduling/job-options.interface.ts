@@ -21,7 +21,8 @@ export interface OnOneInstanceOptions<Instance = unknown> extends JobOptions<Ins
   /**
    * For how long the application or the backend may be down before a tick is missed, in milliseconds, up to 7 days. Of
    * the ticks that came due during an outage, only the latest runs. A tick that waits only for its own busy replica may
-   * start until the next one is due, whatever this option says. It needs a cron expression or a date. Default: 30,000.
+   * start until the next one is due, whatever this option says. It needs a cron expression or a date. The minimum is
+   * one second, and a smaller value counts as 1,000. Default: 30,000.
    */
   readonly catchUpMs?: number | undefined;
   /**

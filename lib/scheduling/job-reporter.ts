@@ -5,6 +5,7 @@ import type { LockManager } from '../core/lock-manager.js';
 import { parseOwner } from '../core/lock-owner.js';
 import type { Runtime } from '../core/runtime.js';
 import { isLockError } from '../errors/lock.error.js';
+import { describeError } from '../job-records/describe-error.js';
 import { GRACE_PERIOD_MS, type JobRecord, type OutcomeEntry, type RunEntry } from '../job-records/job-record.js';
 import {
   describeFutureCursor,
@@ -85,7 +86,7 @@ export class JobReporter {
     });
     const { logger } = this.definition;
     if (outcome !== 'failed') logger.error(`${message} ${remedy}`);
-    else if (isNativeError(error)) logger.error(`${message} ${error.name}: ${error.message}`, error.stack);
+    else if (isNativeError(error)) logger.error(`${message} ${formatWithCauses(error)}`, error.stack);
     else logger.error(`${message} ${inspect(error)}`);
   }
 
@@ -174,4 +175,14 @@ export class JobReporter {
 /** Returns whether an error is one that a retry cannot fix, such as a refused login. */
 export function isConfigError(error: unknown): boolean {
   return isLockError(error) && error.code === 'LOCK_CONFIG';
+}
+
+/** Formats an error and its causes. Their other properties are left out, because they may contain credentials. */
+function formatWithCauses(error: Error): string {
+  // The loop also visits what it adds, and the set ends a cycle.
+  const chain = new Set<unknown>([error]);
+  for (const link of chain) if (isNativeError(link) && link.cause !== undefined) chain.add(link.cause);
+  return [...chain]
+    .map((link) => (isNativeError(link) ? `${describeError(link)}: ${link.message}` : inspect(link, { depth: 0 })))
+    .join('; caused by ');
 }

@@ -170,8 +170,7 @@ export class ScheduleAdapter {
 
   /**
    * Returns the schedule that the job has at startup, and the tick that is due already because its date has passed.
-   * Returns undefined if the scheduler has not registered the job, as with `ScheduleModule.forRoot({ cronJobs: false
-   * })`.
+   * Returns undefined if the scheduler has not registered the job, as with its option `cronJobs: false`.
    */
   getInitialSchedule(): ScheduledCall | undefined {
     if (this.registrations.length === 0) return undefined;
@@ -214,10 +213,12 @@ export class ScheduleAdapter {
     this.watchCronJob(job);
     try {
       if (this.startsCronJob) job.start();
-    } catch {
-      // `cron` refuses to start a job whose date has passed.
+    } catch (error) {
       job.stop();
-      this.pastDate = Number(job.cronTime.source);
+      // `cron` refuses to start a job whose date has passed.
+      const date = Number(job.cronTime.source);
+      if (date <= Date.now()) this.pastDate = date;
+      else throw error;
     }
   }
 

@@ -183,6 +183,28 @@ describe('@OnOneInstance', () => {
     );
   });
 
+  it('logs the causes of the error of a failed run, also if they form a cycle', async () => {
+    const inner = Object.assign(new Error('no route'), { code: 'ENETDOWN' });
+    const outer = new TypeError('fetch failed', { cause: inner });
+    inner.cause = outer;
+    const errors = [outer, new Error('refused', { cause: 503 })];
+    @Injectable()
+    class Jobs {
+      @Interval(100)
+      @OnOneInstance()
+      async fails(): Promise<void> {
+        throw errors.shift();
+      }
+    }
+    const log = new LogCollector();
+    await startReplicas(1, [Jobs], log);
+    await pass(250);
+    expect(log.errors).toEqual([
+      expect.stringMatching(/ TypeError: fetch failed; caused by Error \[ENETDOWN\]: no route$/),
+      expect.stringMatching(/ Error: refused; caused by 503$/),
+    ]);
+  });
+
   it('runs the decorators above and below it only where the tick runs, and leaves them the options of @Cron', async () => {
     const monitor =
       (label: string): AnyDecorator =>
@@ -343,6 +365,20 @@ describe('@OnOneInstance', () => {
       await startReplicas(2, [Christmas]);
       await pass(10_000);
       expect(runs).toEqual(['Christmas.greet@2026-12-24T06:00:00Z']);
+    });
+
+    it('fails the start if the job for a future date cannot be started', async () => {
+      @Injectable()
+      class Christmas {
+        @Cron(new Date('2026-12-25T06:00:00Z'))
+        @OnOneInstance({ catchUpMs: DAY_MS })
+        async greet(): Promise<void> {}
+      }
+      const getTimeout = jest.spyOn(CronTime.prototype, 'getTimeout').mockImplementation(() => {
+        throw new Error('invalid offset');
+      });
+      const start = startReplicas(1, [Christmas]).finally(() => getTimeout.mockRestore());
+      await expect(start).rejects.toThrow('invalid offset');
     });
 
     it('runs the tick once, although replicas start at this moment', async () => {
