@@ -16,6 +16,7 @@ import {
   MetadataScanner,
   ModulesContainer,
 } from '@nestjs/core';
+import { assertOptionsObject, validateOptions } from './core/utils/validate-options.js';
 import { orderLifecycleHooks } from './discovery/adapters/nest-core.adapter.js';
 import { detectDuplicatePackage } from './discovery/detect-duplicate-package.js';
 import { HandlerWrapper } from './discovery/handler-wrapper.js';
@@ -23,6 +24,8 @@ import { LockExplorer } from './discovery/lock.explorer.js';
 import { LockConfigError } from './errors/lock-config.error.js';
 import { LockErrorFilter } from './filters/lock-error.filter.js';
 import { ASYNC_OPTIONS_TYPE, ConfigurableModuleClass, OPTIONS_TYPE } from './lock.module-definition.js';
+import { EXTRA_RULES } from './lock.providers.js';
+import { validateAsyncOptions } from './module-options.util.js';
 import { provideOnce } from './provide-once.util.js';
 import { LockCloseService } from './shutdown/lock-close.service.js';
 import { LockDrainService } from './shutdown/lock-drain.service.js';
@@ -101,9 +104,12 @@ export class LockModule extends ConfigurableModuleClass {
    * LockModule.forRoot({ backend: new RedisBackend({ url: 'redis://localhost:6379' }), waitMs: 5_000 })
    * ```
    *
-   * @throws LockConfigError if an option is invalid. `name` is checked immediately, all other options at startup.
+   * @throws LockConfigError if an option is invalid. `name` and `isGlobal` are checked immediately, all other options
+   * at startup.
    */
   static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
+    assertOptionsObject(options, 'LockModule');
+    validateOptions({ name: options.name, isGlobal: options.isGlobal }, EXTRA_RULES, 'LockModule');
     return super.forRoot(options);
   }
 
@@ -119,9 +125,11 @@ export class LockModule extends ConfigurableModuleClass {
    * })
    * ```
    *
-   * @throws LockConfigError if an option is invalid. `name` is checked immediately, all other options at startup.
+   * @throws LockConfigError if an option is invalid. `name` and `isGlobal` are checked immediately, all other options
+   * at startup.
    */
   static override forRootAsync(options: typeof ASYNC_OPTIONS_TYPE): DynamicModule {
+    validateAsyncOptions(options, EXTRA_RULES, 'LockModule');
     return super.forRootAsync(options);
   }
 }

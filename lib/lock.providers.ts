@@ -3,14 +3,33 @@ import { ModulesContainer } from '@nestjs/core';
 import { MemoryBackend } from './backends/memory/memory.backend.js';
 import type { LockBackend } from './core/lock-backend.interface.js';
 import type { LockManagerOptions } from './core/lock-options.interface.js';
+import { MANAGER_OPTION_RULES } from './core/options.js';
+import {
+  BOOLEAN_RULE,
+  FUNCTION_RULE,
+  MODULE_NAME_RULE,
+  type OptionRules,
+  validateOptions,
+} from './core/utils/validate-options.js';
 import { getApplicationName } from './discovery/application-name.util.js';
 import { LockConfigError } from './errors/lock-config.error.js';
 import { getLockServiceToken } from './invocation/get-lock-service-token.util.js';
-import type { LockModuleOptions } from './lock-module-options.interface.js';
+import type { LockModuleExtras, LockModuleOptions } from './lock-module-options.interface.js';
 import { LOCK_MODULE_NAME, LOCK_MODULE_OPTIONS } from './lock.constants.js';
 import { LockService } from './lock.service.js';
+import { assertFactoryOptions } from './module-options.util.js';
 import { provideOnce } from './provide-once.util.js';
 import { JobScheduler } from './scheduling/job-scheduler.js';
+
+/** The rules of the options that Nest needs before it calls an options factory. */
+export const EXTRA_RULES: OptionRules<LockModuleExtras> = { name: MODULE_NAME_RULE, isGlobal: BOOLEAN_RULE };
+
+const { name: _name, ...MANAGER_RULES } = MANAGER_OPTION_RULES;
+const OPTION_RULES: OptionRules<LockModuleOptions> = {
+  ...MANAGER_RULES,
+  drainOnShutdown: BOOLEAN_RULE,
+  errorResponseFactory: FUNCTION_RULE,
+};
 
 /** Creates the providers of the LockModule with this name: the name itself, the LockService and JobScheduler. */
 export function createLockProviders(name: string): Provider[] {
@@ -28,35 +47,23 @@ export function createLockProviders(name: string): Provider[] {
 /**
  * Converts the options of a LockModule to the options of its lock manager.
  *
- * @throws LockConfigError if `backend` is missing and NODE_ENV is `production`.
+ * @throws LockConfigError if an option is invalid, or if `backend` is missing and NODE_ENV is `production`.
  */
 function createManagerOptions(options: LockModuleOptions, name: string): LockManagerOptions {
   // If an options factory lacks its `return` statement, fail instead of silently using the defaults.
-  assertFactoryOptions(options, 'LockModule');
+  assertFactoryOptions(options, EXTRA_RULES, 'LockModule');
   const { backend = createDefaultBackend(name), errorResponseFactory: _, drainOnShutdown: __, ...rest } = options;
+  validateOptions({ ...options, backend }, OPTION_RULES, 'LockModule');
   return { ...rest, backend, name, owner: addApplicationName(rest.owner) };
 }
 
 /**
  * Adds the default name of the application. It takes precedence over `npm_package_name`, so that a replica has the same
- * name whether npm or node starts it. An invalid option is returned unchanged, so that the lock manager rejects it.
+ * name whether npm or node starts it.
  */
 function addApplicationName(owner: LockManagerOptions['owner'] = {}): LockManagerOptions['owner'] {
-  if (typeof owner !== 'object' || owner === null || Array.isArray(owner) || owner.application !== undefined)
-    return owner;
+  if (owner === false || owner.application !== undefined) return owner;
   return { ...owner, application: getApplicationName() };
-}
-
-/**
- * Checks the value that the options factory of a `forRootAsync` method returned.
- *
- * @throws LockConfigError if the value is not an object.
- */
-export function assertFactoryOptions(options: unknown, moduleName: string): void {
-  if (typeof options === 'object' && options !== null) return;
-  throw new LockConfigError(
-    `The factory of ${moduleName}.forRootAsync must return an options object, not ${options === null ? 'null' : typeof options}. Is a return missing?`,
-  );
 }
 
 function createDefaultBackend(name: string): LockBackend {

@@ -42,8 +42,21 @@ import { runAsLeader } from './run-as-leader.js';
 import { Runtime } from './runtime.js';
 import { acquireChannel, holdChannel, type LockTrace, traceCall } from './tracing.js';
 import { TransientMap } from './utils/transient-map.js';
+import {
+  assertOptionsObject,
+  isNonEmptyString,
+  type OptionRules,
+  requireOption,
+  STRING_RULE,
+  validateOptions,
+} from './utils/validate-options.js';
 
 const NO_OPTIONS: RunOptions = Object.freeze({});
+
+const LIST_OPTION_RULES: OptionRules<NonNullable<Parameters<LockManager['list']>[0]>> = { prefix: STRING_RULE };
+const FORCE_RELEASE_RULES: OptionRules<Parameters<LockManager['forceRelease']>[1]> = {
+  claim: requireOption(['the name of a claim, as inspect(key) returns it', isNonEmptyString]),
+};
 
 /**
  * The fields and methods of a lock manager that jobs, diagnostics and integrations use.
@@ -285,8 +298,8 @@ export class LockManager {
    * @throws LockBackendError if the backend did not respond.
    */
   async *list(options: { readonly prefix?: string } = {}): AsyncGenerator<string, void> {
+    validateOptions(options, LIST_OPTION_RULES);
     const { prefix = '' } = options;
-    if (typeof prefix !== 'string') throw new LockConfigError('prefix must be a string');
     try {
       for await (const key of this.backend.list({ prefix })) if (!key.startsWith(INTERNAL_KEY_PREFIX)) yield key;
     } catch (error) {
@@ -306,11 +319,12 @@ export class LockManager {
    * @throws LockConfigError if several claims in the queue have this name.
    * @throws LockBackendError if the backend did not respond. The claim may still have been removed.
    */
-  async forceRelease(key: string, { claim }: { readonly claim: string }): Promise<boolean> {
+  async forceRelease(key: string, options: { readonly claim: string }): Promise<boolean> {
     normalizeKeys(key);
-    if (typeof claim !== 'string' || claim === '') {
-      throw new LockConfigError('claim must be the name of a claim, as inspect(key) returns it', key);
-    }
+    assertOptionsObject(options);
+    // Other properties are allowed, because the caller may pass a holder or a waiter from `inspect`.
+    const { claim } = options;
+    validateOptions({ claim }, FORCE_RELEASE_RULES);
     const entries = await this.callBackend(key, () => this.backend.inspect(key));
     const matches = entries.filter(({ id }) => getClaimName(id) === claim);
     const [entry] = matches;

@@ -1,5 +1,3 @@
-import { LockConfigError } from '../errors/lock-config.error.js';
-import { formatValue } from '../errors/messages.js';
 import { MAX_HAND_OFFS } from './fencing-token.js';
 import type {
   AcquireOptions,
@@ -12,11 +10,18 @@ import type {
 import { type OwnerEncoder, createOwnerEncoder } from './lock-owner.js';
 import {
   createInvalidOptionError,
-  validateOptions,
+  createMillisecondsRule,
   hasMethod,
   isIntegerInRange,
+  isNestedOptions,
   isNumberInRange,
+  isObject,
+  NON_EMPTY_STRING_RULE,
   type OptionRule,
+  type OptionRules,
+  requireOption,
+  STRING_RULE,
+  validateOptions,
 } from './utils/validate-options.js';
 
 /** Makes all properties required, and removes undefined from their types. */
@@ -50,10 +55,7 @@ const MAX_LEASE_MS = 2 ** 31 - 1;
 const MAX_HOLDER_LIMIT = 2 ** 31 - 1;
 
 const DURATION_RULE: OptionRule = ['a number of milliseconds, 0 or more', (value) => isNumberInRange(value, 0)];
-const LEASE_RULE: OptionRule = [
-  `from ${MIN_LEASE_MS} to ${MAX_LEASE_MS} milliseconds`,
-  (value) => isNumberInRange(value, MIN_LEASE_MS, MAX_LEASE_MS),
-];
+const LEASE_RULE = createMillisecondsRule(MIN_LEASE_MS, MAX_LEASE_MS);
 
 /** The isolation levels, from the weakest to the strictest. */
 export const ISOLATION_LEVELS: readonly IsolationLevel[] = ['READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE'];
@@ -66,31 +68,40 @@ const TRANSACTION_OPTION_RULES: Record<keyof TransactionOptions, OptionRule> = {
   timeoutMs: [`a whole number from 1 to ${MAX_LEASE_MS}`, (value) => isIntegerInRange(value, 1, MAX_LEASE_MS)],
 };
 const ACQUIRE_OPTION_RULES: Record<keyof AcquireOptions, OptionRule> = {
-  mode: [`'exclusive', 'shared' or { limit: n } with a whole number n`, (value) => toMaxHolders(value) > 0],
+  mode: [`'exclusive', 'shared' or { limit: n } with a whole number n`, isMode],
   waitMs: DURATION_RULE,
   backendTimeoutMs: DURATION_RULE,
   leaseMs: LEASE_RULE,
   maxHoldMs: ['more than 0 milliseconds', (value) => isNumberInRange(value, 0) && value > 0],
   signal: ['an AbortSignal', isAbortSignal],
-  operation: ['a string', (value) => typeof value === 'string'],
+  operation: STRING_RULE,
 };
 export const RUN_OPTION_RULES: Record<keyof RunOptions, OptionRule> = {
   ...ACQUIRE_OPTION_RULES,
-  minHoldMs: [`from 0 to ${MAX_LEASE_MS} milliseconds`, (value) => isNumberInRange(value, 0, MAX_LEASE_MS)],
+  minHoldMs: createMillisecondsRule(0, MAX_LEASE_MS),
   onLost: [`'throw' or 'ignore'`, (value) => value === 'throw' || value === 'ignore'],
   reentrant: [`true, false or 'wait'`, (value) => typeof value === 'boolean' || value === 'wait'],
-  transaction: ['true, false or an object with options', isTransactionOption],
+  transaction: [
+    'true, false or an object with options',
+    (value) => typeof value === 'boolean' || isNestedOptions(value, TRANSACTION_OPTION_RULES),
+  ],
 };
-const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> = {
-  backend: ['a LockBackend, such as new MemoryBackend()', (value) => hasMethod(value, 'claim')],
+const OWNER_OPTION_RULES: OptionRules<Exclude<LockManagerOptions['owner'], false | undefined>> = {
+  application: STRING_RULE,
+};
+export const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> = {
+  backend: requireOption(['a LockBackend, such as new MemoryBackend()', (value) => hasMethod(value, 'claim')]),
   leaseMs: LEASE_RULE,
   waitMs: DURATION_RULE,
   maxLocalHandOffs: [`a whole number from 0 to ${MAX_HAND_OFFS}`, (value) => isIntegerInRange(value, 0, MAX_HAND_OFFS)],
   maxWaiters: ['a whole number from 1, or Infinity', (value) => value === Infinity || isIntegerInRange(value, 1)],
   drainMs: DURATION_RULE,
-  owner: ['false, or an object with the name of the application', isOwnerOption],
+  owner: [
+    'false, or an object with the name of the application',
+    (value) => value === false || isNestedOptions(value, OWNER_OPTION_RULES, 'owner'),
+  ],
   transactions: ['an adapter such as fromTypeOrm(dataSource)', (value) => hasMethod(value, 'run')],
-  name: ['a string that is not empty', (value) => typeof value === 'string' && value !== ''],
+  name: NON_EMPTY_STRING_RULE,
 };
 
 /**
@@ -99,8 +110,7 @@ const MANAGER_OPTION_RULES: Record<keyof LockManagerOptions, OptionRule> = {
  * @throws LockConfigError if an option is unknown or invalid.
  */
 export function resolveManagerOptions(options: LockManagerOptions): ResolvedManagerOptions {
-  // `backend` is required. Validation skips undefined options, so replace a missing backend with null.
-  validateOptions({ ...options, backend: options?.backend ?? null }, MANAGER_OPTION_RULES);
+  validateOptions(options, MANAGER_OPTION_RULES);
   const { leaseMs = 10_000, waitMs = 20_000, drainMs = 10_000, maxLocalHandOffs = 16, maxWaiters = 10_000 } = options;
   const { owner = {}, transactions, name = 'default' } = options;
   const encodeOwner = owner === false ? () => undefined : createOwnerEncoder(owner.application);
@@ -118,8 +128,6 @@ export function resolveLockRequest(
   defaults: Pick<ResolvedManagerOptions, 'leaseMs' | 'waitMs' | 'encodeOwner'>,
   hasBody: boolean,
 ): LockRequest {
-  if (typeof options !== 'object' || options === null)
-    throw new LockConfigError(`options must be an object, not ${formatValue(options)}`);
   validateOptions(options, hasBody ? RUN_OPTION_RULES : ACQUIRE_OPTION_RULES);
   const { leaseMs = defaults.leaseMs, waitMs = defaults.waitMs, backendTimeoutMs = 1_000 } = options;
   const { minHoldMs = 0, maxHoldMs = Infinity, mode = 'exclusive', signal, operation } = options;
@@ -147,16 +155,9 @@ function isAbortSignal(value: unknown): boolean {
   return typeof (value as AbortSignal | null)?.aborted === 'boolean' && hasMethod(value, 'addEventListener');
 }
 
-/** @throws LockConfigError if the value is an object with an unknown or invalid option. */
-function isTransactionOption(value: unknown): boolean {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return typeof value === 'boolean';
-  validateOptions(value, TRANSACTION_OPTION_RULES);
-  return true;
-}
-
-function isOwnerOption(value: unknown): boolean {
-  const { application = '' } = Object(value) as { readonly application?: unknown };
-  return value === false || (typeof value === 'object' && value !== null && typeof application === 'string');
+function isMode(value: unknown): boolean {
+  // An object has no other property than `limit`.
+  return toMaxHolders(value) > 0 && (!isObject(value) || Object.keys(value).length <= 1);
 }
 
 /** Returns how many callers may hold a lock in this mode, or 0 if the mode is invalid. */

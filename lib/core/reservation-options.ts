@@ -14,6 +14,7 @@ import {
   createInvalidOptionError,
   isNumberInRange,
   type OptionRule,
+  requireOption,
   validateOptions,
 } from './utils/validate-options.js';
 
@@ -27,10 +28,10 @@ export interface ResolvedTarget {
   readonly sequence?: bigint;
 }
 
-const TTL_RULE: OptionRule = [
+const TTL_RULE = requireOption([
   `more than 0 and at most ${MAX_TTL_MS} milliseconds (400 days)`,
   (value) => isNumberInRange(value, 0, MAX_TTL_MS) && value > 0,
-];
+]);
 const OWNER_RULE: OptionRule = [`a well-formed string of 1 to ${MAX_OWNER_BYTES} bytes`, isOwner];
 
 const { backendTimeoutMs, operation, leaseMs, maxHoldMs, signal, onLost, transaction } = RUN_OPTION_RULES;
@@ -48,12 +49,7 @@ const OPTION_RULES = {
 
 /** @throws LockConfigError if an option of the call is unknown, invalid or missing. */
 export function validateReservationOptions(call: keyof typeof OPTION_RULES, options: unknown): void {
-  if (typeof options !== 'object' || options === null) throw createInvalidOptionError('options', options, 'an object');
-  const rules = OPTION_RULES[call];
-  validateOptions(options, rules);
-  if ('ttlMs' in rules && Reflect.get(options, 'ttlMs') === undefined) {
-    throw createInvalidOptionError('ttlMs', undefined, TTL_RULE[0]);
-  }
+  validateOptions<string>(options, OPTION_RULES[call]);
 }
 
 /** @throws LockConfigError if the handle is damaged, or if the key or the owner is invalid. */

@@ -4,13 +4,18 @@ import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { INTERNALS } from './internals.js';
 import type { Lock } from './lock.interface.js';
 import type { LeaderOptions, RunOptions } from './lock-options.interface.js';
+import { RUN_OPTION_RULES } from './options.js';
 import type { Runtime } from './runtime.js';
 import { onAbort } from './utils/abort.js';
 import { getRetryDelayMs } from './utils/backoff.js';
 import { sleep } from './utils/sleep.js';
-import { assertKnownOptions } from './utils/validate-options.js';
+import { type OptionRules, validateOptions } from './utils/validate-options.js';
 
-const LEADER_OPTIONS: Record<keyof LeaderOptions, true> = { leaseMs: true, signal: true, operation: true };
+const LEADER_OPTION_RULES: OptionRules<LeaderOptions> = {
+  leaseMs: RUN_OPTION_RULES.leaseMs,
+  signal: RUN_OPTION_RULES.signal,
+  operation: RUN_OPTION_RULES.operation,
+};
 
 type Body<T> = (lock: Lock) => T | PromiseLike<T>;
 
@@ -32,7 +37,7 @@ export async function runAsLeader(
   body: Body<unknown>,
   options: LeaderOptions,
 ): Promise<void> {
-  assertKnownOptions(options, LEADER_OPTIONS);
+  validateOptions(options, LEADER_OPTION_RULES);
   const stop = new AbortController();
   const abort = (reason: unknown): void => stop.abort(reason);
   const listenerRemovers = [runtime.closingSignal, options.signal].map((signal) => signal && onAbort(signal, abort));

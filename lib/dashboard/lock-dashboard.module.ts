@@ -7,8 +7,9 @@ import {
   VERSION_NEUTRAL,
 } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
-import { LockConfigError } from '../errors/lock-config.error.js';
-import type { LockDashboardExtras, LockDashboardOptions } from './lock-dashboard.options.js';
+import { assertOptionsObject, validateOptions } from '../core/utils/validate-options.js';
+import { validateAsyncOptions } from '../module-options.util.js';
+import { EXTRA_RULES, type LockDashboardExtras, type LockDashboardOptions } from './lock-dashboard.options.js';
 import { LockDashboardService } from './lock-dashboard.service.js';
 import { HANDLER_NAMES, LockDashboardController } from './lock-dashboard.controller.js';
 import { ACCESS_CONFIG, AccessGuard, createAccessConfig } from './guards/access.guard.js';
@@ -47,13 +48,6 @@ function createController(
   path = '/locks',
   decorators: LockDashboardExtras['decorators'] = [],
 ): typeof LockDashboardController {
-  // Reject a path that is not a string, because Nest would mount the dashboard at the root of the application.
-  if (typeof path !== 'string') {
-    throw new LockConfigError(`LockDashboardModule: path must be a string such as '/locks', not ${typeof path}`);
-  }
-  if (!Array.isArray(decorators) || !decorators.every((decorator) => typeof decorator === 'function')) {
-    throw new LockConfigError('LockDashboardModule: decorators must be an array of decorators, such as [Public()]');
-  }
   const AtPath = class extends LockDashboardController {};
   Controller({ path, version: VERSION_NEUTRAL })(AtPath);
   UseGuards(AccessGuard)(AtPath);
@@ -93,7 +87,9 @@ export class LockDashboardModule extends ConfigurableModuleClass {
    * `production` or there are `decorators`.
    */
   static override forRoot(options: typeof OPTIONS_TYPE = {}): DynamicModule {
-    const { guard } = options;
+    assertOptionsObject(options, 'LockDashboardModule');
+    const { guard, path, imports, decorators } = options;
+    validateOptions({ path, imports, decorators }, EXTRA_RULES, 'LockDashboardModule');
     if (typeof guard !== 'function') return super.forRoot(options);
     // Let Nest instantiate a guard class, so that the guard can be request-scoped and a test can override it. Nest runs
     // that guard separately, so the `guard` option is replaced with one that allows every request.
@@ -118,6 +114,7 @@ export class LockDashboardModule extends ConfigurableModuleClass {
    * @throws LockConfigError in the same cases as `forRoot`.
    */
   static override forRootAsync(options: typeof ASYNC_OPTIONS_TYPE): DynamicModule {
+    validateAsyncOptions(options, EXTRA_RULES, 'LockDashboardModule');
     return super.forRootAsync(options);
   }
 }

@@ -1,7 +1,14 @@
 import type { CanActivate, ModuleMetadata, Type } from '@nestjs/common';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { assertKnownOptions } from '../core/utils/validate-options.js';
-import { assertFactoryOptions } from '../lock.providers.js';
+import {
+  ARRAY_RULE,
+  BOOLEAN_RULE,
+  hasMethod,
+  isName,
+  type OptionRules,
+  validateOptions,
+} from '../core/utils/validate-options.js';
+import { assertFactoryOptions } from '../module-options.util.js';
 
 /** Options of `LockDashboardModule.forRoot` and of the factory of `forRootAsync`. */
 export interface LockDashboardOptions {
@@ -46,34 +53,41 @@ export interface LockDashboardExtras {
   readonly decorators?: readonly (ClassDecorator & MethodDecorator)[] | undefined;
 }
 
+/** @internal */
+export const EXTRA_RULES: OptionRules<LockDashboardExtras> = {
+  // With a path that is not a string, Nest would mount the dashboard at the root of the application.
+  path: ["a string such as '/locks'", (value) => value === '' || isName(value)],
+  imports: ARRAY_RULE,
+  decorators: [
+    'an array of decorators, such as [Public()]',
+    (value) => Array.isArray(value) && value.every((decorator) => typeof decorator === 'function'),
+  ],
+};
+
+const OPTION_RULES: OptionRules<LockDashboardOptions> = {
+  guard: [
+    'a guard of Nest: a class with the method canActivate, or an instance of one',
+    (value) => typeof value === 'function' || hasMethod(value, 'canActivate'),
+  ],
+  hosts: [
+    "host names without protocol and port, such as ['shop.example.com']",
+    (value) => Array.isArray(value) && value.every((host) => typeof host === 'string' && /^[^\s/:]+$/.test(host)),
+  ],
+  insecure: BOOLEAN_RULE,
+};
+
 /**
  * @throws LockConfigError if an option is invalid, or if the dashboard would be unprotected in production.
  *
  * @internal
  */
 export function validateDashboardOptions(
-  options: LockDashboardOptions & Partial<LockDashboardExtras>,
+  options: LockDashboardOptions,
   decorators: LockDashboardExtras['decorators'] = [],
 ): void {
-  assertFactoryOptions(options, 'LockDashboardModule');
-  for (const name of ['path', 'decorators'] as const) {
-    if (options[name] === undefined) continue;
-    throw new LockConfigError(
-      `LockDashboardModule.forRootAsync: set ${name} next to useFactory, because Nest needs it before the factory runs`,
-    );
-  }
-  assertKnownOptions(options, { guard: true, hosts: true, insecure: true });
-  const { guard, hosts = [], insecure = false } = options;
-  if (guard !== undefined && typeof guard !== 'function' && typeof guard?.canActivate !== 'function') {
-    throw new LockConfigError(
-      'LockDashboardModule: guard must be a guard of Nest: a class with the method canActivate, or an instance of one',
-    );
-  }
-  if (!Array.isArray(hosts) || !hosts.every((host) => typeof host === 'string' && /^[^\s/:]+$/.test(host))) {
-    throw new LockConfigError(
-      "LockDashboardModule: hosts must be host names without protocol and port, such as ['shop.example.com']",
-    );
-  }
+  assertFactoryOptions(options, EXTRA_RULES, 'LockDashboardModule');
+  validateOptions(options, OPTION_RULES, 'LockDashboardModule');
+  const { guard, insecure = false } = options;
   if (guard !== undefined || insecure) return;
   // Decorators usually exempt the dashboard from the guard that has protected it so far.
   if (process.env.NODE_ENV === 'production' || decorators.length > 0) {

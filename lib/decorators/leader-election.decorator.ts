@@ -1,5 +1,6 @@
 import type { Type } from '@nestjs/common';
-import { assertKnownOptions } from '../core/utils/validate-options.js';
+import { RUN_OPTION_RULES } from '../core/options.js';
+import { MODULE_NAME_RULE, type OptionRules, validateOptions } from '../core/utils/validate-options.js';
 import { watchInstances } from '../discovery/watch-instances.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
 import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
@@ -10,7 +11,10 @@ import type { InstanceKey } from '../scheduling/job-options.interface.js';
 import type { LeaderElectionOptions, OnLeadershipAcquired } from '../scheduling/leader-election.interface.js';
 import { type Leader, runElection } from '../scheduling/run-election.js';
 
-const KNOWN_OPTIONS: Record<keyof LeaderElectionOptions, true> = { leaseMs: true, service: true };
+const OPTION_RULES: OptionRules<LeaderElectionOptions> = {
+  leaseMs: RUN_OPTION_RULES.leaseMs,
+  service: MODULE_NAME_RULE,
+};
 
 /**
  * Elects one replica of the application as the leader, for as long as that replica runs. Apply it to a provider that
@@ -42,7 +46,8 @@ export function LeaderElection<Instance>(
   return (target) => {
     const operation = target.name;
     const prototype = target.prototype as Partial<Leader>;
-    const { service = DEFAULT_MODULE_NAME, ...leaderOptions } = options;
+    const optionsError = captureConfigError(operation, () => validateOptions(options, OPTION_RULES));
+    const { service = DEFAULT_MODULE_NAME, ...leaderOptions } = optionsError === undefined ? options : {};
     const getLockService = injectLockService(prototype, service, operation);
     const getKey = createKeyResolver(key);
     addLockDeclaration(prototype, {
@@ -52,9 +57,7 @@ export function LeaderElection<Instance>(
       // The prototype has no such method if the hook is a property of the instance.
       method: prototype.onLeadershipAcquired ?? target,
       service,
-      configError:
-        captureConfigError(operation, () => assertKnownOptions(options, KNOWN_OPTIONS)) ??
-        resolveLockedOptions(operation, key, options).configError,
+      configError: optionsError ?? resolveLockedOptions(operation, key, options).configError,
       getKey,
       start: (leader) =>
         void runElection(getLockService(leader), getKey(leader), leader as Leader, { operation, ...leaderOptions }),

@@ -15,13 +15,12 @@ export function formatDuration(ms: number): string {
   return seconds < 7_200 ? `${Math.round(seconds / 60)} minutes` : `${Math.round(seconds / 3_600)} hours`;
 }
 
-/** Formats an invalid value for a message. */
+/** Formats an invalid value for a message, without the content of an object or the source of a function. */
 export function formatValue(value: unknown): string {
-  return typeof value === 'string'
-    ? quote(value)
-    : typeof value === 'object' && value !== null
-      ? 'an object'
-      : String(value);
+  if (typeof value === 'string') return quote(value);
+  if (typeof value === 'function') return 'a function';
+  if (Array.isArray(value)) return 'an array';
+  return typeof value === 'object' && value !== null ? 'an object' : String(value);
 }
 
 /** Appends a link to the section of the documentation that explains the cause of an error and how to fix it. */

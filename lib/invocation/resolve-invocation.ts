@@ -1,12 +1,12 @@
 import { normalizeKeys } from '../core/keys.js';
 import type { LockManager } from '../core/lock-manager.js';
 import type { RunOptions } from '../core/lock-options.interface.js';
-import { resolveLockRequest } from '../core/options.js';
+import { resolveLockRequest, RUN_OPTION_RULES } from '../core/options.js';
+import { MODULE_NAME_RULE, type OptionRules, validateOptions } from '../core/utils/validate-options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import type { ClientConnection } from './client-connection.js';
-import { getLockServiceToken } from './get-lock-service-token.util.js';
 import type { LockedOptions, LockSignal, OnBusy } from './locked-options.interface.js';
 import type { LockedCall } from './run-locked.js';
 
@@ -27,6 +27,17 @@ export interface ResolvedLockedOptions {
   readonly configError?: LockConfigError | undefined;
 }
 
+const [, isAbortSignal] = RUN_OPTION_RULES.signal;
+const OPTION_RULES: OptionRules<LockedOptions> = {
+  ...RUN_OPTION_RULES,
+  signal: ['an AbortSignal or a function', (value) => typeof value === 'function' || isAbortSignal(value)],
+  onBusy: [
+    `'throw', 'skip' or a function`,
+    (value) => value === 'throw' || value === 'skip' || typeof value === 'function',
+  ],
+  service: MODULE_NAME_RULE,
+};
+
 /** Defaults for validating options before the lock manager is known. Their values do not affect the result. */
 const PLACEHOLDER_DEFAULTS = { leaseMs: 1_000, waitMs: 0, encodeOwner: () => undefined };
 
@@ -43,12 +54,8 @@ export function resolveLockedOptions(
 ): ResolvedLockedOptions {
   let lockedOptions: ResolvedLockedOptions = { options: {}, onBusy: 'throw', service: DEFAULT_MODULE_NAME, keys: [] };
   const configError = captureConfigError(operation, () => {
-    if (typeof options !== 'object' || options === null) throw new LockConfigError('options must be an object');
+    validateOptions(options, OPTION_RULES);
     const { onBusy = 'throw', service = DEFAULT_MODULE_NAME, signal, ...rest } = options;
-    if (onBusy !== 'throw' && onBusy !== 'skip' && typeof onBusy !== 'function')
-      throw new LockConfigError(`onBusy must be 'throw', 'skip' or a function`);
-    // This throws if the name of the service is invalid.
-    getLockServiceToken(service);
     const isSignalFunction = typeof signal === 'function';
     const waitMs = rest.waitMs ?? (onBusy === 'throw' ? undefined : 0);
     const runOptions = {

@@ -1,44 +1,50 @@
 import { isDate } from 'node:util/types';
 import { normalizeKeys } from '../core/keys.js';
 import {
+  BOOLEAN_RULE,
+  COUNT_RULE,
   createInvalidOptionError,
   isIntegerInRange,
+  isName,
   isNumberInRange,
+  MODULE_NAME_RULE,
   type OptionRule,
+  type OptionRules,
+  requireOption,
 } from '../core/utils/validate-options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
 import { MAX_CATCH_UP_MS, MAX_JOB_NAME_BYTES } from '../job-records/job-record.js';
 import type { JobOptions, OnOneInstanceOptions, ScheduledJobOptions } from './job-options.interface.js';
 
-type Rules<Options> = Record<keyof Options, OptionRule>;
-
-const SERVICE: OptionRule = ['the name of a LockModule', (value) => typeof value === 'string' && value !== ''];
 const RECOVERY_RULES = {
   catchUpMs: [
     `from 0 to ${MAX_CATCH_UP_MS} milliseconds (7 days)`,
     (value) => isNumberInRange(value, 0, MAX_CATCH_UP_MS),
   ],
-  crashRetries: ['a whole number from 0', (value) => isIntegerInRange(value, 0)],
+  crashRetries: COUNT_RULE,
 } satisfies Record<string, OptionRule>;
 
-export const WITHOUT_OVERLAPPING_RULES: Rules<JobOptions> = {
+export const WITHOUT_OVERLAPPING_RULES: OptionRules<JobOptions> = {
   key: ['a string or a function', (value) => typeof value === 'string' || typeof value === 'function'],
-  service: SERVICE,
+  service: MODULE_NAME_RULE,
 };
 
-export const ON_ONE_INSTANCE_RULES: Rules<OnOneInstanceOptions> = { ...WITHOUT_OVERLAPPING_RULES, ...RECOVERY_RULES };
+export const ON_ONE_INSTANCE_RULES: OptionRules<OnOneInstanceOptions> = {
+  ...WITHOUT_OVERLAPPING_RULES,
+  ...RECOVERY_RULES,
+};
 
-export const SCHEDULED_JOB_RULES: Rules<ScheduledJobOptions> = {
-  cron: [
+export const SCHEDULED_JOB_RULES: OptionRules<ScheduledJobOptions> = {
+  cron: requireOption([
     'a cron expression or a valid Date',
     (value) => typeof value === 'string' || (isDate(value) && !Number.isNaN(value.getTime())),
-  ],
-  timeZone: ['the name of a time zone', (value) => typeof value === 'string' && value !== ''],
+  ]),
+  timeZone: ['the name of a time zone', isName],
   utcOffset: ['a whole number of minutes', (value) => isIntegerInRange(value, -1_440, 1_440)],
   ...RECOVERY_RULES,
-  withoutOverlapping: ['true or false', (value) => typeof value === 'boolean'],
-  service: SERVICE,
+  withoutOverlapping: BOOLEAN_RULE,
+  service: MODULE_NAME_RULE,
 };
 
 /**

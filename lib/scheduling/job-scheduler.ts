@@ -259,7 +259,6 @@ export class JobScheduler {
 function validateArguments(name: string, options: ScheduledJobOptions, handler: () => unknown): void {
   validateJobName(name);
   validateOptions(options, SCHEDULED_JOB_RULES);
-  if (options.cron === undefined) throw createInvalidOptionError('cron', options.cron, SCHEDULED_JOB_RULES.cron[0]);
   if (typeof handler !== 'function') throw createInvalidOptionError('the handler', handler, 'a function');
 }
 

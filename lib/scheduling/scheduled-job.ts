@@ -112,11 +112,11 @@ function describeDecorator(
   options: OnOneInstanceOptions<never>,
   rules: Record<string, OptionRule>,
 ): { readonly config: DecoratorConfig; readonly declaration: Omit<LockDeclaration, 'method'> } {
-  const { key, service = DEFAULT_MODULE_NAME } = options;
   const operation = getOperation(target, name);
+  const optionsError = captureConfigError(operation, () => validateOptions(options, rules));
+  const { key, service = DEFAULT_MODULE_NAME } = optionsError === undefined ? options : {};
   const configError =
-    captureConfigError(operation, () => validateOptions(options, rules)) ??
-    (typeof key === 'string' ? captureConfigError(operation, () => validateJobName(key)) : undefined);
+    optionsError ?? (typeof key === 'string' ? captureConfigError(operation, () => validateJobName(key)) : undefined);
   const resolveKey = key === undefined ? (instance: object) => getOperation(instance, name) : createKeyResolver(key);
   const getKey = (instance: object): string => {
     const jobName = resolveKey(instance);

@@ -1,10 +1,17 @@
 import type { BackendClaim, ClaimRequest, LockBackend } from '../core/lock-backend.interface.js';
 import type { Clock } from '../core/clock.js';
+import { RUN_OPTION_RULES } from '../core/options.js';
+import { CLOCK_RULE, type OptionRules, validateOptions } from '../core/utils/validate-options.js';
 import { quote } from '../errors/messages.js';
 import type { Lock } from '../core/lock.interface.js';
 import { LockManager } from '../core/lock-manager.js';
 import type { AcquireOptions } from '../core/lock-options.interface.js';
 import { MemoryBackend } from '../backends/memory/memory.backend.js';
+
+const OPTION_RULES: OptionRules<NonNullable<ConstructorParameters<typeof TestingBackend>[0]>> = { clock: CLOCK_RULE };
+const HOLD_OPTION_RULES: OptionRules<NonNullable<Parameters<TestingBackend['hold']>[1]>> = {
+  mode: RUN_OPTION_RULES.mode,
+};
 
 /** A claim of the application under test. */
 interface ObservedClaim {
@@ -27,6 +34,7 @@ export class TestingBackend extends MemoryBackend {
 
   /** @param dependencies Lets a simulation replace the clock. */
   constructor(private readonly dependencies: { readonly clock?: Clock } = {}) {
+    validateOptions(dependencies, OPTION_RULES, 'TestingBackend');
     super({ ...dependencies, expires: true });
     this.otherReplica = this.createOtherReplica();
   }
@@ -43,6 +51,7 @@ export class TestingBackend extends MemoryBackend {
    * @throws Error if the key is already locked and has no room for a holder in this mode.
    */
   async hold(key: string, options: Pick<AcquireOptions, 'mode'> = {}): Promise<Lock> {
+    validateOptions(options, HOLD_OPTION_RULES);
     const lock = await this.otherReplica.tryAcquire(key, options);
     if (lock !== null) return lock;
     throw new Error(`hold(${quote(key)}) failed, because the key is already locked. Release that lock first.`);

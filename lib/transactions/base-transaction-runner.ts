@@ -2,6 +2,7 @@ import { INTERNALS } from '../core/internals.js';
 import type { Lock } from '../core/lock.interface.js';
 import type { TransactionOptions, TransactionRunner } from '../core/lock-options.interface.js';
 import { type LockedTransaction, runCommittedTasks, runOutsideTransactions } from '../core/transaction-context.js';
+import { COUNT_RULE, type OptionRules } from '../core/utils/validate-options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
 import { Deferred } from './deferred.js';
@@ -27,6 +28,15 @@ export interface TransactionRunnerOptions {
    */
   readonly insideTransaction?: 'error' | 'warn' | 'allow' | undefined;
 }
+
+/** @internal */
+export const RUNNER_OPTION_RULES: OptionRules<TransactionRunnerOptions> = {
+  retries: COUNT_RULE,
+  insideTransaction: [
+    "'error', 'warn' or 'allow'",
+    (value) => value === 'error' || value === 'warn' || value === 'allow',
+  ],
+};
 
 /**
  * Opens the transactions of a client. It is the ORM itself, or a package that keeps them in an async context.
@@ -88,12 +98,6 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
     protected readonly client: TransactionClient<Handle>,
     { retries = 0, insideTransaction = 'error' }: TransactionRunnerOptions,
   ) {
-    assertOption('retries', Number.isInteger(retries) && retries >= 0, 'a whole number');
-    assertOption(
-      'insideTransaction',
-      ['error', 'warn', 'allow'].includes(insideTransaction),
-      "'error', 'warn' or 'allow'",
-    );
     this.retries = retries;
     this.insideTransaction = insideTransaction;
   }
@@ -264,13 +268,4 @@ function createInsideTransactionError({ key }: Lock): LockConfigError {
       `set transaction: true in its @Locked, and remove @Transactional(). ${ADVICE_FOR_LISTENERS}`,
     key,
   );
-}
-
-/**
- * Fails with LockConfigError if an option of FencedTransactions or of an adapter is invalid.
- *
- * @internal
- */
-export function assertOption(name: string, isValid: boolean, expected: string): void {
-  if (!isValid) throw new LockConfigError(`transactions: ${name} must be ${expected}`);
 }

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { INTERNALS } from '../core/internals.js';
+import { isName, type OptionRules, validateOptions } from '../core/utils/validate-options.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { LockLostError } from '../errors/lock-lost.error.js';
 import { quote } from '../errors/messages.js';
@@ -30,6 +31,15 @@ export interface FenceOptions {
   readonly table?: string | undefined;
 }
 
+/** @internal */
+export const FENCE_OPTION_RULES: OptionRules<FenceOptions> = {
+  dialect: [
+    "'postgres', 'mysql' or 'sqlite'",
+    (value) => value === 'postgres' || value === 'mysql' || value === 'sqlite',
+  ],
+  table: ['the name of a table', isName],
+};
+
 /**
  * Makes a transaction safe even if its lock is lost. With an exclusive lock, call `fence` as the first statement of the
  * transaction:
@@ -54,6 +64,7 @@ export interface FenceOptions {
  * no primary key. The message contains the statement that creates it.
  */
 export async function fence(lock: Lock, query: Query, options: FenceOptions = {}): Promise<void> {
+  validateOptions(options, FENCE_OPTION_RULES, 'fence()');
   const fence = new Fence(lock, query, options);
   await fence.raiseExclusive();
   await fence.raiseShared();

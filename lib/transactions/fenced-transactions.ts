@@ -2,10 +2,9 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import type { TransactionOptions, TransactionRunner } from '../core/lock-options.interface.js';
 import type { Lock } from '../core/lock.interface.js';
 import type { LockedTransaction } from '../core/transaction-context.js';
-import { assertKnownOptions } from '../core/utils/validate-options.js';
-import { assertOption } from './base-transaction-runner.js';
+import { FUNCTION_RULE, type OptionRules, requireOption, validateOptions } from '../core/utils/validate-options.js';
 import type { Query } from './fence.js';
-import { type SqlTransactionOptions, SqlTransactionRunner } from './sql-transaction-runner.js';
+import { SQL_OPTION_RULES, type SqlTransactionOptions, SqlTransactionRunner } from './sql-transaction-runner.js';
 import { TransactionRouter } from './transaction-router.js';
 
 /** Options of FencedTransactions. The options connect the class to the transaction handling of your application. */
@@ -22,15 +21,11 @@ export interface FencedTransactionsOptions extends SqlTransactionOptions {
   readonly isActive: () => boolean;
 }
 
-const KNOWN_OPTIONS: Record<keyof FencedTransactionsOptions, true> = {
-  run: true,
-  query: true,
-  isActive: true,
-  dialect: true,
-  table: true,
-  retries: true,
-  createTable: true,
-  insideTransaction: true,
+const OPTION_RULES: OptionRules<FencedTransactionsOptions> = {
+  run: requireOption(FUNCTION_RULE),
+  query: requireOption(FUNCTION_RULE),
+  isActive: requireOption(FUNCTION_RULE),
+  ...SQL_OPTION_RULES,
 };
 
 /**
@@ -59,9 +54,7 @@ export class FencedTransactions implements TransactionRunner {
   private readonly runner: TransactionRunner;
 
   constructor(options: FencedTransactionsOptions) {
-    assertKnownOptions(options, KNOWN_OPTIONS);
-    for (const name of ['run', 'query', 'isActive'] as const)
-      assertOption(name, typeof options[name] === 'function', 'a function');
+    validateOptions(options, OPTION_RULES, 'FencedTransactions');
     const { run, query, isActive, dialect = 'postgres' } = options;
     // The library keeps its transaction object to itself, so the handle has no content.
     const router = new TransactionRouter<object>();

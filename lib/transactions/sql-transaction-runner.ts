@@ -1,18 +1,19 @@
 import { MemoryBackend } from '../backends/memory/index.js';
 import { LockManager } from '../core/lock-manager.js';
 import type { Lock } from '../core/lock.interface.js';
+import { BOOLEAN_RULE, type OptionRules } from '../core/utils/validate-options.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import {
-  assertOption,
   BaseTransactionRunner,
   type LockedCall,
+  RUNNER_OPTION_RULES,
   type TransactionClient,
   type TransactionRunnerOptions,
 } from './base-transaction-runner.js';
 import { getCauseChain, isDatabaseError } from './database-errors.js';
 import { FenceGate } from './fence-gate.js';
 import { parseRows } from './fence-row.js';
-import { createMissingTableError, Fence, type FenceOptions, type Query } from './fence.js';
+import { createMissingTableError, Fence, FENCE_OPTION_RULES, type FenceOptions, type Query } from './fence.js';
 import { fenceTableSql, type SqlDialect } from './fence.sql.js';
 import type { FenceSteps, TransactionScope } from './transaction-scope.js';
 
@@ -24,6 +25,13 @@ export interface SqlTransactionOptions extends FenceOptions, TransactionRunnerOp
    */
   readonly createTable?: boolean | undefined;
 }
+
+/** @internal */
+export const SQL_OPTION_RULES: OptionRules<SqlTransactionOptions> = {
+  ...FENCE_OPTION_RULES,
+  ...RUNNER_OPTION_RULES,
+  createTable: BOOLEAN_RULE,
+};
 
 /** @internal */
 export interface SqlClient<Handle> extends TransactionClient<Handle> {
@@ -59,10 +67,7 @@ export class SqlTransactionRunner<Handle> extends BaseTransactionRunner<Handle> 
     private readonly options: Omit<SqlTransactionOptions, 'dialect'>,
   ) {
     super(client, options);
-    const { dialect } = client;
-    assertOption('dialect', ['postgres', 'mysql', 'sqlite'].includes(dialect), "'postgres', 'mysql' or 'sqlite'");
-    assertOption('createTable', typeof (options.createTable ?? false) === 'boolean', 'true or false');
-    this.fenceOptions = { dialect, table: options.table };
+    this.fenceOptions = { dialect: client.dialect, table: options.table };
   }
 
   protected runInNewTransaction<T>(call: LockedCall<T>): Promise<T> {

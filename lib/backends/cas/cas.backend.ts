@@ -8,8 +8,7 @@ import type {
 } from '../../core/lock-backend.interface.js';
 import { type Clock, type Random, systemClock, systemRandom } from '../../core/clock.js';
 import type { RecordStore } from '../../core/record-store.interface.js';
-import { LockConfigError } from '../../errors/lock-config.error.js';
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import { hasMethod, type OptionRules, requireOption, validateOptions } from '../../core/utils/validate-options.js';
 import { CasClaim, type CasContext } from './cas-claim.js';
 import { CasRecords } from './cas-records.js';
 import { createReservationOperation } from './create-reservation-operation.js';
@@ -19,6 +18,7 @@ import { QueueDraft } from './queue-draft.js';
 import { QueueWriter } from './queue-writer.js';
 import { RequestScheduler } from './request-scheduler.js';
 import { StoreSweeper } from './store-sweeper.js';
+import { DRIFT_RATIO_RULE } from './utils/option-rules.js';
 
 /** The option for clock drift, which all compare-and-swap backends share. */
 export interface ClockDriftOptions {
@@ -37,6 +37,14 @@ export interface CasBackendOptions extends ClockDriftOptions {
    */
   readonly store: CasStore | (() => CasStore);
 }
+
+const OPTION_RULES: OptionRules<CasBackendOptions> = {
+  store: requireOption([
+    'a CasStore, or a function that creates one',
+    (value) => typeof value === 'function' || (hasMethod(value, 'read') && hasMethod(value, 'write')),
+  ]),
+  driftRatio: DRIFT_RATIO_RULE,
+};
 
 /** The parts of a CasBackend that last until it is closed. `reopen` replaces them. */
 interface BackendContext extends CasContext {
@@ -72,9 +80,8 @@ export class CasBackend implements LockBackend {
    * @throws LockConfigError if an option is invalid.
    */
   constructor(options: CasBackendOptions, dependencies: { readonly clock?: Clock; readonly random?: Random } = {}) {
-    assertKnownOptions(options, { store: true, driftRatio: true });
+    validateOptions(options, OPTION_RULES);
     const { store, driftRatio = 0.01 } = options;
-    if (!(driftRatio >= 0 && driftRatio <= 0.5)) throw new LockConfigError('driftRatio must be a number from 0 to 0.5');
     const { clock = systemClock, random = systemRandom } = dependencies;
     const onStore = (): void => this.context.sweeper.onRecordWrite();
     this.records = new CasRecords({ clock, getContext: () => this.context, onStore });

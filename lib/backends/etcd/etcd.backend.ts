@@ -12,6 +12,6 @@ import { EtcdStore } from './etcd.store.js';
 export class EtcdBackend extends CasBackend {
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: EtcdBackendOptions) {
-    super({ store: () => new EtcdStore(options), driftRatio: options.driftRatio });
+    super({ store: () => new EtcdStore(options), driftRatio: options?.driftRatio });
   }
 }

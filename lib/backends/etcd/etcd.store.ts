@@ -1,4 +1,14 @@
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import {
+  BOOLEAN_RULE,
+  isNestedOptions,
+  MISSING_SETTING_ADVICE,
+  NON_EMPTY_STRING_RULE,
+  type OptionRule,
+  type OptionRules,
+  requireOption,
+  STRING_RULE,
+  validateOptions,
+} from '../../core/utils/validate-options.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import {
@@ -9,12 +19,12 @@ import {
   type VersionedValue,
   type WriteResult,
 } from '../cas/cas-store.interface.js';
-import type { EtcdBackendOptions } from './etcd.options.js';
+import { COMMAND_TIMEOUT_RULE, DEFAULT_COMMAND_TIMEOUT_MS, DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
+import type { EtcdBackendOptions, EtcdTls } from './etcd.options.js';
 import { EtcdGateway } from './etcd-gateway.js';
 import { PREFIX_END, listInPages } from '../cas/utils/paginate.js';
 import { EtcdLeases } from './etcd-leases.js';
 import { EtcdWatch } from './etcd-watch.js';
-import { resolveTimeoutMs, validateUrl } from '../cas/utils/resolve-options.js';
 import { Watchers } from '../cas/utils/watchers.js';
 
 interface KeyValue {
@@ -56,6 +66,32 @@ const MAX_BATCH_SIZE = 100;
  */
 const MAX_PREPARED_LIFETIME_MS = 120_000;
 
+const PEM_RULE: OptionRule = [
+  'a string, a Buffer or an array',
+  (value) => typeof value === 'string' || ArrayBuffer.isView(value) || Array.isArray(value),
+];
+const TLS_RULES: OptionRules<EtcdTls> = {
+  ca: PEM_RULE,
+  cert: PEM_RULE,
+  key: PEM_RULE,
+  pfx: PEM_RULE,
+  passphrase: STRING_RULE,
+  servername: STRING_RULE,
+  rejectUnauthorized: BOOLEAN_RULE,
+};
+const OPTION_RULES: OptionRules<EtcdBackendOptions> = {
+  url: requireOption(
+    ['a URL that begins with http:// or https://, or a list of them', areHttpUrls],
+    MISSING_SETTING_ADVICE,
+  ),
+  prefix: STRING_RULE,
+  username: NON_EMPTY_STRING_RULE,
+  password: STRING_RULE,
+  tls: ['an object such as { ca, cert, key }', (value) => isNestedOptions(value, TLS_RULES, 'EtcdBackend: tls')],
+  commandTimeoutMs: COMMAND_TIMEOUT_RULE,
+  driftRatio: DRIFT_RATIO_RULE,
+};
+
 /** The compare-and-swap store of `EtcdBackend`. */
 export class EtcdStore implements CasStore {
   readonly name = 'etcd';
@@ -81,20 +117,12 @@ export class EtcdStore implements CasStore {
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: EtcdBackendOptions) {
-    assertKnownOptions(options, {
-      url: true,
-      prefix: true,
-      username: true,
-      password: true,
-      tls: true,
-      commandTimeoutMs: true,
-      driftRatio: true,
-    });
-    const { url, prefix = 'lock/', username: name, password = '', tls, commandTimeoutMs } = options;
-    const [first = '', ...others] = [url].flat();
-    const endpoints = [first, ...others].map(
-      (endpoint) => new URL(validateUrl('EtcdBackend', endpoint, ['http:', 'https:'])),
-    );
+    validateOptions(options, OPTION_RULES, 'EtcdBackend');
+    const { url, prefix = 'lock/', username: name, password = '', tls } = options;
+    const { commandTimeoutMs: timeoutMs = DEFAULT_COMMAND_TIMEOUT_MS } = options;
+    if (name === undefined && password !== '')
+      throw new LockConfigError(`EtcdBackend: username must be set if password is set. ${MISSING_SETTING_ADVICE}`);
+    const endpoints = [url].flat().map((endpoint) => new URL(endpoint));
     const isTlsRequested = tls !== undefined || endpoints.some(({ protocol }) => protocol === 'https:');
     if (isTlsRequested && endpoints.some(({ protocol }) => protocol === 'http:')) {
       throw new LockConfigError(
@@ -103,7 +131,6 @@ export class EtcdStore implements CasStore {
       );
     }
     const user = name === undefined ? undefined : { name, password };
-    const timeoutMs = resolveTimeoutMs('EtcdBackend', commandTimeoutMs);
     this.prefix = Buffer.from(prefix);
     this.markerPrefix = Buffer.concat([this.prefix, PREFIX_END]);
     this.timerPrefix = Buffer.concat([this.markerPrefix, PREFIX_END]);
@@ -230,6 +257,13 @@ export class EtcdStore implements CasStore {
     if (notify && next !== null) this.markerWatch.expectRevision(version);
     return { ok: true, version };
   }
+}
+
+function areHttpUrls(value: unknown): boolean {
+  const urls = [value].flat();
+  return (
+    urls.length > 0 && urls.every((url) => typeof url === 'string' && /^\s*https?:/i.test(url) && URL.canParse(url))
+  );
 }
 
 function toVersionedValue({ responses = [] }: TxnResult): VersionedValue | null {

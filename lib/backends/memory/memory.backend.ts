@@ -10,11 +10,17 @@ import type {
 } from '../../core/lock-backend.interface.js';
 import { type Clock, systemClock } from '../../core/clock.js';
 import { decideReservation } from '../../core/decide-reservation.js';
+import { BOOLEAN_RULE, CLOCK_RULE, type OptionRules, validateOptions } from '../../core/utils/validate-options.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import type { RecordStore } from '../../core/record-store.interface.js';
 import { SharingSet } from '../../core/sharing-set.js';
 import { MemoryRecords } from './memory-records.js';
 import { ReservedKeys } from './reserved-keys.js';
+
+const OPTION_RULES: OptionRules<NonNullable<ConstructorParameters<typeof MemoryBackend>[0]>> = {
+  clock: CLOCK_RULE,
+  expires: BOOLEAN_RULE,
+};
 
 /** A claim or a reservation in a queue. */
 interface Entry {
@@ -71,6 +77,7 @@ export class MemoryBackend implements LockBackend {
    * claims expire after their lease, as they do on a server. By default, claims never expire.
    */
   constructor(dependencies: { readonly clock?: Clock; readonly expires?: boolean } = {}) {
+    validateOptions(dependencies, OPTION_RULES, 'MemoryBackend');
     this.clock = dependencies.clock ?? systemClock;
     this.shouldExpire = dependencies.expires ?? false;
     this.records = new MemoryRecords(this.clock);

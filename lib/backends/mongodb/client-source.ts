@@ -29,7 +29,7 @@ const UNMANAGED = { connect: async () => undefined, release: async () => undefin
  * Returns the source for the option `url`, `client` or `connection`.
  *
  * @param clientOptions The options of a client that is created from `url`.
- * @throws LockConfigError unless exactly one of these options is set, and valid.
+ * @throws LockConfigError unless exactly one of these options is set.
  */
 export function createClientSource(
   { url, client, connection, database }: MongoBackendOptions,
@@ -46,9 +46,6 @@ export function createClientSource(
 }
 
 function fromUrl(url: string, database: string | undefined, options: MongoClientOptions): ClientSource {
-  if (!/^mongodb(\+srv)?:\/\//.test(url)) {
-    throw new LockConfigError('MongoBackend: url must begin with mongodb:// or mongodb+srv://. Is a setting missing?');
-  }
   if (database === undefined && !hasDatabase(url)) {
     throw new LockConfigError(
       'MongoBackend: url names no database, so the driver would store the locks in the database "test". Set the ' +
@@ -79,19 +76,11 @@ function connectOrFail(client: MongoClient): Promise<unknown> {
 }
 
 function fromClient(client: MongoClientLike): ClientSource {
-  if (typeof client?.db !== 'function') {
-    throw new LockConfigError('MongoBackend: client must be a MongoClient. For Mongoose, use the option connection');
-  }
   // The public type is minimal, so that it accepts the clients of all supported versions of the driver.
   return async () => ({ ...UNMANAGED, client: client as MongoClient });
 }
 
 function fromConnection(connection: MongooseConnectionLike): ClientSource {
-  if (typeof connection?.getClient !== 'function') {
-    throw new LockConfigError(
-      'MongoBackend: connection must be a Connection of Mongoose. For a MongoClient, use the option client',
-    );
-  }
   return async () => {
     await connection.asPromise();
     // A connection that was created without a URL has no client until the application opens it.

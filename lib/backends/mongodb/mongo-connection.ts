@@ -4,7 +4,7 @@ import { WaitGroup } from '../../core/utils/wait-group.js';
 import { createBackendClosedError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 import { toNotSentError } from '../../errors/not-sent.error.js';
-import { resolveTimeoutMs } from '../cas/utils/resolve-options.js';
+import { DEFAULT_COMMAND_TIMEOUT_MS } from '../cas/utils/option-rules.js';
 import { assertDriverSupported } from './assert-driver-supported.js';
 import { type ClientHandle, type ClientSource, createClientSource } from './client-source.js';
 import { classifyMongoError } from './mongo.errors.js';
@@ -64,7 +64,7 @@ export class MongoConnection {
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MongoBackendOptions) {
-    this.timeoutMs = Math.ceil(resolveTimeoutMs('MongoBackend', options.commandTimeoutMs));
+    this.timeoutMs = Math.ceil(options.commandTimeoutMs ?? DEFAULT_COMMAND_TIMEOUT_MS);
     this.majority = { w: 'majority', j: true, wtimeout: this.timeoutMs };
     this.databaseName = options.database;
     // Two more connections are for the change stream and for listing keys. Without `waitQueueTimeoutMS`, closing the

@@ -13,6 +13,6 @@ import { MongoStore } from './mongo.store.js';
 export class MongoBackend extends CasBackend {
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MongoBackendOptions) {
-    super({ store: () => new MongoStore(options), driftRatio: options.driftRatio });
+    super({ store: () => new MongoStore(options), driftRatio: options?.driftRatio });
   }
 }

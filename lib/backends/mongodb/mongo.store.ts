@@ -1,23 +1,40 @@
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import {
+  hasMethod,
+  isName,
+  MISSING_SETTING_ADVICE,
+  type OptionRules,
+  validateOptions,
+} from '../../core/utils/validate-options.js';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
-import { LockConfigError } from '../../errors/lock-config.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import { COMMAND_TIMEOUT_RULE, DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
 import { Watchers } from '../cas/utils/watchers.js';
 import { receiveChanges } from './mongo-change-stream.js';
 import { type DocumentChange, MongoCollection, VERSION_BLOCK_SIZE } from './mongo-collection.js';
 import { MAX_CONCURRENT_COMMANDS, MongoConnection } from './mongo-connection.js';
 import type { MongoBackendOptions } from './mongo.options.js';
 
-const OPTION_NAMES = {
-  url: true,
-  client: true,
-  connection: true,
-  database: true,
-  collection: true,
-  commandTimeoutMs: true,
-  driftRatio: true,
-} as const;
+const OPTION_RULES: OptionRules<MongoBackendOptions> = {
+  url: [
+    'a URL that begins with mongodb:// or mongodb+srv://',
+    (value) => typeof value === 'string' && /^mongodb(\+srv)?:\/\//.test(value),
+    { advice: MISSING_SETTING_ADVICE },
+  ],
+  client: ['a MongoClient', (value) => hasMethod(value, 'db'), { advice: 'For Mongoose, use the option connection' }],
+  connection: [
+    'a Connection of Mongoose',
+    (value) => hasMethod(value, 'getClient'),
+    { advice: 'For a MongoClient, use the option client' },
+  ],
+  database: ['the name of a database', isName, { advice: MISSING_SETTING_ADVICE }],
+  collection: [
+    'a name without $ that does not begin with "system."',
+    (value) => isName(value) && /^(?!system\.)[^$]+$/.test(value),
+  ],
+  commandTimeoutMs: COMMAND_TIMEOUT_RULE,
+  driftRatio: DRIFT_RATIO_RULE,
+};
 
 const MAX_BATCH_SIZE = 64;
 /** The most bytes that the values in one command may have. It is half of MongoDB's limit for a command. */
@@ -51,14 +68,8 @@ export class MongoStore implements CasStore {
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MongoBackendOptions) {
-    assertKnownOptions(options, OPTION_NAMES);
-    const { collection = 'nestjs_locks', database } = options;
-    if (typeof collection !== 'string' || !/^(?!system\.)[^$]+$/.test(collection)) {
-      throw new LockConfigError('MongoBackend: collection must be a name without $ that does not begin with system.');
-    }
-    if (database !== undefined && (typeof database !== 'string' || database === '')) {
-      throw new LockConfigError('MongoBackend: database is empty or not a string. Is a setting missing?');
-    }
+    validateOptions(options, OPTION_RULES, 'MongoBackend');
+    const { collection = 'nestjs_locks' } = options;
     this.connection = new MongoConnection(options);
     this.collection = new MongoCollection(this.connection, collection, ({ hasBulkWrite, hasChangeStreams }) => {
       this.hasBulkWrite = hasBulkWrite;

@@ -16,6 +16,6 @@ import { MysqlStore } from './mysql.store.js';
 export class MysqlBackend extends CasBackend {
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MysqlBackendOptions) {
-    super({ store: () => new MysqlStore(options), driftRatio: options.driftRatio });
+    super({ store: () => new MysqlStore(options), driftRatio: options?.driftRatio });
   }
 }

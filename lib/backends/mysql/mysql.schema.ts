@@ -1,5 +1,4 @@
-import { LockConfigError } from '../../errors/lock-config.error.js';
-import { quote } from '../../errors/messages.js';
+import { type OptionRule, validateOptions } from '../../core/utils/validate-options.js';
 import { EXPIRY_STEP_SECONDS } from '../cas/utils/row-expiry.js';
 
 /**
@@ -34,17 +33,18 @@ export function mysqlTableSql(table?: string): string {
   return `CREATE TABLE IF NOT EXISTS ${quoteTableName(table)} (${columns.join(', ')}) ENGINE=InnoDB;`;
 }
 
+/** @internal */
+export const TABLE_RULE: OptionRule = [
+  'a name of up to 63 letters, digits and _, with or without a database',
+  (value) => typeof value === 'string' && /^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$/.test(value),
+];
+
 /**
  * Validates the name of the table, and returns it quoted for use in a statement.
  *
  * @internal
  */
 export function quoteTableName(table = 'nestjs_locks'): string {
-  if (!/^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$/.test(String(table))) {
-    throw new LockConfigError(
-      'MysqlBackend: table must have up to 63 letters, digits and _, with or without a database, ' +
-        `not ${quote(String(table))}`,
-    );
-  }
+  validateOptions({ table }, { table: TABLE_RULE }, 'MysqlBackend');
   return `\`${table.replace('.', '`.`')}\``;
 }

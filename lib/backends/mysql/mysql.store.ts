@@ -1,18 +1,21 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ResultSetHeader } from 'mysql2';
+import type { OptionRules } from '../../core/utils/validate-options.js';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
-import { resolvePoolSettings } from '../cas/utils/resolve-options.js';
+import { createSqlOptionRules, resolvePoolSettings } from '../cas/utils/resolve-options.js';
 import { getRetentionSeconds } from '../cas/utils/row-expiry.js';
 import type { Statement } from '../cas/utils/sql-pool.js';
 import { deleteExpiredRows, PAGE_SIZE } from './delete-expired-rows.js';
 import { buildAppendStatement, buildReplaceStatement, EDIT_OUTCOMES } from './edit-statements.js';
 import { isDeadlock, MysqlPool } from './mysql-pool.js';
 import type { MysqlBackendOptions } from './mysql.options.js';
-import { buildExpirySql, mysqlTableSql, NOW_MICROS_SQL, quoteTableName } from './mysql.schema.js';
+import { buildExpirySql, mysqlTableSql, NOW_MICROS_SQL, quoteTableName, TABLE_RULE } from './mysql.schema.js';
 import { verifyTable } from './verify-table.js';
+
+const OPTION_RULES: OptionRules<MysqlBackendOptions> = createSqlOptionRules('mysql:// or mariadb://', TABLE_RULE);
 
 /** Adding this to any version exceeds the largest integer, which is `~0`, and so fails with ER_DATA_OUT_OF_RANGE. */
 const OVERFLOW_SQL = '1 + ~0';
@@ -67,7 +70,7 @@ export class MysqlStore implements CasStore {
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MysqlBackendOptions) {
-    const settings = resolvePoolSettings('MysqlBackend', options, ['mysql:', 'mariadb:']);
+    const settings = resolvePoolSettings('MysqlBackend', options, OPTION_RULES);
     const { table, createTable } = options;
     this.table = quoteTableName(table);
     this.pool = new MysqlPool({ ...settings, createTableSql: createTable ? mysqlTableSql(table) : undefined });

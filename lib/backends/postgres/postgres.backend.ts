@@ -12,6 +12,6 @@ import { PostgresStore } from './postgres.store.js';
 export class PostgresBackend extends CasBackend {
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: PostgresBackendOptions) {
-    super({ store: () => new PostgresStore(options), driftRatio: options.driftRatio });
+    super({ store: () => new PostgresStore(options), driftRatio: options?.driftRatio });
   }
 }

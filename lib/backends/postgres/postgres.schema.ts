@@ -1,6 +1,5 @@
 import { buildRevokeAnonymousAccessSql } from '../../core/utils/revoke-anonymous-access.js';
-import { LockConfigError } from '../../errors/lock-config.error.js';
-import { quote } from '../../errors/messages.js';
+import { type OptionRule, validateOptions } from '../../core/utils/validate-options.js';
 
 /**
  * Every version is greater than this number, which is a time in the year 2001 in microseconds. A sequence that returns
@@ -12,6 +11,17 @@ export const VERSION_FLOOR = 10 ** 15;
 
 /** @internal */
 export const DEFAULT_TABLE = 'nestjs_locks';
+
+/**
+ * The name of the table is limited to 51 characters, because the longer names of the sequence and the channel must fit
+ * into 63 bytes.
+ *
+ * @internal
+ */
+export const TABLE_RULE: OptionRule = [
+  'a name of up to 51 letters, digits and _, with or without a schema',
+  (value) => typeof value === 'string' && /^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,50}$/.test(value),
+];
 
 /**
  * The quoted names of the table, its sequence and its index, and the name of its notification channel.
@@ -79,16 +89,10 @@ export function buildSchemaLockSql(table: string): string {
  * @internal
  */
 export function resolveObjectNames(table = DEFAULT_TABLE): ObjectNames {
-  // The table name is limited to 51 characters, because the longer names of the sequence and the channel must fit into
-  // 63 bytes. The names of the table and the sequence always include the schema, because connections with different
-  // search paths would otherwise use different tables.
-  const [, schema = 'public', tableName] = /^(?:([A-Za-z_]\w{0,62})\.)?([A-Za-z_]\w{0,50})$/.exec(String(table)) ?? [];
-  if (tableName === undefined) {
-    throw new LockConfigError(
-      'PostgresBackend: table must have up to 51 letters, digits and _, with or without a schema, ' +
-        `not ${quote(String(table))}`,
-    );
-  }
+  validateOptions({ table }, { table: TABLE_RULE }, 'PostgresBackend');
+  // The names of the table and the sequence always include the schema, because connections with different search paths
+  // would otherwise use different tables.
+  const [schema, tableName] = table.includes('.') ? table.split('.') : ['public', table];
   return {
     name: `"${schema}"."${tableName}"`,
     sequence: `"${schema}"."${tableName}_version"`,

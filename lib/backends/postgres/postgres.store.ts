@@ -1,16 +1,22 @@
-import { LockConfigError } from '../../errors/lock-config.error.js';
+import { BOOLEAN_RULE, type OptionRules } from '../../core/utils/validate-options.js';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
-import { resolvePoolSettings } from '../cas/utils/resolve-options.js';
+import { createSqlOptionRules, resolvePoolSettings } from '../cas/utils/resolve-options.js';
 import { getRetentionSeconds } from '../cas/utils/row-expiry.js';
 import type { Statement } from '../cas/utils/sql-pool.js';
 import { Watchers } from '../cas/utils/watchers.js';
 import { receiveNotifications } from './postgres-listener.js';
 import { PostgresPool } from './postgres-pool.js';
 import type { PostgresBackendOptions } from './postgres.options.js';
-import { buildSchemaLockSql, type ObjectNames, postgresTableSql, resolveObjectNames } from './postgres.schema.js';
+import {
+  buildSchemaLockSql,
+  type ObjectNames,
+  postgresTableSql,
+  resolveObjectNames,
+  TABLE_RULE,
+} from './postgres.schema.js';
 import { qualifyTable } from './qualify-table.js';
 import { verifySchema } from './verify-schema.js';
 import {
@@ -21,6 +27,11 @@ import {
   VALUE_COLUMNS,
   type WriteStatements,
 } from './write-statements.js';
+
+const OPTION_RULES: OptionRules<PostgresBackendOptions> = {
+  ...createSqlOptionRules('postgres:// or postgresql://', TABLE_RULE),
+  listen: BOOLEAN_RULE,
+};
 
 /** How long a write first waits for a locked key, in milliseconds. Another write usually commits in this time. */
 const SHORT_LOCK_TIMEOUT_MS = 25;
@@ -63,9 +74,8 @@ export class PostgresStore implements CasStore {
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: PostgresBackendOptions) {
-    const settings = resolvePoolSettings('PostgresBackend', options, ['postgres:', 'postgresql:'], { listen: true });
+    const settings = resolvePoolSettings('PostgresBackend', options, OPTION_RULES);
     const { listen = true } = options;
-    if (typeof listen !== 'boolean') throw new LockConfigError('PostgresBackend: listen must be true or false');
     const table = qualifyTable(settings.source, options.table);
     this.table = resolveObjectNames(table);
     const { name, channel } = this.table;

@@ -14,7 +14,7 @@ import { DEFAULT_TABLE } from './postgres.schema.js';
 export function qualifyTable(source: ClientConfig | string, table = DEFAULT_TABLE): string {
   const { connectionString = '', options = '' } = typeof source === 'string' ? { connectionString: source } : source;
   const parameters = new URLSearchParams(/\?(.*)/s.exec(connectionString)?.[1]);
-  const tableSchemas = String(table).split('.').slice(0, -1);
+  const tableSchemas = table.split('.').slice(0, -1);
   // Prisma puts `schema=public` into every URL that it generates, so that does not contradict the option.
   const urlSchemas = [...parameters.getAll('schema'), ...parameters.getAll('currentSchema')].filter(
     (name) => name !== 'public' || tableSchemas.length === 0,

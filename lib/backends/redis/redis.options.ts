@@ -1,6 +1,12 @@
 import type { Cluster, Redis, RedisOptions } from 'ioredis';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import {
+  createMillisecondsRule,
+  FUNCTION_RULE,
+  isObject,
+  type OptionRule,
+  validateOptions,
+} from '../../core/utils/validate-options.js';
 import { normalizeRedisUrl } from './redis-url.js';
 
 /**
@@ -53,7 +59,26 @@ export type RedisBackendOptions = RedisConnection & {
   readonly onWarning?: ((warning: string) => void) | undefined;
 };
 
-const OPTION_NAMES = { url: true, options: true, client: true, prefix: true, commandTimeoutMs: true, onWarning: true };
+const CONNECTION_OPTIONS = ['url', 'options', 'client'] as const;
+
+type ConnectionOption = (typeof CONNECTION_OPTIONS)[number];
+
+const OPTION_RULES: Record<keyof RedisBackendOptions | ConnectionOption, OptionRule> = {
+  url: ['a string such as redis://user:password@host:6379/0', (value) => typeof value === 'string'],
+  options: ['an object, as for new Redis(options)', isObject],
+  client: [
+    'a Redis or a Cluster of ioredis, or a client of redis 5 or later',
+    isSupportedClient,
+    { advice: 'Client pools and mocks are not supported. In tests, use TestingBackend or MemoryBackend' },
+  ],
+  prefix: [
+    'a string without braces',
+    (value) => typeof value === 'string' && !/[{}]/.test(value),
+    { advice: 'Braces select the hash slot' },
+  ],
+  commandTimeoutMs: createMillisecondsRule(10, 60_000),
+  onWarning: FUNCTION_RULE,
+};
 
 /**
  * Validates the options and fills in the defaults. The returned `prefix` starts with the `keyPrefix` option of ioredis,
@@ -63,21 +88,15 @@ const OPTION_NAMES = { url: true, options: true, client: true, prefix: true, com
  * @internal
  */
 export function resolveOptions(options: RedisBackendOptions) {
-  assertKnownOptions(options ?? {}, OPTION_NAMES);
-  const connection = resolveConnection(options ?? {});
+  validateOptions(options, OPTION_RULES, 'RedisBackend');
+  const connection = resolveConnection(options);
   const { prefix = 'lock', commandTimeoutMs = 1_000 } = options;
-  if (typeof prefix !== 'string' || /[{}]/.test(prefix)) {
-    throw new LockConfigError('prefix must be a string without braces, because braces select the hash slot');
-  }
-  if (!(commandTimeoutMs >= 10 && commandTimeoutMs <= 60_000)) {
-    throw new LockConfigError('commandTimeoutMs must be a number of milliseconds from 10 to 60000');
-  }
   const onWarning = options.onWarning ?? ((warning) => process.emitWarning(warning, 'RedisLockWarning'));
   return { connection, prefix: `${getKeyPrefix(connection)}${prefix}`, commandTimeoutMs, onWarning };
 }
 
-function resolveConnection(options: Partial<Record<'url' | 'options' | 'client', unknown>>): RedisConnection {
-  const presentNames = (['url', 'options', 'client'] as const).filter((name) => name in options);
+function resolveConnection(options: Partial<Record<ConnectionOption, unknown>>): RedisConnection {
+  const presentNames = CONNECTION_OPTIONS.filter((name) => name in options);
   const [optionName, ...otherNames] = presentNames.filter((name) => options[name] !== undefined);
   // Reject a connection option that is present but undefined, unless another connection option has a value. With an
   // undefined option, ioredis would silently connect to localhost.
@@ -89,22 +108,17 @@ function resolveConnection(options: Partial<Record<'url' | 'options' | 'client',
     throw new LockConfigError('RedisBackend needs exactly one of url, options and client');
   const value = options[optionName];
   if (optionName === 'url') return { url: normalizeRedisUrl(value) };
-  if (optionName === 'options' && (typeof value !== 'object' || value === null)) {
-    throw new LockConfigError('RedisBackend: options must be an object, as for new Redis(options)');
-  }
-  if (optionName === 'client' && isNodeRedis4(value ?? {})) {
-    throw new LockConfigError(
-      'RedisBackend: client comes from redis 4 or older. Update redis to 5 or later, ' +
-        'or install ioredis and set url in place of client',
-    );
-  }
-  if (optionName === 'client' && !isIoredis(value ?? {}) && !isNodeRedis(value ?? {})) {
-    throw new LockConfigError(
-      'RedisBackend: client must be a Redis or a Cluster of ioredis, or a client of redis 5 or later. ' +
-        'Client pools and mocks are not supported. In tests, use TestingBackend or MemoryBackend',
-    );
-  }
   return { [optionName]: value } as unknown as RedisConnection;
+}
+
+/** @throws LockConfigError if the value is a client of redis 4 or older, which needs another remedy. */
+function isSupportedClient(value: unknown): boolean {
+  if (!isObject(value)) return false;
+  if (!isNodeRedis4(value)) return isIoredis(value) || isNodeRedis(value);
+  throw new LockConfigError(
+    'RedisBackend: client comes from redis 4 or older. Update redis to 5 or later, ' +
+      'or install ioredis and set url in place of client',
+  );
 }
 
 function getKeyPrefix(connection: RedisConnection): string {

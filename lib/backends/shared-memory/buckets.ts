@@ -1,3 +1,5 @@
+import { isSharedArrayBuffer } from 'node:util/types';
+import { isIntegerInRange, type OptionRules, validateOptions } from '../../core/utils/validate-options.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 
 /** The options of `SharedMemoryBackend.allocate`. */
@@ -81,18 +83,30 @@ const RECORD_TABLE_SIZE: TableSize = { bucketCount: 128, blockCount: 128 + 64, b
 /** The size of an entry's header: version (8 bytes), write time (8), key length (4) and value length (4). */
 const ENTRY_HEADER_BYTES = 24;
 
+const SIZE_RULES: OptionRules<SharedMemorySize> = {
+  keys: ['a whole number from 1 to 30000', (value) => isIntegerInRange(value, 1, 30_000)],
+  bytesPerBucket: ['a whole number from 256 to 2^20', (value) => isIntegerInRange(value, 256, 2 ** 20)],
+};
+
+/**
+ * Returns whether `allocateBuffer` has created the value.
+ *
+ * @internal
+ */
+export function isAllocatedBuffer(value: unknown): boolean {
+  if (!isSharedArrayBuffer(value) || value.byteLength % WORD_BYTES !== 0) return false;
+  return new BigInt64Array(value)[Header.magic] === MAGIC;
+}
+
 /**
  * Creates the shared buffer for the two `Buckets` tables, with all buckets empty.
  *
  * @throws LockConfigError if a size is out of range.
  * @internal
  */
-export function allocateBuffer({ keys = 1_024, bytesPerBucket = 8_192 }: SharedMemorySize): SharedArrayBuffer {
-  const isInRange = (size: number, min: number, max: number): boolean =>
-    Number.isInteger(size) && size >= min && size <= max;
-  if (!isInRange(keys, 1, 30_000) || !isInRange(bytesPerBucket, 256, 2 ** 20)) {
-    throw new LockConfigError('SharedMemoryBackend: keys must be from 1 to 30000, and bytesPerBucket from 256 to 2^20');
-  }
+export function allocateBuffer(size: SharedMemorySize): SharedArrayBuffer {
+  validateOptions(size, SIZE_RULES, 'SharedMemoryBackend');
+  const { keys = 1_024, bytesPerBucket = 8_192 } = size;
   const bucketCount = 2 ** Math.ceil(Math.log2(keys));
   const blockBytes = Math.ceil(bytesPerBucket / WORD_BYTES) * WORD_BYTES;
   const queueTableSize = { bucketCount, blockCount: bucketCount + SPARE_BLOCKS, blockBytes };
@@ -153,21 +167,11 @@ export class Buckets {
    */
   private freeListCursor = 0;
 
-  /** @throws LockConfigError if the buffer was not created by `SharedMemoryBackend.allocate`. */
   constructor(
     buffer: SharedArrayBuffer,
     private readonly table: 'queues' | 'records',
   ) {
-    const isShared = Object.prototype.toString.call(buffer) === '[object SharedArrayBuffer]';
-    const allWords = new BigInt64Array(
-      isShared && buffer.byteLength % WORD_BYTES === 0 ? buffer : new SharedArrayBuffer(WORD_BYTES),
-    );
-    if (allWords[Header.magic] !== MAGIC) {
-      throw new LockConfigError(
-        'SharedMemoryBackend: buffer must be created with SharedMemoryBackend.allocate(), and passed to other threads unchanged',
-      );
-    }
-    const offset = table === 'queues' ? 0 : computeLayout(readTableSize(allWords)).tableBytes;
+    const offset = table === 'queues' ? 0 : computeLayout(readTableSize(new BigInt64Array(buffer))).tableBytes;
     this.words = new BigInt64Array(buffer, offset);
     this.bytes = Buffer.from(buffer, offset);
     this.size = readTableSize(this.words);

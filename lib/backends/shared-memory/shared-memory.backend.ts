@@ -1,4 +1,3 @@
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
 import { CasBackend } from '../cas/cas.backend.js';
 import { allocateBuffer, type SharedMemorySize } from './buckets.js';
 import { type SharedMemoryBackendOptions, SharedMemoryStore } from './shared-memory.store.js';
@@ -24,7 +23,6 @@ export class SharedMemoryBackend extends CasBackend {
    * @throws LockConfigError if a size is out of range.
    */
   static allocate(size: SharedMemorySize = {}): SharedArrayBuffer {
-    assertKnownOptions(size, { keys: true, bytesPerBucket: true });
     return allocateBuffer(size);
   }
 }

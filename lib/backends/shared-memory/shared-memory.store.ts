@@ -1,5 +1,5 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import { type OptionRules, requireOption, validateOptions } from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import {
   type CasStore,
@@ -8,7 +8,8 @@ import {
   type VersionedValue,
   type WriteResult,
 } from '../cas/cas-store.interface.js';
-import { Buckets, type BucketEntry, type BucketSnapshot } from './buckets.js';
+import { DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
+import { type BucketEntry, Buckets, type BucketSnapshot, isAllocatedBuffer } from './buckets.js';
 
 /** The options of a `SharedMemoryBackend`. Use the same options in all threads. */
 export interface SharedMemoryBackendOptions extends ClockDriftOptions {
@@ -18,6 +19,14 @@ export interface SharedMemoryBackendOptions extends ClockDriftOptions {
    */
   readonly buffer: SharedArrayBuffer;
 }
+
+const OPTION_RULES: OptionRules<SharedMemoryBackendOptions> = {
+  buffer: requireOption(
+    ['created with SharedMemoryBackend.allocate()', isAllocatedBuffer],
+    'Pass it to other threads unchanged',
+  ),
+  driftRatio: DRIFT_RATIO_RULE,
+};
 
 /**
  * The timeout of `Atomics.waitAsync`. The wait cannot be canceled, so it may continue for up to `MAX_WAIT_MS` after a
@@ -40,7 +49,7 @@ export class SharedMemoryStore implements CasStore {
 
   /** @throws LockConfigError if the buffer was not created by `SharedMemoryBackend.allocate`. */
   constructor(options: SharedMemoryBackendOptions) {
-    assertKnownOptions(options, { buffer: true, driftRatio: true });
+    validateOptions(options, OPTION_RULES, 'SharedMemoryBackend');
     this.queues = new Buckets(options.buffer, 'queues');
     this.records = new Buckets(options.buffer, 'records');
   }

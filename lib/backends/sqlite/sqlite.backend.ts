@@ -13,6 +13,6 @@ import { type SqliteBackendOptions, SqliteStore } from './sqlite.store.js';
 export class SqliteBackend extends CasBackend {
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: SqliteBackendOptions) {
-    super({ store: () => new SqliteStore(options), driftRatio: options.driftRatio });
+    super({ store: () => new SqliteStore(options), driftRatio: options?.driftRatio });
   }
 }

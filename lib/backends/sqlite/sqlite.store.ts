@@ -1,15 +1,21 @@
 import { resolve } from 'node:path';
 import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
 import { LockBackendError } from '../../errors/lock-backend.error.js';
-import { LockConfigError } from '../../errors/lock-config.error.js';
 import { quote } from '../../errors/messages.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import { ResponseTimeouts } from '../../core/response-timeouts.js';
 import type { Timer } from '../../core/utils/timer-heap.js';
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import {
+  isName,
+  MISSING_SETTING_ADVICE,
+  type OptionRules,
+  requireOption,
+  validateOptions,
+} from '../../core/utils/validate-options.js';
 import type { ClockDriftOptions } from '../cas/cas.backend.js';
 import type { CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
 import { classifyError, getErrorDetails, type NonRetryableErrors } from '../cas/utils/classify-error.js';
+import { DRIFT_RATIO_RULE } from '../cas/utils/option-rules.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { loadSqlite } from './sqlite.driver.js';
 import { SqliteFile } from './sqlite-file.js';
@@ -23,6 +29,17 @@ export interface SqliteBackendOptions extends ClockDriftOptions {
    */
   readonly file: string;
 }
+
+const OPTION_RULES: OptionRules<SqliteBackendOptions> = {
+  file: requireOption(
+    [
+      "the path of a file, such as '/var/lib/shop/locks.sqlite'",
+      (value) => isName(value) && !/^:memory:$|^file:|\0/.test(value),
+    ],
+    `${MISSING_SETTING_ADVICE} For locks within one process, use MemoryBackend`,
+  ),
+  driftRatio: DRIFT_RATIO_RULE,
+};
 
 /** How long a call is retried while other processes hold the write lock. Each of their writes takes about 0.1 ms. */
 const BUSY_TIMEOUT_MS = 1_000;
@@ -85,14 +102,8 @@ export class SqliteStore implements CasStore {
    * @throws LockConfigError if an option is invalid.
    */
   constructor(options: SqliteBackendOptions) {
-    assertKnownOptions(options, { file: true, driftRatio: true });
-    const { file } = options;
-    if (typeof file !== 'string' || /^$|^:memory:$|^file:|\0/.test(file)) {
-      throw new LockConfigError(
-        "SqliteBackend: file must be the path of a file, such as '/var/lib/shop/locks.sqlite'. Is a setting missing? For locks within one process, use MemoryBackend",
-      );
-    }
-    this.path = resolve(file);
+    validateOptions(options, OPTION_RULES, 'SqliteBackend');
+    this.path = resolve(options.file);
   }
 
   read(key: string): Promise<VersionedValue | null> {

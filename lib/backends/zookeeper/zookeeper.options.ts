@@ -1,5 +1,13 @@
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import {
+  createMillisecondsRule,
+  CREDENTIAL_RULES,
+  isNestedOptions,
+  type OptionRule,
+  type OptionRules,
+  requireOption,
+  validateOptions,
+} from '../../core/utils/validate-options.js';
 
 /** The options of a `ZooKeeperBackend`. */
 export interface ZooKeeperBackendOptions {
@@ -48,6 +56,22 @@ export interface ZooKeeperSettings {
 
 const CONNECT_EXAMPLE = 'host:2181,host:2181/chroot';
 
+/** A path may have fewer characters than ZooKeeper allows, to keep paths readable. */
+const PATH_RULE: OptionRule = [
+  'a path such as /a/b, of letters, digits and the characters _.:@+=~-',
+  (value) => typeof value === 'string' && /^(\/(?!\.{1,2}(\/|$))[\w.:@+=~-]+)+$/.test(value),
+];
+
+const OPTION_RULES: OptionRules<ZooKeeperBackendOptions> = {
+  connect: requireOption(
+    [`a string such as ${CONNECT_EXAMPLE}`, (value) => typeof value === 'string'],
+    'Is a setting missing, such as ZOOKEEPER_CONNECT?',
+  ),
+  sessionTimeoutMs: createMillisecondsRule(100),
+  root: PATH_RULE,
+  auth: ['{ user, password }', (value) => isNestedOptions(value, CREDENTIAL_RULES, 'ZooKeeperBackend: auth')],
+};
+
 /**
  * Validates the options, and applies the defaults.
  *
@@ -55,26 +79,18 @@ const CONNECT_EXAMPLE = 'host:2181,host:2181/chroot';
  * @internal
  */
 export function resolveOptions(options: ZooKeeperBackendOptions): ZooKeeperSettings {
-  assertKnownOptions(options ?? {}, { connect: true, sessionTimeoutMs: true, root: true, auth: true });
-  const { connect, sessionTimeoutMs = 10_000, root = '/nestjs-locked', auth } = options ?? {};
-  if (typeof connect !== 'string') {
-    throw new LockConfigError(
-      `ZooKeeperBackend: connect must be a string such as ${CONNECT_EXAMPLE}. Is a setting missing, such as ZOOKEEPER_CONNECT?`,
-    );
-  }
+  validateOptions(options, OPTION_RULES, 'ZooKeeperBackend');
+  const { connect, sessionTimeoutMs = 10_000, root = '/nestjs-locked', auth } = options;
   const slash = connect.indexOf('/');
   const hosts = slash === -1 ? connect : connect.slice(0, slash);
-  const chroot = slash === -1 || slash === connect.length - 1 ? '' : validatePath('the chroot', connect.slice(slash));
-  if (typeof sessionTimeoutMs !== 'number' || !(sessionTimeoutMs >= 100 && sessionTimeoutMs < 2 ** 31)) {
-    throw new LockConfigError(
-      'ZooKeeperBackend: sessionTimeoutMs must be a number of milliseconds from 100 to 2147483647',
-    );
-  }
+  const chroot = slash === -1 || slash === connect.length - 1 ? undefined : connect.slice(slash);
+  validateOptions({ 'the chroot': chroot }, { 'the chroot': PATH_RULE }, 'ZooKeeperBackend');
+  const credentials = auth && `${auth.user}:${auth.password}`;
   return {
     servers: hosts.split(',').map(parseServer),
     sessionTimeoutMs,
-    root: `${chroot}${validatePath('root', root)}`,
-    auth: resolveAuth(auth),
+    root: `${chroot ?? ''}${root}`,
+    auth: credentials === undefined ? undefined : () => credentials,
   };
 }
 
@@ -87,27 +103,4 @@ function parseServer(text: string, index: number): ServerAddress {
     );
   }
   return { host: host.replace(/^\[|\]$/g, ''), port: Number(port) };
-}
-
-/** Returns the path if it is valid. Allows fewer characters than ZooKeeper does, to keep paths readable. */
-function validatePath(name: string, path: unknown): string {
-  if (typeof path !== 'string' || !/^(\/(?!\.{1,2}(\/|$))[\w.:@+=~-]+)+$/.test(path)) {
-    throw new LockConfigError(
-      `ZooKeeperBackend: ${name} must be a path such as /a/b, of letters, digits and the characters _.:@+=~-`,
-    );
-  }
-  return path;
-}
-
-/** Validates the credentials, and returns a getter for them. The error never includes the user or the password. */
-function resolveAuth(auth: ZooKeeperBackendOptions['auth']): (() => string) | undefined {
-  if (auth === undefined) return undefined;
-  const { user, password } = auth ?? {};
-  const areStrings = typeof user === 'string' && typeof password === 'string';
-  if (!areStrings || user === '' || password === '' || user.includes(':')) {
-    throw new LockConfigError(
-      'ZooKeeperBackend: auth must be { user, password }, both not empty, and the user without a colon',
-    );
-  }
-  return () => `${user}:${password}`;
 }

@@ -1,8 +1,12 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
 import { type CanActivate, type ExecutionContext, UnauthorizedException } from '@nestjs/common';
-import { LockConfigError } from '../../errors/lock-config.error.js';
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import {
+  CREDENTIAL_RULES,
+  type OptionRules,
+  requireOption,
+  validateOptions,
+} from '../../core/utils/validate-options.js';
 import { FailedLoginLog } from './failed-login-log.js';
 import type { FrameworkRequest } from './framework-request.interface.js';
 
@@ -15,6 +19,16 @@ export interface BasicAuthOptions {
 }
 
 const MIN_PASSWORD_LENGTH = 20;
+const OPTION_RULES: OptionRules<BasicAuthOptions> = {
+  ...CREDENTIAL_RULES,
+  password: requireOption(
+    [
+      `a string of at least ${MIN_PASSWORD_LENGTH} characters`,
+      (value) => typeof value === 'string' && value.length >= MIN_PASSWORD_LENGTH,
+    ],
+    'Is its variable set? Generate a password with: openssl rand -hex 16',
+  ),
+};
 
 /**
  * Creates a guard that protects the lock dashboard with HTTP Basic authentication. The browser sends the user name and
@@ -26,19 +40,8 @@ const MIN_PASSWORD_LENGTH = 20;
  * variable is not set, if the user name contains a colon, or if the password has fewer than 20 characters.
  */
 export function basicAuth(options: BasicAuthOptions): CanActivate {
-  // `validateOptions` is not used, because its errors contain the invalid value.
-  assertKnownOptions(options, { user: true, password: true });
+  validateOptions(options, OPTION_RULES, 'basicAuth');
   const { user, password } = options;
-  for (const [name, value] of Object.entries({ user, password })) {
-    if (typeof value === 'string' && value !== '') continue;
-    throw new LockConfigError(`basicAuth: ${name} must be a string that is not empty. Is its variable set?`);
-  }
-  if (user.includes(':')) throw new LockConfigError('basicAuth: user must not contain a colon');
-  if (password.length < MIN_PASSWORD_LENGTH) {
-    throw new LockConfigError(
-      `basicAuth: password must have at least ${MIN_PASSWORD_LENGTH} characters. Generate one: openssl rand -hex 16`,
-    );
-  }
   return new BasicAuthGuard(user, sha256(`${user}:${password}`));
 }
 

@@ -1,11 +1,18 @@
 import { createHash } from 'node:crypto';
 import type { LockBackend } from '../../core/lock-backend.interface.js';
+import { MANAGER_OPTION_RULES } from '../../core/options.js';
+import { hasMethod, type OptionRule, validateOptions } from '../../core/utils/validate-options.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { LockManager } from '../../core/lock-manager.js';
 import { MAX_KEY_BYTES, INTERNAL_KEY_PREFIX } from '../../core/keys.js';
 import { MAX_OWNER_BYTES } from '../../core/reservation-options.js';
 
 const operation = '@nestjs/locks';
+
+const ARGUMENT_RULES: Record<'backend' | 'storage', OptionRule> = {
+  backend: MANAGER_OPTION_RULES.backend,
+  storage: ['the LocksStorage of @nestjs/locks', (value) => hasMethod(value, 'registerSource')],
+};
 
 /**
  * A store for the official package `@nestjs/locks`, backed by Redis, PostgreSQL, MySQL, SQLite or etcd. Each of its
@@ -26,6 +33,7 @@ export class NestLocksStore {
   private readonly locks: LockManager;
 
   constructor(backend: LockBackend, storage?: { registerSource(store: NestLocksStore): unknown }) {
+    validateOptions({ backend, storage }, ARGUMENT_RULES, 'NestLocksStore');
     if (backend.updateReservation === undefined) {
       throw new LockConfigError(
         `NestLocksStore needs reservations, which the backend ${backend.name} does not support. ` +

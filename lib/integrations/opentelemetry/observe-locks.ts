@@ -1,4 +1,5 @@
 import { diag, ProxyTracerProvider, trace as tracing } from '@opentelemetry/api';
+import { FUNCTION_RULE, type OptionRules, validateOptions } from '../../core/utils/validate-options.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { observeMetrics } from './observe-metrics.js';
 import { getMetricsApi } from './get-metrics-api.js';
@@ -14,6 +15,8 @@ export interface LockTelemetryOptions {
    */
   readonly keyTemplate?: ((key: string) => string | undefined) | undefined;
 }
+
+const OPTION_RULES: OptionRules<LockTelemetryOptions> = { keyTemplate: FUNCTION_RULE };
 
 /**
  * The active observation. All callers of `observeLocks` share it, because a second observation would count every lock
@@ -34,10 +37,8 @@ const stopCallbacks = new Set<() => void>();
  * `keyTemplate`.
  */
 export function observeLocks(options: LockTelemetryOptions = {}): () => void {
+  validateOptions(options, OPTION_RULES);
   const { keyTemplate } = options;
-  if (keyTemplate !== undefined && typeof keyTemplate !== 'function') {
-    throw new LockConfigError(`keyTemplate must be a function, not ${typeof keyTemplate}`);
-  }
   observation ??= { keyTemplate, controller: startObservation(options) };
   if (observation.keyTemplate !== keyTemplate) {
     throw new LockConfigError(

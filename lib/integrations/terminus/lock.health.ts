@@ -1,6 +1,12 @@
 import { Inject, Injectable, Logger, type OnModuleDestroy } from '@nestjs/common';
 import { ModuleRef } from '@nestjs/core';
 import * as terminus from '@nestjs/terminus';
+import {
+  createMillisecondsRule,
+  MODULE_NAME_RULE,
+  type OptionRules,
+  validateOptions,
+} from '../../core/utils/validate-options.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { isLockError } from '../../errors/lock.error.js';
 import type { LockManager } from '../../core/lock-manager.js';
@@ -17,6 +23,11 @@ export interface LockPingCheckSettings {
   /** How long to wait for the lock before the result is `down`, in milliseconds. Default: 1000. */
   readonly timeoutMs?: number | undefined;
 }
+
+const OPTION_RULES: OptionRules<LockPingCheckSettings> = {
+  service: MODULE_NAME_RULE,
+  timeoutMs: createMillisecondsRule(1),
+};
 
 /** Equivalent to `HealthIndicatorResult` of Terminus. Declared here because that type is not generic in Terminus 10. */
 type HealthResult<Key extends string> = Record<Key, { status: 'up' | 'down'; [detail: string]: unknown }>;
@@ -64,15 +75,11 @@ export class LockHealthIndicator implements OnModuleDestroy {
    * With Terminus 10, a `down` result is thrown as a `HealthCheckError` instead of returned.
    *
    * @param key The name of this check in the result.
-   * @throws LockConfigError if no LockModule has the name `service`, or if `timeoutMs` is not a positive number.
+   * @throws LockConfigError if no LockModule has the name `service`, or if an option is invalid.
    */
-  async pingCheck<const Key extends string>(
-    key: Key,
-    { service = DEFAULT_MODULE_NAME, timeoutMs = 1_000 }: LockPingCheckSettings = {},
-  ): Promise<HealthResult<Key>> {
-    if (typeof timeoutMs !== 'number' || !(timeoutMs > 0 && timeoutMs <= 2 ** 31 - 1)) {
-      throw new LockConfigError(`timeoutMs must be a number of milliseconds above 0, not ${String(timeoutMs)}`);
-    }
+  async pingCheck<const Key extends string>(key: Key, options: LockPingCheckSettings = {}): Promise<HealthResult<Key>> {
+    validateOptions(options, OPTION_RULES);
+    const { service = DEFAULT_MODULE_NAME, timeoutMs = 1_000 } = options;
     const locks = this.getLockService(service);
     const { name: backend } = locks.backend;
     if (this.isClosing) return reportDown(key, { backend, message: 'the application is closing' });

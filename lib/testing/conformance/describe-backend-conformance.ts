@@ -1,5 +1,13 @@
 import { inspect } from 'node:util';
 import { systemClock } from '../../core/clock.js';
+import {
+  FUNCTION_RULE,
+  isName,
+  isObject,
+  type OptionRule,
+  type OptionRules,
+  validateOptions,
+} from '../../core/utils/validate-options.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
 import { CaseScheduler } from './case-scheduler.js';
 import type { CaseVariant } from './cases/index.js';
@@ -8,6 +16,17 @@ import { LockTestContext } from './lock-test-context.js';
 import { assertMatchesCase, matches, selectCases } from './select-cases.js';
 import type { TestContext } from './test-context.js';
 import { getTimeouts } from './timeouts.js';
+
+const SELECTORS_RULE: OptionRule = [
+  'an array of tags and { name } objects',
+  (value) => Array.isArray(value) && value.every((selector) => isName(selector) || isObject(selector)),
+];
+const OPTION_RULES: OptionRules<TestRunner & ConformanceSelection> = {
+  describe: FUNCTION_RULE,
+  it: FUNCTION_RULE,
+  only: SELECTORS_RULE,
+  except: SELECTORS_RULE,
+};
 
 /** The `shortLeaseMs` of a timing-sensitive case, as a multiple of `fixture.leaseMs`. */
 const TIMING_SENSITIVE_LEASE_FACTOR = 4;
@@ -37,6 +56,7 @@ export function describeBackendConformance(
   fixture: BackendFixture,
   options: { readonly [Name in keyof TestRunner]?: TestRunner[Name] | undefined } & ConformanceSelection = {},
 ): void {
+  validateOptions(options, OPTION_RULES, 'describeBackendConformance');
   const runner = globalThis as unknown as TestRunner;
   const { describe = runner.describe, it = runner.it } = options;
   const { name: backend, skip: skips = [] } = fixture;

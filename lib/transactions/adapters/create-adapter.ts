@@ -1,10 +1,10 @@
 import type { TransactionOptions, TransactionRunner } from '../../core/lock-options.interface.js';
-import { assertKnownOptions, hasMethod } from '../../core/utils/validate-options.js';
+import { hasMethod, type OptionRules, validateOptions } from '../../core/utils/validate-options.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { formatValue } from '../../errors/messages.js';
-import { assertOption, type TransactionOpener } from '../base-transaction-runner.js';
+import type { TransactionOpener } from '../base-transaction-runner.js';
 import { DEFAULT_TABLE, type SqlDialect } from '../fence.sql.js';
-import { type SqlClient, SqlTransactionRunner } from '../sql-transaction-runner.js';
+import { SQL_OPTION_RULES, type SqlClient, SqlTransactionRunner } from '../sql-transaction-runner.js';
 import type { TransactionRouter } from '../transaction-router.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
 import { createHostOpener } from './create-host-opener.js';
@@ -42,13 +42,13 @@ export interface Orm<Handle> {
  */
 export const DEFAULT_POOL_SIZE = 10;
 
-const KNOWN_OPTIONS: Record<keyof AdapterOptions, true> = {
-  host: true,
-  dialect: true,
-  table: true,
-  retries: true,
-  createTable: true,
-  insideTransaction: true,
+/** @internal */
+export const ADAPTER_OPTION_RULES: OptionRules<AdapterOptions> = {
+  host: [
+    'the TransactionHost of @nestjs-cls/transactional',
+    (value) => ['withTransaction', 'withoutTransaction', 'isTransactionActive'].every((name) => hasMethod(value, name)),
+  ],
+  ...SQL_OPTION_RULES,
 };
 
 /** The names that the ORMs have for the supported databases. */
@@ -68,9 +68,8 @@ const DIALECTS = new Map<unknown, SqlDialect>([
  * @internal
  */
 export function createAdapter<Handle>(orm: Orm<Handle>, options: AdapterOptions): TransactionRunner {
-  assertKnownOptions(options, KNOWN_OPTIONS);
+  validateOptions(options, ADAPTER_OPTION_RULES, `${orm.adapter}()`);
   const { host, dialect = detectDialect(orm), table = DEFAULT_TABLE, ...otherOptions } = options;
-  assertOption('table', typeof table === 'string' && table !== '', 'the name of a table');
   const { adapter, schema, query, supportedOptions = ['isolationLevel'] } = orm;
   const router = orm.hook();
   const opener = host === undefined ? orm.opener : createHostOpener(host, router);

@@ -1,7 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { runOnOtherConnection } from '../../core/transaction-context.js';
-import { hasMethod } from '../../core/utils/validate-options.js';
-import { assertOption, type TransactionOpener } from '../base-transaction-runner.js';
+import type { TransactionOpener } from '../base-transaction-runner.js';
 import { REFUSALS } from '../refusals.js';
 import type { TransactionRouter } from '../transaction-router.js';
 import type { TransactionHostLike } from './adapter-options.interface.js';
@@ -17,10 +16,6 @@ export function createHostOpener<Handle>(
   host: TransactionHostLike,
   router: TransactionRouter<Handle>,
 ): TransactionOpener {
-  const isHost = ['withTransaction', 'withoutTransaction', 'isTransactionActive'].every((name) =>
-    hasMethod(host, name),
-  );
-  assertOption('host', isHost, 'the TransactionHost of @nestjs-cls/transactional');
   if (router.shouldHook(host)) hookHost(host, router);
   const leave = <T>(callback: () => T): T => {
     let runOutside = (inner: () => T): T => inner();

@@ -1,7 +1,8 @@
 import type { TransactionRunner } from '../../core/lock-options.interface.js';
-import { assertOption } from '../base-transaction-runner.js';
+import { type OptionRules, validateOptions } from '../../core/utils/validate-options.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
 import {
+  ADAPTER_OPTION_RULES,
   assertClient,
   createAdapter,
   DEFAULT_POOL_SIZE,
@@ -10,6 +11,11 @@ import {
 } from './create-adapter.js';
 import { type EntityManager, MikroOrmHooks, type Transaction } from './mikro-orm.hooks.js';
 import { readProperty } from './wrap-own-method.js';
+
+const OPTION_RULES: OptionRules<AdapterOptions> = {
+  ...ADAPTER_OPTION_RULES,
+  host: ['left out', () => false, { advice: 'MikroORM has its own context' }],
+};
 
 /** The members by which an `EntityManager` of MikroORM is recognized. */
 export interface MikroOrmEntityManagerLike {
@@ -33,7 +39,7 @@ export function fromMikroOrm(
   options: Omit<AdapterOptions, 'host'> = {},
 ): TransactionRunner {
   assertClient<EntityManager>(em, ['transactional', 'getTransactionContext'], 'fromMikroOrm() needs an EntityManager');
-  assertOption('host', Reflect.get(options, 'host') === undefined, 'left out for MikroORM, which has its own context');
+  validateOptions(options, OPTION_RULES, 'fromMikroOrm()');
   return createAdapter<Transaction>(
     {
       adapter: 'fromMikroOrm',

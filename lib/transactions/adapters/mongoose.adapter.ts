@@ -3,14 +3,14 @@ import type { Lock } from '../../core/lock.interface.js';
 import type { TransactionRunner } from '../../core/lock-options.interface.js';
 import { getRetryDelayMs } from '../../core/utils/backoff.js';
 import { sleep } from '../../core/utils/sleep.js';
-import { assertKnownOptions } from '../../core/utils/validate-options.js';
+import { isName, type OptionRules, validateOptions } from '../../core/utils/validate-options.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { LockNotAcquiredError } from '../../errors/lock-not-acquired.error.js';
 import { quote } from '../../errors/messages.js';
 import {
-  assertOption,
   BaseTransactionRunner,
   type LockedCall,
+  RUNNER_OPTION_RULES,
   type TransactionClient,
   type TransactionOpener,
 } from '../base-transaction-runner.js';
@@ -18,7 +18,7 @@ import { getCauseChain } from '../database-errors.js';
 import { DEFAULT_TABLE } from '../fence.sql.js';
 import type { FenceSteps, TransactionScope } from '../transaction-scope.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
-import { assertClient } from './create-adapter.js';
+import { ADAPTER_OPTION_RULES, assertClient } from './create-adapter.js';
 import { createHostOpener } from './create-host-opener.js';
 import {
   BOUNDED_WRITE_CONCERN,
@@ -68,11 +68,10 @@ interface Database {
   collection(name: string): FenceCollection;
 }
 
-const KNOWN_OPTIONS: Record<keyof MongooseAdapterOptions, true> = {
-  host: true,
-  insideTransaction: true,
-  retries: true,
-  collection: true,
+const OPTION_RULES: OptionRules<MongooseAdapterOptions> = {
+  host: ADAPTER_OPTION_RULES.host,
+  ...RUNNER_OPTION_RULES,
+  collection: ['the name of a collection', isName],
 };
 
 const TRANSACTION_OPTIONS = { readConcern: { level: 'snapshot' }, ...DURABLE };
@@ -119,9 +118,8 @@ export function fromMongoose(connection: MongooseClientLike, options: MongooseAd
     ['getClient', 'transaction'],
     'fromMongoose() needs the Connection that getConnectionToken() injects',
   );
-  assertKnownOptions(options, KNOWN_OPTIONS);
+  validateOptions(options, OPTION_RULES, 'fromMongoose()');
   const { host, collection = DEFAULT_TABLE } = options;
-  assertOption('collection', typeof collection === 'string' && collection !== '', 'the name of a collection');
   assertSupportedVersion(connection.base.version);
   const router = hookMongoose(connection, beginOnce);
   const opener: TransactionOpener =

@@ -1,10 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { TransactionRunner } from '../../core/lock-options.interface.js';
 import type { LockedTransaction } from '../../core/transaction-context.js';
+import { FUNCTION_RULE, type OptionRules, validateOptions } from '../../core/utils/validate-options.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
-import { assertOption, type TransactionOpener } from '../base-transaction-runner.js';
+import type { TransactionOpener } from '../base-transaction-runner.js';
 import type { AdapterOptions } from './adapter-options.interface.js';
-import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
+import { ADAPTER_OPTION_RULES, assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
 import { type DataSource, type EntityManager, hookTypeOrm, isTransactionalDataSource } from './typeorm.hooks.js';
 import { readProperty } from './wrap-own-method.js';
 
@@ -23,6 +24,8 @@ export interface TypeOrmAdapterOptions extends AdapterOptions {
   readonly runInTransaction?: (<T>(body: () => Promise<T>, options?: object) => Promise<T>) | undefined;
 }
 
+const OPTION_RULES: OptionRules<TypeOrmAdapterOptions> = { ...ADAPTER_OPTION_RULES, runInTransaction: FUNCTION_RULE };
+
 /**
  * Creates the `transactions` option of LockModule for TypeORM. In a method with `transaction: true`, the DataSource,
  * its `EntityManager`, repositories and query runners use the transaction, and their own transactions become
@@ -35,11 +38,11 @@ export interface TypeOrmAdapterOptions extends AdapterOptions {
  */
 export function fromTypeOrm(dataSource: TypeOrmDataSourceLike, options: TypeOrmAdapterOptions = {}): TransactionRunner {
   assertClient<DataSource>(dataSource, ['createQueryRunner', 'initialize'], 'fromTypeOrm() needs a DataSource');
+  validateOptions(options, OPTION_RULES, 'fromTypeOrm()');
   const { runInTransaction, ...otherOptions } = options;
-  if (runInTransaction !== undefined) {
-    assertOption('runInTransaction', typeof runInTransaction === 'function', 'a function');
-    assertOption('runInTransaction', options.host === undefined, 'left out if host is set');
-  } else if (options.host === undefined && isTransactionalDataSource(dataSource)) {
+  if (runInTransaction !== undefined && options.host !== undefined)
+    throw new LockConfigError('fromTypeOrm(): runInTransaction must be left out if host is set');
+  if (runInTransaction === undefined && options.host === undefined && isTransactionalDataSource(dataSource)) {
     throw new LockConfigError(
       'fromTypeOrm() got a DataSource of typeorm-transactional, whose @Transactional() would not know the ' +
         'transaction. Import runInTransaction from that package, and pass it: ' +

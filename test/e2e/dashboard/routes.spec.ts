@@ -350,7 +350,7 @@ describe('LockDashboardModule', () => {
     [{ user: 'ops', password: '' }, 'password must be .* Is its variable set'],
     [{ user: 'ops', password: 'sesame'.padEnd(19, '!') }, 'at least 20 characters.*openssl rand'],
     [{ user: 'ops', password: ['sesame'] }, 'password must be a string'],
-    [{ user: 'ops:sesame', password: 'c'.repeat(20) }, 'must not contain a colon'],
+    [{ user: 'ops:sesame', password: 'c'.repeat(20) }, 'has no colon'],
   ])('rejects the login %j of basicAuth, and does not print the password', (login, message) => {
     const create = (): unknown => basicAuth(login as BasicAuthOptions);
     expect(create).toThrow(new RegExp(message));

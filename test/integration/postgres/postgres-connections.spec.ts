@@ -105,7 +105,7 @@ describe('the options of PostgreSQL', () => {
   it.each([
     [{}, 'exactly one of url and options'],
     [{ url, options: {} }, 'exactly one of url and options'],
-    [{ url: 'user:swordfish@host' }, 'url must begin with'],
+    [{ url: 'user:swordfish@host' }, 'url must be a URL that begins with'],
     [{ url, commandTimeoutMs: 0 }, 'commandTimeoutMs must be'],
     [{ pool: {} }, 'Replace pool with url'],
     [{ options: { query: 'of a pool' } }, 'not a client or a pool'],

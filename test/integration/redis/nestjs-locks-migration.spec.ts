@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, expect, it, jest } from '@jest/globals';
 import { ConfigService } from '@nestjs/config';
-import { type LockBackend } from 'nestjs-locked/backend';
 import { LockModule, LockService } from 'nestjs-locked';
 import { LockDashboardModule } from 'nestjs-locked/dashboard';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { NestLocksStore } from 'nestjs-locked/nestjs-locks';
 import { RedisBackend } from 'nestjs-locked/redis';
+import { ZooKeeperBackend } from 'nestjs-locked/zookeeper';
 import { convertToken } from '../../../docs/snippets/nestjs-locks/convert-token.js';
 import { StockService } from '../../../docs/snippets/nestjs-locks/stock.service.js';
 import { FaultyNetwork } from '../../support/test-cluster.js';
@@ -80,5 +80,5 @@ it('a release whose request has failed is retried', async () => {
 });
 
 it('the store refuses ZooKeeper', () => {
-  expect(() => new NestLocksStore({ name: 'zookeeper' } as LockBackend)).toThrow('needs reservations');
+  expect(() => new NestLocksStore(new ZooKeeperBackend({ connect: '127.0.0.1:1' }))).toThrow('needs reservations');
 });
