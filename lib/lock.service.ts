@@ -29,7 +29,8 @@ setAfterCommitLogger((message, error) => logger.error(message, error instanceof 
 @SetMetadata(LOCK_SERVICE_METADATA, true)
 @Injectable()
 export class LockService extends LockManager {
-  private readonly reporter = new ProcessReporter({
+  /** @internal */
+  readonly reporter = new ProcessReporter({
     ...this[INTERNALS],
     isJobOperation: (operation) => jobOperations.has(operation),
     warn: (text) => logger.warn(text),

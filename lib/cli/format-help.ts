@@ -10,7 +10,7 @@ const URLS = `URLs:
 
 const EXIT_CODES = `Exit codes:
   0  The command has succeeded, and status or check found no problem
-  1  status found a problem, a check failed, or release released nothing
+  1  status found a problem, a check failed, or release or remove-job changed nothing
   2  The arguments or the configuration are wrong, or the driver is missing
   3  The backend does not answer, or refuses the request
   4  status found no problem, but could not check everything, or a listing is incomplete`;

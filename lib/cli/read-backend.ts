@@ -3,7 +3,6 @@ import type { ClaimInfo, LockInfo } from '../core/lock-info.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { LockBackendError } from '../errors/lock-backend.error.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import { escapeText } from '../survey/format.js';
 import type { LockScanner } from '../survey/lock-scanner.js';
 import { surveyOnce, type SurveyOptions } from '../survey/survey-once.js';
 import type { CallerView } from '../survey/survey.interface.js';
@@ -17,12 +16,12 @@ import type { CommandContext } from './command.interface.js';
  */
 export async function surveyBackend(
   { deadline, locks, redact }: CommandContext,
-  options?: Pick<SurveyOptions, 'prefix' | 'watch'>,
+  options?: Pick<SurveyOptions, 'prefix' | 'limit' | 'needsVerdict'>,
 ): Promise<{ scanner: LockScanner; error: LockBackendError | undefined }> {
-  const probe = locks.backend.inspect(`${INTERNAL_KEY_PREFIX}probe`).catch((error: unknown) => {
+  const configCheck = locks.backend.inspect(`${INTERNAL_KEY_PREFIX}probe`).catch((error: unknown) => {
     if (error instanceof LockConfigError) throw error;
   });
-  const [scanner] = await Promise.all([surveyOnce(locks, { ...options, deadline }), probe]);
+  const [scanner] = await Promise.all([surveyOnce(locks, { ...options, deadline }), configCheck]);
   redactQuotedErrors(scanner, redact);
   const { backendError } = scanner.snapshot;
   return { scanner, error: backendError === undefined ? undefined : new LockBackendError(undefined, backendError) };
@@ -30,19 +29,12 @@ export async function surveyBackend(
 
 /** Redacts the errors that the findings and the gaps quote, and leaves the rest of each sentence as it is. */
 function redactQuotedErrors(scanner: LockScanner, redact: CommandContext['redact']): void {
-  const { backendError } = scanner.snapshot;
-  if (backendError !== undefined) {
-    scanner.findings = scanner.findings.map((finding) => ({
-      ...finding,
-      sentence: finding.sentence.replace(escapeText(backendError), redact),
-    }));
-  }
-  scanner.gaps = scanner.gaps.map((gap) =>
-    // The gap of a failed listing quotes the error after a colon.
-    gap.kind === 'unread-keys' || gap.kind === 'unread-jobs'
-      ? { ...gap, sentence: gap.sentence.replace(/(?<=: ).*/s, redact) }
-      : gap,
-  );
+  // These sentences quote the error after a colon.
+  const kinds = ['backend-down', 'backend-refuses-locks', 'failed-calls', 'unprobed', 'unread-keys', 'unread-jobs'];
+  const redactError = <T extends { readonly kind: string; readonly sentence: string }>(item: T): T =>
+    kinds.includes(item.kind) ? { ...item, sentence: item.sentence.replace(/(?<=: ).*/s, redact) } : item;
+  scanner.findings = scanner.findings.map(redactError);
+  scanner.gaps = scanner.gaps.map(redactError);
 }
 
 /** Reads the queue of a key, and describes each of its claims as the dashboard does. */

@@ -1,16 +1,15 @@
 import { unescape } from 'node:querystring';
+import { maskUserInfo } from '../errors/messages.js';
 
 const MASK = '***';
 /** The name of a parameter whose value is a secret, such as `sslpassword` or `authMechanismProperties`. */
 const SECRET_PARAMETER = /pass|pwd|secret|token|credential|properties/i;
-/** The user and the password of a URL. It ends at the last `@`, because a password may contain unencoded ones. */
-const USER_INFO = /(?<=:\/\/)\S*(?=@)/g;
 
 /** Replaces each of the secrets, and the user and the password of every URL in the text. */
 export function redact(text: string, secrets: readonly string[]): string {
   // A secret may contain a shorter one, so the longest is replaced first.
   const longestFirst = secrets.filter((secret) => secret !== '').toSorted((a, b) => b.length - a.length);
-  return longestFirst.reduce((rest, secret) => rest.replaceAll(secret, MASK), text).replace(USER_INFO, MASK);
+  return maskUserInfo(longestFirst.reduce((rest, secret) => rest.replaceAll(secret, MASK), text));
 }
 
 /**

@@ -1,5 +1,4 @@
 import { isLockError, type LockError } from '../errors/lock.error.js';
-import { wrapBackendError } from '../errors/lock-backend.error.js';
 import { isForcedRelease, type LossReason } from '../errors/lock-lost.error.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { BackendTimeoutError } from '../errors/backend-timeout.error.js';
@@ -10,7 +9,7 @@ import type { WaitingStatus } from './lock-backend.interface.js';
 import type { LockContext } from './lock-context.js';
 import type { LockHandle } from './lock-handle.js';
 import { countHolders } from './lock-mode.js';
-import { isLeaderRequest, type LockRequest, type ResolvedManagerOptions } from './options.js';
+import type { LockRequest, ResolvedManagerOptions } from './options.js';
 import type { Runtime } from './runtime.js';
 import { SharingSet } from './sharing-set.js';
 import type { Timer } from './utils/timer-heap.js';
@@ -334,7 +333,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
   }
 
   private createBackendError(error: unknown): LockError {
-    return wrapBackendError(error, { key: this.key, backend: this.runtime.backend.name });
+    return this.runtime.failCall(this.key, error);
   }
 
   private createNotAcquiredError(
@@ -468,7 +467,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
  * because a caller may limit its wait with a signal instead of `waitMs`.
  */
 function isRefusal({ initialAhead, request }: LocalWaiter, reason: unknown, isAborted: boolean): boolean {
-  if (isAborted) return initialAhead !== undefined && !isLeaderRequest(request);
+  if (isAborted) return initialAhead !== undefined && !request.isLeader;
   return reason instanceof LockNotAcquiredError && reason.reason === 'busy';
 }
 

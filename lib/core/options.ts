@@ -42,11 +42,16 @@ export interface LockRequest extends Resolved<Omit<RunOptions, 'mode' | 'signal'
   readonly operation: string | undefined;
   /** Whether the lock is for the body of a `run` call. In that case, the core knows when the locked code has ended. */
   readonly hasBody: boolean;
+  /** Whether `runAsLeader` has made the call, so that a long wait and a long hold are expected. */
+  readonly isLeader: boolean;
   /** The description of this process that is stored with the claim. */
   readonly owner: string | undefined;
   /** For `runWithReservation`, the sequence of the reservation. See `ClaimRequest.reservationSequence`. */
   readonly reservationSequence?: bigint;
 }
+
+/** Marks the options with which `runAsLeader` calls `run`. */
+export const IS_LEADER = Symbol('isLeader');
 
 const MIN_LEASE_MS = 100;
 /** About 24 days, which is the longest duration that all timers and stores can represent exactly. */
@@ -147,6 +152,7 @@ export function resolveLockRequest(
     reentrant,
     transaction,
     hasBody,
+    isLeader: IS_LEADER in options,
     owner: defaults.encodeOwner(operation),
   };
 }
@@ -166,12 +172,4 @@ function toMaxHolders(mode: unknown): number {
   if (mode === 'shared') return Infinity;
   const { limit } = Object(mode) as { readonly limit?: unknown };
   return isIntegerInRange(limit, 1, MAX_HOLDER_LIMIT) ? limit : 0;
-}
-
-/**
- * Returns whether a request has the options that `runAsLeader` sets. `waitMs` alone does not identify a leader, because
- * ordinary callers may also wait without a limit, and their long waits are a problem.
- */
-export function isLeaderRequest({ waitMs, onLost }: LockRequest): boolean {
-  return waitMs === Infinity && onLost === 'ignore';
 }

@@ -53,6 +53,8 @@ export interface StoredRecord {
   readonly version: string;
   /** The time since the last write, in milliseconds. It may be too low, but is never too high. */
   readonly ageMs: number;
+  /** Set if the store cannot tell the age. `ageMs` is then the time since this process first saw the version. */
+  readonly isAgeUnknown?: true;
   /**
    * The namespace of the record, such as a key prefix. It is set only if it differs from the reader's namespace, in
    * which case the locks of the writer and of the reader do not exclude each other.

@@ -4,7 +4,7 @@ import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
 import { INTERNALS } from './internals.js';
 import type { Lock } from './lock.interface.js';
 import type { LeaderOptions, RunOptions } from './lock-options.interface.js';
-import { RUN_OPTION_RULES } from './options.js';
+import { IS_LEADER, RUN_OPTION_RULES } from './options.js';
 import type { Runtime } from './runtime.js';
 import { onAbort } from './utils/abort.js';
 import { getRetryDelayMs } from './utils/backoff.js';
@@ -41,24 +41,39 @@ export async function runAsLeader(
   const stop = new AbortController();
   const abort = (reason: unknown): void => stop.abort(reason);
   const listenerRemovers = [runtime.closingSignal, options.signal].map((signal) => signal && onAbort(signal, abort));
-  const runOptions = { ...options, signal: stop.signal, waitMs: Infinity, onLost: 'ignore' } as const;
+  const runOptions = {
+    ...options,
+    signal: stop.signal,
+    waitMs: Infinity,
+    onLost: 'ignore',
+    [IS_LEADER]: true,
+  } as const;
   let failures = 0;
   try {
     while (!stop.signal.aborted) {
       let result: TermResult | undefined;
+      let termStartedAt = 0;
       try {
         // Acquire the key a second time, reentrantly, and give the body the inner lock. Ending that lock tells the body
         // to stop, while the outer lock keeps the key until the body has really stopped.
-        result = await locks.run(key, runOptions, () =>
-          locks.run(key, { reentrant: true, onLost: 'ignore' }, (lock) => runTerm(lock, body, stop.signal)),
-        );
+        result = await locks.run(key, runOptions, () => {
+          termStartedAt = runtime.clock.now();
+          return locks.run(key, { reentrant: true, onLost: 'ignore' }, (lock) => runTerm(lock, body, stop.signal));
+        });
       } catch (error) {
         if (stop.signal.aborted) return;
         // These errors occur before the body starts, so compete again. An error of the body is in `result` instead.
         const retryable = [LockBackendError, LockNotAcquiredError, LockLostError];
         if (!retryable.some((errorClass) => error instanceof errorClass)) throw error;
       }
-      if (typeof result === 'object') throw result.error;
+      if (typeof result === 'object') {
+        const { error } = result;
+        const at = runtime.clock.now();
+        const failure = { key, operation: options.operation, error, ledMs: at - termStartedAt, at };
+        // Work that is told to stop often ends with an error, such as that of a closed connection.
+        if (!stop.signal.aborted) runtime.recordLeaderFailure(failure);
+        throw error;
+      }
       if (result === 'completed' || stop.signal.aborted) return;
       // Wait even after a term that has stopped without an error. Otherwise a body that releases its lock at once would
       // cause a busy loop.

@@ -1,4 +1,6 @@
 import { AsyncResource } from 'node:async_hooks';
+import { wrapBackendError } from '../errors/lock-backend.error.js';
+import type { LockError } from '../errors/lock.error.js';
 import type { LossDetails, LossReason } from '../errors/lock-lost.error.js';
 import type { Clock, Random } from './clock.js';
 import type { LockBackend } from './lock-backend.interface.js';
@@ -26,6 +28,8 @@ const DEFAULT_MAX_CONCURRENT_ATTEMPTS = 1_000;
 
 /** The number of recent losses that a lock manager keeps for diagnostics. */
 const MAX_LOSSES = 1_000;
+/** The number of keys whose last failed leader a lock manager keeps for diagnostics. */
+const MAX_LEADER_FAILURES = 10;
 
 /** A lost lock, with the measurements that the process took when it noticed the loss. */
 export interface Loss extends LossDetails {
@@ -37,6 +41,23 @@ export interface Loss extends LossDetails {
 /** A loss with the monotonic time at which the process noticed it. */
 export interface RecordedLoss extends Loss {
   readonly at: number;
+}
+
+/** A term of `runAsLeader` that has ended with an error of its body, at the monotonic time `at`. */
+export interface LeaderFailure {
+  readonly key: string;
+  readonly operation: string | undefined;
+  readonly error: unknown;
+  /** How long the term has lasted, in milliseconds. */
+  readonly ledMs: number;
+  readonly at: number;
+}
+
+/** The calls that have failed because of the backend, and the error and the monotonic time of the latest. */
+export interface FailedCalls {
+  readonly count: number;
+  readonly lastError: unknown;
+  readonly lastAt: number;
 }
 
 /** The services and the state that all queues, claims and locks of one lock manager share. */
@@ -67,6 +88,8 @@ export class Runtime {
   private responses = 0;
   private lastRenewalTime: number | undefined = undefined;
   private readonly recentLosses: RecordedLoss[] = [];
+  private failures: FailedCalls | undefined = undefined;
+  private recentLeaderFailures: readonly LeaderFailure[] = [];
 
   constructor(
     readonly backend: LockBackend,
@@ -109,6 +132,16 @@ export class Runtime {
     return this.recentLosses;
   }
 
+  /** Undefined if the backend has not failed any call so far. */
+  get failedCalls(): FailedCalls | undefined {
+    return this.failures;
+  }
+
+  /** The last failure of each key, the latest first. */
+  get leaderFailures(): readonly LeaderFailure[] {
+    return this.recentLeaderFailures;
+  }
+
   advanceTo(stage: Exclude<Stage, 'open'>): void {
     if (STAGES.indexOf(stage) < STAGES.indexOf(this.currentStage)) {
       throw new Error(`This is a bug in nestjs-locked: a ${this.currentStage} lock manager cannot become ${stage}.`);
@@ -123,6 +156,17 @@ export class Runtime {
 
   recordRenewal(): void {
     this.lastRenewalTime = this.clock.now();
+  }
+
+  /** Counts a call that fails because of this error of the backend, and returns the error for the caller. */
+  failCall(key: string, error: unknown): LockError {
+    this.failures = { count: (this.failures?.count ?? 0) + 1, lastError: error, lastAt: this.clock.now() };
+    return wrapBackendError(error, { key, backend: this.backend.name });
+  }
+
+  recordLeaderFailure(failure: LeaderFailure): void {
+    const others = this.recentLeaderFailures.filter(({ key }) => key !== failure.key);
+    this.recentLeaderFailures = [failure, ...others].slice(0, MAX_LEADER_FAILURES);
   }
 
   recordLoss(loss: RecordedLoss): void {

@@ -2,12 +2,11 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/internals.js';
+import type { LockOwner } from '../core/lock-event.interface.js';
 import type { LockManager } from '../core/lock-manager.js';
-import { getFingerprint } from '../diagnostics/fingerprint.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { getLockModules } from '../discovery/lock-modules.util.js';
 import { LockScanner } from '../survey/lock-scanner.js';
-import type { ProcessIdentity } from '../survey/snapshot.interface.js';
 import type { ViewModel } from '../survey/survey.interface.js';
 import { logFindings } from './log-findings.js';
 import { buildViewModel } from './view-model.js';
@@ -38,7 +37,11 @@ export class LockDashboardService implements OnModuleInit {
   onModuleInit(): void {
     for (const { name, service } of getLockModules(this.modules)) {
       if (service === undefined || this.scanners.some((scanner) => scanner.name === name)) continue;
-      const scanner = new LockScanner(name, service, { self: () => this.identifySelf(service) });
+      const replica = {
+        getOwner: () => this.identifySelf(service),
+        getUnsentReport: () => service.reporter.getUnsentReport(),
+      };
+      const scanner = new LockScanner(name, service, { replica });
       this.scanners.push(scanner);
       logFindings(scanner);
     }
@@ -61,7 +64,9 @@ export class LockDashboardService implements OnModuleInit {
     service = this.scanners[0]!.name,
   ): Promise<{ pollDelayMs: number; state: ViewModel }> {
     const { scanners } = this;
-    await Promise.all(scanners.map((scanner) => scanner.refreshForViewer(scanner.name === service ? key : undefined)));
+    await Promise.all(
+      scanners.map((scanner) => scanner.refreshForViewer(prefix, scanner.name === service ? key : undefined)),
+    );
     // Build each response in a separate turn of the event loop. Otherwise all viewers that waited for the same scan
     // would block the event loop together.
     await (this.lastResponseSlot = this.lastResponseSlot.then(() => nextTurn()));
@@ -72,9 +77,8 @@ export class LockDashboardService implements OnModuleInit {
    * Describes this process, so that a replica with another namespace is noticed while this one is idle. With several
    * lock services, it returns undefined, because the other namespace may be that of another service.
    */
-  private identifySelf(locks: LockManager): ProcessIdentity | undefined {
-    const { owner } = locks[INTERNALS];
-    return owner === undefined || this.scanners.length > 1 ? undefined : { owner, fingerprint: getFingerprint() };
+  private identifySelf(locks: LockManager): LockOwner | undefined {
+    return this.scanners.length > 1 ? undefined : locks[INTERNALS].owner;
   }
 
   /** Reserves the next free time for a poll, and returns the delay until then in milliseconds. */

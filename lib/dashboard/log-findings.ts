@@ -1,14 +1,21 @@
 import { channel } from 'node:diagnostics_channel';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Logger } from '@nestjs/common';
+import { INTERNALS } from '../core/internals.js';
 import type { LockEvent } from '../core/lock-event.interface.js';
+import { sleep } from '../core/utils/sleep.js';
 import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
+import { getMessageWithoutDocsLink } from '../errors/messages.js';
+import { capitalize, formatReason } from '../survey/format.js';
 import type { LockScanner } from '../survey/lock-scanner.js';
+import type { Finding } from '../survey/survey.interface.js';
 
 /** A failed acquisition triggers a scan only if the caller waited at least this long. Shorter waits are normal. */
 const LONG_WAIT_MS = 5_000;
 /** A lost lock appears in the report of its process within this time. */
 const REPORT_DELAY_MS = 4_000;
+/** The record that a replica writes while it scans for the log. Each scan reads the reports of all replicas. */
+const TURN_RECORD_NAME = 'dashboard/scan';
+const TURN_MS = REPORT_DELAY_MS + 1_000;
 /** The same finding is logged at most once within this time. */
 const REPEAT_INTERVAL_MS = 600_000;
 /** Only the most urgent findings of a scan are logged, so that thousands of hanging holders do not flood the log. */
@@ -25,7 +32,7 @@ const findingChannel = channel('nestjs-locked:finding');
  * Logs the findings of a scanner, except notices and those about jobs, and publishes the logged findings on the
  * diagnostics channel `nestjs-locked:finding`. Also starts a scan when a caller in this process times out after a long
  * wait or loses a lock, or when a key is refused again and again, even if nobody has the dashboard open. Apart from
- * these scans, this function sends no requests to the backend.
+ * these scans, this function sends no requests to the backend. One replica scans at a time, and logs for all.
  */
 export function logFindings(scanner: LockScanner): void {
   const { locks, name: service } = scanner;
@@ -33,7 +40,7 @@ export function logFindings(scanner: LockScanner): void {
   const loggedAtById = new Map<string, number>();
   const isRepeatedRefusal = createRefusalDetector();
   let scanInProgress: Promise<void> | undefined;
-  scanner.onScanCompleted = logNewFindings;
+  scanner.onScanCompleted = () => logNewFindings(scanner.findings);
   locks.subscribe((event) => {
     if (!shouldTriggerScan(event) && !isRepeatedRefusal(event)) return;
     // Catch all errors, so that an unexpected report from another process cannot crash this process.
@@ -47,16 +54,33 @@ export function logFindings(scanner: LockScanner): void {
    * that long to appear in the process reports.
    */
   async function scanTwice(): Promise<void> {
-    if (!locks.isClosing) await scanner.refresh();
-    await sleep(REPORT_DELAY_MS, undefined, { ref: false });
+    const { runtime } = locks[INTERNALS];
+    if (!(await takeTurn())) {
+      // The scans of the other replica may end before this one has reported its problem.
+      await sleep(runtime, TURN_MS);
+      if (!(await takeTurn())) return;
+    }
+    await scanner.refresh();
+    await sleep(runtime, REPORT_DELAY_MS);
     if (!locks.isClosing) await scanner.refresh();
   }
 
-  function logNewFindings(): void {
+  /** Returns false if another replica scans. A failed write is a finding itself, and needs no scan. */
+  async function takeTurn(): Promise<boolean> {
+    if (locks.isClosing) return false;
+    try {
+      return (await locks.backend.records.write(TURN_RECORD_NAME, { value: '', ttlMs: TURN_MS }, undefined)).ok;
+    } catch (error) {
+      logNewFindings([describeFailedWrite(locks.backend.name, error)]);
+      return false;
+    }
+  }
+
+  function logNewFindings(findings: readonly Finding[]): void {
     if (locks.isClosing) return;
     const now = performance.now();
     for (const [id, loggedAt] of loggedAtById) if (now - loggedAt >= REPEAT_INTERVAL_MS) loggedAtById.delete(id);
-    for (const finding of scanner.findings.slice(0, MAX_LOGGED_FINDINGS)) {
+    for (const finding of findings.slice(0, MAX_LOGGED_FINDINGS)) {
       const { id, job, remedy, sentence, severity } = finding;
       if (loggedAtById.has(id) || job !== undefined || severity === 'notice') continue;
       loggedAtById.set(id, now);
@@ -66,12 +90,21 @@ export function logFindings(scanner: LockScanner): void {
   }
 }
 
+function describeFailedWrite(backend: string, error: unknown): Finding {
+  const kind = 'backend-down';
+  const reason = formatReason(getMessageWithoutDocsLink(error));
+  const sentence = `${capitalize(backend)} does not answer, or refuses writes: ${reason}.`;
+  const remedy = 'No lock is granted meanwhile. Check whether its server is reachable, full or read-only.';
+  const id = `${kind}:${backend}`;
+  return { id, kind, severity: 'critical', since: Date.now(), sentence, remedy, keys: [], isHanging: false };
+}
+
 /**
- * Returns whether a caller failed to acquire a lock after a long wait, or lost a lock because its lease expired or the
- * backend no longer had its claim.
+ * Returns whether a caller failed to acquire a lock after a long wait or because of the backend, or lost a lock because
+ * its lease expired or the backend no longer had its claim.
  */
 function shouldTriggerScan(event: LockEvent): boolean {
-  if (event.type === 'acquire-failed') return event.waitedMs >= LONG_WAIT_MS;
+  if (event.type === 'acquire-failed') return event.waitedMs >= LONG_WAIT_MS || event.error.code === 'LOCK_BACKEND';
   return event.type === 'lost' && (event.reason === 'lease-expired' || event.reason === 'not-found');
 }
 

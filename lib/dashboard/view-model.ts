@@ -1,5 +1,5 @@
 import { compareSeverity } from '../survey/diagnosis.js';
-import type { LockScanner } from '../survey/lock-scanner.js';
+import { type LockScanner, PAGE_SIZE } from '../survey/lock-scanner.js';
 import type { Snapshot } from '../survey/snapshot.interface.js';
 import type { JobRow, Verdict, ViewModel } from '../survey/survey.interface.js';
 import {
@@ -12,7 +12,6 @@ import {
   buildVerdict,
 } from '../survey/views.js';
 
-const MAX_KEY_ROWS = 50;
 const MAX_JOB_ROWS = 100;
 /** A longer list of findings would go unread. The headline counts all of them. */
 const MAX_FINDINGS = 50;
@@ -42,22 +41,18 @@ export function buildViewModel(
   const { jobs, shared } = getOverview(scanners);
   const matchingJobs = jobs.filter(({ job }) => job.startsWith(prefix));
   const selectedScanner = scanners.find(({ name }) => name === service);
-  const matches = scanners.map((scanner) => {
-    const match = buildKeyRows(scanner, prefix, MAX_KEY_ROWS);
-    scanner.markVisible(match.rows.map((row) => row.key));
-    return match;
-  });
+  const matches = scanners.map((scanner) => buildKeyRows(scanner, prefix, PAGE_SIZE));
   return {
     ...shared,
     now: Date.now(),
     keys: {
       matching: matches.reduce((sum, { matching }) => sum + matching, 0),
-      total: scanners.reduce((sum, { keys }) => sum + keys.length, 0),
-      isTruncated: scanners.some(({ isTruncated }) => isTruncated),
+      total: scanners.reduce((sum, { keys }) => sum + keys.size, 0),
+      isTruncated: scanners.some(({ keys }) => keys.isTruncated),
       rows: matches
         .flatMap(({ rows }) => rows)
         .toSorted(compareKeyRows)
-        .slice(0, MAX_KEY_ROWS),
+        .slice(0, PAGE_SIZE),
     },
     jobs: { total: matchingJobs.length, rows: matchingJobs.slice(0, MAX_JOB_ROWS) },
     queue: key === undefined ? undefined : selectedScanner && buildQueueView(selectedScanner, key),

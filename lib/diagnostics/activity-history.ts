@@ -4,7 +4,7 @@ type Bucket = Record<FigureName, number>;
 
 /** Keeps the figures of a process for the last five minutes, in buckets of ten seconds. */
 export class ActivityHistory {
-  private newest: Bucket = { held: 0, waiting: 0, refused: 0, lost: 0 };
+  private newest: Bucket = { held: 0, waiting: 0, refused: 0, failed: 0, lost: 0 };
   private buckets = [this.newest];
 
   /** @param newestStartedAt The monotonic time at which the first bucket starts. */
@@ -16,13 +16,13 @@ export class ActivityHistory {
     if (dueCount === 0) return;
     this.newestStartedAt += dueCount * BUCKET_MS;
     for (let index = 0; index < Math.min(dueCount, BUCKET_COUNT); index += 1) {
-      this.newest = { ...this.newest, refused: 0, lost: 0 };
+      this.newest = { ...this.newest, refused: 0, failed: 0, lost: 0 };
       this.buckets.push(this.newest);
     }
     this.buckets = this.buckets.slice(-BUCKET_COUNT);
   }
 
-  count(name: 'refused' | 'lost', count: number): void {
+  count(name: 'refused' | 'failed' | 'lost', count: number): void {
     this.newest[name] += count;
   }
 
@@ -36,6 +36,7 @@ export class ActivityHistory {
       held: getPoints('held'),
       waiting: getPoints('waiting'),
       refused: getPoints('refused'),
+      failed: getPoints('failed'),
       lost: getPoints('lost'),
       newestAgoMs: Math.round(now - this.newestStartedAt),
     };

@@ -1,6 +1,6 @@
 import type { LockBackend } from '../core/lock-backend.interface.js';
 import { createOwnerEncoder, parseOwner } from '../core/lock-owner.js';
-import { readReports } from './process-report.js';
+import { readReports, SILENT_AFTER_MS } from './process-report.js';
 
 const thisProcess = parseOwner(createOwnerEncoder()(undefined))!;
 
@@ -16,7 +16,7 @@ export interface ContendedHold {
  * is a few seconds old. Leader candidates do not count as waiters, because they expect to wait.
  */
 export async function findContendedHolds(backend: LockBackend): Promise<readonly ContendedHold[]> {
-  const reports = await readReports(backend.records);
+  const reports = (await readReports(backend.records)).filter(({ ageMs }) => ageMs < SILENT_AFTER_MS);
   const waiting = reports.flatMap((report) => report.waiting).filter(({ isLeaderCandidate }) => !isLeaderCandidate);
   const contendedKeys = new Set(waiting.map(({ key }) => key));
   return reports.flatMap(({ ageMs, holding, owner }) => {

@@ -1,5 +1,5 @@
 import type { LockOwner } from '../core/lock-event.interface.js';
-import type { RecordStore } from '../core/record-store.interface.js';
+import type { RecordStore, StoredRecord } from '../core/record-store.interface.js';
 import type { Loss } from '../core/runtime.js';
 
 /** The version of this package. Reports include it for display only. */
@@ -7,10 +7,19 @@ export const VERSION = '1.0.0';
 
 /** Each lock service stores its report in the record `report/<random ID>`. */
 export const REPORT_PREFIX = 'report/';
-/** A report that has not been written for this long is ignored, although its record may last longer. */
-export const REPORT_LIFETIME_MS = 30_000;
 /** A report includes the refusals, losses and pauses that happened at most this long ago. */
 export const HISTORY_WINDOW_MS = 300_000;
+/**
+ * For how long after its last write a report counts, although its record may last longer. The report of a working
+ * process lasts longest, because it is the only trace of that process if it goes silent.
+ */
+export const REPORT_LIFETIME_MS: Readonly<Record<ProcessState, number>> = {
+  working: 600_000,
+  idle: HISTORY_WINDOW_MS,
+  stopped: HISTORY_WINDOW_MS,
+};
+/** A working process counts as silent if its report is this old. Two of its reports are missing by then. */
+export const SILENT_AFTER_MS = 7_000;
 /** The duration of one bucket of `ProcessReport.activity`. */
 export const BUCKET_MS = 10_000;
 /** The maximum number of buckets of each figure. */
@@ -22,6 +31,12 @@ const MAX_REPORT_BYTES = 5_000;
 const FORMAT_VERSION = 1;
 
 /**
+ * A working process writes its next report within three seconds. The other states mark a last report, after which
+ * silence is expected. A process that has nothing to tell deletes its report instead.
+ */
+export type ProcessState = 'working' | 'idle' | 'stopped';
+
+/**
  * Diagnostic data about one process. It adds what the queues in the backend do not show. The process stores the report
  * in the backend for other processes to read. All times are in milliseconds, and points in time are relative to when
  * the report was written, so the readers do not need synchronized clocks.
@@ -30,8 +45,9 @@ export interface ProcessReport {
   readonly version: string;
   /** The description of the process, which is also stored with its claims. */
   readonly owner: LockOwner;
-  /** A hash of the entry script and the root module. It hints at the application of a process without a name. */
-  readonly fingerprint?: string | undefined;
+  readonly state: ProcessState;
+  /** When the report was written, by the clock of its process. It is used only if the store cannot tell the age. */
+  readonly writtenAt: number;
   /**
    * The callers that have waited for at least a second. Callers that hold other keys come first, and leader candidates
    * come last.
@@ -58,7 +74,11 @@ export interface ProcessReport {
    * The number of long pauses of the process in the last five minutes, and the duration of the longest. A pause counts
    * if it caused the loss of a lock, or lasted at least half of the default lease duration.
    */
-  readonly pauses: { readonly count: number; readonly longestMs: number };
+  readonly pauses: { readonly count: number; readonly longestMs: number; readonly lastAgoMs?: number | undefined };
+  /** The latest call of the last five minutes that failed because of the backend. `activity` counts those calls. */
+  readonly lastFailure?: { readonly message: string; readonly agoMs: number } | undefined;
+  /** For each key, the latest term of the last five minutes in which this process has failed as the leader. */
+  readonly leaderFailures: readonly ReportedLeaderFailure[];
   /**
    * How long the backend took to store a report: the duration of the faster of the last two writes. It is undefined
    * until two writes in a row have succeeded.
@@ -78,6 +98,8 @@ export interface ProcessSnapshot extends ProcessReport {
    * The age of the report in milliseconds. The durations in the report are relative to the time when it was written.
    */
   readonly ageMs: number;
+  /** Whether the report may be much older than `ageMs`, because the store cannot tell its age. */
+  readonly isAgeUnknown: boolean;
   /** The namespace in which the reporting process stores its locks, or undefined if the reader uses the same one. */
   readonly namespace: string | undefined;
 }
@@ -91,10 +113,7 @@ export interface WaitingCaller {
   readonly waiterCount: number;
   /** The other keys that the caller holds while it waits. */
   readonly heldKeys: readonly string[];
-  /**
-   * Whether the caller is a leader candidate, which expects to wait for a long time. A candidate is recognized by the
-   * options that `runAsLeader` sets: `waitMs: Infinity` and `onLost: 'ignore'`.
-   */
+  /** Whether the caller is a leader candidate, which expects to wait for a long time. */
   readonly isLeaderCandidate: boolean;
 }
 
@@ -108,7 +127,6 @@ export interface HoldingCaller {
    * `release`.
    */
   readonly hasBody: boolean;
-  /** Whether the caller is a leader. It is recognized in the same way as a leader candidate. */
   readonly isLeader: boolean;
 }
 
@@ -125,8 +143,11 @@ export interface ReportedRefusal {
   readonly lastAgoMs: number;
 }
 
-/** `held` and `waiting` are the last sample in a bucket. `refused` and `lost` count the events in a bucket. */
-export type FigureName = 'held' | 'waiting' | 'refused' | 'lost';
+/**
+ * `held` and `waiting` are the last sample in a bucket. The others count the events in a bucket: calls that were
+ * `refused` because the key was taken, calls that `failed` because of the backend, and `lost` locks.
+ */
+export type FigureName = 'held' | 'waiting' | 'refused' | 'failed' | 'lost';
 
 /** The figures of a process in up to `BUCKET_COUNT` consecutive buckets, the oldest first. */
 export interface Activity extends Readonly<Record<FigureName, readonly number[]>> {
@@ -139,7 +160,17 @@ export interface ReportedLoss extends Loss {
   readonly agoMs: number;
 }
 
-const LIST_NAMES = ['waiting', 'holding', 'refusals', 'losses'] as const;
+/** A term as the leader that has ended with an error after `ledMs`, `agoMs` before the report was written. */
+export interface ReportedLeaderFailure {
+  readonly key: string;
+  readonly operation?: string | undefined;
+  /** The result of `describeError`. */
+  readonly error: string;
+  readonly ledMs: number;
+  readonly agoMs: number;
+}
+
+const LIST_NAMES = ['waiting', 'holding', 'refusals', 'losses', 'leaderFailures'] as const;
 type Lists = Pick<ProcessReport, (typeof LIST_NAMES)[number]>;
 
 /**
@@ -152,6 +183,7 @@ export function serializeReport(report: ProcessReport): string {
     holding: [],
     refusals: [],
     losses: [],
+    leaderFailures: [],
   };
   const serialize = (): string => {
     const omitted = {
@@ -195,15 +227,28 @@ export async function readReports(
   { onProgress, onUnreadable, ...options }: ReadOptions = {},
 ): Promise<ProcessSnapshot[]> {
   const reports: ProcessSnapshot[] = [];
-  for await (const { name, value, version, ageMs, namespace } of records.list(REPORT_PREFIX, options)) {
+  for await (const record of records.list(REPORT_PREFIX, options)) {
     onProgress?.();
-    if (ageMs >= REPORT_LIFETIME_MS) continue;
-    const report = parseReport(value);
-    const id = name.slice(REPORT_PREFIX.length);
-    if (report === undefined) onUnreadable?.();
-    else reports.push({ ...report, id, recordVersion: version, ageMs, namespace });
+    const { name, namespace, version: recordVersion, isAgeUnknown = false } = record;
+    const report = parseReport(record.value);
+    if (report === undefined) {
+      onUnreadable?.();
+      continue;
+    }
+    const ageMs = estimateAgeMs(record, report);
+    if (ageMs >= REPORT_LIFETIME_MS[report.state]) continue;
+    reports.push({ ...report, id: name.slice(REPORT_PREFIX.length), recordVersion, ageMs, isAgeUnknown, namespace });
   }
   return reports;
+}
+
+/**
+ * If the store cannot tell the age, the clocks say for how long a process has not written. They never decide whether
+ * it is silent, because they may differ.
+ */
+function estimateAgeMs({ ageMs, isAgeUnknown }: StoredRecord, { state, writtenAt }: ProcessReport): number {
+  const hasStoppedWriting = state !== 'working' || ageMs >= SILENT_AFTER_MS;
+  return isAgeUnknown && hasStoppedWriting ? Math.max(ageMs, Date.now() - writtenAt) : ageMs;
 }
 
 /**

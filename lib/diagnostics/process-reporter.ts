@@ -6,16 +6,18 @@ import { describeLeaseExpiry, LockLostError, wasPaused } from '../errors/lock-lo
 import type { LockOwner } from '../core/lock-event.interface.js';
 import type { LocalWaiter } from '../core/local-claim.js';
 import type { LockManagerInternals } from '../core/lock-manager.js';
-import { isLeaderRequest } from '../core/options.js';
 import { overwriteRecord } from '../core/overwrite-record.js';
-import type { Loss, RecordedLoss } from '../core/runtime.js';
+import type { FailedCalls, Loss, RecordedLoss } from '../core/runtime.js';
+import { getMessageWithoutDocsLink, maskUserInfo } from '../errors/messages.js';
+import { describeError } from '../job-records/describe-error.js';
 import { ActivityHistory } from './activity-history.js';
-import { getFingerprint } from './fingerprint.js';
 import {
   countOrdinaryWaiters,
   HISTORY_WINDOW_MS,
   type HoldingCaller,
   type ProcessReport,
+  type ProcessSnapshot,
+  type ProcessState,
   REPORT_LIFETIME_MS,
   REPORT_PREFIX,
   VERSION,
@@ -43,6 +45,7 @@ const EARLY_REPORT_INTERVAL_MS = 2_000;
  * collecting more would be wasted work.
  */
 const MAX_ENTRIES = 40;
+const MAX_MESSAGE_LENGTH = 300;
 
 /** The fields and methods of a lock service that the reporter uses. */
 interface ReportSource extends LockManagerInternals {
@@ -68,6 +71,8 @@ interface Callers {
  * Polls the state of a lock service twice a second. The reporter logs lost locks, and writes a process report every
  * three seconds while the service is in use. The reporter only reads state that the core keeps anyway, so it adds no
  * cost to acquiring or releasing a lock.
+ *
+ * When the service goes idle or stops, the reporter writes a last report that says so, and then sends nothing.
  */
 export class ProcessReporter {
   private interval: NodeJS.Timeout | undefined = undefined;
@@ -75,12 +80,18 @@ export class ProcessReporter {
   /** The most recent loss that a poll has processed. */
   private lastSeenLoss: RecordedLoss | undefined = undefined;
   private pollsUntilReport = POLLS_PER_REPORT;
-  /** The ID of the stored report, or undefined if no report is stored. */
   private reportId: string | undefined = undefined;
+  /** Whether the backend may have a report that calls this process working, so that its silence would be an alarm. */
+  private owesLastReport = false;
+  private hasLastWriteFailed = false;
   /** The version of the report's record after the last successful write. */
   private recordVersion: string | undefined = undefined;
   /** The value of `runtime.responseCount` at the time of the last report. */
   private lastResponseCount = 0;
+  /** Whether a call has failed or was refused, or a lock was lost, since the last report. */
+  private hasNewEvents = false;
+  /** The number of failed calls that the polls have counted. */
+  private failedCallCount = 0;
   /** How long the backend took to store each of the last two reports. */
   private latenciesMs: readonly number[] = [];
   private pauses: { readonly endedAt: number; readonly ms: number }[] = [];
@@ -113,30 +124,37 @@ export class ProcessReporter {
     return this;
   }
 
-  /** Stops polling and deletes the stored report. The lock service's `close` waits for the deletion. */
+  /** Stops polling and writes the last report. The lock service's `close` waits for that write. */
   stop(): void {
-    const { pendingWork } = this.source.runtime;
-    this.logNewLosses();
+    const { clock, pendingWork } = this.source.runtime;
+    this.recordActivity(clock.now(), this.logNewLosses());
     clearInterval(this.interval);
-    if (this.reportId === undefined) return;
+    if (!this.owesLastReport) return;
     pendingWork.add();
     void Promise.resolve(this.writeInFlight)
-      .then(() => this.sendReport(undefined))
+      .then(() => this.sendReport('stopped'))
       .then(() => pendingWork.done());
+  }
+
+  /** Returns the current report if the backend has refused the last one, so that this process can still show it. */
+  getUnsentReport(): ProcessSnapshot | undefined {
+    const { reportId: id } = this;
+    const { owner } = this.source;
+    if (!this.hasLastWriteFailed || id === undefined || owner === undefined) return undefined;
+    const report = this.createReport(owner, 'working');
+    return { ...report, id, recordVersion: 'unsent', ageMs: 0, isAgeUnknown: false, namespace: undefined };
   }
 
   /** Records new losses and refusals, detects a pause of the process, and updates the report if it is due. */
   poll(): void {
     const newLosses = this.logNewLosses();
     const now = this.source.runtime.clock.now();
-    this.activity.advanceTo(now);
-    this.activity.count('lost', newLosses.length);
-    this.recordRefusals(now);
+    this.recordActivity(now, newLosses);
     const pausedMs = now - this.lastPollAt - POLL_INTERVAL_MS;
     this.lastPollAt = now;
     this.pollsUntilReport -= 1;
     if (
-      pausedMs >= MIN_REPORTED_PAUSE_MS ||
+      (pausedMs >= MIN_REPORTED_PAUSE_MS && this.isWorking) ||
       newLosses.some((loss) => loss.reason === 'lease-expired' && wasPaused(loss))
     ) {
       this.pauses.push({ endedAt: now, ms: pausedMs });
@@ -146,7 +164,23 @@ export class ProcessReporter {
       this.lastEarlyReportAt = now;
       this.pollsUntilReport = 0;
     }
-    if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined) this.updateReport(now);
+    if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined) this.updateReport();
+  }
+
+  /** Whether the service has had a lock, a response or an event since its last report. */
+  private get isWorking(): boolean {
+    const { queues, runtime } = this.source;
+    return queues.size > 0 || this.hasNewEvents || runtime.responseCount !== this.lastResponseCount;
+  }
+
+  private recordActivity(now: number, newLosses: readonly RecordedLoss[]): void {
+    const { count = 0 } = this.source.runtime.failedCalls ?? {};
+    this.activity.advanceTo(now);
+    this.activity.count('lost', newLosses.length);
+    this.activity.count('failed', count - this.failedCallCount);
+    if (count > this.failedCallCount || newLosses.length > 0) this.hasNewEvents = true;
+    this.failedCallCount = count;
+    this.recordRefusals(now);
   }
 
   /** Logs and returns the losses since the last call. */
@@ -167,6 +201,7 @@ export class ProcessReporter {
   private recordRefusals(now: number): void {
     const batch = this.source.runtime.refusals.take();
     if (batch === undefined) return;
+    this.hasNewEvents = true;
     for (const [key, { operation, count }] of batch.byKey) {
       const isSkippedJob = operation !== undefined && this.source.isJobOperation(operation);
       if (isSkippedJob || key.startsWith(INTERNAL_KEY_PREFIX)) batch.byKey.delete(key);
@@ -176,46 +211,47 @@ export class ProcessReporter {
     if (this.refusals.add(batch, now)) this.hasUrgentRefusals = true;
   }
 
-  /** Writes a new report, or deletes the stored one if the service is idle and has nothing recent to report. */
-  private updateReport(now: number): void {
-    const { owner, queues, runtime } = this.source;
+  private updateReport(): void {
+    const { isWorking } = this;
     this.pollsUntilReport = POLLS_PER_REPORT;
     this.hasUrgentRefusals = false;
-    this.refusals.removeExpired(now);
-    if (owner === undefined) return;
-    const report = this.createReport(now, owner);
-    const { losses, pauses, refusals } = report;
-    const isActive = queues.size > 0 || runtime.responseCount !== this.lastResponseCount;
-    this.lastResponseCount = runtime.responseCount;
-    if (isActive || losses.length + pauses.count + refusals.length > 0) void this.sendReport(serializeReport(report));
-    else if (this.reportId !== undefined) void this.sendReport(undefined);
+    this.hasNewEvents = false;
+    this.lastResponseCount = this.source.runtime.responseCount;
+    this.refusals.removeExpired(this.lastPollAt);
+    if (isWorking || this.owesLastReport) void this.sendReport(isWorking ? 'working' : 'idle');
   }
 
   /**
-   * Stores the report in the backend, or deletes the stored report if `report` is undefined. Also measures the latency
-   * of the backend.
+   * Stores a report in the backend, and measures the latency of the backend. A last report without history deletes the
+   * stored one instead.
    */
-  private sendReport(report: string | undefined): Promise<void> {
-    const { backend, clock, random } = this.source.runtime;
-    const id = (this.reportId ??= random.id());
-    const content = report === undefined ? undefined : { value: report, ttlMs: REPORT_LIFETIME_MS };
-    const sentAt = clock.now();
+  private async sendReport(state: ProcessState): Promise<void> {
+    const { owner, runtime } = this.source;
+    if (owner === undefined) return;
+    const report = this.createReport(owner, state);
+    const isWorthStoring = state === 'working' || hasHistory(report);
+    const content = isWorthStoring ? { value: serializeReport(report), ttlMs: REPORT_LIFETIME_MS[state] } : undefined;
+    const name = REPORT_PREFIX + (this.reportId ??= runtime.random.id());
+    const sentAt = runtime.clock.now();
+    this.owesLastReport = true;
     const send = async (): Promise<void> => {
       try {
-        this.recordVersion = await overwriteRecord(backend.records, REPORT_PREFIX + id, content, this.recordVersion);
-        if (report === undefined) this.reportId = undefined;
+        this.recordVersion = await overwriteRecord(runtime.backend.records, name, content, this.recordVersion);
+        this.owesLastReport = state === 'working';
+        this.hasLastWriteFailed = false;
         const { latencyMs: previousLatencyMs = 0 } = this;
-        this.latenciesMs = [...this.latenciesMs.slice(-1), clock.now() - sentAt];
+        const latencyMs = runtime.clock.now() - sentAt;
+        this.latenciesMs = [...this.latenciesMs.slice(-1), latencyMs];
         // If the backend has just become slow, write the next report early, so that other processes find out soon.
-        if (previousLatencyMs < SLOW_BACKEND_MS && this.latenciesMs.at(-1)! >= SLOW_BACKEND_MS)
-          this.pollsUntilReport = 0;
+        if (previousLatencyMs < SLOW_BACKEND_MS && latencyMs >= SLOW_BACKEND_MS) this.pollsUntilReport = 0;
       } catch {
-        // Ignore the error. Reports are only diagnostics, so a failed write must not affect any lock.
+        // Reports are only diagnostics, so a failed write must not affect any lock. The readers notice the silence.
+        this.hasLastWriteFailed = true;
         this.latenciesMs = [];
       }
       this.writeInFlight = undefined;
     };
-    return (this.writeInFlight = send());
+    await (this.writeInFlight = send());
   }
 
   /**
@@ -226,19 +262,22 @@ export class ProcessReporter {
     return this.latenciesMs.length < 2 ? undefined : Math.round(Math.min(...this.latenciesMs));
   }
 
-  private createReport(now: number, owner: LockOwner): ProcessReport {
-    const { losses, lastRenewalAt } = this.source.runtime;
+  private createReport(owner: LockOwner, state: ProcessState): ProcessReport {
+    const { clock, failedCalls, lastRenewalAt, leaderFailures, losses } = this.source.runtime;
+    const now = clock.now();
     this.pauses = this.pauses.filter(({ endedAt }) => now - endedAt < HISTORY_WINDOW_MS);
     const recentLosses = losses
       .filter(({ at, reason }) => reason !== 'closed' && now - at < HISTORY_WINDOW_MS)
       .toReversed();
     const { waiting, holding, holdCount, figures } = this.collectCallers(now);
     const refusals = this.refusals.list(now, MAX_ENTRIES);
+    const lastPause = this.pauses.at(-1);
     this.activity.sample(figures);
     return {
       version: VERSION,
       owner,
-      fingerprint: getFingerprint(),
+      state,
+      writtenAt: Math.round(clock.wall()),
       waiting: waiting.slice(0, MAX_ENTRIES),
       holding,
       refusals,
@@ -250,7 +289,21 @@ export class ProcessReporter {
       activity: this.activity.toActivity(now),
       losses: recentLosses.slice(0, MAX_ENTRIES).map(({ at, ...loss }) => ({ ...loss, agoMs: Math.round(now - at) })),
       lossCount: recentLosses.filter(({ reason }) => reason === 'lease-expired' || reason === 'not-found').length,
-      pauses: { count: this.pauses.length, longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))) },
+      pauses: {
+        count: this.pauses.length,
+        longestMs: Math.round(Math.max(0, ...this.pauses.map(({ ms }) => ms))),
+        lastAgoMs: lastPause && Math.round(now - lastPause.endedAt),
+      },
+      lastFailure: failedCalls && describeLastFailure(failedCalls, now),
+      leaderFailures: leaderFailures
+        .filter(({ at }) => now - at < HISTORY_WINDOW_MS)
+        .map(({ at, error, key, ledMs, operation }) => ({
+          key,
+          operation,
+          error: describeError(error),
+          ledMs: Math.round(ledMs),
+          agoMs: Math.round(now - at),
+        })),
       latencyMs: this.latencyMs,
       lastRenewalAgoMs: lastRenewalAt && Math.round(now - lastRenewalAt),
     };
@@ -269,16 +322,15 @@ export class ProcessReporter {
       if (queue.size > 0) {
         const waiters = queue.getWaiters();
         waiting.push(...this.collectWaiters(key, waiters, now));
-        for (const { request } of waiters) if (!isLeaderRequest(request)) figures.waiting += 1;
+        for (const { request } of waiters) if (!request.isLeader) figures.waiting += 1;
       }
       const lock = queue.holders.claims.first?.locks.first;
       if (lock === undefined || lock.isReleased) continue;
       holdCount += 1;
       if (!key.startsWith(INTERNAL_KEY_PREFIX)) figures.held += 1;
-      const isLeader = isLeaderRequest(lock.request);
+      const { operation, hasBody, isLeader } = lock.request;
       const list = queue.size > 0 || this.refusals.has(key) ? contended : isLeader ? leaders : others;
       if (list !== contended && list.length === MAX_ENTRIES) continue;
-      const { operation, hasBody } = lock.request;
       list.push({ key, operation, heldMs: Math.round(now - lock.acquiredAt), hasBody, isLeader });
     }
     const getPriority = ({ heldKeys, isLeaderCandidate }: WaitingCaller): number =>
@@ -300,12 +352,22 @@ export class ProcessReporter {
     return longWaiters.flatMap(({ context, startedAt, request }, index) => {
       const heldKeys = context === undefined ? [] : getHeldKeys(context, this.source.runtime.backend);
       if (index > 0 && heldKeys.length === 0) return [];
-      const { operation } = request;
+      const { operation, isLeader: isLeaderCandidate } = request;
       const waitingMs = Math.round(now - startedAt);
-      const isLeaderCandidate = isLeaderRequest(request);
       return [{ key, operation, waitingMs, waiterCount: waiters.length, heldKeys, isLeaderCandidate }];
     });
   }
+}
+
+/** Returns whether a report tells of something that has happened, and is worth keeping after its process has gone. */
+function hasHistory({ lastFailure, leaderFailures, losses, pauses, refusals }: ProcessReport): boolean {
+  return lastFailure !== undefined || leaderFailures.length + losses.length + pauses.count + refusals.length > 0;
+}
+
+function describeLastFailure({ lastAt, lastError }: FailedCalls, now: number): ProcessReport['lastFailure'] {
+  if (now - lastAt >= HISTORY_WINDOW_MS) return undefined;
+  const message = maskUserInfo(getMessageWithoutDocsLink(lastError)).slice(0, MAX_MESSAGE_LENGTH);
+  return { message, agoMs: Math.round(now - lastAt) };
 }
 
 /**

@@ -23,6 +23,11 @@ export function formatValue(value: unknown): string {
   return typeof value === 'object' && value !== null ? 'an object' : String(value);
 }
 
+/** Replaces the user and the password of each URL. They end at the last `@`, which a password may contain, too. */
+export function maskUserInfo(text: string): string {
+  return text.replace(/(?<=:\/\/)\S*(?=@)/g, '***');
+}
+
 /** Appends a link to the section of the documentation that explains the cause of an error and how to fix it. */
 export function withDocsLink(message: string, section: string): string {
   return `${message} (see ${ERRORS_PAGE}#${section})`;

@@ -79,7 +79,10 @@ export const MAX_JOB_NAME_BYTES = 800;
 /** A run that has caused this many skips may hang. */
 export const REPEATED_SKIP_COUNT = 3;
 /** A run that is older than this may hang even if it has caused only one skip, because its job may tick rarely. */
-const LONG_RUN_MS = 3_600_000;
+export const LONG_RUN_MS = 3_600_000;
+const DAY_MS = 86_400_000;
+/** The time to live of a record. `stopped` applies if the application has stopped or removed the job. */
+export const RECORD_TTL_MS = { stopped: DAY_MS, normal: 35 * DAY_MS, rare: 400 * DAY_MS };
 /** How many entries at the start of `JobRecord.recent` are consecutive. */
 export const LATEST_OUTCOME_COUNT = 5;
 
@@ -115,13 +118,27 @@ export interface JobRecord {
   readonly recent: readonly OutcomeEntry[];
   /** Up to 15 outcomes before the last 5, as one of the `TRAIL_LETTERS` each. The newest is first. */
   readonly trail?: string | undefined;
-  /** The first tick after the cursor, if the job has a cron expression. It shows whether `schedule` is in use. */
+  /**
+   * When the next run is expected: the first tick after the cursor, or one interval after the last run. It shows
+   * whether `schedule` is in use. It is undefined for a `@Timeout` and a date.
+   */
   readonly nextTick?: number | undefined;
+  /** The schedule of the replica that has moved the cursor over the latest tick. */
+  readonly cursorSchedule?: string | undefined;
+  /** Set if replicas have run the job with two schedules, and not only during a deploy. */
+  readonly conflict?: ScheduleConflict | undefined;
   /**
    * The ID of the latest failed run, and its error from `describeError`. The record has no room for the errors of all
    * runs.
    */
   readonly lastError?: { readonly id: string; readonly text: string } | undefined;
+}
+
+/** Two schedules under which a job runs, so that it runs more often than either of them says. */
+export interface ScheduleConflict {
+  readonly schedules: readonly [string, string];
+  /** The conflict counts as resolved if no tick has confirmed it by this time. */
+  readonly until: number;
 }
 
 /** One attempt to run a tick. */
@@ -153,6 +170,22 @@ export function areSkipsRepeated(
   now: number,
 ): boolean {
   return count >= REPEATED_SKIP_COUNT || (since !== undefined && now - since > LONG_RUN_MS);
+}
+
+/** Returns whether a replica has accounted for ticks that are far in the future, so that the job does not run. */
+export function isCursorInFuture({ cursor }: Pick<JobRecord, 'cursor'>, now: number): boolean {
+  // After a repair, the cursor may be one grace period ahead of a clock that is itself one grace period ahead.
+  return cursor > now + 2 * GRACE_PERIOD_MS;
+}
+
+/** Returns the interval of a schedule such as `'every 2000'`, or undefined for another schedule. */
+export function parseIntervalMs(schedule: string | null): number | undefined {
+  return schedule?.startsWith('every ') ? Number(schedule.slice('every '.length)) : undefined;
+}
+
+/** Returns the record of a job that no replica schedules anymore. The cursor stays, so that no tick runs again. */
+export function removeSchedule(record: JobRecord): JobRecord {
+  return { ...record, revision: record.revision + 1, schedule: null, nextTick: undefined, conflict: undefined };
 }
 
 /** Returns the name of the record that holds the heartbeat of a run. */

@@ -77,20 +77,21 @@ export function describeOtherApplication(job: string, own: string, other: string
   );
 }
 
-/** Returns the warning for a job that other replicas keep running with another schedule. */
-export function describeOtherSchedule(job: string, own: string, other: string): string {
-  return (
-    `\`${job}\` has the schedule "${own}" here, but "${other}" on another replica, so ticks may be left out. ` +
-    SHARED_NAME_REMEDY
-  );
+/** Returns the warning and its remedy for a job that replicas keep running with two schedules. */
+export function describeScheduleConflict(job: string, [first, second]: readonly string[]): readonly [string, string] {
+  return [
+    `\`${job}\` has run with the schedule "${first}" on one replica, and with "${second}" on another.`,
+    'That is more often than either schedule says. Unless you have just changed it, give all replicas the same ' +
+      `schedule and timeZone. ${SHARED_NAME_REMEDY}`,
+  ];
 }
 
-/** Returns the warning for a job whose cursor is far in the future. */
-export function describeFutureCursor(job: string, cursor: string): string {
-  return (
-    `\`${job}\` does not run until ${cursor}, because a replica has accounted for its ticks up to that time. ` +
-    'Check the clocks of the replicas. To run the job earlier, give it another key.'
-  );
+/** Returns the warning and its remedy for a job whose cursor is far in the future. */
+export function describeFutureCursor(job: string, cursor: string): readonly [string, string] {
+  return [
+    `\`${job}\` does not run until ${cursor}, because a replica whose clock was ahead has accounted for its ticks.`,
+    'Check the clocks of the replicas. To run the job earlier, give it another key.',
+  ];
 }
 
 function formatRunName(job: string, tick: string): string {

@@ -1,3 +1,4 @@
+import { parseIntervalMs } from '../job-records/job-record.js';
 import { CronExpression, type TickRange } from './cron-expression.js';
 import { TimeZone } from './time-zone.js';
 
@@ -61,6 +62,12 @@ export function createCronSchedule(cronTime: CronTime): CronSchedule {
     schedules.set(cronTime, schedule);
   }
   return schedule;
+}
+
+/** Returns whether the names of two schedules have the same cron expression. */
+export function differOnlyInTimeZone(first: string, second: string): boolean {
+  const getExpression = (name: string): string => name.slice(0, name.lastIndexOf(' '));
+  return parseIntervalMs(first) === undefined && getExpression(first) === getExpression(second);
 }
 
 /** Takes the offsets from a date of `cron`, because `cron` accepts names that `Intl` does not know, such as `UTC+2`. */

@@ -6,21 +6,18 @@ import { parseOwner } from '../core/lock-owner.js';
 import type { Runtime } from '../core/runtime.js';
 import { isLockError } from '../errors/lock.error.js';
 import { describeError } from '../job-records/describe-error.js';
-import { GRACE_PERIOD_MS, type JobRecord, type OutcomeEntry, type RunEntry } from '../job-records/job-record.js';
+import { isCursorInFuture, type JobRecord, type OutcomeEntry, type RunEntry } from '../job-records/job-record.js';
 import {
   describeFutureCursor,
   describeOtherApplication,
-  describeOtherSchedule,
   describeOutcome,
   describeOverdueTick,
+  describeScheduleConflict,
 } from '../job-records/job.messages.js';
 import { type CronSchedule, formatTickName } from './cron-schedule.js';
 import type { JobDefinition } from './job-definition.interface.js';
 import type { StartWindow, Transition } from './job-transitions.js';
 import { SkipMonitor } from './skip-monitor.js';
-
-/** For this long, two schedules of one job count as a deploy. */
-const MAX_DEPLOY_MS = 10 * 60_000;
 
 /** Emits the events of one job and writes its log lines. It decides nothing. */
 export class JobReporter {
@@ -28,9 +25,6 @@ export class JobReporter {
   private readonly skipMonitor: SkipMonitor;
   private readonly createdAt: number;
   private readonly loggedWarnings = new Set<'application' | 'schedule' | 'cursor'>();
-  /** The schedule that another replica has written, when this replica first saw it, and its last `nextTick`. */
-  private otherSchedule:
-    { readonly name: string; readonly since: number; readonly nextTick: number | undefined } | undefined;
   /** The first tick that has become due since the last successful update. */
   private pendingTick: { readonly time: number; readonly deadline: number } | undefined;
   private hasLoggedOutage = false;
@@ -117,8 +111,8 @@ export class JobReporter {
     this.hasLoggedOutage = true;
   }
 
-  /** Warns if the record shows that the job loses ticks to another application, or to a wrong clock. */
-  checkRecord(record: JobRecord, ownSchedule: string | null): void {
+  /** Warns if the record shows another application, a wrong clock or a second schedule. */
+  checkRecord(record: JobRecord): void {
     const { name } = this.definition;
     const now = this.runtime.clock.wall();
     const own = this.locks[INTERNALS].owner?.application;
@@ -128,17 +122,11 @@ export class JobReporter {
       .find((application) => application !== undefined && application !== own);
     if (own !== undefined && other !== undefined)
       this.warnOnce('application', describeOtherApplication(name, own, other));
-    // After a repair, the cursor may be one grace period ahead of a clock that is itself one grace period ahead.
-    if (record.cursor > now + 2 * GRACE_PERIOD_MS)
-      this.warnOnce('cursor', describeFutureCursor(name, formatTickName(record.cursor)));
-    if (ownSchedule === null || record.schedule === null || record.schedule === ownSchedule) return;
-    const { nextTick } = record;
-    const last = this.otherSchedule?.name === record.schedule ? this.otherSchedule : undefined;
-    this.otherSchedule = { name: record.schedule, since: last?.since ?? now, nextTick };
-    // After a rollback, the record keeps the newer schedule for a while, but nobody moves its next tick.
-    const isInUse = nextTick === undefined || nextTick !== last?.nextTick;
-    if (last !== undefined && isInUse && record.cursor > last.since + MAX_DEPLOY_MS)
-      this.warnOnce('schedule', describeOtherSchedule(name, ownSchedule, record.schedule));
+    if (isCursorInFuture(record, now))
+      this.warnOnce('cursor', describeFutureCursor(name, formatTickName(record.cursor)).join(' '));
+    const { conflict } = record;
+    if (conflict !== undefined && now < conflict.until)
+      this.warnOnce('schedule', describeScheduleConflict(name, conflict.schedules).join(' '));
   }
 
   private emit(entry: Omit<OutcomeEntry, 'id' | 'startedAt'>, error?: unknown): void {

@@ -9,15 +9,21 @@ import {
   LATEST_OUTCOME_COUNT,
   MAX_CATCH_UP_MS,
   type OutcomeEntry,
+  removeSchedule,
   type RunEntry,
+  type ScheduleConflict,
   TRAIL_LETTERS,
 } from '../job-records/job-record.js';
-import type { CronSchedule } from './cron-schedule.js';
+import { type CronSchedule, differOnlyInTimeZone } from './cron-schedule.js';
 
 /** The limits of the lists keep a record below `MAX_RECORD_BYTES`. */
 export const MAX_RUNNING = 40;
 const MAX_OLDER_PROBLEMS = 3;
 const MAX_TRAIL_LENGTH = 15;
+/** For this long, two schedules of one job count as a deploy. */
+const MAX_DEPLOY_MS = 10 * 60_000;
+/** A conflict of schedules counts until the next tick could confirm it, but within these limits. */
+const CONFLICT_LIFETIME_MS = { min: 240_000, max: 86_400_000 };
 
 /** The replica that decides. */
 export interface Writer {
@@ -154,7 +160,8 @@ function decideTicks(
   writer: Writer,
 ): Transition {
   const { schedule, from, latest, window } = ticks;
-  const next = { ...record, cursor: latest };
+  const conflict = findConflict(record, schedule, latest) ?? record.conflict;
+  const next = { ...record, cursor: latest, cursorSchedule: schedule.name, conflict };
   if (writer.now >= window.closesAt || getCatchUpLeftMs(window, writer) < 0) {
     // Another replica may have had no outage, and may still start the tick.
     const notBefore = window.dueAt + GRACE_PERIOD_MS;
@@ -174,6 +181,40 @@ function decideTicks(
 }
 
 /**
+ * Returns the conflict if the previous tick was that of another schedule, and a deploy does not explain it: the older
+ * schedule has outlasted the deploy, or the same expression in another time zone makes the job run twice in a period.
+ */
+function findConflict(record: JobRecord, schedule: CronSchedule, tick: number): ScheduleConflict | undefined {
+  const { cursorSchedule: other, nextTick, scheduleSince = Infinity } = record;
+  const { name } = schedule;
+  if (other === undefined || other === name) return undefined;
+  const periodMs = schedule.getNextTick(tick) - tick;
+  const previousTick = Math.max(0, ...[...record.running, ...record.recent].map((entry) => entry.tick));
+  // A tick that both schedules have runs only once, and is no conflict.
+  const hasOutlastedDeploy = other === record.schedule && tick > scheduleSince + MAX_DEPLOY_MS && tick !== nextTick;
+  const runsTwice =
+    differOnlyInTimeZone(name, other) &&
+    tick - previousTick <= periodMs / 2 &&
+    schedule.getLatestTick(previousTick) !== previousTick;
+  if (!hasOutlastedDeploy && !runsTwice) return undefined;
+  const { min, max } = CONFLICT_LIFETIME_MS;
+  return { schedules: [other, name], until: tick + Math.min(Math.max(periodMs, min), max) + GRACE_PERIOD_MS };
+}
+
+/** Writes the schedule of an `@Interval` when its replica starts, because the first tick may be hours away. */
+export function announceSchedule(record: JobRecord, plan: ActiveSchedule, now: number): Transition | undefined {
+  const adopted = adoptSchedule(record, plan, now);
+  return adopted === record ? undefined : addEntries(adopted, [], []);
+}
+
+/** Returns when the timer of an `@Interval` has fired again, unless a restart has reset it. */
+export function getNextIntervalTick(record: JobRecord, intervalMs: number): number {
+  const { epochStartedAt, recent, running, scheduleSince = epochStartedAt } = record;
+  const startTimes = [...running, ...recent].map(({ startedAt }) => startedAt);
+  return Math.max(epochStartedAt, scheduleSince, ...startTimes) + intervalMs;
+}
+
+/**
  * Returns the record with the schedule of the writer, unless the record has a newer one that is still in use. During a
  * deploy, the old replicas must not write their schedule back, because the ticks of the new one would then not count.
  */
@@ -186,7 +227,7 @@ function adoptSchedule(record: JobRecord, { schedule, activeSince }: ActiveSched
 
 /** Records that the application has stopped or removed the job. */
 export function clearSchedule(record: JobRecord): Transition | undefined {
-  return record.schedule === null ? undefined : addEntries({ ...record, schedule: null }, [], []);
+  return record.schedule === null ? undefined : { record: removeSchedule(record), started: [], toReport: [] };
 }
 
 /**

@@ -8,19 +8,21 @@ import { onAbort } from '../core/utils/abort.js';
 import { getRetryDelayMs } from '../core/utils/backoff.js';
 import { Semaphore } from '../core/utils/semaphore.js';
 import { sleep } from '../core/utils/sleep.js';
-import { GRACE_PERIOD_MS, type JobRecord, type RunEntry } from '../job-records/job-record.js';
+import { GRACE_PERIOD_MS, type JobRecord, type RunEntry, RECORD_TTL_MS } from '../job-records/job-record.js';
 import { CrashDetector, POLL_INTERVAL_MS } from './crash-detector.js';
 import type { CronSchedule } from './cron-schedule.js';
 import type { JobDefinition } from './job-definition.interface.js';
 import { isConfigError, JobReporter } from './job-reporter.js';
 import { type Decision, JobStore } from './job-store.js';
 import {
+  announceSchedule,
   clearSchedule,
   createRecord,
   createStartWindow,
   type CronPlan,
   getCatchUpLeftMs,
   getLatestTickThatMayHaveRun,
+  getNextIntervalTick,
   markCrashed,
   repairRecord,
   showsFasterClock,
@@ -35,7 +37,6 @@ import { createDateSchedule, createIntervalSchedule } from './simple-schedules.j
 import { TickRunner } from './tick-runner.js';
 
 const DAY_MS = 86_400_000;
-const RECORD_TTL_MS = { stopped: DAY_MS, normal: 35 * DAY_MS, rare: 400 * DAY_MS };
 /** A job is rare if its next tick is further away than this. */
 const RARE_JOB_MS = 5 * DAY_MS;
 /** How long before a tick the record is read, so that a lost record is repaired without losing that tick. */
@@ -166,7 +167,7 @@ export class Job {
       if (!(await turn)) return;
       if (timing.kind === 'cron') await this.followSchedule(timing.isCalledByScheduler ? SCHEDULER_DELAY_MS : 0);
       // The record may show a run that has crashed. If the scheduler has already called, the record has been read.
-      else if (this.latestUpdateId === 0) await this.updateWithRetries(() => undefined);
+      else if (this.latestUpdateId === 0) await this.updateWithRetries((record, { now }) => this.announce(record, now));
       if (timing.kind === 'once') await this.readAheadOfDate(timing.getTime);
     });
   }
@@ -249,6 +250,13 @@ export class Job {
   /** The name of the schedule for the record, or null while the job is stopped. */
   private get scheduleName(): string | null {
     return this.definition.timing.kind === 'once' ? 'once' : (this.repeatingSchedule?.name ?? null);
+  }
+
+  private announce(record: JobRecord, now: number): Transition | undefined {
+    const { timing } = this.definition;
+    if (timing.kind !== 'interval' || !timing.isEnabled()) return undefined;
+    const schedule = createIntervalSchedule(timing.intervalMs);
+    return announceSchedule(record, { schedule, activeSince: this.createdAt }, now);
   }
 
   /** Competes when the schedule changes, `READ_AHEAD_MS` before each tick, and `delayMs` after each tick. */
@@ -484,7 +492,7 @@ export class Job {
 
   private observe(record: JobRecord): void {
     this.hasSeenFasterClock ||= showsFasterClock(record, this.now);
-    this.reporter.checkRecord(record, this.scheduleName);
+    this.reporter.checkRecord(record);
     this.crashDetector.watch();
     this.watchOtherSchedule(record);
   }
@@ -497,7 +505,10 @@ export class Job {
       const waitMs = Math.max(0, nextTick + GRACE_PERIOD_MS - this.now) + SCHEDULER_DELAY_MS;
       const isActive = await this.sleep(Math.min(waitMs, MAX_SLEEP_MS));
       this.isWatchingOtherSchedule = false;
-      if (isActive && this.refreshPlan(this.now) !== undefined) await this.competeForDueTicks();
+      if (!isActive) return;
+      if (this.refreshPlan(this.now) !== undefined) await this.competeForDueTicks();
+      else if (this.definition.timing.kind === 'interval')
+        await this.store.update((record, { now }) => this.announce(record, now)).catch(() => undefined);
     });
   }
 
@@ -507,11 +518,14 @@ export class Job {
     return RECORD_TTL_MS[(this.plan?.schedule.getNextTick(now) ?? now) - now > RARE_JOB_MS ? 'rare' : 'normal'];
   }
 
-  private getNextTick({ schedule, cursor, nextTick }: JobRecord): number | undefined {
-    if (schedule === null || this.definition.timing.kind !== 'cron') return undefined;
+  private getNextTick(record: JobRecord): number | undefined {
+    const { timing } = this.definition;
+    const { repeatingSchedule: schedule } = this;
+    if (record.schedule === null || record.schedule === 'once') return undefined;
     // A replica that is shutting down, or that has another schedule, cannot calculate the tick.
-    if (this.plan?.schedule.name !== schedule) return nextTick;
-    const tick = this.plan.schedule.getNextTick(cursor);
+    if (schedule?.name !== record.schedule) return record.nextTick;
+    if (timing.kind === 'interval') return getNextIntervalTick(record, timing.intervalMs);
+    const tick = schedule.getNextTick(record.cursor);
     return Number.isFinite(tick) ? tick : undefined;
   }
 

@@ -1,5 +1,6 @@
 import {
   detectDataLoss,
+  detectFailedCalls,
   detectSlowBackend,
   detectUnavailableBackend,
   detectUnexplainedLosses,
@@ -7,13 +8,17 @@ import {
 import { detectDeadlocks } from './rules/deadlock.rules.js';
 import {
   detectCrashedRuns,
+  detectFutureCursors,
+  detectLongRuns,
   detectOverdueJobs,
   detectRepeatedSkips,
+  detectScheduleConflicts,
   detectSharedJobs,
   detectUnsuccessfulRuns,
 } from './rules/job.rules.js';
 import { detectHangingHolders, detectLongQueues, detectRefusingHolders } from './rules/key.rules.js';
 import {
+  detectFailedLeaders,
   detectNamespaceMismatch,
   detectPauses,
   detectSilentProcesses,
@@ -32,17 +37,25 @@ const RULES: readonly Rule[] = [
   detectNamespaceMismatch,
   detectRepeatedSkips,
   detectPauses,
+  detectFailedCalls,
   detectSlowBackend,
   detectHangingHolders,
   detectRefusingHolders,
   detectLongQueues,
   detectUnexplainedLosses,
+  detectFailedLeaders,
+  detectFutureCursors,
+  detectScheduleConflicts,
+  detectLongRuns,
   detectUnsuccessfulRuns,
   detectSharedJobs,
   detectVersionMismatch,
   detectCrashedRuns,
   detectOverdueJobs,
 ];
+
+/** An event, such as a lost lock or the last report of a silent process, is only a notice after this time. */
+const EVENT_ALARM_MS = 240_000;
 
 const SEVERITIES: readonly (Severity | undefined)[] = ['critical', 'warning', 'notice', undefined];
 
@@ -72,7 +85,9 @@ export function diagnose(current: Snapshot, history: readonly Snapshot[] = []): 
     });
 }
 
-function createFinding({ subject, since, keys = [], isHanging = false, ...problem }: Problem, now: number): Finding {
-  const id = `${problem.kind}:${subject ?? problem.job ?? JSON.stringify(keys.toSorted())}`;
-  return { id, ...problem, since: Math.round(since ?? now), keys, isHanging };
+function createFinding(problem: Problem, now: number): Finding {
+  const { agoMs = 0, subject, since = now - agoMs, keys = [], isHanging = false, ...rest } = problem;
+  const id = `${rest.kind}:${subject ?? rest.job ?? JSON.stringify(keys.toSorted())}`;
+  const severity = agoMs < EVENT_ALARM_MS ? rest.severity : 'notice';
+  return { id, ...rest, severity, since: Math.round(since), keys, isHanging };
 }

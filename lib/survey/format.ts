@@ -1,5 +1,6 @@
 import type { LockOwner } from '../core/lock-event.interface.js';
 import type { ProcessSnapshot } from '../diagnostics/process-report.js';
+import { maskUserInfo } from '../errors/messages.js';
 
 /** Longer code is truncated, because a key may have hundreds of characters. */
 const MAX_CODE_LENGTH = 120;
@@ -10,6 +11,11 @@ const MAX_CODE_LENGTH = 120;
  */
 export function escapeText(text: string): string {
   return text.replace(/[`\p{Cc}\p{Bidi_Control}]/gu, (character) => `\\u{${character.charCodeAt(0).toString(16)}}`);
+}
+
+/** Formats the message of an error for the end of a sentence, which has its own period. */
+export function formatReason(message: string): string {
+  return escapeText(maskUserInfo(message)).replace(/\.$/, '');
 }
 
 /** Marks a key, a method, a job or an option as code in a sentence. */

@@ -1,9 +1,9 @@
 import { INTERNAL_KEY_PREFIX } from '../core/keys.js';
 import type { ProcessSnapshot } from '../diagnostics/process-report.js';
 import type { CachedQueue } from './cached-queue.js';
-import { escapeText, formatAsCode, formatCount, formatProcessName } from './format.js';
-import { isInSameNamespace, isLivePeer, isSameProcess, isSilent, LONG_HOLD_MS } from './report-queries.js';
-import { areAllSilent } from './rules/process.rules.js';
+import { escapeText, formatAsCode, formatCount, formatProcessName, formatReason } from './format.js';
+import type { LockProbe } from './lock-probe.js';
+import { isInSameNamespace, isLive, isLivePeer, isSameProcess, LONG_HOLD_MS } from './report-queries.js';
 import type { Snapshot } from './snapshot.interface.js';
 import type { Finding, Gap } from './survey.interface.js';
 
@@ -20,15 +20,17 @@ export interface Coverage {
   readonly listing: ReadStatus;
   readonly jobListing: ReadStatus;
   readonly keyCount: number;
-  /** Whether the backend has more keys than `keyCount`. */
-  readonly isTruncated: boolean;
-  /** The number of keys whose queue was never read, or was due in this scan and not read. */
+  /** Undefined if nobody waits for a verdict. */
+  readonly probe: Pick<LockProbe, 'failure' | 'hasEvidence'> | undefined;
+  /** The result of `findUnconfirmedProcesses`. */
+  readonly unconfirmedProcesses: readonly ProcessSnapshot[];
+  /** The number of keys that may be in trouble, and whose queue has not been read recently. */
   readonly unreadKeyCount: number;
   readonly unreadableReportCount: number;
   /** The result of `findUnreportedHolds`. */
   readonly unreportedKeys: readonly string[];
-  /** Whether the reader may use a wrong namespace, because it does not have the settings of the application. */
-  readonly mayUseWrongNamespace: boolean;
+  /** Whether the reader lacks the settings of the application, so that it may use a wrong namespace. */
+  readonly isOutsideOfApplication: boolean;
 }
 
 /** Returns the keys that have been held for a long time by a process that does not report. */
@@ -43,29 +45,50 @@ export function findUnreportedHolds(queues: Iterable<CachedQueue>, processes: re
   return keys;
 }
 
+/** Returns the processes that only seem to be live, because their reports have an unknown age and have not changed. */
+export function findUnconfirmedProcesses(current: Snapshot, history: readonly Snapshot[]): readonly ProcessSnapshot[] {
+  const isUnchanged = ({ id, recordVersion }: ProcessSnapshot): boolean =>
+    history.every(({ processes }) =>
+      processes.some((other) => other.id === id && other.recordVersion === recordVersion),
+    );
+  return current.processes.filter((process) => process.isAgeUnknown && isLivePeer(process) && isUnchanged(process));
+}
+
 /** Returns what the diagnosis could not take into account. */
 export function findGaps(snapshot: Snapshot, findings: readonly Finding[], coverage: Coverage): readonly Gap[] {
   const keysInTrouble = new Set(findings.flatMap(({ keys }) => keys));
   return [
+    ...findMissingEvidence(snapshot, coverage),
     ...findUnreadData(snapshot, coverage),
-    ...findMissingReports(snapshot, coverage.unreportedKeys, keysInTrouble),
+    ...findMissingReports(coverage.unreportedKeys, keysInTrouble),
     ...findOmissions(snapshot, keysInTrouble),
     ...findOtherNamespaces(snapshot, coverage),
   ];
 }
 
+function* findMissingEvidence(snapshot: Snapshot, { probe, unconfirmedProcesses }: Coverage): Generator<Gap> {
+  const { backendError, probeError, processes } = snapshot;
+  if (backendError !== undefined) return;
+  if (probe?.hasEvidence === false && probeError === undefined) {
+    const reason =
+      probe.failure === undefined
+        ? 'the test lock has not been granted and released yet'
+        : `the test lock was refused: ${formatReason(probe.failure.message)}`;
+    yield { kind: 'unprobed', sentence: `It is not known whether locks work, because ${reason}.` };
+  }
+  const [process] = unconfirmedProcesses;
+  if (process !== undefined) {
+    const sentence = `It is not known yet whether ${formatProcessName(process.owner, processes)} still reports.`;
+    yield { kind: 'unwatched', sentence };
+  }
+}
+
 function* findUnreadData({ unreadableJobCount }: Snapshot, coverage: Coverage): Generator<Gap> {
-  const { isTruncated, jobListing, keyCount, listing, unreadableReportCount, unreadKeyCount } = coverage;
+  const { jobListing, listing, unreadableReportCount, unreadKeyCount } = coverage;
   if (!listing.isCurrent) yield { kind: 'unread-keys', sentence: describeMissingList('keys', listing) };
   if (unreadKeyCount > 0) {
     const verb = unreadKeyCount === 1 ? 'has' : 'have';
     yield { kind: 'unread-keys', sentence: `${formatCount(unreadKeyCount, 'key')} ${verb} not been checked yet.` };
-  }
-  if (isTruncated) {
-    const sentence =
-      `More than ${formatCount(keyCount, 'key')} are locked. ` +
-      'Of the others, only those are checked for which a process reports waiting or refused calls.';
-    yield { kind: 'too-many-keys', sentence };
   }
   if (!jobListing.isCurrent) yield { kind: 'unread-jobs', sentence: describeMissingList('jobs', jobListing) };
   const unreadableCount = unreadableJobCount + unreadableReportCount;
@@ -79,19 +102,12 @@ function* findUnreadData({ unreadableJobCount }: Snapshot, coverage: Coverage): 
 
 function describeMissingList(noun: string, { error }: ReadStatus): string {
   if (error === undefined) return `The ${noun} have not been listed yet.`;
-  return `The ${noun} could not be listed: ${escapeText(error).replace(/\.$/, '')}.`;
+  return `The ${noun} could not be listed: ${formatReason(error)}.`;
 }
 
-function* findMissingReports(
-  { processes }: Snapshot,
-  unreportedKeys: readonly string[],
-  keysInTrouble: ReadonlySet<string>,
-): Generator<Gap> {
+function* findMissingReports(unreportedKeys: readonly string[], keysInTrouble: ReadonlySet<string>): Generator<Gap> {
   const key = unreportedKeys.find((candidate) => !keysInTrouble.has(candidate));
-  if (areAllSilent(processes) && processes.some(isInSameNamespace)) {
-    const sentence = 'All processes have stopped reporting. They have ended, or they cannot reach the backend.';
-    yield { kind: 'unreported', sentence };
-  } else if (key !== undefined) {
+  if (key !== undefined) {
     const sentence =
       `The process that holds ${formatAsCode(key)} does not report, ` +
       'so its refused calls, losses and pauses are not known. ' +
@@ -125,15 +141,15 @@ function* findOmissions({ processes }: Snapshot, keysInTrouble: ReadonlySet<stri
 /** Returns whether the namespace has no key, job or report, and the reader cannot be sure that it is the right one. */
 export function isNamespaceInDoubt(
   { jobs, processes }: Snapshot,
-  { mayUseWrongNamespace, keyCount }: Coverage,
+  { isOutsideOfApplication, keyCount }: Coverage,
 ): boolean {
-  return mayUseWrongNamespace && keyCount === 0 && jobs.length === 0 && !processes.some(isInSameNamespace);
+  return isOutsideOfApplication && keyCount === 0 && jobs.length === 0 && !processes.some(isInSameNamespace);
 }
 
 function* findOtherNamespaces(snapshot: Snapshot, coverage: Coverage): Generator<Gap> {
   if (!isNamespaceInDoubt(snapshot, coverage)) return;
   const { processes } = snapshot;
-  const namespaces = new Set(processes.flatMap((process) => (isSilent(process) ? [] : (process.namespace ?? []))));
+  const namespaces = new Set(processes.flatMap((process) => (isLive(process) ? (process.namespace ?? []) : [])));
   if (namespaces.size === 0) return;
   const names = escapeText([...namespaces].toSorted().join(', '));
   yield { kind: 'other-namespace', sentence: `Nothing is stored here, but processes report elsewhere (${names}).` };

@@ -9,6 +9,7 @@ import {
   type JobRecord,
   LATEST_OUTCOME_COUNT,
   type OutcomeEntry,
+  parseIntervalMs,
   parseJobRecord,
   RUN_PREFIX,
   type RunEntry,
@@ -25,7 +26,10 @@ export interface RunSnapshot extends Omit<OutcomeEntry, 'outcome' | 'owner'> {
 }
 
 /** What the record of one job says. */
-export interface JobSnapshot extends Pick<JobRecord, 'schedule' | 'nextTick' | 'trail' | 'lastError'> {
+export interface JobSnapshot extends Pick<
+  JobRecord,
+  'schedule' | 'cursor' | 'conflict' | 'nextTick' | 'trail' | 'lastError'
+> {
   readonly job: string;
   /** The most recent runs, newest first. */
   readonly runs: readonly RunSnapshot[];
@@ -54,11 +58,10 @@ export interface JobsSnapshot {
 
 /** A tick is overdue after this time, which is twice as long as it may start late. */
 const OVERDUE_AFTER_MS = 60_000;
-/** A job that has been overdue for this long is assumed to have been removed from the code. */
-export const OVERDUE_LIFETIME_MS = 86_400_000;
 
-export function isOverdue({ nextTick }: JobSnapshot, now: number): boolean {
-  return nextTick !== undefined && now - nextTick > OVERDUE_AFTER_MS;
+export function isOverdue({ nextTick, schedule }: JobSnapshot, now: number): boolean {
+  // A deploy restarts the timers of an interval, which may delay a run by another interval.
+  return nextTick !== undefined && now - nextTick > OVERDUE_AFTER_MS + (parseIntervalMs(schedule) ?? 0);
 }
 
 /** Reads the most recent runs of all jobs, and the repeated skips. */
@@ -77,13 +80,13 @@ export async function readJobRuns(backend: LockBackend): Promise<JobsSnapshot> {
       unreadableJobCount += 1;
       continue;
     }
-    const { lastError, recent, running, schedule, trail } = record;
+    const { conflict, cursor, lastError, recent, running, schedule, trail } = record;
     const runs = [
       ...running.map((entry) => describeUnfinishedRun(entry, heartbeats.has(getRunRecordName(entry)), now)),
       ...recent.map((entry, index) => ({ ...describeFinishedRun(entry), isInTrail: index >= LATEST_OUTCOME_COUNT })),
     ].toSorted((a, b) => b.tick - a.tick || b.attempt - a.attempt);
     const nextTick = schedule === null ? undefined : record.nextTick;
-    jobs.push({ job: name.slice(JOB_PREFIX.length), schedule, nextTick, trail, lastError, runs });
+    jobs.push({ job: name.slice(JOB_PREFIX.length), schedule, cursor, conflict, nextTick, trail, lastError, runs });
   }
   const skips: SkipSnapshot[] = [];
   for (const job of jobs) {

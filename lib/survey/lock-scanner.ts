@@ -1,14 +1,17 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { INTERNAL_KEY_PREFIX } from '../core/keys.js';
+import type { LockOwner } from '../core/lock-event.interface.js';
 import type { LockManager } from '../core/lock-manager.js';
 import { type ProcessSnapshot, readReports } from '../diagnostics/process-report.js';
 import { type CachedQueue, toCachedQueue, toQueueSnapshot } from './cached-queue.js';
 import { diagnose } from './diagnosis.js';
-import { findGaps, findUnreportedHolds, isNamespaceInDoubt } from './gaps.js';
+import { findGaps, findUnconfirmedProcesses, findUnreportedHolds, isNamespaceInDoubt } from './gaps.js';
 import { type JobsSnapshot, readJobRuns } from './job-runs.js';
+import { KeyList } from './key-list.js';
+import { LockProbe } from './lock-probe.js';
 import { PeriodicRead } from './periodic-read.js';
-import { isInSameNamespace, isSilent, type Refusals, sumRefusals } from './report-queries.js';
-import type { ProcessIdentity, Snapshot } from './snapshot.interface.js';
+import { isInSameNamespace, isLivePeer, isSilent, type Refusals, sumRefusals } from './report-queries.js';
+import type { Snapshot } from './snapshot.interface.js';
 import type { Finding, Gap } from './survey.interface.js';
 
 /**
@@ -18,42 +21,46 @@ const MIN_SCAN_INTERVAL_MS = 1_500;
 /** The backend is reported as unavailable if it has not responded for this long. */
 const BACKEND_TIMEOUT_MS = 2_000;
 /**
- * How long a scan waits for the lists of keys and jobs before it continues with the queues. Listing can be slow,
- * because on Redis it scans the whole database.
+ * How long a scan for a page waits for the lists before it continues with the queues. Listing can be
+ * slow, because on Redis it scans the whole database.
  */
-const LIST_WAIT_MS = 1_000;
-/** `scanEverything` leaves the keys unread that it has not reached after this time. */
-const FULL_SCAN_TIMEOUT_MS = 30_000;
-const MAX_KEYS = 20_000;
-/** The dashboard counts as open for this long after a request. This is longer than the longest poll interval. */
-const VIEWER_TIMEOUT_MS = 30_000;
+const PAGE_WAIT_MS = 1_000;
+/** The number of keys that a page shows. */
+export const PAGE_SIZE = 50;
+/** After a break of this length between two scans, nothing from before it is trusted. */
+const BREAK_MS = 30_000;
 /** Listing 20,000 keys is expensive, so the process and the backend spend at most 1 % of their time on it. */
 const KEY_INTERVAL_FACTOR = 100;
 /** The jobs are listed more often, because no report says that a job is in trouble. */
 const JOB_INTERVAL_FACTOR = 5;
-/** The number of keys that are listed before the scanner yields to the event loop. A batch takes a few milliseconds. */
-const KEY_BATCH_SIZE = 500;
 /** The number of queues that are read before the scanner yields to the event loop. */
-const QUEUE_BATCH_SIZE = 10;
-const FULL_SCAN_BATCH_SIZE = 50;
-/** In addition to all contended keys, a scan reads at most this many suspect keys (see `findSuspectKeys`). */
-const SUSPECT_KEYS_PER_SCAN = 200;
-/** The maximum number of visible keys (see `markVisible`) that a scan reads. */
-const VISIBLE_KEYS_PER_SCAN = 50;
-/** The number of other keys that a scan reads: first the new ones, and then all keys in round-robin order. */
-const OTHER_KEYS_PER_SCAN = 100;
-/** How many keys of holders without a report are read in each scan, to notice when that gap has closed. */
-const UNREPORTED_KEYS_PER_SCAN = 10;
+const QUEUE_BATCH_SIZE = 20;
 /** How long snapshots are retained. This period covers two reports of each process. */
 const HISTORY_MS = 7_000;
 
 interface ScannerOptions {
-  /** Returns the identity of this process, if it is a replica of the application. */
-  readonly self?: () => ProcessIdentity | undefined;
-  /** Whether the scanner runs outside of the application, so that its namespace may be wrong. */
-  readonly mayUseWrongNamespace?: boolean;
+  /** This process, if it is a replica of the application. The command line has none. */
+  readonly replica?: {
+    /** Returns the description of the process, if the other namespaces are to be compared with it. */
+    getOwner(): LockOwner | undefined;
+    /** Returns the report of the process if the backend has not accepted it. */
+    getUnsentReport(): ProcessSnapshot | undefined;
+  };
   /** Only the keys that start with this prefix are listed. */
   readonly prefix?: string | undefined;
+}
+
+/** What a scan reads besides the reports, and the queues of the keys that they name. */
+export interface ScanRequest {
+  /** Whether somebody waits for a verdict, which needs a probe. */
+  readonly needsVerdict: boolean;
+  /** The keys and the jobs are listed if this is set. The scan then also reads the queues of one page of keys. */
+  readonly page?: { readonly prefixes: readonly string[]; readonly size: number } | undefined;
+  readonly keys?: readonly string[];
+  /** How long to wait for the lists, and again for the probe. */
+  readonly waitMs: number;
+  /** When to stop reading queues, by `performance.now()`. */
+  readonly deadline?: number;
 }
 
 /**
@@ -71,122 +78,118 @@ export class LockScanner {
   refusalsByKey: ReadonlyMap<string, Refusals> = new Map();
   /** Called after each scan, when `findings` has been updated. */
   onScanCompleted = (): void => undefined;
-  /** The locked keys. The list is sorted, so a prefix filter can use binary search. */
-  keys: readonly string[] = [];
-  /** Whether the backend has more keys than were listed, so that `keys` is incomplete. */
-  isTruncated = false;
+  keys = KeyList.EMPTY;
   /** The cached queues, by key. */
   readonly queues = new Map<string, CachedQueue>();
   /** The most recent snapshots, oldest first. */
-  private readonly history: Snapshot[] = [];
-  private readonly visibleKeys = new Set<string>();
+  private history: readonly Snapshot[] = [];
+  private readonly probe: LockProbe;
   private readonly listing = new PeriodicRead(() => this.listKeys(), KEY_INTERVAL_FACTOR);
   private readonly jobListing = new PeriodicRead(() => this.listJobs(), JOB_INTERVAL_FACTOR);
+  /** The filters of the pages that have asked since the start of the last scan. */
+  private readonly viewedPrefixes = new Set<string>();
   private processes: readonly ProcessSnapshot[] = [];
   private unreadableReportCount = 0;
   private jobs: JobsSnapshot = { jobs: [], skips: [], unreadableJobCount: 0 };
   private suspectKeys: ReadonlySet<string> = new Set();
-  private unreportedKeys: readonly string[] = [];
   private scanInProgress: Promise<void> | undefined;
-  private lastScanEndedAt = -Infinity;
+  private lastScan = { endedAt: -Infinity, needsVerdict: false };
   /**
    * The backend reads of a scan. If they outlast the scan, the next scan waits for them instead of starting new ones.
    */
   private readInProgress: Promise<void> | undefined;
   private lastError: string | undefined;
   private lastResponseAt = 0;
-  private lastViewedAt = -Infinity;
-  /** The index in `keys` at which the next scan continues its round-robin pass. */
-  private cursor = 0;
 
   constructor(
     readonly name: string,
     readonly locks: LockManager,
     private readonly options: ScannerOptions = {},
-  ) {}
+  ) {
+    this.probe = new LockProbe(locks);
+  }
 
   get snapshot(): Snapshot {
-    return this.history.at(-1) ?? this.createSnapshot();
+    return this.history.at(-1) ?? this.createSnapshot(false);
   }
 
   /** Forces the next `refresh` to start a scan, so that a viewer sees a change that was just made. */
   invalidate(): void {
-    this.lastScanEndedAt = -Infinity;
+    this.lastScan = { ...this.lastScan, endedAt: -Infinity };
     this.jobListing.makeDue();
-  }
-
-  /**
-   * Gives keys priority in the next scan, because a page shows them. If more than `VISIBLE_KEYS_PER_SCAN` keys are
-   * marked, the most recently read keys do not get priority.
-   */
-  markVisible(keys: readonly string[]): void {
-    for (const key of keys) this.visibleKeys.add(key);
   }
 
   /**
    * Refreshes the data for a request from the page, and always reads the selected key again. Backend errors do not
    * cause a rejection.
    */
-  async refreshForViewer(selectedKey: string | undefined): Promise<void> {
-    this.lastViewedAt = performance.now();
+  async refreshForViewer(prefix: string, selectedKey: string | undefined): Promise<void> {
+    this.viewedPrefixes.add(prefix);
     await this.refresh();
+    // The last scan may have been one for the log, which has no probe.
+    if (!this.lastScan.needsVerdict) await this.refresh();
     // Ignore errors, because a link may contain an invalid key. The page then says that the holder is not known.
     if (selectedKey !== undefined) await waitAtMost(this.readQueue(selectedKey).catch(() => undefined));
   }
 
   /**
-   * Starts a scan unless the last one is recent, and waits for the scan in progress. Without viewers, a scan lists
-   * neither keys nor jobs, so it finds keys in trouble only through the process reports.
+   * Starts a scan unless the last one is recent, and waits for the scan in progress. Without viewers, a scan makes no
+   * probe, and lists neither keys nor jobs.
    */
   async refresh(): Promise<void> {
-    if (this.scanInProgress === undefined && performance.now() - this.lastScanEndedAt >= MIN_SCAN_INTERVAL_MS) {
-      this.scanInProgress = this.scan().finally(() => (this.scanInProgress = undefined));
-    }
+    const { endedAt, needsVerdict } = this.lastScan;
+    const isDue =
+      performance.now() - endedAt >= MIN_SCAN_INTERVAL_MS || (this.viewedPrefixes.size > 0 && !needsVerdict);
+    if (isDue) this.scanInProgress ??= this.scanBriefly().finally(() => (this.scanInProgress = undefined));
     await this.scanInProgress;
   }
 
-  /** Lists the keys and the jobs, and reads all queues. Unlike `refresh`, it waits for a slow backend. */
-  async scanEverything(latestEnd = Infinity): Promise<void> {
-    const deadline = Math.min(latestEnd, performance.now() + FULL_SCAN_TIMEOUT_MS);
-    await this.runAndRecordError(async () => {
-      await this.readProcesses();
-      // A slow listing must leave time for the queues.
-      const listWaitMs = Math.max(0, 0.75 * (deadline - performance.now()));
-      await waitAtMost(Promise.all([this.listing.runIfDue(), this.jobListing.runIfDue()]), listWaitMs);
-      await this.readQueues([...this.selectUrgentKeys(Infinity), ...this.keys], FULL_SCAN_BATCH_SIZE, deadline);
-    });
-    this.diagnose();
+  /** Scans once. Unlike `refresh`, it waits for a slow backend. */
+  async scan(request: ScanRequest): Promise<void> {
+    await this.read(request);
+    this.diagnose(request.needsVerdict);
   }
 
-  /** Reads the reports, the keys that may be in trouble, and `otherKeys`. It waits for a slow backend. */
-  async scanSuspects(otherKeys: readonly string[] = []): Promise<void> {
-    await this.runAndRecordError(async () => {
-      await this.readProcesses();
-      await this.readQueues([...otherKeys, ...this.selectUrgentKeys(Infinity)], FULL_SCAN_BATCH_SIZE);
-    });
-    this.diagnose();
-  }
-
-  private async scan(): Promise<void> {
-    this.readInProgress ??= this.runAndRecordError(() => this.readNextBatch()).finally(
+  private async scanBriefly(): Promise<void> {
+    const prefixes = [...this.viewedPrefixes];
+    const needsVerdict = prefixes.length > 0;
+    const page = needsVerdict ? { prefixes, size: PAGE_SIZE } : undefined;
+    this.viewedPrefixes.clear();
+    this.readInProgress ??= this.read({ needsVerdict, page, waitMs: PAGE_WAIT_MS }).finally(
       () => (this.readInProgress = undefined),
     );
     await waitAtMost(this.readInProgress);
-    this.diagnose();
+    this.diagnose(needsVerdict);
   }
 
-  private async runAndRecordError(read: () => Promise<void>): Promise<void> {
-    await read().then(
-      () => (this.lastError = undefined),
-      (error: Error) => (this.lastError = error.message),
-    );
+  private async read({ deadline = Infinity, keys = [], needsVerdict, page, waitMs }: ScanRequest): Promise<void> {
+    try {
+      await this.readProcesses();
+      const lists = page === undefined ? [] : [this.listing.runIfDue(), this.jobListing.runIfDue()];
+      await waitAtMost(Promise.all(lists), waitMs);
+      this.suspectKeys = this.findSuspectKeys();
+      const pageKeys = page?.prefixes.flatMap((prefix) => this.keys.find(prefix, page.size).keys) ?? [];
+      // With many viewers, the pages take turns, so that the cost of a scan does not grow with their number.
+      const dueKeys = this.sortByReadTime(pageKeys).slice(0, page?.size);
+      await this.readQueues([...keys, ...this.suspectKeys, ...dueKeys], deadline);
+      this.lastError = undefined;
+      // The probe comes last, because a backend may send requests together, and a refused write would fail the reads.
+      if (needsVerdict) await waitAtMost(this.probe.run(), Math.min(waitMs, Math.max(0, deadline - performance.now())));
+    } catch (error) {
+      this.lastError = error instanceof Error ? error.message : String(error);
+    }
   }
 
-  private diagnose(): void {
-    const { history, isTruncated, jobListing, keys, listing, queues, unreadableReportCount } = this;
-    const snapshot = this.createSnapshot();
+  private diagnose(needsVerdict: boolean): void {
+    const { jobListing, keys, listing, queues, unreadableReportCount } = this;
+    const previous = this.snapshot;
+    for (const { key, readAt } of queues.values())
+      if (performance.now() - readAt > BREAK_MS && !this.suspectKeys.has(key)) queues.delete(key);
+    const snapshot = this.createSnapshot(needsVerdict);
+    const history = this.history.filter(({ at }) => snapshot.at - at <= HISTORY_MS);
+    const recent = this.history.filter(({ at }) => snapshot.at - at < BREAK_MS);
     // After a break between two scans, a finding with the same ID may be about a new incident.
-    const earlierFindings = snapshot.at - this.snapshot.at < VIEWER_TIMEOUT_MS ? this.findings : [];
+    const earlierFindings = snapshot.at - previous.at < BREAK_MS ? this.findings : [];
     const sinceById = new Map(earlierFindings.map(({ id, since }) => [id, since]));
     this.findings = diagnose(snapshot, history).map((finding) => ({
       ...finding,
@@ -195,58 +198,45 @@ export class LockScanner {
     this.findingsByKey = new Map(
       this.findings.toReversed().flatMap((finding) => finding.keys.map((key) => [key, finding] as const)),
     );
-    this.unreportedKeys = findUnreportedHolds(queues.values(), snapshot.processes);
-    const unreadSuspects = [...this.suspectKeys].filter(
-      (key) => snapshot.at - (queues.get(key)?.readAt ?? -Infinity) > VIEWER_TIMEOUT_MS,
-    );
+    const isUnread = (key: string): boolean => snapshot.at - (queues.get(key)?.readAt ?? -Infinity) > BREAK_MS;
     const coverage = {
       listing,
       jobListing,
-      keyCount: keys.length,
-      isTruncated,
-      unreadKeyCount: new Set([...unreadSuspects, ...keys.filter((key) => !queues.has(key))]).size,
+      probe: needsVerdict ? this.probe : undefined,
+      unconfirmedProcesses: needsVerdict ? findUnconfirmedProcesses(snapshot, recent) : [],
+      keyCount: keys.size,
+      unreadKeyCount: [...this.suspectKeys].filter(isUnread).length,
       unreadableReportCount,
-      unreportedKeys: this.unreportedKeys,
-      mayUseWrongNamespace: this.options.mayUseWrongNamespace ?? false,
+      unreportedKeys: findUnreportedHolds(queues.values(), snapshot.processes),
+      isOutsideOfApplication: this.options.replica === undefined,
     };
     this.gaps = findGaps(snapshot, this.findings, coverage);
     this.isNamespaceInDoubt = isNamespaceInDoubt(snapshot, coverage);
-    history.push(snapshot);
-    while (snapshot.at - history[0]!.at > HISTORY_MS) history.shift();
-    this.lastScanEndedAt = performance.now();
+    this.history = [...history, snapshot];
+    this.lastScan = { endedAt: performance.now(), needsVerdict };
     this.onScanCompleted();
   }
 
-  private createSnapshot(): Snapshot {
+  private createSnapshot(needsVerdict: boolean): Snapshot {
+    const { replica } = this.options;
     const at = performance.now();
     const hasTimedOut = this.readInProgress !== undefined && at - this.lastResponseAt >= BACKEND_TIMEOUT_MS;
+    const failure = needsVerdict ? this.probe.failure : undefined;
+    const unsent = replica?.getUnsentReport();
     return {
       at,
       now: Date.now(),
       backend: this.locks.backend.name,
       backendError: this.lastError ?? (hasTimedOut ? `no response within ${BACKEND_TIMEOUT_MS} ms` : undefined),
-      self: this.options.self?.(),
-      processes: this.processes,
+      // Outside of the application, a missing permission says nothing about the replicas.
+      probeError: failure?.isConfigError && replica === undefined ? undefined : failure?.message,
+      self: replica?.getOwner(),
+      processes: unsent ? [unsent, ...this.processes.filter(({ id }) => id !== unsent.id)] : this.processes,
       ...this.jobs,
       queues: [...this.queues.values()]
-        .filter((queue) => this.isDiagnosed(queue))
+        .filter(({ key, waiters }) => waiters.length > 0 || this.suspectKeys.has(key))
         .map((queue) => toQueueSnapshot(queue, at)),
     };
-  }
-
-  /** Returns whether the diagnosis looks at a queue. */
-  private isDiagnosed({ key, waiters }: CachedQueue): boolean {
-    return waiters.length > 0 || this.suspectKeys.has(key);
-  }
-
-  private async readNextBatch(): Promise<void> {
-    await this.readProcesses();
-    const hasViewers = performance.now() - this.lastViewedAt < VIEWER_TIMEOUT_MS;
-    if (hasViewers) await waitAtMost(Promise.all([this.listing.runIfDue(), this.jobListing.runIfDue()]), LIST_WAIT_MS);
-    const urgentKeys = this.selectUrgentKeys(SUSPECT_KEYS_PER_SCAN);
-    await this.readQueues(hasViewers ? [...urgentKeys, ...this.selectOtherKeys()] : urgentKeys, QUEUE_BATCH_SIZE);
-    if (!hasViewers)
-      for (const queue of this.queues.values()) if (!this.isDiagnosed(queue)) this.queues.delete(queue.key);
   }
 
   private async readProcesses(): Promise<void> {
@@ -270,74 +260,33 @@ export class LockScanner {
   }
 
   private async listKeys(): Promise<void> {
-    const foundKeys = new Set<string>();
-    const sorted: string[] = [];
-    let isTruncated = false;
-    for await (const key of this.locks.list({ prefix: this.options.prefix ?? '' })) {
-      if (foundKeys.has(key)) continue;
-      isTruncated = foundKeys.size === MAX_KEYS;
-      if (isTruncated) break;
-      foundKeys.add(key);
-      if (sorted.push(key) % KEY_BATCH_SIZE !== 0) continue;
-      // Sort after each batch, which only merges the new keys into the sorted ones. Sorting all keys at the end would
-      // block the event loop for too long.
-      sorted.sort();
-      await nextTurn();
-    }
+    this.keys = await KeyList.read(this.locks.list({ prefix: this.options.prefix ?? '' }));
     this.lastResponseAt = performance.now();
-    this.keys = sorted.toSorted();
-    this.isTruncated = isTruncated;
-    // Drop the cached queues of keys that are no longer listed. Keep the watched queues, because every scan reads them,
-    // even if their keys are beyond the `MAX_KEYS` limit.
-    for (const queue of this.queues.values())
-      if (!foundKeys.has(queue.key) && !this.isDiagnosed(queue)) this.queues.delete(queue.key);
   }
 
-  /** Returns the contended keys, and up to `maxSuspects` suspect keys. */
-  private selectUrgentKeys(maxSuspects: number): readonly string[] {
+  /** Returns the keys that callers wait for or were refused, that make a job skip, or that a silent process held. */
+  private findSuspectKeys(): ReadonlySet<string> {
     const peers = this.processes.filter(isInSameNamespace);
-    const contended = [
-      ...peers.flatMap(({ waiting }) => waiting),
-      ...this.snapshot.queues.filter(({ waiters }) => waiters > 0),
-    ]
-      .map(({ key }) => key)
-      .filter(isPublicKey);
-    this.suspectKeys = this.findSuspectKeys(peers);
-    const unreported = this.unreportedKeys.slice(0, UNREPORTED_KEYS_PER_SCAN);
-    return [...contended, ...this.selectLeastRecentlyRead(this.suspectKeys, maxSuspects), ...unreported];
+    const entries = [
+      ...peers.filter(isLivePeer).flatMap(({ waiting }) => waiting),
+      ...[...this.queues.values()].filter(({ waiters }) => waiters.length > 0),
+      ...peers.filter(isSilent).flatMap(({ holding }) => holding),
+    ];
+    const keys = [...entries.map(({ key }) => key), ...this.jobs.skips.map(({ job }) => job)];
+    // The reports may name internal keys, such as those of ticks, which `inspect` refuses.
+    return new Set([...keys, ...this.refusalsByKey.keys()].filter((key) => !key.startsWith(INTERNAL_KEY_PREFIX)));
   }
 
-  /** Returns the keys that make a job skip, that a silent process held, or that were refused. */
-  private findSuspectKeys(peers: readonly ProcessSnapshot[]): ReadonlySet<string> {
-    return new Set(
-      [
-        ...this.jobs.skips.map(({ job }) => job),
-        ...peers.filter(isSilent).flatMap(({ holding }) => holding.map(({ key }) => key)),
-        ...this.refusalsByKey.keys(),
-      ].filter(isPublicKey),
-    );
-  }
-
-  /** Returns the visible keys, and the next batch of the other keys. */
-  private selectOtherKeys(): readonly string[] {
-    const { keys, queues, visibleKeys } = this;
-    const visible = this.selectLeastRecentlyRead(visibleKeys, VISIBLE_KEYS_PER_SCAN);
-    visibleKeys.clear();
-    const newKeys = keys.filter((key) => !queues.has(key)).slice(0, OTHER_KEYS_PER_SCAN);
-    if (this.cursor >= keys.length) this.cursor = 0;
-    const knownKeys = keys.slice(this.cursor, (this.cursor += OTHER_KEYS_PER_SCAN - newKeys.length));
-    return [...visible, ...newKeys, ...knownKeys];
-  }
-
-  private selectLeastRecentlyRead(keys: ReadonlySet<string>, count: number): readonly string[] {
+  /** Returns the distinct keys, the least recently read first. */
+  private sortByReadTime(keys: readonly string[]): readonly string[] {
     const getReadTime = (key: string): number => this.queues.get(key)?.readAt ?? 0;
-    return [...keys].toSorted((a, b) => getReadTime(a) - getReadTime(b)).slice(0, count);
+    return [...new Set(keys)].toSorted((a, b) => getReadTime(a) - getReadTime(b));
   }
 
-  private async readQueues(keys: readonly string[], batchSize: number, deadline = Infinity): Promise<void> {
+  private async readQueues(keys: readonly string[], deadline: number): Promise<void> {
     const distinctKeys = [...new Set(keys)];
-    for (let from = 0; from < distinctKeys.length && performance.now() < deadline; from += batchSize) {
-      await Promise.all(distinctKeys.slice(from, from + batchSize).map((key) => this.readQueue(key)));
+    for (let from = 0; from < distinctKeys.length && performance.now() < deadline; from += QUEUE_BATCH_SIZE) {
+      await Promise.all(distinctKeys.slice(from, from + QUEUE_BATCH_SIZE).map((key) => this.readQueue(key)));
       await nextTurn();
     }
   }
@@ -347,11 +296,6 @@ export class LockScanner {
     this.lastResponseAt = performance.now();
     this.queues.set(key, toCachedQueue(info, this.queues.get(key), this.lastResponseAt));
   }
-}
-
-/** The reports may name internal keys, such as those of ticks, which `inspect` refuses. */
-function isPublicKey(key: string): boolean {
-  return !key.startsWith(INTERNAL_KEY_PREFIX);
 }
 
 /** Waits until the promise settles or `timeoutMs` has passed. A timeout is not an error. */

@@ -1,14 +1,14 @@
 import type { LockOwner } from '../core/lock-event.interface.js';
-import type { HoldingCaller, ProcessSnapshot } from '../diagnostics/process-report.js';
+import {
+  HISTORY_WINDOW_MS,
+  type HoldingCaller,
+  type ProcessSnapshot,
+  SILENT_AFTER_MS,
+} from '../diagnostics/process-report.js';
 import type { Snapshot } from './snapshot.interface.js';
 
 /** A hold counts as long after this time. It is a problem only if other callers wait or are refused. */
 export const LONG_HOLD_MS = 5_000;
-/**
- * A process counts as silent if its latest report is this old. Reports are due every 3 seconds, so two reports are
- * missing by then.
- */
-const SILENT_AFTER_MS = 7_000;
 /** A `waiting` list with fewer entries than this cannot have been truncated, because a report has room for more. */
 const MIN_TRUNCATED_LIST_LENGTH = 10;
 
@@ -20,13 +20,18 @@ export function isInSameNamespace({ namespace }: ProcessSnapshot): boolean {
   return namespace === undefined;
 }
 
-export function isSilent({ ageMs }: ProcessSnapshot): boolean {
-  return ageMs >= SILENT_AFTER_MS;
+/** Returns whether a process was working, and has neither reported since nor said that it is idle or stops. */
+export function isSilent({ ageMs, state }: ProcessSnapshot): boolean {
+  return state === 'working' && ageMs >= SILENT_AFTER_MS;
 }
 
-/** Returns whether a process is in this namespace and keeps reporting, so that its report describes the present. */
+/** Returns whether a process keeps reporting, so that its report describes the present. */
+export function isLive({ ageMs, state }: ProcessSnapshot): boolean {
+  return state === 'working' && ageMs < SILENT_AFTER_MS;
+}
+
 export function isLivePeer(process: ProcessSnapshot): boolean {
-  return isInSameNamespace(process) && !isSilent(process);
+  return isInSameNamespace(process) && isLive(process);
 }
 
 export function isSameProcess(a: LockOwner, b: LockOwner | undefined): boolean {
@@ -73,7 +78,7 @@ export function findReportedHolder(
 /** Returns whether all callers that wait for the key are leader candidates, for which a long wait is normal. */
 export function hasOnlyLeaderCandidates(key: string, processes: readonly ProcessSnapshot[]): boolean {
   // Silent processes are included, because the claim of a dead candidate stays in the queue until its lease ends.
-  const peers = processes.filter(isInSameNamespace);
+  const peers = processes.filter((process) => isInSameNamespace(process) && process.state === 'working');
   const callers = peers.flatMap(({ waiting }) => waiting).filter((caller) => caller.key === key);
   if (callers.length > 0) return callers.every(({ isLeaderCandidate }) => isLeaderCandidate);
   // No report lists a waiter for the key. Leader candidates come last in a `waiting` list. If a long list ends with a
@@ -104,6 +109,7 @@ export function sumRefusals(processes: readonly ProcessSnapshot[]): ReadonlyMap<
   const sums = new Map<string, Refusals>();
   for (const { ageMs, refusals } of processes.filter(isInSameNamespace)) {
     for (const { count, firstAgoMs, key, lastAgoMs } of refusals) {
+      if (lastAgoMs + ageMs >= HISTORY_WINDOW_MS) continue;
       const sum = sums.get(key) ?? { count: 0, firstAgoMs: 0, lastAgoMs: Infinity };
       sums.set(key, {
         count: sum.count + count,

@@ -1,9 +1,6 @@
 import type { LockOwner } from '../core/lock-event.interface.js';
-import type { ProcessReport, ProcessSnapshot } from '../diagnostics/process-report.js';
+import type { ProcessSnapshot } from '../diagnostics/process-report.js';
 import type { JobsSnapshot } from './job-runs.js';
-
-/** What tells the application of a process. */
-export type ProcessIdentity = Pick<ProcessReport, 'owner' | 'fingerprint'>;
 
 /** The queue of a key that has waiting claims, or that may be in trouble for another reason. */
 export interface QueueSnapshot {
@@ -33,8 +30,10 @@ export interface Snapshot extends JobsSnapshot {
   readonly backend: string;
   /** The reason why the backend could not be read, or undefined if it was read successfully. */
   readonly backendError: string | undefined;
+  /** The reason why the backend has not granted and released the last test lock, if it has not. */
+  readonly probeError: string | undefined;
   /** The process that took the snapshot, if it belongs to the application. It has no report while it is idle. */
-  readonly self: ProcessIdentity | undefined;
+  readonly self: LockOwner | undefined;
   readonly processes: readonly ProcessSnapshot[];
   readonly queues: readonly QueueSnapshot[];
 }

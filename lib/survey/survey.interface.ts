@@ -3,7 +3,7 @@
  * Points in time are milliseconds since 1970, and durations are milliseconds.
  */
 import type { TickOutcome } from '../core/lock-event.interface.js';
-import type { FigureName, ProcessReport } from '../diagnostics/process-report.js';
+import type { FigureName, ProcessReport, ProcessState } from '../diagnostics/process-report.js';
 
 /** How urgent a finding is. A notice is about a problem that is over, or that needs no action now. */
 export type Severity = 'critical' | 'warning' | 'notice';
@@ -37,6 +37,7 @@ export interface Gap {
   readonly kind:
     | 'unread-keys'
     | 'too-many-keys'
+    | 'unprobed'
     | 'unread-jobs'
     | 'unreadable'
     | 'unreported'
@@ -47,7 +48,10 @@ export interface Gap {
   readonly sentence: string;
 }
 
-/** The overall result. The state is `'ok'` only if there is no gap, and no finding other than notices. */
+/**
+ * The overall result. The state is `'ok'` only if a test lock was just taken and released, there is no gap, and no
+ * finding other than notices.
+ */
 export interface Verdict {
   readonly state: 'critical' | 'warning' | 'incomplete' | 'ok';
   readonly headline: string;
@@ -124,6 +128,8 @@ export interface ProcessRow extends Pick<
   ProcessReport,
   'version' | 'lastRenewalAgoMs' | 'latencyMs' | 'pauses' | 'lossCount' | 'losses'
 > {
+  /** The ID of the report. A restarted process may have the name of its predecessor. */
+  readonly id: string;
   readonly service: string;
   readonly name: string;
   readonly application: string | undefined;
@@ -131,7 +137,8 @@ export interface ProcessRow extends Pick<
   readonly namespace: string | undefined;
   /** The age of the report. */
   readonly ageMs: number;
-  readonly isSilent: boolean;
+  /** A process is `'silent'` if it was working, and has not reported since. */
+  readonly state: ProcessState | 'silent';
 }
 
 /** A number that is summed over all processes of the namespace. */

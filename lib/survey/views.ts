@@ -7,7 +7,14 @@ import { compareSeverity } from './diagnosis.js';
 import { formatCount, formatProcessName } from './format.js';
 import { isOverdue, type JobSnapshot } from './job-runs.js';
 import type { LockScanner } from './lock-scanner.js';
-import { countWaiters, findReportedHolder, isInSameNamespace, isSilent, LONG_HOLD_MS } from './report-queries.js';
+import {
+  countWaiters,
+  findReportedHolder,
+  isInSameNamespace,
+  isLive,
+  isSilent,
+  LONG_HOLD_MS,
+} from './report-queries.js';
 import type {
   CallerView,
   Figure,
@@ -50,8 +57,14 @@ export function buildVerdict(scanners: readonly LockScanner[]): Verdict {
     const headline = 'Nothing is stored here. The application is idle, or it uses another prefix or table.';
     return { state: 'ok', headline, findings, gaps };
   }
-  const keyCount = scanners.reduce((sum, { keys }) => sum + keys.length, 0);
-  return { state: 'ok', headline: `Nothing is wrong. ${formatCount(keyCount, 'key')} locked.`, findings, gaps };
+  const keyCount = scanners.reduce((sum, { keys }) => sum + keys.size, 0);
+  const prefix = scanners.some(({ keys }) => keys.isTruncated) ? 'More than ' : '';
+  return {
+    state: 'ok',
+    headline: `Nothing is wrong. ${prefix}${formatCount(keyCount, 'key')} locked.`,
+    findings,
+    gaps,
+  };
 }
 
 /** Adds up the figures in the reports of all processes. */
@@ -61,6 +74,7 @@ export function buildFigures(scanners: readonly LockScanner[]): ViewModel['figur
     held: buildFigure(peers, 'held'),
     waiting: buildFigure(peers, 'waiting'),
     refused: buildFigure(peers, 'refused'),
+    failed: buildFigure(peers, 'failed'),
     lost: buildFigure(peers, 'lost'),
   };
 }
@@ -70,9 +84,9 @@ function buildFigure(peers: readonly ProcessSnapshot[], name: FigureName): Figur
   const getPoint = (process: ProcessSnapshot, bucketsAgo: number): number => {
     const { activity, ageMs } = process;
     const offset = bucketsAgo - Math.floor((ageMs + activity.newestAgoMs) / BUCKET_MS);
-    if (isLevel && bucketsAgo === 0 && isSilent(process)) return 0;
+    if (isLevel && bucketsAgo === 0 && !isLive(process)) return 0;
     // The last level of a process is valid until its next report.
-    if (offset < 0 && (!isLevel || isSilent(process))) return 0;
+    if (offset < 0 && (!isLevel || !isLive(process))) return 0;
     return activity[name].at(-1 - Math.max(0, offset)) ?? 0;
   };
   const points = Array.from({ length: BUCKET_COUNT }, (_, index) =>
@@ -85,13 +99,14 @@ export function buildProcessRows({ name: service, snapshot: { processes } }: Loc
   return processes.map((process) => {
     const { ageMs, latencyMs, lossCount, owner, pauses, namespace, lastRenewalAgoMs, version } = process;
     return {
+      id: process.id,
       service,
       name: formatProcessName(owner, processes),
       application: owner.application,
       version,
       namespace,
       ageMs,
-      isSilent: isSilent(process),
+      state: isSilent(process) ? 'silent' : process.state,
       lastRenewalAgoMs,
       latencyMs,
       pauses,
@@ -158,13 +173,12 @@ export function buildKeyRows(
     }))
     .toSorted(compareKeyRows)
     .map(({ key }) => key);
-  const from = countWhile(keys, (key) => key < prefix);
-  const to = countWhile(keys, (key) => key < prefix || key.startsWith(prefix));
-  const shownKeys = [...new Set([...watchedKeys, ...keys.slice(from, Math.min(to, from + limit))])].slice(0, limit);
+  const listed = keys.find(prefix, limit);
+  const shownKeys = [...new Set([...watchedKeys, ...listed.keys])].slice(0, limit);
   // Also count the watched keys that are missing from `keys`. That list may be a few seconds older than the queues.
-  const unlistedKeys = watchedKeys.filter((key) => keys[countWhile(keys, (candidate) => candidate < key)] !== key);
+  const unlistedKeys = watchedKeys.filter((key) => !keys.has(key));
   const rows = shownKeys.map((key) => buildKeyRow(scanner, key)).toSorted(compareKeyRows);
-  return { rows, matching: to - from + unlistedKeys.length };
+  return { rows, matching: listed.count + unlistedKeys.length };
 }
 
 type KeyRank = Pick<KeyRow, 'key' | 'severity' | 'waiters' | 'refused'>;
@@ -172,20 +186,6 @@ type KeyRank = Pick<KeyRow, 'key' | 'severity' | 'waiters' | 'refused'>;
 /** Sorts keys by severity, by the number of waiting and refused callers, and by name. */
 export function compareKeyRows(a: KeyRank, b: KeyRank): number {
   return compareSeverity(a, b) || b.waiters + b.refused - a.waiters - a.refused || (a.key < b.key ? -1 : 1);
-}
-
-/**
- * Returns the number of leading keys that satisfy the predicate, by binary search. The predicate must be false for all
- * remaining keys.
- */
-function countWhile(keys: readonly string[], predicate: (key: string) => boolean): number {
-  let [low, high] = [0, keys.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (predicate(keys[middle]!)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }
 
 function buildKeyRow(scanner: LockScanner, key: string): KeyRow {

@@ -21,7 +21,7 @@ const BACKENDS_WITH_URL = ['etcd', 'mongodb', 'mysql', 'postgres', 'redis', 'sql
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
   errors: [],
   core: ['errors'],
-  diagnostics: CORE,
+  diagnostics: [...CORE, 'job-records'],
   'job-records': CORE,
   survey: [...CORE, 'diagnostics', 'job-records'],
   'backends/memory': CORE,
@@ -42,7 +42,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   transactions: [...CORE, 'backends/memory'],
   dashboard: [...NEST, 'diagnostics', 'job-records', 'survey'],
   // The command runs without Nest. No layer imports it, so it is in no bundle of an application.
-  cli: [...CORE, 'diagnostics', 'survey', 'transactions', ...BACKENDS_WITH_URL, 'mysql2', 'pg', 'redis'],
+  cli: [...CORE, 'diagnostics', 'job-records', 'survey', 'transactions', ...BACKENDS_WITH_URL, 'mysql2', 'pg', 'redis'],
   'integrations/nestjs-locks': CORE,
   'integrations/opentelemetry': [...NEST, 'diagnostics', '@opentelemetry/api'],
   'integrations/terminus': [...NEST, '@nestjs/terminus'],

@@ -73,7 +73,10 @@ export class CasRecords implements RecordStore {
     const separator = text.indexOf(' ');
     const ageMs = Math.max(stored.ageMs ?? 0, this.observe(name, stored.version));
     const hasExpired = ageMs >= Number(text.slice(0, separator));
-    if (!hasExpired) return { name, value: text.slice(separator + 1), version: String(stored.version), ageMs };
+    if (!hasExpired) {
+      const record = { name, value: text.slice(separator + 1), version: String(stored.version), ageMs };
+      return stored.ageMs === undefined ? { ...record, isAgeUnknown: true } : record;
+    }
     const result = await this.send(name, undefined, stored.version);
     return this.prune(name, result.ok ? null : result.current);
   }

@@ -4,6 +4,7 @@ import { inspectCommand } from './inspect.command.js';
 import { jobsCommand } from './jobs.command.js';
 import { listCommand } from './list.command.js';
 import { releaseCommand } from './release.command.js';
+import { removeJobCommand } from './remove-job.command.js';
 import { statusCommand } from './status.command.js';
 
 /** All commands, in the order of the help. */
@@ -13,5 +14,6 @@ export const COMMANDS: readonly Command[] = [
   inspectCommand,
   releaseCommand,
   jobsCommand,
+  removeJobCommand,
   checkCommand,
 ];

@@ -21,7 +21,7 @@ export const jobsCommand: Command = {
   options: [],
 
   async run(context) {
-    const { scanner, error } = await surveyBackend(context);
+    const { scanner, error } = await surveyBackend(context, { limit: 0 });
     if (error !== undefined) throw error;
     const jobs = buildJobRows(scanner);
     const { gaps } = scanner;

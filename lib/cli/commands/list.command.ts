@@ -1,4 +1,6 @@
 import { formatCount } from '../../survey/format.js';
+import { DEFAULT_KEY_LIMIT } from '../../survey/survey-once.js';
+import type { Gap } from '../../survey/survey.interface.js';
 import { buildKeyRows } from '../../survey/views.js';
 import type { Command } from '../command.interface.js';
 import { getListingExitCode } from '../exit-code.js';
@@ -13,10 +15,15 @@ export const listCommand: Command = {
 
   async run(context) {
     const { argument: prefix, options } = context;
-    const { scanner, error } = await surveyBackend(context, { prefix });
+    const { scanner, error } = await surveyBackend(context, {
+      prefix,
+      limit: Math.max(options.limit, DEFAULT_KEY_LIMIT),
+    });
     if (error !== undefined) throw error;
     const { rows, matching } = buildKeyRows(scanner, prefix, options.limit);
-    const { gaps } = scanner;
+    const { isTruncated, size } = scanner.keys;
+    const sentence = `Only ${formatCount(size, 'key')} were listed. Pass the beginning of a key to see the others.`;
+    const gaps: readonly Gap[] = isTruncated ? [...scanner.gaps, { kind: 'too-many-keys', sentence }] : scanner.gaps;
     return {
       exitCode: getListingExitCode(gaps),
       json: { keys: rows, matching, gaps },

@@ -17,7 +17,7 @@ export const statusCommand: Command = {
   options: [],
 
   async run(context) {
-    const { scanner, error } = await surveyBackend(context, { watch: true });
+    const { scanner, error } = await surveyBackend(context, { needsVerdict: true });
     const verdict = buildVerdict([scanner]);
     const figures = buildFigures([scanner]);
     const { exitCode, color } = STATES[verdict.state];
@@ -25,13 +25,13 @@ export const statusCommand: Command = {
       exitCode: error === undefined ? exitCode : ExitCode.unreachable,
       json: { ...verdict, figures, error: error && { code: error.code, message: error.message } },
       print(output) {
-        const { held, waiting, refused, lost } = figures;
+        const { held, waiting, refused, failed, lost } = figures;
         output.printLine(verdict.headline, color);
         // Without an answer from the backend, the figures would be zeros that nobody has measured.
         if (error === undefined) {
           output.printLine(
             `Now: ${held.value} held, ${waiting.value} waiting. ` +
-              `Last 5 minutes: ${refused.value} refused, ${lost.value} lost.`,
+              `Last 5 minutes: ${refused.value} refused, ${failed.value} failed, ${lost.value} lost.`,
           );
         }
         for (const { severity, since, sentence, remedy } of verdict.findings) {

@@ -11,6 +11,7 @@ const FIGURES = [
   { name: 'held', title: 'Held', isCount: false },
   { name: 'waiting', title: 'Waiting', isCount: false },
   { name: 'refused', title: 'Refused', isCount: true },
+  { name: 'failed', title: 'Failed', isCount: true },
   { name: 'lost', title: 'Lost', isCount: true },
 ];
 
@@ -149,7 +150,7 @@ function renderState() {
   render('queue', ...buildQueueSection(queue));
   getElement('queue').hidden = getSelectedKey().key === undefined;
   render('keys-count', formatShare(keys.rows.length, keys.matching, 'key', keys.isTruncated));
-  render('keys', buildKeysTable(keys.rows));
+  render('keys', ...buildKeysSection(keys));
   render('jobs-count', formatShare(jobs.rows.length, jobs.total, 'job', false));
   render('jobs', buildJobsTable(jobs.rows));
   render('processes', buildProcessesTable(processes));
@@ -275,6 +276,11 @@ function formatLease({ isHolder, leaseLeftMs, reservation }) {
   return hasLease ? `free in ${formatDuration(leaseLeftMs)} if its process is dead` : '';
 }
 
+function buildKeysSection({ isTruncated, rows, total }) {
+  const text = `Only ${formatCount(total, 'key')} are listed. To see any other key, add # and its name to the address.`;
+  return [buildKeysTable(rows), isTruncated ? createElement('p', { class: 'footnote' }, text) : ''];
+}
+
 function buildKeysTable(rows) {
   if (rows.length === 0) return createEmptyText('No locked key was found.');
   const buildName = ({ isHanging, key, service, severity }) =>
@@ -370,28 +376,31 @@ function buildLatestRun({ error, runs }) {
 }
 
 function buildProcessesTable(rows) {
-  if (rows.length === 0) return createEmptyText('No process has reported in the last 30 seconds.');
-  const buildName = ({ application = '', isSilent, name, namespace, service, version }) => {
+  if (rows.length === 0) return createEmptyText('No process has reported recently.');
+  const buildName = ({ application = '', name, namespace, service, state: processState, version }) => {
     const details = [application, namespace, `nestjs-locked ${version}`].filter(Boolean).join(' · ');
     const title = span(
       'process',
       escapeInvisible(name),
       formatServiceSuffix(service),
-      isSilent ? span('badge', 'silent') : '',
+      processState === 'working' ? '' : span('badge', processState),
     );
-    return createName(isSilent ? 'notice' : undefined, span('lines', title, span('detail', escapeInvisible(details))));
+    return createName(
+      processState === 'silent' ? 'notice' : undefined,
+      span('lines', title, span('detail', escapeInvisible(details))),
+    );
   };
   const formatRenewal = ({ ageMs, lastRenewalAgoMs }) =>
     lastRenewalAgoMs === undefined ? '' : `${formatDuration(lastRenewalAgoMs + ageMs)} ago`;
-  const formatEventLoop = ({ isSilent, pauses }) => {
-    if (isSilent) return '';
+  const formatEventLoop = ({ pauses, state: processState }) => {
+    if (processState !== 'working') return '';
     return pauses.count === 0 ? 'runs' : `stopped for ${formatDuration(pauses.longestMs)}`;
   };
   const buildLosses = ({ lossCount, losses: [last] }) =>
     last === undefined
       ? ''
       : span('', `${formatNumber(lossCount)}, last: `, createCode(last.key.slice(0, 40)), ` (${last.reason})`);
-  return createTable(rows, ({ name, service }) => JSON.stringify([service, name]), [
+  return createTable(rows, ({ id }) => id, [
     ['Process', 'plain wide', buildName],
     ['Report', '', ({ ageMs }) => `${formatDuration(ageMs)} ago`],
     ['Last renewal', '', formatRenewal],

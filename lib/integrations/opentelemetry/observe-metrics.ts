@@ -2,6 +2,7 @@ import { channel } from 'node:diagnostics_channel';
 import type { Attributes, Meter, ObservableResult } from '@opentelemetry/api';
 import { getMetricsApi } from './get-metrics-api.js';
 import { wasPaused } from '../../errors/lock-lost.error.js';
+import { INTERNALS } from '../../core/internals.js';
 import type { LockEvent } from '../../core/lock-event.interface.js';
 import type { LockManager } from '../../core/lock-manager.js';
 import { acquireChannel, type LockTrace } from '../../core/tracing.js';
@@ -111,7 +112,9 @@ export function observeContendedHolds(services: readonly LockManager[]): () => v
     description: 'How long a key has been held for which other callers wait',
   });
   const observe = async (result: ObservableResult): Promise<void> => {
-    for (const { backend, name } of services) {
+    for (const { backend, name, [INTERNALS]: internals } of services) {
+      // An idle process holds no key, and sends nothing.
+      if (internals.queues.size === 0) continue;
       const longestMsByOperation = new Map<string | undefined, number>();
       for (const { heldMs, operation } of await findContendedHolds(backend)) {
         longestMsByOperation.set(operation, Math.max(heldMs, longestMsByOperation.get(operation) ?? 0));

@@ -1,7 +1,7 @@
 import type { ReportedLoss } from '../../diagnostics/process-report.js';
 import { SLOW_BACKEND_MS } from '../../diagnostics/process-reporter.js';
 import { formatDuration } from '../../errors/messages.js';
-import { capitalize, escapeText, formatAsCode, formatCount, formatProcessName } from '../format.js';
+import { capitalize, formatAsCode, formatCount, formatProcessName, formatReason } from '../format.js';
 import { isInSameNamespace, isLivePeer } from '../report-queries.js';
 import type { Snapshot } from '../snapshot.interface.js';
 import type { Problem } from './rule.interface.js';
@@ -11,13 +11,45 @@ import type { Problem } from './rule.interface.js';
  * because one process may just be busy, for example with renewing thousands of locks.
  */
 const SLOW_SINGLE_PROCESS_MS = 1_000;
+/** Failed calls are a warning until none has failed for this long. */
+const FAILED_CALLS_WARNING_MS = 60_000;
 
-export function detectUnavailableBackend({ backend, backendError }: Snapshot): readonly Problem[] {
-  if (backendError === undefined) return [];
-  const sentence = `${capitalize(backend)} does not answer: ${escapeText(backendError)}.`;
+/** Finds a backend that does not answer, or that answers reads and grants no locks. */
+export function detectUnavailableBackend({ backend, backendError, probeError }: Snapshot): readonly Problem[] {
+  const problem = { severity: 'critical', subject: backend } as const;
+  if (backendError !== undefined) {
+    const sentence = `${capitalize(backend)} does not answer: ${formatReason(backendError)}.`;
+    const remedy =
+      'Until it answers, no lock is granted, and those that are held end with their leases. Check its server.';
+    return [{ ...problem, kind: 'backend-down', sentence, remedy }];
+  }
+  if (probeError === undefined) return [];
+  const sentence = `${capitalize(backend)} answers reads, but a test lock has failed: ${formatReason(probeError)}.`;
   const remedy =
-    'Until it answers, no lock is granted, and those that are held end with their leases. Check its server.';
-  return [{ kind: 'backend-down', severity: 'critical', subject: backend, sentence, remedy }];
+    'The calls of the application fail in the same way. Check whether the server is full, or is read-only after a ' +
+    'failover.';
+  return [{ ...problem, kind: 'backend-refuses-locks', sentence, remedy }];
+}
+
+/** Sums up the calls that have failed because of the backend. The cause is that of the latest. */
+export function detectFailedCalls({ backend, processes }: Snapshot): readonly Problem[] {
+  const failures = processes
+    .filter(isInSameNamespace)
+    .flatMap(({ activity, ageMs, lastFailure, owner }) => {
+      const count = activity.failed.reduce((sum, point) => sum + point, 0);
+      return lastFailure && count > 0 ? { ...lastFailure, agoMs: lastFailure.agoMs + ageMs, count, owner } : [];
+    })
+    .toSorted((a, b) => a.agoMs - b.agoMs);
+  const [latest] = failures;
+  if (latest === undefined) return [];
+  const { agoMs, message, owner } = latest;
+  const count = failures.reduce((sum, failure) => sum + failure.count, 0);
+  const sentence =
+    `${formatCount(count, 'call')} failed because of ${backend}, the last ${formatDuration(agoMs)} ago on ` +
+    `${formatProcessName(owner, processes)}: ${formatReason(message)}.`;
+  const remedy = 'Their locked code did not run. Check the server, and the connection of that process to it.';
+  const severity = agoMs < FAILED_CALLS_WARNING_MS ? 'warning' : 'notice';
+  return [{ kind: 'failed-calls', severity, subject: backend, agoMs, sentence, remedy }];
 }
 
 export function detectDataLoss({ backend, now, processes }: Snapshot): readonly Problem[] {
@@ -35,7 +67,8 @@ export function detectDataLoss({ backend, now, processes }: Snapshot): readonly 
     'It has restarted without its data, or deleted keys because its memory was full. Two callers may have worked ' +
     'at the same time, so check what they wrote. Let it save its data, and never evict keys.';
   const since = Math.min(...lost.map(({ at }) => at));
-  return [{ kind: 'data-loss', severity: 'critical', subject: backend, since, sentence, remedy }];
+  const agoMs = now - Math.max(...lost.map(({ at }) => at));
+  return [{ kind: 'data-loss', severity: 'critical', subject: backend, since, agoMs, sentence, remedy }];
 }
 
 /** Returns whether the backend no longer had a claim although its process was running and renewing it on time. */
@@ -48,19 +81,21 @@ export function detectUnexplainedLosses(snapshot: Snapshot): readonly Problem[] 
   const { backend, backendError, now, processes } = snapshot;
   if (backendError !== undefined) return [];
   const slowSubjects = new Set(detectSlowBackend(snapshot).map(({ subject }) => subject));
-  return processes.filter(isLivePeer).flatMap(({ ageMs, id, lossCount, losses, owner, pauses }) => {
+  return processes.filter(isInSameNamespace).flatMap(({ ageMs, id, lossCount, losses, owner, pauses }) => {
     if (lossCount === 0 || pauses.count > 0 || losses.some(isLostByBackend)) return [];
     if (slowSubjects.has(backend) || slowSubjects.has(id)) return [];
     // The list may lack the counted losses, because it has a size limit and also contains forced releases.
-    const oldest = losses.findLast(({ reason }) => reason === 'lease-expired' || reason === 'not-found');
+    const counted = losses.filter(({ reason }) => reason === 'lease-expired' || reason === 'not-found');
+    const oldest = counted.at(-1);
     const exampleText = oldest === undefined ? '' : `, such as that on ${formatAsCode(oldest.key)}`;
     const name = formatProcessName(owner, processes);
-    const sentence = `${name} has lost ${formatCount(lossCount, 'lock')} in the last five minutes${exampleText}.`;
+    const sentence = `${name} has lost ${formatCount(lossCount, 'lock')} within five minutes${exampleText}.`;
     const remedy =
       `Its leases were not renewed in time, so check its connection to ${backend}. ` +
       'Two callers may have worked at the same time, so check what they wrote.';
     const since = oldest && now - ageMs - oldest.agoMs;
-    return { kind: 'lost-locks', severity: 'warning', subject: id, since, sentence, remedy };
+    const agoMs = ageMs + (counted[0]?.agoMs ?? 0);
+    return { kind: 'lost-locks', severity: 'warning', subject: id, since, agoMs, sentence, remedy };
   });
 }
 

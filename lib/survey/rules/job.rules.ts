@@ -1,16 +1,25 @@
 import { formatDuration } from '../../errors/messages.js';
-import { describeOutcome, HANGING_RUN_REMEDY, SHARED_NAME_REMEDY } from '../../job-records/job.messages.js';
+import { isCursorInFuture, LONG_RUN_MS, parseIntervalMs } from '../../job-records/job-record.js';
+import {
+  describeFutureCursor,
+  describeOutcome,
+  describeScheduleConflict,
+  HANGING_RUN_REMEDY,
+  SHARED_NAME_REMEDY,
+} from '../../job-records/job.messages.js';
 import { escapeText, formatAsCode, formatProcessName, formatTickTime } from '../format.js';
-import { isOverdue, type JobSnapshot, OVERDUE_LIFETIME_MS, type RunSnapshot } from '../job-runs.js';
+import { isOverdue, type JobSnapshot, type RunSnapshot } from '../job-runs.js';
 import type { Snapshot } from '../snapshot.interface.js';
 import type { Problem } from './rule.interface.js';
 
+/** An unsuccessful run is a warning for this long after its end, unless a later tick has completed. */
+const FAILURE_WARNING_MS = 86_400_000;
 /** An unsuccessful run is reported for this long after its end, even if a later tick of the job has completed. */
 const RECENT_FAILURE_MS = 300_000;
 /** Older runs are ignored, so that the last failure of a job that no longer exists is not reported for months. */
 const MAX_RUN_AGE_MS = 12 * 86_400_000;
-/** An overdue job is a warning for this long, even if other jobs run. */
-const OVERDUE_WARNING_MS = 3_600_000;
+/** A run is long if it lasts for `LONG_RUN_MS`, and this many times as long as each completed run that is known. */
+const LONG_RUN_FACTOR = 2;
 
 /** Finds runs that may hang, because they keep making their job skip its ticks. */
 export function detectRepeatedSkips({ processes, queues, skips }: Snapshot): readonly Problem[] {
@@ -44,7 +53,8 @@ function describeUnsuccessfulRuns({ jobs, now, processes }: Snapshot): readonly 
   return jobs.flatMap((jobSnapshot) => {
     const { job, lastError } = jobSnapshot;
     const run = findUnsuccessfulRun(jobSnapshot, now);
-    if (run === undefined || run.outcome === 'running') return [];
+    // A replica whose clock was ahead has recorded the ticks until its own time as missed, which is the wrong cause.
+    if (run === undefined || run.outcome === 'running' || isCursorInFuture(jobSnapshot, now)) return [];
     const { outcome, ranMs } = run;
     const [message, remedy] = describeOutcome({
       job: escapeText(job),
@@ -55,9 +65,18 @@ function describeUnsuccessfulRuns({ jobs, now, processes }: Snapshot): readonly 
       gap: run.gap && { firstTick: formatTickTime(run.gap.firstTick), count: run.gap.count },
     });
     const sentence = lastError?.id === run.id ? `${message} ${escapeText(lastError.text)}` : message;
-    const severity = outcome === 'crashed' && hasCompletedLater(jobSnapshot, run) ? 'notice' : 'warning';
-    return { kind: `${outcome}-run`, severity, job, since: run.gap?.firstTick ?? run.startedAt, sentence, remedy };
+    const since = run.gap?.firstTick ?? run.startedAt;
+    return { kind: `${outcome}-run`, ...rateRun(jobSnapshot, run, now), job, since, sentence, remedy };
   });
+}
+
+function rateRun(job: JobSnapshot, run: RunSnapshot, now: number): Pick<Problem, 'severity' | 'agoMs'> {
+  const agoMs = now - run.startedAt - (run.ranMs ?? 0);
+  if (!hasCompletedLater(job, run)) return { severity: agoMs < FAILURE_WARNING_MS ? 'warning' : 'notice' };
+  // Ticks that did not run are usually recorded together with the next run, so they would never be a warning.
+  return run.outcome === 'missed' || run.outcome === 'unknown'
+    ? { severity: 'warning', agoMs }
+    : { severity: 'notice' };
 }
 
 /**
@@ -95,20 +114,57 @@ export function detectSharedJobs({ jobs, now }: Snapshot): readonly Problem[] {
   });
 }
 
-/**
- * Finds jobs whose next tick has passed without any replica running it or recording it as missed. It becomes a notice
- * after an hour if another job has had a tick since, because the job was then probably removed from the code.
- */
+/** Finds jobs whose next tick has passed without any replica running it or recording it as missed. */
 export function detectOverdueJobs({ jobs, now }: Snapshot): readonly Problem[] {
   return jobs.flatMap((jobSnapshot) => {
     const { job, nextTick } = jobSnapshot;
-    if (nextTick === undefined || !isOverdue(jobSnapshot, now) || now - nextTick > OVERDUE_LIFETIME_MS) return [];
+    if (nextTick === undefined || !isOverdue(jobSnapshot, now)) return [];
     const delay = formatDuration(now - nextTick);
-    const sentence = `${formatAsCode(job)} of ${formatTickTime(nextTick)} is overdue by ${delay}.`;
+    const sentence = `${formatAsCode(job)} of ${formatTickTime(nextTick - (nextTick % 1_000))} is overdue by ${delay}.`;
+    const cause =
+      parseIntervalMs(jobSnapshot.schedule) === undefined
+        ? 'No replica schedules this job. Check that one is running.'
+        : 'No replica with this job has been up for a whole interval, whose timer starts anew with each process. ' +
+          'Check that one is running, and use `@Cron` if replicas restart that often.';
+    const remedy = `${cause} If the job was removed from the code, run \`nestjs-locked remove-job\` with its name.`;
+    return { kind: 'overdue-job', severity: 'warning', job, since: nextTick, sentence, remedy };
+  });
+}
+
+/** Finds runs that may hang, before they have made their job skip a tick. */
+export function detectLongRuns({ jobs, processes, skips }: Snapshot): readonly Problem[] {
+  return jobs.flatMap(({ job, runs }) => {
+    const { owner, ranMs = 0, startedAt, tick } = runs.findLast(({ outcome }) => outcome === 'running') ?? {};
+    const usualMs = Math.max(0, ...runs.map((run) => (run.outcome === 'completed' ? (run.ranMs ?? 0) : 0)));
+    if (tick === undefined || ranMs < Math.max(LONG_RUN_MS, LONG_RUN_FACTOR * usualMs)) return [];
+    if (skips.some((skip) => skip.job === job)) return [];
+    const locationText = owner === undefined ? '' : ` on ${formatProcessName(owner, processes)}`;
+    const usualText = usualMs === 0 ? '' : ` Its last runs took at most ${formatDuration(usualMs)}.`;
+    const sentence =
+      `${formatAsCode(job)} of ${formatTickTime(tick)} has been running${locationText} ` +
+      `for ${formatDuration(ranMs)}.${usualText}`;
     const remedy =
-      'No replica schedules this job. Check that one is running, unless the job was removed from the code.';
-    const hasLaterTick = jobs.some(({ runs }) => runs.some(({ tick }) => tick >= nextTick));
-    const severity = hasLaterTick && now - nextTick > OVERDUE_WARNING_MS ? 'notice' : 'warning';
-    return { kind: 'overdue-job', severity, job, since: nextTick, sentence, remedy };
+      'If it hangs, restart its replica, and look for what it waited for, such as a request without a timeout. If it ' +
+      'is only slow, this warning ends with the run.';
+    return { kind: 'long-run', severity: 'warning', job, since: startedAt, sentence, remedy };
+  });
+}
+
+/** Finds jobs that replicas run with two schedules, for example because their time zones differ. */
+export function detectScheduleConflicts({ jobs, now }: Snapshot): readonly Problem[] {
+  return jobs.flatMap(({ conflict, job }) => {
+    if (conflict === undefined || now >= conflict.until) return [];
+    const [sentence, remedy] = describeScheduleConflict(escapeText(job), conflict.schedules.map(escapeText));
+    return { kind: 'schedule-conflict', severity: 'warning', job, sentence, remedy };
+  });
+}
+
+/** Finds jobs that do not run, because a replica with a wrong clock has moved their cursor into the future. */
+export function detectFutureCursors({ jobs, now }: Snapshot): readonly Problem[] {
+  return jobs.flatMap((jobSnapshot) => {
+    const { cursor, job, nextTick = cursor, schedule } = jobSnapshot;
+    if (schedule === null || !isCursorInFuture(jobSnapshot, now)) return [];
+    const [sentence, remedy] = describeFutureCursor(escapeText(job), formatTickTime(nextTick));
+    return { kind: 'future-cursor', severity: 'warning', job, sentence, remedy };
   });
 }

@@ -1,23 +1,36 @@
 import type { ProcessSnapshot } from '../../diagnostics/process-report.js';
 import { formatDuration } from '../../errors/messages.js';
-import { escapeText, formatAsCode, formatCount, formatProcessName } from '../format.js';
-import { findLiveReports, isInSameNamespace, isLivePeer, isSameProcess, isSilent } from '../report-queries.js';
-import type { ProcessIdentity, Snapshot } from '../snapshot.interface.js';
+import { escapeText, formatAsCode, formatCaller, formatCount, formatProcessName } from '../format.js';
+import {
+  findLiveReports,
+  isInSameNamespace,
+  isLive,
+  isLivePeer,
+  isSameProcess,
+  isSilent,
+  LONG_HOLD_MS,
+} from '../report-queries.js';
+import type { Snapshot } from '../snapshot.interface.js';
 import type { Problem } from './rule.interface.js';
 
-/** Returns whether several processes exist and none of them reports. The cause is then more likely the backend. */
-export function areAllSilent(processes: readonly ProcessSnapshot[]): boolean {
-  return processes.length > 1 && processes.every(isSilent);
-}
+/** A leader that has lasted this long counts as healthy, even if its predecessor has failed later in its term. */
+const STABLE_TERM_MS = 30_000;
 
-/** Finds processes that have stopped reporting while they held keys. It is only a notice once those keys are free. */
-export function detectSilentProcesses({ now, processes, queues }: Snapshot): readonly Problem[] {
-  if (areAllSilent(processes)) return [];
+/** Finds processes that were working, and have stopped reporting without a last report. */
+export function detectSilentProcesses({
+  backendError,
+  now,
+  probeError,
+  processes,
+  queues,
+}: Snapshot): readonly Problem[] {
+  // No process can report to a backend that fails, and that failure is a finding already.
+  if (backendError !== undefined || probeError !== undefined) return [];
   const silent = processes.filter((process) => isInSameNamespace(process) && isSilent(process));
-  return silent.flatMap(({ ageMs, holding, id, owner }): Problem | [] => {
-    if (holding.length === 0) return [];
+  return silent.map(({ ageMs, holding, id, owner }): Problem => {
     const problem = { kind: 'silent-process', subject: id, since: now - ageMs };
-    const silenceText = `${formatProcessName(owner, processes)} has been silent for ${formatDuration(ageMs)}`;
+    const name = formatProcessName(owner, processes);
+    const silenceText = `${name} has been silent for ${formatDuration(ageMs)}`;
     // A restarted container may have the same host name and process ID. The claims are then those of the new process.
     const wasReplaced = findLiveReports(owner, processes).length > 0;
     const keys = queues
@@ -26,8 +39,13 @@ export function detectSilentProcesses({ now, processes, queues }: Snapshot): rea
       .map(({ key }) => key);
     const [firstKey] = keys;
     if (firstKey === undefined) {
-      const remedy = 'If it has died, check what its callers have left half done.';
-      return { ...problem, severity: 'notice', sentence: `${silenceText}, and no longer holds its keys.`, remedy };
+      const sentence = wasReplaced
+        ? `${name} ended without a shutdown ${formatDuration(ageMs)} ago, and has been restarted.`
+        : `${silenceText}, although it was using locks.`;
+      const remedy =
+        'It was killed, is paused, or cannot reach the backend, in which case all its locked calls fail. Check its ' +
+        'log, and what its callers have left half done. If a deploy has stopped it, call `enableShutdownHooks()`.';
+      return { ...problem, severity: 'warning', agoMs: ageMs, sentence, remedy };
     }
     const otherKeysText = keys.length > 1 ? ` and ${formatCount(keys.length - 1, 'other key')}` : '';
     const sentence = `${silenceText}, and holds ${formatAsCode(firstKey)}${otherKeysText}.`;
@@ -40,8 +58,8 @@ export function detectSilentProcesses({ now, processes, queues }: Snapshot): rea
 
 /** Finds processes that were paused or had a blocked event loop within the last five minutes. */
 export function detectPauses({ processes }: Snapshot): readonly Problem[] {
-  const paused = processes.filter((process) => isLivePeer(process) && process.pauses.count > 0);
-  return paused.map(({ id, lossCount, owner, pauses: { count: times, longestMs } }) => {
+  const paused = processes.filter((process) => isInSameNamespace(process) && process.pauses.count > 0);
+  return paused.map(({ ageMs, id, lossCount, owner, pauses: { count: times, lastAgoMs = 0, longestMs } }) => {
     const frequencyText = times === 1 ? '' : `, ${times === 2 ? 'twice' : `${times} times`} in five minutes`;
     const lossText = lossCount === 0 ? '' : `${frequencyText && ','} and lost ${formatCount(lossCount, 'lock')}`;
     const name = formatProcessName(owner, processes);
@@ -49,38 +67,60 @@ export function detectPauses({ processes }: Snapshot): readonly Problem[] {
     const remedy =
       'Look for code that blocks its event loop, such as a large `JSON.parse` or a synchronous call, and move it to ' +
       'a worker thread. If there is none, the machine was paused or has too little CPU time.';
-    return { kind: 'pause', severity: 'warning', subject: id, sentence, remedy };
+    return { kind: 'pause', severity: 'warning', subject: id, agoMs: ageMs + lastAgoMs, sentence, remedy };
+  });
+}
+
+/** Finds keys whose last leader has failed. It is only a notice once a leader has outlasted that one. */
+export function detectFailedLeaders({ processes }: Snapshot): readonly Problem[] {
+  const failures = processes
+    .filter(isInSameNamespace)
+    .flatMap(({ ageMs, leaderFailures, owner }) =>
+      leaderFailures.map((failure) => ({ ...failure, agoMs: failure.agoMs + ageMs, owner })),
+    );
+  const latestByKey = new Map(failures.toSorted((a, b) => b.agoMs - a.agoMs).map((each) => [each.key, each]));
+  const leaders = processes.filter(isLivePeer).flatMap(({ holding }) => holding.filter(({ isLeader }) => isLeader));
+  return [...latestByKey.values()].map(({ agoMs, error, key, ledMs, operation, owner }) => {
+    const hasRecovered = leaders.some(
+      (leader) => leader.key === key && leader.heldMs >= Math.min(ledMs + LONG_HOLD_MS, STABLE_TERM_MS),
+    );
+    const sentence =
+      `${formatCaller(operation, owner, processes)} failed as the leader of ${formatAsCode(key)} ` +
+      `${formatDuration(agoMs)} ago, with ${escapeText(error)}.`;
+    const remedy = hasRecovered
+      ? 'The key has a leader again. The log of the process that failed has the error.'
+      : 'No leader has lasted since, so its work is not done. The log of that process has the error.';
+    return {
+      kind: 'failed-leader',
+      severity: hasRecovered ? 'notice' : 'warning',
+      subject: key,
+      agoMs,
+      sentence,
+      remedy,
+    };
   });
 }
 
 /** Finds replicas of one application that use different namespaces, so that their locks do not exclude each other. */
 export function detectNamespaceMismatch({ processes, self }: Snapshot): readonly Problem[] {
-  const peers = [...processes.filter(isInSameNamespace), ...(self === undefined ? [] : [self])];
+  const peers = [...processes.filter(isLivePeer).map(({ owner }) => owner), ...(self === undefined ? [] : [self])];
   // An application may have several lock modules with different namespaces. So a namespace other than the dashboard's
   // is not a mismatch if some process uses both namespaces.
-  const peerReports = processes.filter(({ owner }) => peers.some((peer) => isSameProcess(peer.owner, owner)));
+  const peerReports = processes.filter(({ owner }) => peers.some((peer) => isSameProcess(peer, owner)));
   const knownNamespaces = new Set(peerReports.map(({ namespace }) => namespace));
   return processes.flatMap((process) => {
     const { id, namespace, owner } = process;
-    if (namespace === undefined || knownNamespaces.has(namespace) || isSilent(process)) return [];
+    if (namespace === undefined || knownNamespaces.has(namespace) || !isLive(process)) return [];
     const { application } = owner;
-    const hasSameName = application !== undefined && peers.some((peer) => peer.owner.application === application);
-    if (!hasSameName && !peers.some((peer) => mayBeSameApplication(peer, process))) return [];
-    const identityText = hasSameName ? `runs ${escapeText(application)}, too` : 'may be a replica of this application';
+    if (application === undefined || !peers.some((peer) => peer.application === application)) return [];
     const name = formatProcessName(owner, processes);
-    const sentence = `${name} ${identityText}, but keeps its locks elsewhere (${escapeText(namespace)}).`;
+    const location = escapeText(namespace);
+    const sentence = `${name} runs ${escapeText(application)}, too, but keeps its locks elsewhere (${location}).`;
     const remedy =
       'So it does not exclude the others: both may work on the same thing at once. Give all replicas the same ' +
       'settings, or another application or environment a name of its own with `owner: { application }`.';
-    const severity = hasSameName ? 'critical' : 'warning';
-    return { kind: 'other-namespace', severity, subject: id, sentence, remedy };
+    return { kind: 'other-namespace', severity: 'critical', subject: id, sentence, remedy };
   });
-}
-
-/** Compares the fingerprints if a name is missing. A match is no proof, because applications can share those files. */
-function mayBeSameApplication(a: ProcessIdentity, b: ProcessIdentity): boolean {
-  const areNamed = a.owner.application !== undefined && b.owner.application !== undefined;
-  return !areNamed && a.fingerprint !== undefined && a.fingerprint === b.fingerprint;
 }
 
 /**

@@ -10,6 +10,8 @@ export interface Problem
   readonly subject?: string;
   /** When the problem began, if the data shows it. */
   readonly since?: number | undefined;
+  /** How long ago the problem was last seen, if it is an event. An old event becomes a notice (see `diagnose`). */
+  readonly agoMs?: number | undefined;
 }
 
 /** @param history The snapshots of the last few seconds, oldest first. */

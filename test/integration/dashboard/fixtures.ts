@@ -69,6 +69,7 @@ function createJob(job: string, schedule: string, everyMs: number, outcomes: str
 function createProcess(name: string, ageMs: number, latencyMs: number): ProcessRow {
   const pauses = { count: 0, longestMs: 0 };
   return {
+    id: name,
     service,
     name,
     application: 'shop',
@@ -80,7 +81,7 @@ function createProcess(name: string, ageMs: number, latencyMs: number): ProcessR
     pauses,
     lossCount: 0,
     losses: [],
-    isSilent: false,
+    state: 'working',
   };
 }
 
@@ -106,6 +107,7 @@ export const CALM: ViewModel = {
     held: createFigure('4 5 5 6 5 7 8 7 6 6 7 9 8 8 6 5 6 7 7 6 5 5 6 7 6 5 4 5 5 4', 'current'),
     waiting: createFigure('0 0 1 1 0 1 2 1 0 0 1 3 2 1 0 0 0 1 1 0 0 0 1 2 1 0 0 0 1 1', 'current'),
     refused: createFigure('0', 'count'),
+    failed: createFigure('0', 'count'),
     lost: createFigure('0', 'count'),
   },
   keys: { matching: 4, total: 4, isTruncated: false, rows: calmKeys },
@@ -123,7 +125,7 @@ const hangingKey: KeyRow = {
   waiters: 3,
   refused: 291,
 };
-const exportError = 'Error [ECONNREFUSED]: connect ECONNREFUSED 10.0.4.17:22';
+const exportError = 'Error [ECONNREFUSED]';
 
 export const TROUBLED: ViewModel = {
   ...CALM,
@@ -160,6 +162,7 @@ export const TROUBLED: ViewModel = {
     held: createFigure('4 5 5 6 5 7 8 7 6 6 7 9 8 8 6 5 6 7 8 8 7 7 8 9 8 7 6 7 7 6', 'current'),
     waiting: createFigure('0 0 1 1 0 1 1 0 0 0 1 1 0 1 0 0 0 1 2 3 3 4 5 4 5 6 5 4 5 4', 'current'),
     refused: createFigure('4 11 17 21 20 25 28 24 27 31 29 28 26', 'count'),
+    failed: createFigure('0', 'count'),
     lost: createFigure('0', 'count'),
   },
   keys: {

@@ -221,7 +221,7 @@ describe('the page', () => {
   it.concurrent('shows figures, findings with their severity and start, and one row for each job', async () => {
     const { page, close } = await show(() => TROUBLED);
     expect(await page.title()).toBe('(2) Locks');
-    expect(await page.locator('#figures .value').allTextContents()).toEqual(['6', '4', '291', '0']);
+    expect(await page.locator('#figures .value').allTextContents()).toEqual(['6', '4', '291', '0', '0']);
     expect(await page.getByRole('img', { name: 'Refused: 291 in five minutes, at most 31 in 10 s' }).count()).toBe(1);
     const finding = page.locator('.finding').first();
     expect(await finding.innerText()).toMatch(/^CRITICAL\s+since 03:10 \(2 min\)/);
@@ -229,7 +229,7 @@ describe('the page', () => {
     expect(await page.locator('body').textContent()).not.toContain('`');
     const jobs = page.locator('#jobs tbody tr');
     expect(await jobs.count()).toBe(3);
-    expect(await jobs.first().textContent()).toMatch(/Invoices\.export.+in 48 min.*failed.+connect ECONNREFUSED/);
+    expect(await jobs.first().textContent()).toMatch(/Invoices\.export.+in 48 min.*failed.+ECONNREFUSED/);
     expect(await jobs.getByRole('img', { name: '16 completed, 3 failed, 1 missed, latest failed' }).count()).toBe(1);
     await close();
   });

@@ -2,11 +2,17 @@
 import 'reflect-metadata';
 import type { Server } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Injectable, Module } from '@nestjs/common';
+import { Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Interval } from '@nestjs/schedule';
-import { JobScheduler, LockModule, LockNotAcquiredError, LockService, OnOneInstance } from '../../../lib/index.js';
+import {
+  type AcquireOptions,
+  JobScheduler,
+  LockModule,
+  LockNotAcquiredError,
+  LockService,
+} from '../../../lib/index.js';
 import { LockDashboardModule } from '../../../lib/dashboard/index.js';
+import { PostgresBackend } from '../../../lib/backends/postgres/index.js';
 import { RedisBackend } from '../../../lib/backends/redis/index.js';
 
 /** An order to a replica. All work goes on until the process ends. */
@@ -14,7 +20,12 @@ export type Command =
   /** Locks the keys one inside the other. Asks for an inner key when another replica holds it, to cause a deadlock. */
   | { readonly type: 'nest'; readonly operation: string; readonly keys: readonly string[] }
   /** Locks the keys and never releases them. */
-  | { readonly type: 'leak'; readonly operation: string; readonly keys: readonly string[] }
+  | { readonly type: 'leak'; readonly operation: string; readonly keys: readonly string[]; readonly leaseMs?: number }
+  /** Makes five calls a second, and prints whether the backend has served or failed each. */
+  | { readonly type: 'serve' }
+  /** Holds the key until the order `continue`, while another call waits for it. */
+  | { readonly type: 'hang'; readonly key: string }
+  | { readonly type: 'continue' }
   /** Begins so many calls for the key, each of which holds it for 20 ms. */
   | { readonly type: 'crowd'; readonly operation: string; readonly key: string; readonly callers: number }
   /** Asks for the key again and again, and holds it for `holdMs` whenever it gets it. */
@@ -26,7 +37,7 @@ export type Command =
   /** Runs each job once. The last one throws an error with this message. */
   | { readonly type: 'fail-last'; readonly jobs: readonly string[]; readonly message: string }
   /** Begins a tick of a job, or watches the replica that has begun it. */
-  | { readonly type: 'job' }
+  | { readonly type: 'job'; readonly at: number }
   /** Answers with what the process has used and lost. */
   | { readonly type: 'costs' }
   /** Blocks the event loop for so long, again and again. */
@@ -44,21 +55,12 @@ const [url = '', prefix = '', leaseMs = ''] = process.argv.slice(2);
 // The package.json of the repository must not give the application its name.
 process.chdir(import.meta.dirname);
 
-@Injectable()
-class Reports {
-  /** An order calls it, in place of the schedule. */
-  @Interval(86_400_000)
-  @OnOneInstance()
-  async sendDaily(): Promise<void> {
-    await sleep(3_600_000);
-  }
-}
-
 @Module({
-  providers: [Reports],
   imports: [
     LockModule.forRoot({
-      backend: new RedisBackend({ url, prefix, onWarning: () => undefined }),
+      backend: url.startsWith('postgres:')
+        ? new PostgresBackend({ url, createTable: true })
+        : new RedisBackend({ url, prefix, onWarning: () => undefined }),
       leaseMs: Number(leaseMs),
       waitMs: 120_000,
     }),
@@ -70,20 +72,27 @@ class AppModule {}
 const app = await NestFactory.create(AppModule, { logger: ['error'] });
 // Idle connections stay open, because a viewer may reuse one just when the server would close it.
 (app.getHttpServer() as Server).keepAliveTimeout = 0;
-await app.listen(0, '127.0.0.1');
+await app.enableShutdownHooks().listen(0, '127.0.0.1');
 const locks = app.get(LockService);
 process.on('message', (command) => void execute(command as Command));
 process.on('disconnect', () => process.exit());
+let endHang = (): void => undefined;
+const hang = new Promise<void>((resolve) => (endHang = resolve));
 let lost = 0;
 locks.subscribe(({ type }) => void (type === 'lost' && (lost += 1)));
 process.send!({ url: await app.getUrl(), name: `(pid ${process.pid})` });
 
 async function execute(command: Command): Promise<void> {
   if (command.type === 'nest') await nest(command.operation, command.keys);
-  else if (command.type === 'leak') await leak(command.operation, command.keys);
+  else if (command.type === 'leak')
+    await leak(command.keys, { operation: command.operation, leaseMs: command.leaseMs });
+  else if (command.type === 'serve') serve();
+  else if (command.type === 'hang') await Promise.allSettled([1, 2].map(() => locks.run(command.key, () => hang)));
+  else if (command.type === 'continue') endHang();
   else if (command.type === 'lead')
     await locks.runAsLeader(command.key, () => sleep(3_600_000), { operation: 'Mail.send' });
-  else if (command.type === 'job') await app.get(Reports).sendDaily();
+  else if (command.type === 'job')
+    await app.get(JobScheduler).set('Reports.send', { cron: new Date(command.at) }, () => sleep(3_600_000));
   else if (command.type === 'repeat') await repeat(command);
   else if (command.type === 'reserve') await locks.reserve(command.key, { owner: 'cart-1', ttlMs: 3_600_000 });
   else if (command.type === 'schedule') await schedule(command.job, command.hangs);
@@ -104,9 +113,22 @@ async function execute(command: Command): Promise<void> {
   }
 }
 
-async function leak(operation: string, keys: readonly string[]): Promise<void> {
+function serve(): void {
+  let count = 0;
+  setInterval(() => {
+    if (locks.isClosing) return;
+    locks
+      .run(`order:${process.pid}:${(count += 1)}`, { waitMs: 2_000 }, () => sleep(20))
+      .then(
+        () => console.log('served'),
+        () => console.log('failed'),
+      );
+  }, 200);
+}
+
+async function leak(keys: readonly string[], options: AcquireOptions): Promise<void> {
   for (let from = 0; from < keys.length; from += 100) {
-    await Promise.all(keys.slice(from, from + 100).map((key) => locks.acquire(key, { operation })));
+    await Promise.all(keys.slice(from, from + 100).map((key) => locks.acquire(key, options)));
   }
 }
 

@@ -1,22 +1,35 @@
+import { execFile } from 'node:child_process';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Verdict } from '../../../lib/survey/survey.interface.js';
 import { CompiledSources } from '../../support/compiled-sources.js';
 import { TestProcess } from '../../support/test-process.js';
 import { until } from '../../support/until.js';
 import type { Command } from './replica.process.js';
 
-/**
- * Compiles the replica once, because each process would take a second for that.
- *
- * @param name The name in the package.json of the application, if it has one.
- */
-export function compileReplica(name: string | undefined): CompiledSources {
+/** Compiles the replica once, because each process would take a second for that. */
+export function compileReplica(): CompiledSources {
   const program = new CompiledSources('lib', 'test/integration/dashboard');
   const page = 'lib/dashboard/public';
   cpSync(join(import.meta.dirname, '../../..', page), program.getOutputPath(page), { recursive: true });
   const manifest = program.getOutputPath('package.json');
-  writeFileSync(manifest, JSON.stringify({ ...JSON.parse(readFileSync(manifest, 'utf8')), name }));
+  writeFileSync(manifest, JSON.stringify({ ...JSON.parse(readFileSync(manifest, 'utf8')), name: 'web-shop' }));
   return program;
+}
+
+/** What `nestjs-locked status --json` prints, and its exit code. */
+export interface Status extends Verdict {
+  readonly exitCode: number | null;
+}
+
+export async function runStatus(program: CompiledSources, url: string): Promise<Status> {
+  const args = [program.getOutputPath('lib/cli/main.ts'), 'status', '--json', '--url', url];
+  const { exitCode, output } = await new Promise<{ exitCode: number | null; output: string }>((resolve) => {
+    const child = execFile(process.execPath, args, (_error, stdout, stderr) =>
+      resolve({ exitCode: child.exitCode, output: stdout || stderr }),
+    );
+  });
+  return { ...(JSON.parse(output) as Verdict), exitCode };
 }
 
 interface ReplicaOptions {
@@ -30,10 +43,10 @@ export class Replica extends TestProcess {
   /** As the diagnosis names it, because all replicas are on one host. */
   name = '';
 
-  static async start(program: CompiledSources, redisPort: number, options: ReplicaOptions = {}): Promise<Replica> {
+  static async start(program: CompiledSources, url: string, options: ReplicaOptions = {}): Promise<Replica> {
     const { leaseMs = 10_000, prefix = 'lock' } = options;
     const path = program.getOutputPath('test/integration/dashboard/replica.process.ts');
-    const replica = new Replica(path, [`redis://127.0.0.1:${redisPort}`, prefix, String(leaseMs)], {
+    const replica = new Replica(path, [url, prefix, String(leaseMs)], {
       env: { npm_package_name: undefined },
     });
     replica.onMessage((message) => Object.assign(replica, message));

@@ -1,5 +1,5 @@
-// The stored formats of version 1.0 that are the same on all backends. A failure means a breaking change: processes with
-// different versions would misread each other in a rolling deploy. Change the code, not the expected values.
+// The stored formats of version 1.0 that are the same on all backends. A failure means a breaking change: processes
+// with different versions would misread each other in a rolling deploy. Change the code, not the expected values.
 import { hostname } from 'node:os';
 import { beforeEach, expect, it, jest } from '@jest/globals';
 import { Injectable } from '@nestjs/common';
@@ -29,6 +29,8 @@ const JOB_RECORD = {
 };
 const REPORT = {
   format: 1,
+  state: 'working',
+  leaderFailures: [],
   version: '1.0.0',
   owner: PARSED_OTHER_OWNER,
   waiting: [],
@@ -92,6 +94,7 @@ it('writes the record of a job, the heartbeat of a run, and the keys of a run', 
     cursor: FIRST_TICK,
     trail: '',
     scheduleSince: expect.any(Number),
+    cursorSchedule: JOB_RECORD.schedule,
     nextTick: SECOND_TICK,
   };
   const stored = await read(`job/${JOB}`);
@@ -144,7 +147,15 @@ it('writes the report of a process', async () => {
     holding: [{ key: 'order:1', heldMs: expect.any(Number), hasBody: false, isLeader: false }],
     version: expect.stringMatching(/^1\./),
     owner: { application: 'shop', host: hostname(), pid: process.pid },
-    activity: { newestAgoMs: expect.any(Number), held: counts, waiting: counts, refused: counts, lost: counts },
+    activity: {
+      newestAgoMs: expect.any(Number),
+      held: counts,
+      waiting: counts,
+      refused: counts,
+      failed: counts,
+      lost: counts,
+    },
+    writtenAt: expect.any(Number),
   });
   await lock.release();
 });

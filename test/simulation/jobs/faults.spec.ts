@@ -266,7 +266,7 @@ describe('a job', () => {
     expect(cluster.runs.map(({ plannedAt }) => new Date(plannedAt).getUTCMinutes())).toEqual([2, 3, 4, 6, 8, 9]);
     expect([cluster.errors, cluster.warnings]).toEqual([[], []]);
     await pass(HOUR);
-    expect(cluster.warnings).toEqual([expect.stringContaining('on another replica')]);
+    expect(cluster.warnings).toEqual([0, 1].map(() => expect.stringContaining('has run with the schedule')));
   });
 
   it('catches up on the first tick of a new schedule, although an old replica had the last word', async () => {

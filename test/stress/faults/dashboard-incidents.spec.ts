@@ -1,14 +1,12 @@
-import { execFile } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
-import type { Verdict } from '../../../lib/survey/survey.interface.js';
 import type { CompiledSources } from '../../support/compiled-sources.js';
 import { limitConcurrency } from '../../support/limit-concurrency.js';
 import { startRedisProxy } from '../../support/redis-proxy.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
 import { type OpenPage, useBrowser } from '../../integration/dashboard/browser.js';
-import { compileReplica, Replica } from '../../integration/dashboard/replica.js';
+import { compileReplica, Replica, runStatus, type Status } from '../../integration/dashboard/replica.js';
 import { until } from '../../support/until.js';
 
 /** 10 seconds are wanted. On a quiet machine, the page needs 3 to 9. */
@@ -25,7 +23,6 @@ interface Shop {
   readonly server: RedisServer;
   /** Between the replicas and the server, if the incident asks for it. */
   readonly proxy: Awaited<ReturnType<typeof startRedisProxy>> | undefined;
-  readonly program: CompiledSources;
   readonly replicas: Replica[];
   readonly page: Page;
   /** Expects that the first finding of both the page and `status` says this soon, and that it comes with advice. */
@@ -36,44 +33,31 @@ interface Shop {
 interface ShopOptions {
   readonly hasProxy?: boolean;
   readonly leaseMs?: number;
-  /** Whether the package.json of the application has a name. */
-  readonly hasName?: boolean;
-}
-
-/** What `nestjs-locked status --json` prints, and its exit code. */
-interface Status extends Verdict {
-  readonly exitCode: number | null;
 }
 
 describe('the page of one of three replicas, and the command status', () => {
   const browser = useBrowser();
   /** An incident waits most of the time. */
   const inLane = limitConcurrency(2);
-  let namedProgram: CompiledSources;
-  let namelessProgram: CompiledSources;
-  beforeAll(() => {
-    namedProgram = compileReplica('web-shop');
-    namelessProgram = compileReplica(undefined);
-  });
-  afterAll(() => {
-    namedProgram[Symbol.dispose]();
-    namelessProgram[Symbol.dispose]();
-  });
+  let program: CompiledSources;
+  beforeAll(() => void (program = compileReplica()));
+  afterAll(() => program[Symbol.dispose]());
 
   function incident(name: string, test: (shop: Shop) => Promise<void>, options: ShopOptions = {}): void {
     it.concurrent(name, () => inLane(() => withShop(test, options)));
   }
 
   async function withShop(test: (shop: Shop) => Promise<void>, options: ShopOptions = {}): Promise<void> {
-    const { hasName = true, hasProxy = false, leaseMs } = options;
-    const program = hasName ? namedProgram : namelessProgram;
+    const { hasProxy = false, leaseMs } = options;
     const server = await startRedisServer();
     const proxy = hasProxy ? await startRedisProxy(server) : undefined;
     const replicas: Replica[] = [];
     let open: OpenPage | undefined;
     try {
       replicas.push(
-        ...(await Promise.all([0, 1, 2].map(() => Replica.start(program, (proxy ?? server).port, { leaseMs })))),
+        ...(await Promise.all(
+          [0, 1, 2].map(() => Replica.start(program, `redis://127.0.0.1:${(proxy ?? server).port}`, { leaseMs })),
+        )),
       );
       for (const [index, replica] of replicas.entries()) {
         replica.execute({ type: 'nest', operation: 'Jobs.work', keys: [`job:${index}`] });
@@ -82,13 +66,13 @@ describe('the page of one of three replicas, and the command status', () => {
       await page.getByText(/^Nothing is wrong\. 3 keys locked\./).waitFor();
       // A process writes its first report three seconds after its first lock.
       await page.locator('#processes tbody tr').nth(2).waitFor();
-      const status = (): Promise<Status> => runStatus(program, server);
+      const status = (): Promise<Status> => runStatus(program, server.url);
       const says = async (...parts: readonly string[]): Promise<void> => {
         await expectFirstFinding(page, parts);
         // Like the page, the command may show another true finding first, such as a blocked process that is silent.
         await until('status names it', () => expectFirstFindingOfStatus(status, parts).then(() => true), WITHIN_MS);
       };
-      await test({ server, proxy, program, replicas, page, says, status });
+      await test({ server, proxy, replicas, page, says, status });
       expect(consoleProblems).toEqual([]);
     } finally {
       await open?.close();
@@ -158,14 +142,12 @@ describe('the page of one of three replicas, and the command status', () => {
   // The process is a problem only as long as it holds its key.
   incident('names a paused process', pausedProcess, { leaseMs: 120_000 });
 
-  incident('names the next holder that hangs, and not the dead one before it', async ({ replicas, says, status }) => {
+  incident('names the next holder that hangs, above the dead one before it', async ({ replicas, says }) => {
     await replicas[1]!.stop();
     replicas[2]!.execute({ type: 'nest', operation: 'Jobs.resume', keys: ['job:1'] });
     await replicas[2]!.untilPrinted('Jobs.resume holds job:1');
     replicas[0]!.execute({ type: 'nest', operation: 'Jobs.cancel', keys: ['job:1'] });
     await says('Jobs.resume on', replicas[2]!.name, 'has held job:1 for');
-    const problems = (await status()).findings.filter(({ severity }) => severity !== 'notice');
-    expect(problems.filter(({ sentence }) => sentence.includes(replicas[1]!.name))).toEqual([]);
   });
 
   incident('names a Redis server that restarted without its data', async ({ says, server }) => {
@@ -179,14 +161,13 @@ describe('the page of one of three replicas, and the command status', () => {
     await Promise.all([says('callers wait for room:4.'), page.getByText(forecast).waitFor()]);
   });
 
-  const otherPrefix = async ({ program, replicas, says, server }: Shop): Promise<void> => {
-    const other = await Replica.start(program, server.port, { prefix: 'other' });
+  const otherPrefix = async ({ replicas, says, server }: Shop): Promise<void> => {
+    const other = await Replica.start(program, server.url, { prefix: 'other' });
     replicas.push(other);
     other.execute({ type: 'nest', operation: 'Jobs.work', keys: ['job:1'] });
     await says('keeps its locks elsewhere (prefix other)', other.name);
   };
   incident('names a replica with another prefix', otherPrefix);
-  incident('names a replica with another prefix if the application has no name', otherPrefix, { hasName: false });
 
   incident('names a job that hangs, so that its ticks are skipped, and frees its key', async (shop) => {
     const { page, replicas, says, server } = shop;
@@ -209,12 +190,14 @@ describe('the page of one of three replicas, and the command status', () => {
   });
 
   incident('shows a job that runs, and names the replica with which it has died', async ({ page, replicas, says }) => {
-    replicas[1]!.execute({ type: 'job' });
+    const job = { type: 'job', at: Date.now() } as const;
+    replicas[1]!.execute(job);
     await page.locator('#jobs').getByRole('img', { name: 'running' }).waitFor();
-    replicas[2]!.execute({ type: 'job' });
+    replicas[2]!.execute(job);
     await replicas[1]!.stop();
     await page.locator('#jobs').getByText('crashed with its replica').waitFor();
-    await says('Reports.sendDaily of 00:00 UTC crashed with', replicas[1]!.name);
+    await page.locator('.finding').filter({ hasText: 'crashed with' }).getByText(replicas[1]!.name).waitFor();
+    await says('has been silent for', replicas[1]!.name);
   });
 
   const slowRedis = async ({ proxy, says }: Shop): Promise<void> => {
@@ -225,7 +208,7 @@ describe('the page of one of three replicas, and the command status', () => {
 
   // Alone, because a replica that waits for the processor is a true alarm.
   it(
-    'raises no alarm for a leader, a reservation, a job, a busy key and 20,000 keys, and 200 viewers cost little',
+    'raises no alarm for a leader, a reservation, a job, a busy key and 100,000 keys, and 200 viewers cost little',
     () => withShop(staysCalm),
     600_000 + CALM_MS,
   );
@@ -248,8 +231,8 @@ describe('the page of one of three replicas, and the command status', () => {
     await getKeyRow(page, 'job:1').getByRole('button').waitFor();
     for (const key of ['mail', 'cart:1']) expect(await getKeyRow(page, key).getByRole('button').count()).toBe(0);
 
-    const keys = Array.from({ length: 20_000 }, (_, number) => `seat:${number}`);
-    replicas[1]!.execute({ type: 'leak', operation: 'Seats.keep', keys });
+    const keys = Array.from({ length: 100_000 }, (_, number) => `seat:${number}`);
+    replicas[1]!.execute({ type: 'leak', operation: 'Seats.keep', keys, leaseMs: 3_600_000 });
     const endsAt = performance.now() + CALM_MS;
     const alarms = new Set<string>();
     const watch = async (): Promise<void> => {
@@ -261,10 +244,8 @@ describe('the page of one of three replicas, and the command status', () => {
     await Promise.all([watch(), expectCheapViewers(replicas[2]!, endsAt)]);
     expect([...alarms]).toEqual([]);
 
-    // With the keys from before, there are more than a scan reads.
-    await page.locator('#state').getByText('not everything was checked').waitFor();
-    const gaps = expect.arrayContaining([expect.objectContaining({ kind: 'too-many-keys' })]);
-    expect(await status()).toMatchObject({ exitCode: 4, state: 'incomplete', findings: [], gaps });
+    await page.locator('#state').getByText('Nothing is wrong. More than 20,000 keys locked.').waitFor();
+    expect(await status()).toMatchObject({ exitCode: 0, state: 'ok', findings: [], gaps: [] });
   }
 });
 
@@ -280,16 +261,6 @@ function getKeyRow(page: Page, key: string): Locator {
 async function freeKey(parent: Locator): Promise<void> {
   await parent.getByRole('button', { name: 'Free' }).click();
   await parent.page().getByRole('dialog').getByRole('button', { name: 'Free the key' }).click();
-}
-
-async function runStatus(program: CompiledSources, { port }: RedisServer): Promise<Status> {
-  const args = [program.getOutputPath('lib/cli/main.ts'), 'status', '--json', '--url', `redis://127.0.0.1:${port}`];
-  const { exitCode, output } = await new Promise<{ exitCode: number | null; output: string }>((resolve) => {
-    const child = execFile(process.execPath, args, (_error, stdout, stderr) =>
-      resolve({ exitCode: child.exitCode, output: stdout || stderr }),
-    );
-  });
-  return { ...(JSON.parse(output) as Verdict), exitCode };
 }
 
 async function expectFirstFindingOfStatus(status: Shop['status'], parts: readonly string[]): Promise<void> {

@@ -345,6 +345,32 @@ it('jobs shows the next run, the last outcomes and the error of each job', async
   expect(await runJson(['jobs'])).toMatchObject({ code: 0, json: { jobs: [{ job: 'Reports.send' }], gaps: [] } });
 });
 
+it('remove-job ends the warning of an overdue job, and keeps its cursor', async () => {
+  const cursor = Date.now() - 30 * 86_400_000;
+  const record = { format: 1, revision: 1, schedule: '0 * * * * UTC', cursor, running: [], recent: [] };
+  const value = JSON.stringify({ ...record, nextTick: cursor + 3_600_000 });
+  await backend.records.write('job/Reports.send', { value, ttlMs: 600_000 }, undefined);
+  expect(await run(['status'])).toMatchObject({ code: 1, stdout: expect.stringContaining('nestjs-locked remove-job') });
+  expect(await runJson(['remove-job', 'Reports'])).toEqual({ code: 1, json: { removed: false } });
+  expect(await runJson(['remove-job', 'Reports.send'])).toEqual({ code: 0, json: { removed: true } });
+  expect(await run(['status'])).toMatchObject({ code: 0 });
+  const stored = await backend.records.read('job/Reports.send');
+  expect(JSON.parse(stored?.value ?? '')).toEqual({ ...record, revision: 2, schedule: null });
+});
+
+it.each([
+  { error: new Error('READONLY'), code: 1, text: /a test lock has failed: READONLY/ },
+  { error: new LockConfigError('permission denied'), code: 4, text: /Not checked:\n.+permission denied/ },
+])('status exits with $code if its test lock fails with $error, and no other command takes one', async (row) => {
+  const claim = backend.claim.bind(backend);
+  const spy = jest
+    .spyOn(backend, 'claim')
+    .mockImplementation((request) => Object.assign(claim(request), { attempt: () => Promise.reject(row.error) }));
+  for (const command of ['list', 'jobs']) expect(await run([command])).toMatchObject({ code: 0 });
+  expect(spy).not.toHaveBeenCalled();
+  expect(await run(['status'])).toMatchObject({ code: row.code, stdout: expect.stringMatching(row.text) });
+});
+
 it('check fails for a failed check, and for a warning only with --strict', async () => {
   expect(await run(['check'])).toMatchObject({ code: 0, stdout: expect.stringContaining('passed   locks\n') });
   Object.assign(backend, { warnings: ['The server evicts keys.'] });
@@ -364,7 +390,7 @@ describe('the fields of --json', () => {
   const anyBoolean = expect.any(Boolean);
   const gap = { kind: anyText, sentence: anyText };
   const figure = { value: anyNumber, points: expect.arrayContaining([anyNumber]) };
-  const figures = { held: figure, waiting: figure, refused: figure, lost: figure };
+  const figures = { held: figure, waiting: figure, refused: figure, failed: figure, lost: figure };
   const finding = {
     service: anyText,
     id: anyText,

@@ -12,7 +12,7 @@ it('a reservation does not hang, however long callers wait for it, but a run und
   const scanner = new LockScanner('default', locks);
   const viewAfter = async (seconds: number): Promise<object> => {
     await advanceSeconds(seconds);
-    await scanner.refreshForViewer('seat:7');
+    await scanner.refreshForViewer('', 'seat:7');
     return buildViewModel([scanner], '', 'seat:7', 'default');
   };
   const reservation = { owner: 'ann', expiresAt: Date.now() + 3_600_000 };

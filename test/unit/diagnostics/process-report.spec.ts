@@ -1,4 +1,3 @@
-import { fileURLToPath } from 'node:url';
 import { beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { INTERNALS } from '../../../lib/core/internals.js';
 import { LockManager } from '../../../lib/core/index.js';
@@ -44,8 +43,6 @@ class ReportingManager extends LockManager {
 let clock: VirtualClock;
 let memory: MemoryBackend;
 beforeEach(() => {
-  // Jest's own entry script has no fingerprint, because it is in `node_modules`.
-  jest.replaceProperty(process, 'argv', [process.execPath, fileURLToPath(import.meta.url)]);
   clock = new VirtualClock();
   memory = new MemoryBackend({ clock, expires: true });
 });
@@ -139,11 +136,14 @@ describe('the report of a process', () => {
     const text = serializeReport({
       version: VERSION,
       owner: OWNER,
+      state: 'working',
+      writtenAt: 0,
+      leaderFailures: [],
       waiting: entries({ key, waitingMs: 1, waiterCount: 1, heldKeys: [key], isLeaderCandidate: false }),
       holding: entries({ key, heldMs: 1, hasBody: true, isLeader: false }),
       refusals: entries({ key, count: 1, firstAgoMs: 1, lastAgoMs: 1 }),
       omitted: { waiting: 1, holding: 2, refusals: 3 },
-      activity: { held: points, waiting: points, refused: points, lost: points, newestAgoMs: 9_999 },
+      activity: { held: points, waiting: points, refused: points, failed: points, lost: points, newestAgoMs: 9_999 },
       losses: entries({
         key,
         operation: undefined,
@@ -199,6 +199,7 @@ describe('the report of a process', () => {
       held: [2, 2, 1, 1],
       waiting: [0, 1, 1, 1],
       refused: [0, 3, 0, 0],
+      failed: [0, 0, 0, 0],
       lost: [0, 0, 1, 0],
       newestAgoMs: 5_000 - report!.ageMs,
     });
@@ -208,7 +209,7 @@ describe('the report of a process', () => {
     await close(locks);
   });
 
-  it('is read with its ID, version and fingerprint, and the reader learns of other formats', async () => {
+  it('is read with its ID and version, and the reader learns of other formats', async () => {
     const locks = open();
     await locks.acquire('a');
     await memory.records.write('report/new', { value: '{"format":2}', ttlMs: 30_000 }, undefined);
@@ -216,7 +217,6 @@ describe('the report of a process', () => {
     const onUnreadable = jest.fn();
     const [first] = await readReports(memory.records, { onUnreadable });
     expect(onUnreadable).toHaveBeenCalledTimes(1);
-    expect(first!.fingerprint).toMatch(/^[\da-f]{12}$/);
     await clock.advance(3_000);
     const [second] = await readReports(memory.records);
     expect(second!.id).toBe(first!.id);
@@ -294,11 +294,11 @@ describe('the refusals in a report', () => {
     await holder.acquire('b');
     await locks.tryAcquire('b');
     await close(locks, holder);
-    const kinds = write.mock.calls.map(([, content]) => (content === undefined ? 'delete' : 'write'));
-    expect(kinds).toEqual(['write', 'write', 'write', 'write', 'delete']);
+    const kinds = write.mock.calls.map(([, content]) => parseReport(content?.value ?? '')?.state);
+    expect(kinds).toEqual(['working', 'working', 'working', 'working', 'stopped']);
   });
 
-  it('start a new streak after a minute, and keep an idle process reporting for five minutes', async () => {
+  it('start a new streak after a minute, and stay in the last report for five minutes', async () => {
     const [locks, holder] = await openBehindHolder();
     const counts: number[] = [];
     for (const quietMs of [59_000, 61_000, 295_000]) {

@@ -68,9 +68,13 @@ describe('the report of a process', () => {
   it('is ignored after its lifetime, even if the backend keeps its record for longer', async () => {
     const world = new TestCluster();
     const { records } = world.memory;
-    await records.write('report/1', { value: '{"format":1}', ttlMs: 2 * REPORT_LIFETIME_MS }, undefined);
+    await records.write(
+      'report/1',
+      { value: '{"format":1,"state":"working"}', ttlMs: 2 * REPORT_LIFETIME_MS.working },
+      undefined,
+    );
     expect(await readReports(records)).toHaveLength(1);
-    await world.clock.advance(REPORT_LIFETIME_MS);
+    await world.clock.advance(REPORT_LIFETIME_MS.working);
     expect(await readReports(records)).toEqual([]);
   });
 

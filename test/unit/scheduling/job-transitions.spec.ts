@@ -161,7 +161,13 @@ describe('startDueTicks', () => {
       record = startDueTicks(record, createPlan(1), true, at(start + 100 * outages, { owner }))!.record;
     expect([record.running.length, record.recent.length]).toEqual([MAX_RUNNING, 8]);
     const lastError = { id: randomUUID(), text: 'e'.repeat(MAX_ERROR_BYTES) };
-    const fullRecord = { ...record, lastError, trail: 'f'.repeat(15), nextTick: record.cursor };
+    const schedule = '0,5,10,15,20,25,30,35,40,45,50,55 '.repeat(4) + 'America/Argentina/Buenos_Aires';
+    const schedules = {
+      schedule,
+      cursorSchedule: schedule,
+      conflict: { schedules: [schedule, schedule], until: 2e12 },
+    };
+    const fullRecord = { ...record, ...schedules, lastError, trail: 'f'.repeat(15), nextTick: record.cursor };
     expect(Buffer.byteLength(JSON.stringify(fullRecord))).toBeLessThan(MAX_RECORD_BYTES);
   });
 });

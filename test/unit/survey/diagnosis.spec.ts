@@ -1,15 +1,12 @@
 import { describe, expect, it } from '@jest/globals';
 import type { ProcessSnapshot } from '../../../lib/diagnostics/process-report.js';
 import { diagnose } from '../../../lib/survey/diagnosis.js';
-import type { JobSnapshot } from '../../../lib/survey/job-runs.js';
 import type { Snapshot } from '../../../lib/survey/snapshot.interface.js';
 import { calm, holds, job, lost, NOW, process, queue, refused, run, waits } from './snapshots.js';
 
 const blog = { owner: { application: 'blog', host: 'web-4', pid: 1, operation: undefined } };
 const ship = waits('stock:3', 'Orders.ship', { heldKeys: ['order:7'] });
 const move = waits('order:7', 'Stock.move', { heldKeys: ['stock:3'] });
-const unnamed = (host: string, fingerprint: string, namespace?: string): ProcessSnapshot =>
-  process(host, { owner: { application: undefined, host, pid: 1, operation: undefined }, fingerprint, namespace });
 
 /** web-1 holds a key for which nobody waits, and web-2 was refused four times. */
 function refusing(holder: Partial<ProcessSnapshot>, queueFacts = {}, refusal = refused('order:7', 4)): Snapshot {
@@ -46,13 +43,8 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
     ['is overdue by 60 minutes.'],
   ],
   [
-    'the same script with another prefix',
-    { processes: [unnamed('web-1', 'a'), unnamed('web-2', 'a', 'prefix other')] },
-    ['web-2 may be a replica of this application, but keeps its locks elsewhere (prefix other).'],
-  ],
-  [
     'another prefix while this process is idle',
-    { self: process('web-1'), processes: [process('web-2', { namespace: 'prefix other' })] },
+    { self: process('web-1').owner, processes: [process('web-2', { namespace: 'prefix other' })] },
     ['web-2 runs shop, too'],
   ],
   [
@@ -134,7 +126,7 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
   [
     'a process that was cut off from the backend',
     { processes: [process('web-1'), process('web-2', { losses: [lost('order:7')], lossCount: 12 })] },
-    ['web-2 has lost 12 locks in the last five minutes, such as that on `order:7`.'],
+    ['web-2 has lost 12 locks within five minutes, such as that on `order:7`.'],
   ],
   [
     'only the slow network of a process that has lost locks',
@@ -156,6 +148,21 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
       queues: ['order:7', 'order:8'].map((key) => queue(key, { owners: [process('web-2').owner] })),
     },
     ['web-2 has been silent for 8 s, and holds `order:7` and 1 other key.'],
+  ],
+  [
+    'the only process, which has gone silent and held nothing',
+    { processes: [process('web-1', { ageMs: 9_000 })] },
+    ['web-1 has been silent for 9 s, although it was using locks.'],
+  ],
+  [
+    'a process that was killed and restarted',
+    { processes: [process('web-1'), process('web-1', { id: 'old', ageMs: 9_000 })] },
+    ['web-1 ended without a shutdown 9 s ago, and has been restarted.'],
+  ],
+  [
+    'only the backend if it refuses the reports, too',
+    { probeError: 'out of memory', processes: [process('web-1', { ageMs: 9_000 })] },
+    ['Redis answers reads, but a test lock has failed: out of memory.'],
   ],
   [
     'a slow backend',
@@ -201,13 +208,11 @@ const healthy: readonly [name: string, now: Partial<Snapshot>][] = [
   ['refusals of a reserved key', refusing(crowded, { isReserved: true })],
   ['a refusal early in a long hold', refusing(holding(), {}, refused('order:7', 4, { lastAgoMs: 7_000 }))],
   ['refusals by a claim that was only just seen', refusing(crowded, { observedMs: 0 })],
-  ['two scripts with two prefixes', { processes: [unnamed('web-1', 'a'), unnamed('web-2', 'b', 'prefix other')] }],
-  ['a job that was removed days ago', { jobs: [job([run(1, 'failed')], { nextTick: NOW - 9e8 })] }],
   [
-    'the waiters and the latency of a dead process',
+    'the waiters and the latency of a process that has stopped',
     {
       processes: [
-        process('web-1', { ageMs: 9_000, latencyMs: 900, waiting: [waits('a', 'A.b', { waiterCount: 500 })] }),
+        process('web-1', { state: 'stopped', latencyMs: 900, waiting: [waits('a', 'A.b', { waiterCount: 500 })] }),
       ],
     },
   ],
@@ -238,9 +243,11 @@ const healthy: readonly [name: string, now: Partial<Snapshot>][] = [
       ],
     },
   ],
+  ['a process that has gone idle', { processes: [process('web-1', { state: 'idle', ageMs: 9_000 })] }],
+  ['a job that was marked as removed', { jobs: [job([run(1, 'failed')], { schedule: null })] }],
   [
-    'a process that ended without a word, and held nothing',
-    { processes: [process('web-1'), process('web-2', { ageMs: 9_000 })] },
+    'a run of two hours, like the one before',
+    { jobs: [job([run(25, 'running', { ranMs: 7.2e6 }), run(24, 'completed', { ranMs: 7e6 })])] },
   ],
   [
     'another application with another prefix',
@@ -297,17 +304,24 @@ describe('the diagnosis', () => {
     expect(diagnose(refusing(holding()))).toMatchObject([{ since: NOW - 10_000, keys: ['order:7'], isHanging: true }]);
   });
 
-  it('warns of an overdue job for an hour, and after that until another job has had a tick', () => {
-    const overdue = (minutes: number): JobSnapshot => job([], { nextTick: NOW - minutes * 60_000 });
-    const other = (tick: number): JobSnapshot => job([run(25, 'completed', { tick })], { job: 'import' });
-    expect(getSeverity({ jobs: [overdue(59), other(NOW)] })).toBe('warning');
-    expect(getSeverity({ jobs: [overdue(61), other(NOW - 62 * 60_000)] })).toBe('warning');
-    expect(getSeverity({ jobs: [overdue(61), other(NOW)] })).toBe('notice');
+  it.each<[string, (agoMs: number) => Partial<ProcessSnapshot>]>([
+    ['a pause', (agoMs) => ({ pauses: { count: 1, longestMs: 9_000, lastAgoMs: agoMs } })],
+    ['a lost lock', (agoMs) => ({ losses: [lost('a', { agoMs })], lossCount: 1 })],
+    ['a forgotten lock', (agoMs) => ({ losses: [lost('a', { agoMs, reason: 'not-found' })], lossCount: 1 })],
+    ['a failed leader', (agoMs) => ({ leaderFailures: [{ key: 'a', error: 'Error', ledMs: 1, agoMs }] })],
+  ])('raises an alarm for %s for four minutes, even if the process has stopped since', (_name, getFacts) => {
+    const getState = (agoMs: number): Partial<Snapshot> => ({
+      processes: [process('web-1', { ...getFacts(agoMs - 100_000), state: 'stopped', ageMs: 100_000 })],
+    });
+    expect(getSeverity(getState(239_000))).toMatch(/warning|critical/);
+    expect(getSeverity(getState(240_000))).toBe('notice');
   });
 
-  it('calls another prefix critical only if the names of the applications match', () => {
-    expect(getSeverity({ processes: [process('web-1'), process('web-2', { namespace: 'other' })] })).toBe('critical');
-    expect(getSeverity({ processes: [unnamed('web-1', 'a'), unnamed('web-2', 'a', 'other')] })).toBe('warning');
+  it('ends the warning of a failed run with a later success, and keeps that of missed ticks for a while', () => {
+    const getState = (outcome: 'failed' | 'missed'): Partial<Snapshot> => ({
+      jobs: [job([run(25, 'completed'), run(24, outcome, { startedAt: NOW - 60_000 })])],
+    });
+    expect([getSeverity(getState('failed')), getSeverity(getState('missed'))]).toEqual(['notice', 'warning']);
   });
 
   it('offers the key of a job only if the run that causes the skips holds it', () => {
@@ -323,7 +337,7 @@ describe('the diagnosis', () => {
     const jobs = [job([run(25, 'completed'), run(24, 'crashed', { startedAt: NOW })])];
     expect(diagnose({ ...calm, processes, jobs, queues: [queue('order:7')] })).toMatchObject([
       { kind: 'hanging-holder', severity: 'critical' },
-      { kind: 'silent-process', severity: 'notice', keys: [] },
+      { kind: 'silent-process', severity: 'warning', keys: [] },
       { kind: 'crashed-run', severity: 'notice' },
     ]);
   });

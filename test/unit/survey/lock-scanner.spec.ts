@@ -34,15 +34,29 @@ function report(facts: Partial<ProcessReport>): Promise<void> {
 
 async function viewAfter(seconds: number): Promise<ViewModel> {
   await advanceSeconds(seconds);
-  await scanners[0]!.refreshForViewer(undefined);
+  await scanners[0]!.refreshForViewer('', undefined);
   return buildViewModel(scanners, '', undefined, 'default');
 }
 
 describe('the view model', () => {
-  it('is incomplete until all keys are read', async () => {
-    for (let number = 0; number < 120; number += 1) await locks.acquire(`seat:${number}`);
-    expect(await viewAfter(0)).toMatchObject({ state: 'incomplete', gaps: [{ kind: 'unread-keys' }] });
-    expect(await viewAfter(2)).toMatchObject({ state: 'ok', headline: 'Nothing is wrong. 120 keys locked.' });
+  it('reads only the keys that a page shows, however many are locked', async () => {
+    for (let number = 0; number < 20_001; number += 1) await locks.acquire(`seat:${number}`);
+    const inspect = jest.spyOn(backend, 'inspect');
+    const headline = 'Nothing is wrong. More than 20,000 keys locked.';
+    expect(await viewAfter(0)).toMatchObject({ state: 'ok', headline, keys: { isTruncated: true } });
+    expect(inspect).toHaveBeenCalledTimes(50);
+  });
+
+  it('waits for a report of unknown age to change, and takes a long silence from the clock', async () => {
+    const list = backend.records.list.bind(backend.records);
+    jest.spyOn(backend.records, 'list').mockImplementation(async function* (prefix) {
+      for await (const record of list(prefix)) yield { ...record, isAgeUnknown: true };
+    });
+    await report({});
+    expect(await viewAfter(0)).toMatchObject({ state: 'incomplete', gaps: [{ kind: 'unwatched' }] });
+    await report({ writtenAt: Date.now() - 300_000 });
+    expect(await viewAfter(2)).toMatchObject({ state: 'ok', findings: [] });
+    expect(await viewAfter(5)).toMatchObject({ findings: [{ kind: 'silent-process', severity: 'notice' }] });
   });
 
   it('is incomplete while a listing fails, and for a long hold of a process without a report', async () => {
@@ -88,7 +102,9 @@ describe('the view model', () => {
   });
 
   it('aligns the figures of a report, and continues a level until the next report', async () => {
-    await report({ activity: { held: [1, 2], waiting: [0, 0], refused: [3, 4], lost: [0, 0], newestAgoMs: 9_000 } });
+    await report({
+      activity: { held: [1, 2], waiting: [0, 0], refused: [3, 4], failed: [0, 0], lost: [0, 0], newestAgoMs: 9_000 },
+    });
     const { figures } = await viewAfter(2);
     expect([figures.held.value, figures.held.points.slice(-4)]).toEqual([2, [0, 1, 2, 2]]);
     expect([figures.refused.value, figures.refused.points.slice(-4)]).toEqual([7, [0, 3, 4, 0]]);
@@ -97,7 +113,7 @@ describe('the view model', () => {
 
 describe('surveyOnce', () => {
   async function watch(): Promise<{ seconds: number; kinds: readonly string[] }> {
-    const survey = surveyOnce(locks, { watch: true });
+    const survey = surveyOnce(locks, { needsVerdict: true });
     const startedAt = Date.now();
     let hasEnded = false;
     void survey.finally(() => (hasEnded = true));

@@ -14,6 +14,7 @@ export const calm: Snapshot = {
   at: 100_000,
   backend: 'redis',
   backendError: undefined,
+  probeError: undefined,
   processes: [],
   queues: [],
   now: NOW,
@@ -26,12 +27,16 @@ export const calm: Snapshot = {
 export function process(host: string, facts: Partial<ProcessSnapshot> = {}): ProcessSnapshot {
   return {
     version: '1.0.0',
+    state: 'working',
+    writtenAt: NOW,
+    isAgeUnknown: false,
+    leaderFailures: [],
     owner: { application: 'shop', host, pid: 1, operation: undefined },
     waiting: [],
     holding: [],
     refusals: [],
     omitted: { waiting: 0, holding: 0, refusals: 0 },
-    activity: { held: [], waiting: [], refused: [], lost: [], newestAgoMs: 0 },
+    activity: { held: [], waiting: [], refused: [], failed: [], lost: [], newestAgoMs: 0 },
     id: host,
     recordVersion: '1',
     losses: [],
@@ -102,5 +107,5 @@ export function refused(key: string, count: number, facts: Partial<ReportedRefus
 }
 
 export function job(runs: readonly RunSnapshot[], facts: Partial<JobSnapshot> = {}): JobSnapshot {
-  return { job: 'Reports.sendDaily', schedule: '0 6 * * *', runs, ...facts };
+  return { job: 'Reports.sendDaily', schedule: '0 6 * * *', cursor: NOW, runs, ...facts };
 }

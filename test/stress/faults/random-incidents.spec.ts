@@ -1,0 +1,323 @@
+import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
+import type { Verdict } from '../../../lib/survey/survey.interface.js';
+import { compileReplica, Replica, runStatus } from '../../integration/dashboard/replica.js';
+import { SeededRandom } from '../../simulation/kernel/seeded-random.js';
+import type { CompiledSources } from '../../support/compiled-sources.js';
+import { findFreePort } from '../../support/free-port.js';
+import { startPostgres } from '../../support/postgres-server.js';
+import { startRedisServer } from '../../support/redis-server.js';
+import { TcpProxy } from '../../support/tcp-proxy.js';
+import type { TestServer } from '../../support/test-server.js';
+import { until } from '../../support/until.js';
+import { SEED } from '../seed.js';
+
+/** No page may be calm if the backend has failed most calls of a replica for this long. */
+const FAILING_MS = 20_000;
+const SAMPLE_MS = 5_000;
+const RECOVERY_MS = 300_000;
+
+type Repair = () => unknown;
+
+interface Store {
+  readonly server: TestServer & { readonly port: number; readonly url: string };
+  /** The ways in which the store answers reads and refuses writes. */
+  readonly refusals: Readonly<Record<string, () => Promise<Repair>>>;
+  pause(): Promise<Repair>;
+}
+
+/** A replica with its own connection to the store. */
+interface Member {
+  readonly replica: Replica;
+  readonly proxy: TcpProxy;
+  /** Since when the backend has failed most of its calls without a break. */
+  failingSince?: number | undefined;
+}
+
+/** What a page or `status` has said. */
+interface Look extends Partial<Verdict> {
+  readonly viewer: Member | 'status';
+  readonly startedAt: number;
+  /** Whether a replica had been failing for `FAILING_MS` at the start of the look, and still was at its end. */
+  readonly mustAlarm: boolean;
+}
+
+interface Fault {
+  start(member: Member): Promise<Repair>;
+  /** The kinds of findings with which every viewer may name the fault. */
+  readonly kinds: readonly string[];
+  /** Whether the fault is that of one replica, which the findings of the other viewers must name. */
+  readonly isLocal?: boolean;
+}
+
+/** Three replicas that serve calls all the time, while their pages and `status` are looked at. */
+class Shop {
+  readonly members: Member[] = [];
+  readonly looks: Look[] = [];
+  private readonly stopped = new AbortController();
+  private readonly loops: Promise<void>[] = [];
+
+  constructor(
+    private readonly store: Store,
+    readonly statusProxy: TcpProxy,
+  ) {}
+
+  /** Starts a replica at this index, and waits until it has reported. Returns the one that it replaces. */
+  async startMember(index: number): Promise<Member | undefined> {
+    const proxy = await TcpProxy.start(this.store.server.port);
+    const replica = await Replica.start(program, this.getUrl(proxy));
+    const previous = this.members[index];
+    const member: Member = (this.members[index] = { replica, proxy });
+    replica.execute({ type: 'serve' });
+    await until(
+      'it has served for longer than a report takes',
+      () => replica.lines.filter((line) => line === 'served').length > 25,
+    );
+    this.repeat(2_000, member, () => this.look(member, () => getPage(replica)));
+    let lineCount = replica.lines.length;
+    this.repeat(SAMPLE_MS, member, async () => {
+      const lines = replica.lines.slice(lineCount, (lineCount = replica.lines.length));
+      const count = (outcome: string): number => lines.filter((line) => line === outcome).length;
+      member.failingSince = count('failed') > count('served') ? (member.failingSince ?? performance.now()) : undefined;
+    });
+    return previous;
+  }
+
+  watchStatus(): void {
+    this.repeat(2_000, undefined, () => this.look('status', () => runStatus(program, this.getUrl(this.statusProxy))));
+  }
+
+  async stop(): Promise<void> {
+    this.stopped.abort();
+    await Promise.all(this.members.map(({ replica }) => replica.stop()));
+    await Promise.all(this.loops);
+    for (const { proxy } of this.members) proxy.close();
+    this.statusProxy.close();
+  }
+
+  private getUrl(proxy: TcpProxy): string {
+    const { port, url } = this.store.server;
+    return url.replace(`:${port}`, `:${proxy.port}`);
+  }
+
+  private repeat(pauseMs: number, member: Member | undefined, step: () => Promise<void>): void {
+    const isNeeded = (): boolean => member === undefined || this.members.includes(member);
+    const loop = async (): Promise<void> => {
+      while (!this.stopped.signal.aborted && isNeeded()) {
+        await step();
+        await sleep(pauseMs);
+      }
+    };
+    this.loops.push(loop());
+  }
+
+  private async look(viewer: Look['viewer'], read: () => Promise<Verdict | undefined>): Promise<void> {
+    const startedAt = performance.now();
+    const findFailing = (): Member[] =>
+      this.members.filter(({ failingSince = Infinity }) => startedAt - failingSince >= FAILING_MS - SAMPLE_MS);
+    const failing = findFailing();
+    const verdict = await read();
+    const mustAlarm = findFailing().some((member) => failing.includes(member));
+    if (verdict !== undefined) this.looks.push({ ...verdict, viewer, startedAt, mustAlarm });
+  }
+}
+
+let program: CompiledSources;
+beforeAll(() => void (program = compileReplica()));
+afterAll(() => program[Symbol.dispose]());
+
+it.concurrent.each([
+  ['Redis', startRedisStore],
+  ['PostgreSQL', startPostgresStore],
+])(
+  `the pages and status name random faults on %s, and are calm before and after them (SEED=${SEED})`,
+  async (name, startStore) => {
+    const store = await startStore();
+    const shop = new Shop(store, await TcpProxy.start(store.server.port));
+    try {
+      for (const index of [0, 1, 2]) await shop.startMember(index);
+      shop.watchStatus();
+      await deploy(shop);
+      expect(shop.looks.flatMap(listAlarms)).toEqual([]);
+      await expectCalm(shop, performance.now());
+
+      const random = new SeededRandom(SEED + name.length);
+      const faults = Object.entries(createFaults(store, shop, random));
+      const rows = [];
+      while (faults.length > 0) {
+        const [[faultName, fault] = []] = faults.splice(random.below(faults.length), 1);
+        if (fault !== undefined) rows.push({ fault: faultName, namedAfterSeconds: await apply(shop, fault, random) });
+      }
+      await expectCalm(shop, performance.now() + RECOVERY_MS);
+
+      const required = shop.looks.filter(({ mustAlarm }) => mustAlarm);
+      console.log(`${name}: ${shop.looks.length} looks, ${required.length} of them while calls failed`, rows);
+      expect(required.length).toBeGreaterThan(10);
+      expect(required.filter(({ state }) => state === 'ok')).toEqual([]);
+    } finally {
+      await shop.stop();
+      await store.server.stop();
+    }
+  },
+  3_600_000,
+);
+
+/** Replaces each replica as a rolling deploy does, and watches until a silence would have been noticed. */
+async function deploy(shop: Shop): Promise<void> {
+  for (const index of shop.members.keys()) {
+    const old = await shop.startMember(index);
+    await old?.replica.stop('SIGTERM');
+    old?.proxy.close();
+  }
+  await sleep(FAILING_MS);
+}
+
+/** Keeps a fault until all viewers have named it, and for long enough to test the rule. Returns the first duration. */
+async function apply(shop: Shop, { isLocal, kinds, start }: Fault, random: SeededRandom): Promise<number> {
+  // A replica can only go silent if it has reported since the last fault.
+  await until('no replica fails', () => shop.members.every(({ failingSince }) => failingSince === undefined));
+  await sleep(SAMPLE_MS + random.below(SAMPLE_MS));
+  const target = random.oneOf(...shop.members);
+  const repair = await start(target);
+  const startedAt = performance.now();
+  const viewers = ['status', ...shop.members.filter((member) => !isLocal || member !== target)];
+  const namesFault = ({ findings = [] }: Look): boolean =>
+    findings.some(
+      ({ kind, sentence, severity }) =>
+        severity !== 'notice' && kinds.includes(kind) && (!isLocal || sentence.includes(target.replica.name)),
+    );
+  try {
+    await until(`all viewers have found ${kinds.join(' or ')}`, () =>
+      viewers.every((viewer) =>
+        shop.looks.some((look) => look.viewer === viewer && look.startedAt > startedAt && namesFault(look)),
+      ),
+    );
+    const namedAfterMs = performance.now() - startedAt;
+    await sleep(Math.max(0, FAILING_MS + 2 * SAMPLE_MS + random.below(SAMPLE_MS) - namedAfterMs));
+    return Math.round(namedAfterMs / 1_000);
+  } catch (cause) {
+    throw new Error(`The last looks found: ${JSON.stringify(shop.looks.slice(-8).map(listAlarms))}`, { cause });
+  } finally {
+    await repair();
+  }
+}
+
+function createFaults({ pause, refusals }: Store, shop: Shop, random: SeededRandom): Record<string, Fault> {
+  const silence = { kinds: ['silent-process'], isLocal: true };
+  return {
+    ...Object.fromEntries(
+      Object.entries(refusals).map(([name, start]) => [name, { start, kinds: ['backend-refuses-locks'] }]),
+    ),
+    'paused store': { kinds: ['backend-down'], start: pause },
+    'unreachable store': {
+      kinds: ['backend-down'],
+      start: async () => cut([shop.statusProxy, ...shop.members.map(({ proxy }) => proxy)], random),
+    },
+    'cut-off replica': { ...silence, start: async ({ proxy }) => cut([proxy], random) },
+    'paused replica': { ...silence, start: async ({ replica }) => (replica.pause(), () => replica.resume()) },
+    'killed replica': {
+      ...silence,
+      async start(member) {
+        await member.replica.stop();
+        member.proxy.close();
+        return () => shop.startMember(shop.members.indexOf(member));
+      },
+    },
+    'hung holder': {
+      kinds: ['hanging-holder'],
+      async start({ replica }) {
+        replica.execute({ type: 'hang', key: 'stock' });
+        return () => replica.execute({ type: 'continue' });
+      },
+    },
+  };
+}
+
+/** Refuses the connections, or lets their bytes vanish. */
+function cut(proxies: readonly TcpProxy[], random: SeededRandom): Repair {
+  const isSilent = random.chance(0.5);
+  for (const proxy of proxies) {
+    if (isSilent) proxy.toServer.blackHole();
+    else {
+      proxy.refuse();
+      proxy.resetConnections();
+    }
+  }
+  return () =>
+    Promise.all(
+      proxies.map((proxy) => {
+        proxy.resetConnections();
+        proxy.toServer.forward();
+        return proxy.accept();
+      }),
+    );
+}
+
+/** Expects that the first look of each viewer after this time is calm. */
+async function expectCalm(shop: Shop, from: number): Promise<void> {
+  await sleep(Math.max(0, from - performance.now()));
+  for (const viewer of ['status', ...shop.members]) {
+    const look = await until('there is a look', () =>
+      shop.looks.find((each) => each.viewer === viewer && each.startedAt >= from),
+    );
+    expect({ state: look.state, alarms: listAlarms(look), gaps: look.gaps }).toEqual({
+      state: 'ok',
+      alarms: [],
+      gaps: [],
+    });
+  }
+}
+
+function listAlarms({ findings = [] }: Look): string[] {
+  return findings.filter(({ severity }) => severity !== 'notice').map(({ sentence }) => sentence);
+}
+
+/** Returns undefined if the replica does not answer, which the page shows as "Not known". */
+async function getPage({ url }: Replica): Promise<Verdict | undefined> {
+  const headers = { 'content-type': 'application/json', 'sec-fetch-site': 'same-origin' };
+  try {
+    const signal = AbortSignal.timeout(10_000);
+    const response = await fetch(`${url}/locks/state`, { method: 'POST', headers, body: '{}', signal });
+    return ((await response.json()) as { state: Verdict }).state;
+  } catch {
+    return undefined;
+  }
+}
+
+async function startRedisStore(): Promise<Store> {
+  const server = await startRedisServer();
+  const { admin } = server;
+  const refusals: Store['refusals'] = {
+    async 'full store'() {
+      await admin.config('SET', 'maxmemory', '1');
+      return () => admin.config('SET', 'maxmemory', '0');
+    },
+    async 'read-only store'() {
+      await admin.replicaof('127.0.0.1', await findFreePort());
+      return () => admin.replicaof('NO', 'ONE');
+    },
+  };
+  return { server, refusals, pause: async () => (server.pause(), () => server.resume()) };
+}
+
+async function startPostgresStore(): Promise<Store> {
+  const server = await startPostgres();
+  const setReadOnly = async (value: 'on' | 'off'): Promise<void> => {
+    await server.admin.query(`ALTER SYSTEM SET default_transaction_read_only = ${value}`);
+    await server.admin.query('SELECT pg_reload_conf()');
+  };
+  // Each connection has a process of its own.
+  const pause = async (): Promise<Repair> => {
+    server.pause();
+    const pids = readFileSync(`/proc/${server.pid}/task/${server.pid}/children`, 'utf8').trim().split(' ');
+    const signal = (name: NodeJS.Signals): void => pids.forEach((pid) => process.kill(Number(pid), name));
+    signal('SIGSTOP');
+    return () => (signal('SIGCONT'), server.resume());
+  };
+  return {
+    server,
+    pause,
+    refusals: { 'read-only store': () => setReadOnly('on').then(() => () => setReadOnly('off')) },
+  };
+}
