@@ -29,7 +29,7 @@ export async function acquireInOrder(
       // block other callers of this process.
       listenerRemovers.push(lock.onEnd((loss) => loss && queueMicrotask(() => void lock.release())));
     }
-    const composite = new CompositeLockHandle(runtime, locks, keys, clock.now() - startedAt);
+    const composite = new CompositeLockHandle(runtime, locks, keys.toSorted(), clock.now() - startedAt);
     if (!composite.held) await confirmHeld(runtime, composite, request);
     return composite;
   } catch (error) {

@@ -30,7 +30,7 @@ export class CompositeLockHandle extends LockHandle {
 
   get fencingTokens(): ReadonlyMap<string, bigint> {
     const all = this.parts.flatMap(({ fencingTokens }) => [...fencingTokens]);
-    return new Map(all.filter(([key]) => this.keys.includes(key)));
+    return new Map(all.filter(([key]) => this.keys.includes(key)).toSorted(([a], [b]) => (a < b ? -1 : 1)));
   }
 
   getMaxHolders(key: string): number {

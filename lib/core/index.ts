@@ -27,6 +27,8 @@ export type {
   ReservationCallOptions,
   ReservationRunOptions,
   ReservationTarget,
+  ReservationTargets,
+  ReserveManyResult,
   ReserveOptions,
   ReserveResult,
 } from './reservation.interface.js';

@@ -25,8 +25,6 @@ const HAND_OFF_WINDOW_MS = 50;
  * if the conflicts continue. See `handleConflictingGrant`.
  */
 const CONFLICT_BACKOFF_MS = 100;
-/** The advice for a refused call of `runWithReservation`, which has no `waitMs`. */
-const RUN_ADVICE = 'Another call is running under the reservation, or the reservation has just ended. Retry later.';
 
 /**
  * The callers of this process that wait for one key. A waiter either has a pending claim in the backend, or it is in
@@ -341,19 +339,20 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     details: { ahead?: number; reason?: 'forced'; advice?: string } = {},
   ): LockError {
     const ahead = waiter.claim?.position?.ahead ?? waiter.initialAhead ?? this.holders.claims.size;
-    const advice =
-      waiter.request.reservationSequence === undefined || details.reason === 'forced' ? undefined : RUN_ADVICE;
-    return new LockNotAcquiredError(this.key, { waitedMs: waiter.waitedMs, ahead, advice, ...details });
+    return new LockNotAcquiredError(this.key, { waitedMs: waiter.waitedMs, ahead, ...details });
   }
 
   private reject(waiter: LocalWaiter, reason: unknown, isAborted = false): void {
     const { events, refusals } = this.runtime;
     const { request, startedAt, waitedMs } = waiter;
-    if (isRefusal(waiter, reason, isAborted)) refusals.record(this.key, request.operation, startedAt + waitedMs);
+    const isRefused = isRefusal(waiter, reason, isAborted);
+    // `runWithReservation` may retry after a refusal, so it reports the last one itself.
+    const isReported = !isRefused || isAborted || request.reservationSequence === undefined;
+    if (isRefused && isReported) refusals.record(this.key, request.operation, startedAt + waitedMs);
     this.backlog.delete(waiter);
     this.reassignOrRelease(waiter);
     waiter.reject(reason);
-    if (events.hasListeners) {
+    if (isReported && events.hasListeners) {
       const fields = { key: this.key, operation: request.operation, waitedMs };
       if (!isAborted && isLockError(reason)) events.emit({ type: 'acquire-failed', error: reason, ...fields });
       else events.emit({ type: 'aborted', ...fields });

@@ -34,9 +34,12 @@ import type {
   ReservationCallOptions,
   ReservationRunOptions,
   ReservationTarget,
+  ReservationTargets,
+  ReserveManyResult,
   ReserveOptions,
   ReserveResult,
 } from './reservation.interface.js';
+import { type RequestAdapter, ReservationRunner } from './reservation-runner.js';
 import { Reservations } from './reservations.js';
 import { runAsLeader } from './run-as-leader.js';
 import { Runtime } from './runtime.js';
@@ -52,6 +55,7 @@ import {
 } from './utils/validate-options.js';
 
 const NO_OPTIONS: RunOptions = Object.freeze({});
+const keepRequest: RequestAdapter = (_key, request) => request;
 
 const LIST_OPTION_RULES: OptionRules<NonNullable<Parameters<LockManager['list']>[0]>> = { prefix: STRING_RULE };
 const FORCE_RELEASE_RULES: OptionRules<Parameters<LockManager['forceRelease']>[1]> = {
@@ -93,6 +97,7 @@ export class LockManager {
   private readonly runtime: Runtime;
   private readonly lifecycle: Lifecycle;
   private readonly reservations: Reservations;
+  private readonly reservationRunner: ReservationRunner;
   /** The local queue of each key in use. A queue adds itself to this map, and removes itself when it is empty. */
   private readonly queues = new TransientMap<string, LocalQueue>();
 
@@ -105,9 +110,11 @@ export class LockManager {
     this.origin = { service: this.options.name, backend: backend.name };
     this.runtime = new Runtime(backend, clock, random, this.origin);
     this.lifecycle = new Lifecycle(this.runtime, this.options.drainMs, this.queues);
-    this.reservations = new Reservations(this.runtime, this.lifecycle, this.options, {
+    this.reservations = new Reservations(this.runtime, this.lifecycle, this.options);
+    this.reservationRunner = new ReservationRunner(this.runtime, this.lifecycle, this.options.transactions, {
       resolveOptions: (runOptions) => this.resolveRunOptions(runOptions),
-      run: (key, request, body) => this.runWithRequest([key], request, body),
+      acquire: (keys, request, adapt) => this.acquireAll(keys, request, adapt),
+      run: (keys, request, body, acquire) => this.runWithRequest(keys, request, body, acquire),
     });
     const owner = parseOwner(this.defaultAcquireRequest.owner);
     this[INTERNALS] = {
@@ -234,8 +241,22 @@ export class LockManager {
    * reserved. Repeat the call with the same owner to find out.
    * @throws LockConfigError if the key or an option is invalid, or the backend does not support reservations.
    */
-  reserve(key: string, options: ReserveOptions): Promise<ReserveResult> {
-    return this.reservations.reserve(key, options);
+  reserve(key: string, options: ReserveOptions): Promise<ReserveResult>;
+  /**
+   * Reserves all of at most 100 keys, or none, and returns a reservation for each. If a key is taken, the result says
+   * which one, and who has it. Of two calls for the same free keys, one succeeds, whatever the order of their lists.
+   * The owner may have some of the keys already. Those reservations stay as they are, also after a refusal.
+   *
+   * The keys are reserved one after the other, so others may see a part of them. A refused call removes what it has
+   * created, unless the backend has confirmed or extended that since, as it does for a repeated request.
+   *
+   * @throws the errors of `reserve` for one key. After a LockBackendError or a crash, some keys may stay reserved until
+   * their time is over. Repeat the call with the same owner, or release them.
+   */
+  reserve(keys: readonly string[], options: ReserveOptions): Promise<ReserveManyResult>;
+  reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult>;
+  reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult> {
+    return this.reservations.reserve(keys, options);
   }
 
   /**
@@ -244,38 +265,60 @@ export class LockManager {
    *
    * @throws the errors of `reserve`, and LockConfigError if the handle is damaged.
    */
-  extendReservation(target: ReservationTarget, options: ExtendReservationOptions): Promise<Reservation | null> {
-    return this.reservations.extend(target, options);
+  extendReservation(target: ReservationTarget, options: ExtendReservationOptions): Promise<Reservation | null>;
+  /**
+   * Extends all of at most 100 reservations, and returns them in the order of the list. Returns null if one of them is
+   * missing. None is extended then, unless that one has ended during the call.
+   *
+   * @throws the errors of `extendReservation` for one reservation. After a LockBackendError, some may be extended.
+   */
+  extendReservation(
+    targets: readonly ReservationTarget[],
+    options: ExtendReservationOptions,
+  ): Promise<readonly Reservation[] | null>;
+  extendReservation(
+    targets: ReservationTargets,
+    options: ExtendReservationOptions,
+  ): Promise<Reservation | readonly Reservation[] | null>;
+  extendReservation(
+    targets: ReservationTargets,
+    options: ExtendReservationOptions,
+  ): Promise<Reservation | readonly Reservation[] | null> {
+    return this.reservations.extend(targets, options);
   }
 
   /**
-   * Ends a reservation. Returns false if it has expired, was already released, or belongs to another owner. A running
-   * call of `runWithReservation` keeps the key locked until it ends.
+   * Ends a reservation, or each of a list of at most 100. Returns false if one of them has expired, was already
+   * released, or belongs to another owner. The others are released in any case. A running call of `runWithReservation`
+   * keeps its keys locked until it ends.
    *
    * @throws the errors of `extendReservation`.
    */
-  releaseReservation(target: ReservationTarget, options: ReservationCallOptions = NO_OPTIONS): Promise<boolean> {
-    return this.reservations.release(target, options);
+  releaseReservation(targets: ReservationTargets, options: ReservationCallOptions = NO_OPTIONS): Promise<boolean> {
+    return this.reservations.release(targets, options);
   }
 
   /**
-   * Works like `run` for a key that is reserved, and tries only once. Each call has a lock of its own, with a lease
-   * that is renewed and a larger fencing token. The call neither extends nor releases the reservation. If the
-   * reservation ends while `body` runs, the key stays locked until `body` has finished.
+   * Works like `run` for a key that is reserved, or for a list of at most 100, together with the ordinary keys in
+   * `additionalKeys`. It tries only once unless you set `waitMs`. Each call has a lock of its own, with a lease that is
+   * renewed and a larger fencing token. The call neither extends nor releases the reservations. If a reservation ends
+   * while `body` runs, its key stays locked until `body` has finished.
    *
-   * @throws LockNotAcquiredError with the reason `'busy'` if another call is running under the reservation, or with the
-   * reason `'not-reserved'` if there is no such reservation.
+   * @throws LockNotAcquiredError with the reason `'busy'` if another call is still running under one of the
+   * reservations after `waitMs`, or with the reason `'not-reserved'` if one of them does not exist.
+   * @throws LockConfigError if the call has a transaction and is nested in another call of this method, whose keys that
+   * transaction would not fence.
    * @throws the other errors of `run` and `extendReservation`.
    */
-  runWithReservation<T>(target: ReservationTarget, body: Body<T>): Promise<T>;
-  runWithReservation<T>(target: ReservationTarget, options: ReservationRunOptions, body: Body<T>): Promise<T>;
+  runWithReservation<T>(targets: ReservationTargets, body: Body<T>): Promise<T>;
+  runWithReservation<T>(targets: ReservationTargets, options: ReservationRunOptions, body: Body<T>): Promise<T>;
   runWithReservation<T>(
-    target: ReservationTarget,
+    targets: ReservationTargets,
     optionsOrBody: ReservationRunOptions | Body<T> = NO_OPTIONS,
     body?: Body<T>,
   ): Promise<T> {
-    if (typeof optionsOrBody === 'function') return this.reservations.run(target, NO_OPTIONS, optionsOrBody);
-    return this.reservations.run(target, optionsOrBody, body);
+    if (typeof optionsOrBody === 'function') return this.reservationRunner.run(targets, NO_OPTIONS, optionsOrBody);
+    return this.reservationRunner.run(targets, optionsOrBody, body);
   }
 
   /**
@@ -397,13 +440,19 @@ export class LockManager {
     }
   }
 
-  private async runWithRequest<T>(normalizedKeys: readonly string[], request: LockRequest, body: Body<T>): Promise<T> {
+  /** @param acquire Replaces the usual way to acquire the keys. */
+  private async runWithRequest<T>(
+    normalizedKeys: readonly string[],
+    request: LockRequest,
+    body: Body<T>,
+    acquire?: () => Promise<LockHandle>,
+  ): Promise<T> {
     const { lifecycle } = this;
     // A shutdown waits for this call. Exception: with `waitMs: Infinity`, the shutdown waits only if the call already
     // has its lock.
     let pendingCall = request.waitMs === Infinity ? undefined : lifecycle.calls.add();
     try {
-      const lock = this.activate(await this.acquireWithTracing(normalizedKeys, request), request);
+      const lock = this.activate(await this.acquireWithTracing(normalizedKeys, request, acquire), request);
       pendingCall ??= lifecycle.calls.add();
       if (!holdChannel.hasSubscribers) return await this.runAndRelease(lock, request, body);
       const trace = this.createTrace(normalizedKeys, request, lock);
@@ -473,13 +522,21 @@ export class LockManager {
     return { keys, operation, ...(lock !== undefined && { lock }), ...this.origin };
   }
 
-  private acquireWithTracing(keys: readonly string[], request: LockRequest): Promise<LockHandle> {
-    if (!acquireChannel.hasSubscribers) return this.acquireAll(keys, request);
+  private acquireWithTracing(
+    keys: readonly string[],
+    request: LockRequest,
+    acquire?: () => Promise<LockHandle>,
+  ): Promise<LockHandle> {
+    if (!acquireChannel.hasSubscribers) return acquire?.() ?? this.acquireAll(keys, request);
     // The callback is async, because the tracing channel does not publish all of its events for a synchronous error.
-    return traceCall(acquireChannel, this.createTrace(keys, request), async () => this.acquireAll(keys, request));
+    return traceCall(
+      acquireChannel,
+      this.createTrace(keys, request),
+      async () => acquire?.() ?? this.acquireAll(keys, request),
+    );
   }
 
-  private acquireAll(keys: readonly string[], request: LockRequest): Promise<LockHandle> {
+  private acquireAll(keys: readonly string[], request: LockRequest, adapt = keepRequest): Promise<LockHandle> {
     const { runtime } = this;
     const { transactions } = this.options;
     const { reentrant } = request;
@@ -492,9 +549,9 @@ export class LockManager {
     // With `reentrant: 'wait'`, the call does not re-enter the locks of the calling code. It waits for those locks like
     // an unrelated caller.
     let context = reentrant === 'wait' ? undefined : currentContext;
-    if (keys.length === 1) return this.acquireOne(context, keys[0]!, request);
+    if (keys.length === 1) return this.acquireOne(context, keys[0]!, adapt(keys[0]!, request));
     return acquireInOrder(runtime, keys, request, async (key, keyRequest) => {
-      const lock = await this.acquireOne(context, key, keyRequest);
+      const lock = await this.acquireOne(context, key, adapt(key, keyRequest));
       // Add the lock to the context, so that diagnostics show it as held while the call waits for the next key.
       context = new LockContext(runtime.backend, lock, context);
       return lock;

@@ -1,10 +1,10 @@
-import type { AcquireOptions, RunOptions } from './lock-options.interface.js';
+import type { AcquireOptions, LockKeys, RunOptions } from './lock-options.interface.js';
 
 /** Options of `reserve`, `extendReservation` and `releaseReservation`. */
 export interface ReservationCallOptions extends Pick<AcquireOptions, 'operation'> {
   /**
    * How long the call waits and retries if the backend does not respond, in milliseconds. After that, the call fails
-   * with LockBackendError. Default: 5000.
+   * with LockBackendError. In a call for several keys, each key has this time. Default: 5000.
    */
   readonly backendTimeoutMs?: number | undefined;
 }
@@ -25,13 +25,24 @@ export interface ReserveOptions extends ExtendReservationOptions {
   readonly owner?: string | undefined;
 }
 
-/** Options of `runWithReservation`. They have the same meaning as for `run`. */
-export type ReservationRunOptions = Pick<
+/** Options of `runWithReservation`. Those that `run` has too have the same meaning. */
+export interface ReservationRunOptions extends Pick<
   RunOptions,
   'leaseMs' | 'maxHoldMs' | 'backendTimeoutMs' | 'signal' | 'operation' | 'onLost' | 'transaction'
->;
+> {
+  /**
+   * How long the call waits for `additionalKeys`, and for other calls under the same reservations, in milliseconds. It
+   * retries with a backoff, so it has no place in a queue behind those calls. Default: 0.
+   */
+  readonly waitMs?: number | undefined;
+  /**
+   * Keys without a reservation that the call locks too, such as the wallet that pays for reserved seats. They are part
+   * of the same lock, so `transaction: true` fences them too. Default: none.
+   */
+  readonly additionalKeys?: LockKeys | undefined;
+}
 
-/** The result of `reserve`: the reservation, or who has the key. */
+/** The result of `reserve` for one key: the reservation, or who has the key. */
 export type ReserveResult =
   | {
       readonly reserved: true;
@@ -39,7 +50,26 @@ export type ReserveResult =
       readonly isNew: boolean;
       readonly reservation: Reservation;
     }
-  | { readonly reserved: false; readonly holder: KeyHolder };
+  | ReserveRefusal;
+
+/** The result of `reserve` for a list of keys: all reservations, or who has one of the keys. */
+export type ReserveManyResult =
+  | {
+      readonly reserved: true;
+      /** The reservation of each distinct key, in the order of the list. */
+      readonly reservations: readonly Reservation[];
+      /** Those of them that this call has created. The owner already had the others, whose expiry has not changed. */
+      readonly created: readonly Reservation[];
+    }
+  | ReserveRefusal;
+
+/** The result of `reserve` if a key is taken. */
+interface ReserveRefusal {
+  readonly reserved: false;
+  /** The key that is taken. Other keys of the list may be taken too. */
+  readonly key: string;
+  readonly holder: KeyHolder;
+}
 
 /** A snapshot of a reservation. It is a plain value, which holds no resources and sends no requests. */
 export interface Reservation {
@@ -76,3 +106,6 @@ export interface KeyHolder {
  * - A key and an owner, which stand for the reservation that this owner has on the key at the time of the call.
  */
 export type ReservationTarget = string | { readonly handle: string } | { readonly key: string; readonly owner: string };
+
+/** One reservation, or a list of at most 100. */
+export type ReservationTargets = ReservationTarget | readonly ReservationTarget[];

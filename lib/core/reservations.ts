@@ -1,130 +1,145 @@
 import { LockBackendError } from '../errors/lock-backend.error.js';
-import { LockConfigError } from '../errors/lock-config.error.js';
-import { LockNotAcquiredError } from '../errors/lock-not-acquired.error.js';
-import { LockReentrancyError } from '../errors/lock-reentrancy.error.js';
-import { isLockError } from '../errors/lock.error.js';
 import { toDate } from './clock.js';
-import { validateKey } from './keys.js';
 import type { Lifecycle } from './lifecycle.js';
 import { getClaimName, type QueueEntry } from './lock-backend.interface.js';
-import { lockContextStorage } from './lock-context.js';
-import type { RunOptions } from './lock-options.interface.js';
-import type { Body } from './lock.interface.js';
-import type { LockRequest, ResolvedManagerOptions } from './options.js';
+import type { LockKeys } from './lock-options.interface.js';
+import type { ResolvedManagerOptions } from './options.js';
 import { ReservationCall } from './reservation-call.js';
-import { type ResolvedTarget, resolveTarget, validateReservationOptions } from './reservation-options.js';
+import { isReservation, isTarget, type ReservationEntry } from './reservation-entry.js';
+import {
+  isList,
+  type ResolvedTarget,
+  resolveKeys,
+  resolveTargets,
+  sortTargets,
+  validateReservationOptions,
+} from './reservation-options.js';
 import { ReservationSnapshot } from './reservation-snapshot.js';
 import type {
   ExtendReservationOptions,
   KeyHolder,
   Reservation,
   ReservationCallOptions,
-  ReservationRunOptions,
-  ReservationTarget,
+  ReservationTargets,
+  ReserveManyResult,
   ReserveOptions,
   ReserveResult,
 } from './reservation.interface.js';
 import type { Runtime } from './runtime.js';
 
-/** The entry of a reservation in the queue of its key. */
-type ReservationEntry = QueueEntry & Required<Pick<QueueEntry, 'sequence' | 'reservation'>>;
-
-/** The two steps of `LockManager.run`. */
-export interface LockRunner {
-  resolveOptions(options: RunOptions): LockRequest;
-  run<T>(key: string, request: LockRequest, body: Body<T>): Promise<T>;
-}
-
 /**
- * Implements the reservation methods of LockManager, which documents them. It keeps no state between calls, because a
- * reservation exists only in the backend. See docs/adr/0038.
+ * Reserves, extends and releases keys for LockManager, which documents these methods. It keeps no state between calls,
+ * because a reservation exists only in the backend. See docs/adr/0038.
+ *
+ * A call for several keys handles one key after the other. It reserves them in ascending order, and releases them in
+ * descending order. So of two calls for the same keys, the one that gets the first key also gets the others.
  */
 export class Reservations {
   constructor(
     private readonly runtime: Runtime,
     private readonly lifecycle: Lifecycle,
     private readonly options: ResolvedManagerOptions,
-    private readonly runner: LockRunner,
   ) {}
 
-  async reserve(key: string, options: ReserveOptions): Promise<ReserveResult> {
+  async reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult> {
     const { random } = this.runtime;
-    validateKey(key);
+    const sortedKeys = resolveKeys(keys);
+    const givenKeys = [...new Set([keys].flat())];
     validateReservationOptions('reserve', options);
     const { owner: reservedBy = random.id(), operation } = options;
-    const ttlMs = Math.ceil(options.ttlMs);
-    const processDescription = this.options.encodeOwner(operation);
-    // All repetitions of the request have this ID, so the call recognizes its own reservation after a lost response.
-    const id = random.id();
-    const call = this.createCall(key);
-    const { isApplied, entry } = await call.run(options, () =>
-      call.send({ type: 'reserve', key, id, reservedBy, ttlMs, owner: processDescription }),
-    );
-    if (!isApplied || !isReservation(entry)) return { reserved: false, holder: this.toKeyHolder(entry) };
-    const isNew = entry.id === id;
-    if (isNew) this.emit('reserved', key, entry, operation);
-    return { reserved: true, isNew, reservation: toReservation(key, entry) };
+    const fields = { reservedBy, ttlMs: Math.ceil(options.ttlMs), owner: this.options.encodeOwner(operation) };
+    return this.runAsOneCall(async () => {
+      // Look first, because two refused calls of one owner would confirm each other's keys, and could not undo them.
+      for (const key of sortedKeys.slice(1)) {
+        const entry = await this.read(key, options);
+        if (isReservation(entry) && entry.reservation.reservedBy !== reservedBy)
+          return { reserved: false, key, holder: this.toKeyHolder(entry) };
+      }
+      const entries = new Map<string, ReservationEntry>();
+      const created = new Map<string, ReservationEntry>();
+      for (const key of sortedKeys) {
+        // All repetitions of the request have this ID, so the call recognizes its reservation after a lost response.
+        const id = random.id();
+        const call = this.createCall(key);
+        const { isApplied, entry } = await call.run(options, () => call.send({ type: 'reserve', key, id, ...fields }));
+        if (!isApplied || !isReservation(entry)) {
+          await this.undo(created, options);
+          return { reserved: false, key, holder: this.toKeyHolder(entry) };
+        }
+        entries.set(key, entry);
+        if (entry.id !== id) continue;
+        created.set(key, entry);
+        this.emit('reserved', key, entry, operation);
+      }
+      const reservations = toReservations(givenKeys, entries);
+      const reservation = isList(keys) ? undefined : reservations[0];
+      if (reservation !== undefined) return { reserved: true, isNew: created.size > 0, reservation };
+      return { reserved: true, reservations, created: reservations.filter(({ key }) => created.has(key)) };
+    });
   }
 
-  async extend(target: ReservationTarget, options: ExtendReservationOptions): Promise<Reservation | null> {
-    const resolved = resolveTarget(target);
+  async extend(
+    targets: ReservationTargets,
+    options: ExtendReservationOptions,
+  ): Promise<Reservation | readonly Reservation[] | null> {
+    const resolved = resolveTargets(targets);
     validateReservationOptions('extend', options);
-    const entry = await this.change(resolved, Math.ceil(options.ttlMs), options);
-    if (entry === undefined) return null;
-    this.emit('reservation-extended', resolved.key, entry, options.operation);
-    return toReservation(resolved.key, entry);
+    const sorted = sortTargets(resolved);
+    return this.runAsOneCall(async () => {
+      // Extend nothing if a reservation is missing. The change of the first key begins with such a read anyway.
+      for (const target of sorted.slice(1)) if (!isTarget(await this.read(target.key, options), target)) return null;
+      const entries = new Map<string, ReservationEntry>();
+      for (const target of sorted) {
+        const entry = await this.change(target, Math.ceil(options.ttlMs), options);
+        if (entry === undefined) return null;
+        entries.set(target.key, entry);
+        this.emit('reservation-extended', target.key, entry, options.operation);
+      }
+      const reservations = toReservations([...new Set(resolved.map(({ key }) => key))], entries);
+      return isList(targets) ? reservations : (reservations[0] ?? null);
+    });
   }
 
-  async release(target: ReservationTarget, options: ReservationCallOptions): Promise<boolean> {
-    const resolved = resolveTarget(target);
+  async release(targets: ReservationTargets, options: ReservationCallOptions): Promise<boolean> {
+    const sorted = sortTargets(resolveTargets(targets));
     validateReservationOptions('release', options);
-    const entry = await this.change(resolved, 0, options);
-    if (entry !== undefined) this.emit('reservation-released', resolved.key, entry, options.operation);
-    return entry !== undefined;
+    return this.runAsOneCall(async () => {
+      let hasReleasedAll = true;
+      for (const target of sorted.toReversed()) {
+        const entry = await this.change(target, 0, options);
+        if (entry === undefined) hasReleasedAll = false;
+        else this.emit('reservation-released', target.key, entry, options.operation);
+      }
+      return hasReleasedAll;
+    });
   }
 
-  async run<T>(target: ReservationTarget, options: ReservationRunOptions, body: Body<T> | undefined): Promise<T> {
-    if (typeof body !== 'function') {
-      throw new LockConfigError('runWithReservation(reservation, options, body): body must be a function');
-    }
-    const resolved = resolveTarget(target);
-    const { key } = resolved;
-    validateReservationOptions('run', options);
-    const request = this.runner.resolveOptions(options);
-    if (lockContextStorage.getStore()?.findLock(this.runtime.backend, key) !== undefined) {
-      throw new LockReentrancyError(
-        key,
-        'runWithReservation cannot be nested in a lock on the same key. Use run with reentrant: true instead.',
-      );
-    }
-    this.options.transactions?.assertNotInTransaction(key);
-    // A shutdown must wait for both steps as for one call.
+  private async read(key: string, options: ReservationCallOptions): Promise<QueueEntry | undefined> {
+    const call = this.createCall(key);
+    return (await call.run(options, () => call.send({ type: 'read', key }))).entry;
+  }
+
+  /** Makes a shutdown wait for all steps of a call, and not only for the current one. */
+  private async runAsOneCall<T>(steps: () => Promise<T>): Promise<T> {
     const pendingCall = this.lifecycle.calls.add();
     try {
-      const reservationSequence = await this.readSequenceForRun(resolved, request);
-      return await this.runner.run(key, { ...request, waitMs: 0, reservationSequence }, body);
+      return await steps();
     } finally {
       pendingCall.done();
     }
   }
 
-  /** Returns the sequence of the reservation. A failure emits the same event as a failed acquisition of a lock. */
-  private async readSequenceForRun(target: ResolvedTarget, request: LockRequest): Promise<bigint> {
-    const { clock, events } = this.runtime;
-    const { key } = target;
-    const call = this.createCall(key);
-    const startedAt = clock.now();
-    try {
-      const { entry } = await call.run(request, () => call.send({ type: 'read', key }));
-      if (isTarget(entry, target)) return entry.sequence;
-      throw new LockNotAcquiredError(key, { waitedMs: clock.now() - startedAt, ahead: 0, reason: 'not-reserved' });
-    } catch (error) {
-      if (events.hasListeners) {
-        const fields = { key, operation: request.operation, waitedMs: clock.now() - startedAt };
-        if (!request.signal?.aborted && isLockError(error)) events.emit({ type: 'acquire-failed', error, ...fields });
-        else events.emit({ type: 'aborted', ...fields });
-      }
-      throw error;
+  /**
+   * Removes the reservations that a refused call has created. One whose revision is no longer 0 stays, because another
+   * call of the owner may have confirmed or extended it, and rely on it.
+   */
+  private async undo(created: ReadonlyMap<string, ReservationEntry>, options: ReserveOptions): Promise<void> {
+    for (const [key, own] of [...created].toReversed()) {
+      const call = this.createCall(key);
+      const request = { type: 'change', key, sequence: own.sequence, revision: 0, ttlMs: 0 } as const;
+      const { isApplied, entry } = await call.run(options, () => call.send(request));
+      const wasRemoved = isApplied || (call.hasUnknownOutcome && entry?.id !== own.id);
+      if (wasRemoved) this.emit('reservation-released', key, own, options.operation);
     }
   }
 
@@ -188,15 +203,11 @@ export class Reservations {
   }
 }
 
-function isReservation(entry: QueueEntry | undefined): entry is ReservationEntry {
-  return entry?.reservation !== undefined && entry.sequence !== undefined;
-}
-
-function isTarget(entry: QueueEntry | undefined, { owner, sequence }: ResolvedTarget): entry is ReservationEntry {
-  if (!isReservation(entry) || entry.reservation.reservedBy !== owner) return false;
-  return sequence === undefined || entry.sequence === sequence;
-}
-
-function toReservation(key: string, { sequence, reservation }: ReservationEntry): Reservation {
-  return new ReservationSnapshot({ key, owner: reservation.reservedBy, sequence }, reservation.expiresAt);
+function toReservations(keys: readonly string[], entries: ReadonlyMap<string, ReservationEntry>): Reservation[] {
+  return keys.flatMap((key) => {
+    const entry = entries.get(key);
+    if (entry === undefined) return [];
+    const { reservation, sequence } = entry;
+    return new ReservationSnapshot({ key, owner: reservation.reservedBy, sequence }, reservation.expiresAt);
+  });
 }

@@ -3,7 +3,7 @@ import { LockConfigError } from '../errors/lock-config.error.js';
 import type { Body, Lock } from '../core/lock.interface.js';
 import type { AcquireOptions, LockKeys, RunOptions } from '../core/lock-options.interface.js';
 import { LockManager } from '../core/lock-manager.js';
-import { resolveTarget, validateReservationOptions } from '../core/reservation-options.js';
+import { isList, resolveRun, resolveTargets, validateReservationOptions } from '../core/reservation-options.js';
 import { ReservationSnapshot } from '../core/reservation-snapshot.js';
 import type {
   ExtendReservationOptions,
@@ -11,6 +11,8 @@ import type {
   ReservationCallOptions,
   ReservationRunOptions,
   ReservationTarget,
+  ReservationTargets,
+  ReserveManyResult,
   ReserveOptions,
   ReserveResult,
 } from '../core/reservation.interface.js';
@@ -60,29 +62,52 @@ export class NoopLockService extends LockService {
     return createIsolatedManager().run(...(args as Parameters<LockManager['run']>));
   }
 
-  override async reserve(key: string, options: ReserveOptions): Promise<ReserveResult> {
-    return createIsolatedManager().reserve(key, options);
+  override reserve(key: string, options: ReserveOptions): Promise<ReserveResult>;
+  override reserve(keys: readonly string[], options: ReserveOptions): Promise<ReserveManyResult>;
+  override reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult>;
+  override async reserve(keys: LockKeys, options: ReserveOptions): Promise<ReserveResult | ReserveManyResult> {
+    return createIsolatedManager().reserve(keys, options);
   }
 
-  override async extendReservation(
-    target: ReservationTarget,
+  override extendReservation(target: ReservationTarget, options: ExtendReservationOptions): Promise<Reservation | null>;
+  override extendReservation(
+    targets: readonly ReservationTarget[],
     options: ExtendReservationOptions,
-  ): Promise<Reservation | null> {
-    const { key, owner, sequence = BigInt(Math.floor(strictlyIncreasingClock.wall() * 1_000)) } = resolveTarget(target);
+  ): Promise<readonly Reservation[] | null>;
+  override extendReservation(
+    targets: ReservationTargets,
+    options: ExtendReservationOptions,
+  ): Promise<Reservation | readonly Reservation[] | null>;
+  override async extendReservation(
+    targets: ReservationTargets,
+    options: ExtendReservationOptions,
+  ): Promise<Reservation | readonly Reservation[] | null> {
+    const resolved = resolveTargets(targets);
     validateReservationOptions('extend', options);
-    return new ReservationSnapshot({ key, owner, sequence }, Date.now() + Math.ceil(options.ttlMs));
+    const reservations = resolved.map(
+      ({ key, owner, sequence = BigInt(Math.floor(strictlyIncreasingClock.wall() * 1_000)) }) =>
+        new ReservationSnapshot({ key, owner, sequence }, Date.now() + Math.ceil(options.ttlMs)),
+    );
+    return isList(targets) ? reservations : (reservations[0] ?? null);
   }
 
-  override async releaseReservation(target: ReservationTarget, options: ReservationCallOptions = {}): Promise<boolean> {
-    resolveTarget(target);
+  override async releaseReservation(
+    targets: ReservationTargets,
+    options: ReservationCallOptions = {},
+  ): Promise<boolean> {
+    resolveTargets(targets);
     validateReservationOptions('release', options);
     return true;
   }
 
-  override runWithReservation<T>(target: ReservationTarget, body: Body<T>): Promise<T>;
-  override runWithReservation<T>(target: ReservationTarget, options: ReservationRunOptions, body: Body<T>): Promise<T>;
+  override runWithReservation<T>(targets: ReservationTargets, body: Body<T>): Promise<T>;
+  override runWithReservation<T>(
+    targets: ReservationTargets,
+    options: ReservationRunOptions,
+    body: Body<T>,
+  ): Promise<T>;
   override async runWithReservation<T>(
-    target: ReservationTarget,
+    targets: ReservationTargets,
     optionsOrBody: ReservationRunOptions | Body<T> = {},
     maybeBody?: Body<T>,
   ): Promise<T> {
@@ -90,9 +115,8 @@ export class NoopLockService extends LockService {
     if (body === undefined) {
       throw new LockConfigError('runWithReservation(reservation, options, body): body must be a function');
     }
-    const { key } = resolveTarget(target);
-    validateReservationOptions('run', options);
-    return this.run(key, options, body);
+    const run = resolveRun(targets, options);
+    return this.run([...run.otherKeys, ...run.targets.map(({ key }) => key)], run.runOptions, body);
   }
 }
 

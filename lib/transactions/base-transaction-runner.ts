@@ -109,7 +109,8 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
       `Lock ${quote(key)} was requested inside an open transaction, so it would be released before the commit, ` +
       'and the next holder would read old data. Request it before the transaction begins: ' +
       'put @Locked above @Transactional(), and LockInterceptor before an interceptor that opens transactions. ' +
-      'Or let the outer @Locked with transaction: true lock this key too, and set reentrant: true here. ' +
+      'Or let the outer call with transaction: true lock this key too, and set reentrant: true here. ' +
+      'If one of the keys is reserved, use one runWithReservation call instead, with the others in additionalKeys. ' +
       ADVICE_FOR_LISTENERS;
     if (insideTransaction === 'error') throw new LockConfigError(message, key);
     this.hasWarned = true;

@@ -49,6 +49,7 @@ export async function expectReservedForAlice(locks: LockManager, expiresAt: numb
   expect(await locks.tryAcquire('seat:7', PATIENT)).toBeNull();
   expect(await locks.reserve('seat:7', { ...options, owner: 'bob' })).toEqual({
     reserved: false,
+    key: 'seat:7',
     holder: { owner: 'alice', expiresAt: new Date(expiresAt) },
   });
   const expected = { key: 'seat:7', owner: 'alice', fencingToken: 7_168n, handle: HANDLE };

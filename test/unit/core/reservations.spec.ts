@@ -96,7 +96,11 @@ describe('a reservation', () => {
       isNew: false,
       reservation,
     });
-    expect(await two.locks.reserve('a', TTL)).toEqual({ reserved: false, holder: { owner: 'ann', expiresAt } });
+    expect(await two.locks.reserve('a', TTL)).toEqual({
+      reserved: false,
+      key: 'a',
+      holder: { owner: 'ann', expiresAt },
+    });
     expect(await two.locks.extendReservation({ key: 'a', owner: 'bob' }, TTL)).toBeNull();
     expect(await two.locks.releaseReservation({ key: 'a', owner: 'bob' })).toBe(false);
     const later = new Date(expiresAt.getTime() + 1_000);
@@ -117,7 +121,7 @@ describe('a reservation', () => {
       { reserved: false },
     ]);
     const holder = { owner: undefined, expiresAt: new Date(world.clock.wall() + 10_000) };
-    expect(await locks.run('b', () => locks.reserve('b', TTL))).toEqual({ reserved: false, holder });
+    expect(await locks.run('b', () => locks.reserve('b', TTL))).toEqual({ reserved: false, key: 'b', holder });
   });
 
   it('can be serialized, and its handle does not match a later reservation of the same owner', async () => {
@@ -179,7 +183,7 @@ describe('invalid input', () => {
     );
     const handles = [...changed, handle.slice(0, -1), `${handle}.`, ` ${handle}`, '', 'a', { handle: 1 }];
     const owners = ['', 'é'.repeat(129), '\ud800', 1, null];
-    const keys = ['', ['a'], 'nestjs-locked:a', undefined];
+    const keys = ['', [['a']], 'nestjs-locked:a', undefined];
     const targets = [
       ...handles,
       ...[...owners, undefined].map((owner) => ({ key: 'a', owner })),
@@ -201,8 +205,8 @@ describe('invalid input', () => {
         locks.releaseReservation(target as never),
         locks.runWithReservation(target as never, () => undefined),
       ]),
-      ...[{ waitMs: 1 }, { mode: 'shared' }, { leaseMs: 1 }, { transaction: true }, null].map((bad) =>
-        locks.runWithReservation(ANN, bad as never, () => undefined),
+      ...[{ waitMs: -1 }, { additionalKeys: 1 }, { mode: 'shared' }, { leaseMs: 1 }, { transaction: true }, null].map(
+        (bad) => locks.runWithReservation(ANN, bad as never, () => undefined),
       ),
       locks.runWithReservation(ANN, {} as never),
       locks.releaseReservation(ANN, TTL as never),
@@ -401,7 +405,7 @@ describe('runWithReservation', () => {
     await reserve(locks);
     await locks.runWithReservation(ANN, { transaction: true }, async () => {
       await expect(locks.runWithReservation({ ...ANN, key: 'b' }, hang)).rejects.toThrow('in a transaction');
-      await expect(locks.runWithReservation(ANN, hang)).rejects.toThrow('cannot be nested');
+      await expect(locks.runWithReservation(ANN, hang)).rejects.toThrow('Remove the outer lock');
       expect(await locks.run('a', { reentrant: true }, () => 'nested')).toBe('nested');
       expect(await locks.releaseReservation(ANN)).toBe(true);
     });

@@ -88,6 +88,15 @@ describe('NoopLockService', () => {
     }
   });
 
+  it('takes lists of keys and reservations', async () => {
+    const locks = new NoopLockService();
+    const cart = ['b', 'a'].map((key) => ({ key, owner: 'ann' }));
+    expect(await locks.reserve(['b', 'a'], { owner: 'ann', ttlMs: 1_000 })).toMatchObject({ reservations: cart });
+    expect(await locks.extendReservation(cart, { ttlMs: 1_000 })).toMatchObject(cart);
+    expect(await locks.runWithReservation(cart, { additionalKeys: 'c' }, ({ keys }) => keys)).toEqual(['a', 'b', 'c']);
+    expect(await locks.releaseReservation(cart)).toBe(true);
+  });
+
   it('rejects invalid reservations, as LockService does', async () => {
     const locks = new NoopLockService();
     const target = { key: 'a', owner: 'ann' };

@@ -16,7 +16,7 @@ export const reservingCases = [
     const backendTimeoutMs = context.waitTimeoutMs;
     const options = { ttlMs: 2 * context.longLeaseMs, backendTimeoutMs };
     const refusal = await manager.reserve(key, { ...options, owner: 'bob' });
-    assert.deepEqual(refusal, { reserved: false, holder: { owner: 'ann', expiresAt } });
+    assert.deepEqual(refusal, { reserved: false, key, holder: { owner: 'ann', expiresAt } });
     assert.equal(await manager.extendReservation({ key, owner: 'bob' }, options), null);
     assert.equal(await manager.releaseReservation({ key, owner: 'bob' }, { backendTimeoutMs }), false);
     await context.assertRefused(manager, key);
