@@ -1,21 +1,37 @@
 import { Module } from '@nestjs/common';
 import { ConfigModule, ConfigService } from '@nestjs/config';
+import { TypeOrmModule } from '@nestjs/typeorm';
 import { LockModule } from 'nestjs-locked';
 import { RedisBackend } from 'nestjs-locked/redis';
+import { fromTypeOrm } from 'nestjs-locked/transactions';
+import { DataSource } from 'typeorm';
 import { SeatsController } from './seats.controller.js';
-import { SeatsRepository } from './seats.repository.js';
+import { SeatsService } from './seats.service.js';
+import { Ticket } from './ticket.entity.js';
+import { Wallet } from './wallet.entity.js';
 
 @Module({
   imports: [
     ConfigModule.forRoot({ isGlobal: true }),
-    LockModule.forRootAsync({
+    TypeOrmModule.forRootAsync({
       inject: [ConfigService],
       useFactory: (config: ConfigService) => ({
+        type: 'postgres',
+        url: config.getOrThrow<string>('DATABASE_URL'),
+        entities: [Ticket, Wallet],
+        synchronize: true,
+      }),
+    }),
+    TypeOrmModule.forFeature([Ticket, Wallet]),
+    LockModule.forRootAsync({
+      inject: [ConfigService, DataSource],
+      useFactory: (config: ConfigService, dataSource: DataSource) => ({
         backend: new RedisBackend({ url: config.get('REDIS_URL', 'redis://localhost:6379') }),
+        transactions: fromTypeOrm(dataSource, { createTable: true }),
       }),
     }),
   ],
   controllers: [SeatsController],
-  providers: [SeatsRepository],
+  providers: [SeatsService],
 })
 export class AppModule {}
