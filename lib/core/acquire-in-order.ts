@@ -4,6 +4,7 @@ import { confirmHeld } from './confirm-held.js';
 import type { LockHandle } from './lock-handle.js';
 import type { LockRequest } from './options.js';
 import type { Runtime } from './runtime.js';
+import { onAbort } from './utils/abort.js';
 
 /**
  * Acquires several keys one after the other, in the given order, and returns them as one lock. `waitMs` limits the
@@ -39,7 +40,10 @@ export async function acquireInOrder(
     if (!(error instanceof LockNotAcquiredError)) throw error;
     // Wait for the releases, so that a retry on another replica is not refused because of this call's own keys. After
     // an abort or a backend error, the caller should not wait any longer.
-    await Promise.all(releases);
+    await new Promise((resolve, reject) => {
+      if (request.signal !== undefined) listenerRemovers.push(onAbort(request.signal, resolve));
+      Promise.all(releases).then(resolve, reject);
+    });
     throw new LockNotAcquiredError(error.key!, { waitedMs, ahead: error.ahead, reason: error.reason });
   } finally {
     for (const removeListener of listenerRemovers) removeListener();

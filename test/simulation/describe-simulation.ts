@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { type Family } from './families/family.js';
-import { hashHistory } from './history.js';
+import { CART_RESULTS, hashHistory } from './history.js';
 import { findViolations } from './oracles/index.js';
 import { disableStackTraces } from './disable-stack-traces.js';
 import { simulate } from './simulate.js';
@@ -55,6 +55,9 @@ export function describeSimulation(family: Family): void {
       'ends many calls on reservations as "%s"',
       (outcome) => expect(total.reservationOutcomes.get(outcome)).toBeGreaterThan(total.seeds / 4),
     );
+    it.each(CART_RESULTS)('has several carts with the result "%s"', (result) => {
+      expect(total.cartResults.get(result)).toBeGreaterThan(total.seeds / 100);
+    });
   });
 }
 

@@ -13,6 +13,13 @@ export type ReservationCall = 'reserve' | 'extend' | 'release' | 'run';
  */
 export type ReservationOutcome = 'created' | 'confirmed' | 'extended' | 'released' | 'started' | 'refused' | 'failed';
 
+/**
+ * What a call for several keys has achieved. `undone`: it was refused, and removed a reservation that it had created.
+ * `retried`: a run released its keys before it started. `mixed`: a run started with ordinary keys too.
+ */
+export const CART_RESULTS = ['reserved', 'undone', 'extended', 'released', 'started', 'retried', 'mixed'] as const;
+export type CartResult = (typeof CART_RESULTS)[number];
+
 /** Faults of a process and of its connection to the store, which can happen on every store. */
 export const COMMON_FAULTS = [
   ...(['stall', 'short sleep', 'sleep', 'wall clock set', 'crash'] as const),
@@ -102,8 +109,9 @@ interface EventDetails {
   readonly exited: { readonly caller: string };
 
   /**
-   * A call on a reservation begins. `token` is that of its handle, if it has one. `ttlMs` is 0 for a release and a run.
-   * `maxLateMs` is that of the family.
+   * A call on reservations begins. One entry for each reserved key. `token` is that of its handle, if it has one.
+   * `ttlMs` is 0 for a release and a run. `maxLateMs` is that of the family. `timeoutMs` is the longest time of the
+   * whole call, or Infinity for a run, whose limit is in its `requested` entry.
    */
   readonly reservationRequested: {
     readonly caller: string;
@@ -114,14 +122,21 @@ interface EventDetails {
     readonly token: bigint | undefined;
     readonly ttlMs: number;
     readonly maxLateMs: number;
+    readonly timeoutMs: number;
   };
-  /** Such a call has ended, or the body of a run has started. `owner` and `token` are of the returned reservation. */
+  /**
+   * Such a call has ended, or the body of a run has started. One entry for each reserved key. `owner` and `token` are
+   * of the returned reservation.
+   */
   readonly reservationAnswered: {
     readonly caller: string;
+    readonly key: string;
     readonly outcome: ReservationOutcome;
     readonly owner: string | undefined;
     readonly token: bigint | undefined;
   };
+  /** A call for several keys has achieved something. Only the statistics read this entry. */
+  readonly cartHandled: { readonly caller: string; readonly result: CartResult };
 
   /** The core has called a backend, and got an answer. */
   readonly sent: ClaimCall & { readonly leaseMs: number; readonly maxHolders: number; readonly enqueue: boolean };

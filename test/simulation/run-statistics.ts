@@ -1,4 +1,4 @@
-import { filterEvents, type Entry, type Fault, type ReservationOutcome } from './history.js';
+import { type CartResult, filterEvents, type Entry, type Fault, type ReservationOutcome } from './history.js';
 
 /** Counts what happened in many runs, so that a test notices if something never did. */
 export class RunStatistics {
@@ -12,6 +12,7 @@ export class RunStatistics {
   writesRefused = 0;
   readonly faults = new Map<Fault, number>();
   readonly reservationOutcomes = new Map<ReservationOutcome, number>();
+  readonly cartResults = new Map<CartResult, number>();
 
   add(history: readonly Entry[]): void {
     this.seeds += 1;
@@ -28,6 +29,9 @@ export class RunStatistics {
     for (const { outcome } of filterEvents(history, 'reservationAnswered')) {
       this.reservationOutcomes.set(outcome, (this.reservationOutcomes.get(outcome) ?? 0) + 1);
     }
+    for (const { result } of filterEvents(history, 'cartHandled')) {
+      this.cartResults.set(result, (this.cartResults.get(result) ?? 0) + 1);
+    }
   }
 
   get totalFaults(): number {
@@ -38,10 +42,12 @@ export class RunStatistics {
     const hours = (this.virtualMs / 3_600_000).toFixed(1);
     const faults = [...this.faults].toSorted(([, a], [, b]) => b - a).map(([fault, count]) => `${fault} ${count}`);
     const outcomes = [...this.reservationOutcomes].map(([outcome, count]) => `${outcome} ${count}`);
+    const carts = [...this.cartResults].map(([result, count]) => `${result} ${count}`);
     return [
       `${this.seeds} seeds, ${hours} virtual hours, ${this.granted} locks (${this.waitedFor} waited for, ${this.lost} lost),`,
       `${this.refused} rejected callers, ${this.writes} writes (${this.writesRefused} refused by their token),`,
       ...(outcomes.length > 0 ? [`calls on reservations: ${outcomes.join(', ')},`] : []),
+      ...(carts.length > 0 ? [`carts: ${carts.join(', ')},`] : []),
       `${this.totalFaults} faults: ${faults.join(', ')}`,
     ].join('\n');
   }

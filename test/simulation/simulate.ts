@@ -164,8 +164,8 @@ class SimulationRun {
   /** Starts reservers. Most ordinary callers come once a key is reserved, because only a free key can be reserved. */
   private reserve(): void {
     const { context, observer, rng, chaosMs } = this;
-    const addCallers = (key: string): void => this.call(rng.oneOf(0, 0, 1, 3), context.pace * 40, { key });
-    const environment: ReserverEnvironment = { context, observer, reservations: [], addCallers };
+    const addCallers = (key: string): void => this.call(rng.oneOf(0, 0, 1, 3), context.pace * 40, { keys: key });
+    const environment: ReserverEnvironment = { context, observer, carts: [], addCallers };
     this.call(rng.below(6), chaosMs);
     for (let reservers = 2 + rng.below(6); reservers > 0; reservers -= 1) {
       const name = `reserver ${reservers}`;

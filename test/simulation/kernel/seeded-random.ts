@@ -24,4 +24,10 @@ export class SeededRandom {
   oneOf<T>(...choices: readonly T[]): T {
     return choices[this.below(choices.length)]!;
   }
+
+  /** Returns a copy of the items in random order. */
+  shuffle<T>(items: readonly T[]): T[] {
+    const rest = [...items];
+    return items.flatMap(() => rest.splice(this.below(rest.length), 1));
+  }
 }

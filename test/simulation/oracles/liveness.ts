@@ -33,9 +33,20 @@ export const liveness: Oracle = {
         found.push(`${caller} was notified of its abort ${rest.lateMs.toFixed(1)} ms late`);
       }
     }
-    return found;
+    return [...found, ...findLateReservationCalls(history, frozen)];
   },
 };
+
+/** A call that reserves, extends or releases keys ends within its timeout, unless its process was paused. */
+function findLateReservationCalls(history: readonly Entry[], frozen: ReadonlyMap<string, number[]>): string[] {
+  const answeredAt = new Map(filterEvents(history, 'reservationAnswered').map(({ caller, at }) => [caller, at]));
+  return filterEvents(history, 'reservationRequested').flatMap(({ caller, process, key, at: from, timeoutMs }) => {
+    const at = answeredAt.get(caller) ?? from;
+    const lateMs = at - from - TIMING_SLACK * timeoutMs;
+    const ran = !(frozen.get(process) ?? []).some((when) => when >= from && when <= at);
+    return ran && lateMs > TOLERANCE_MS ? [`${caller} got its answer for ${key} ${lateMs.toFixed(1)} ms too late`] : [];
+  });
+}
 
 /**
  * Returns how long a caller may have to wait if it asks after this time, when no more faults happen: until all others

@@ -5,7 +5,10 @@ import { type Oracle } from './oracle.js';
 /** Redis counts in whole milliseconds. */
 const ROUNDING_MS = 1;
 
-/** A call with its answer. It takes effect between `sentAt` and `answeredAt`, or at any later time if it failed. */
+/**
+ * A call with its answer, for one of its keys. It takes effect between `sentAt` and `answeredAt`, or at any later time
+ * if it failed.
+ */
 interface Call {
   readonly request: Entry<'reservationRequested'>;
   readonly outcome: ReservationOutcome;
@@ -22,9 +25,18 @@ interface HeldLock {
   readonly caller: string;
   readonly key: string;
   readonly token: bigint;
+  /** Whether the caller runs under a reservation of this key. That is not so for its `additionalKeys`. */
   readonly isRun: boolean;
   readonly requestedAt: number;
   readonly at: number;
+}
+
+/** The reservation that `proof` returned exists between `from` and `until`, unless data was lost after `since`. */
+interface ReservedPeriod {
+  readonly proof: Call;
+  readonly since: number;
+  readonly from: number;
+  readonly until: number;
 }
 
 /** The calls and the locks of one key. */
@@ -48,13 +60,25 @@ export const reservations: Oracle = {
     const allLocks = findHeldLocks(history, allCalls);
     const forgotten = findDataLossTimes(history);
     const isExcused = (from: number, until: number): boolean => forgotten.some((when) => from <= when && when <= until);
-    return [...new Set(allCalls.map(({ request }) => request.key))].flatMap((key) => {
+    const violations = [...new Set(allCalls.map(({ request }) => request.key))].flatMap((key) => {
       const calls = allCalls.filter(({ request }) => request.key === key);
       const keyHistory = { calls, locks: allLocks.filter((lock) => lock.key === key), isExcused };
       return [checkIdentity, checkExclusion, checkEnd, checkTokens].flatMap((check) => check(keyHistory));
     });
+    return [...violations, ...checkRunKeys(history, allCalls)];
   },
 };
+
+/** A run has a lock and a token for each of its keys, so that the oracles for locks judge all of them. */
+function checkRunKeys(history: readonly Entry[], calls: readonly Call[]): string[] {
+  const started = new Set(withOutcome(calls, 'started').map(({ request }) => request.caller));
+  const acquired = new Set(filterEvents(history, 'acquired').map(({ caller, key }) => `${caller} ${key}`));
+  return filterEvents(history, 'requested')
+    .filter(({ caller }) => started.has(caller))
+    .flatMap(({ caller, keys }) =>
+      keys.filter((key) => !acquired.has(`${caller} ${key}`)).map((key) => `${caller} runs without a lock on ${key}`),
+    );
+}
 
 /** A call returns only the reservation that it names. */
 function checkIdentity({ calls }: KeyHistory): string[] {
@@ -65,25 +89,52 @@ function checkIdentity({ calls }: KeyHistory): string[] {
 
 /** Until the earliest time at which a reservation can end, only its owner succeeds, and no ordinary lock is held. */
 function checkExclusion({ calls, locks, isExcused }: KeyHistory): string[] {
+  return [...findKnownPeriods(calls), ...findConfirmedPeriods(calls)].flatMap(({ proof, since, from, until }) => {
+    const promise = `although ${describe(proof)} keeps the key until ${until.toFixed(1)} ms`;
+    const wrongCalls = calls
+      .filter(({ sentAt, answeredAt }) => from < sentAt && answeredAt < until && !isExcused(since, answeredAt))
+      .filter((call) => call.outcome !== 'failed' && isAbout(call, proof) === (call.outcome === 'refused'));
+    const wrongLocks = locks.filter(
+      ({ isRun, requestedAt, at }) => !isRun && from < at && at < until && !isExcused(Math.min(since, requestedAt), at),
+    );
+    return [
+      ...wrongCalls.map((call) => `${describe(call)} ended as "${call.outcome}", ${promise}`),
+      ...wrongLocks.map(({ caller, key, at }) => `at ${at.toFixed(1)} ms ${caller} holds ${key}, ${promise}`),
+    ];
+  });
+}
+
+/** Returns the periods that follow from the calls that are known to have set an expiry. */
+function findKnownPeriods(calls: readonly Call[]): ReservedPeriod[] {
   return withOutcome(calls, 'created', 'extended').flatMap((setter) => {
     const confirmations = withOutcome(calls, 'confirmed').filter(({ token }) => token === setter.token);
-    return [setter, ...confirmations].flatMap((latest) => {
-      const from = Math.max(setter.answeredAt, latest.answeredAt);
-      const until = getEarliestEnd(calls, setter, Math.max(setter.sentAt, latest.sentAt));
-      const since = Math.min(setter.sentAt, latest.sentAt);
-      const promise = `although ${describe(setter)} keeps the key until ${until.toFixed(1)} ms`;
-      const wrongCalls = calls
-        .filter(({ sentAt, answeredAt }) => from < sentAt && answeredAt < until && !isExcused(since, answeredAt))
-        .filter((call) => call.outcome !== 'failed' && isAbout(call, setter) === (call.outcome === 'refused'));
-      const wrongLocks = locks.filter(
-        ({ isRun, requestedAt, at }) =>
-          !isRun && from < at && at < until && !isExcused(Math.min(since, requestedAt), at),
-      );
-      return [
-        ...wrongCalls.map((call) => `${describe(call)} ended as "${call.outcome}", ${promise}`),
-        ...wrongLocks.map(({ caller, key, at }) => `at ${at.toFixed(1)} ms ${caller} holds ${key}, ${promise}`),
-      ];
-    });
+    return [setter, ...confirmations].map((latest) => ({
+      proof: setter,
+      since: Math.min(setter.sentAt, latest.sentAt),
+      from: Math.max(setter.answeredAt, latest.answeredAt),
+      until: getEarliestEnd(calls, setter, Math.max(setter.sentAt, latest.sentAt)),
+    }));
+  });
+}
+
+/**
+ * Returns the periods that follow from a confirmation alone, for example of a reservation that a refused cart has
+ * created. Any earlier request of the owner may have set the expiry. The undo of a cart is no reason for an end.
+ */
+function findConfirmedPeriods(calls: readonly Call[]): ReservedPeriod[] {
+  return withOutcome(calls, 'confirmed').map((proof) => {
+    const setters = calls.filter(
+      ({ request, owner, sentAt }) => request.ttlMs > 0 && owner === proof.owner && sentAt <= proof.answeredAt,
+    );
+    return {
+      proof,
+      since: Math.min(...setters.map(({ sentAt }) => sentAt)),
+      from: proof.answeredAt,
+      until: Math.min(
+        getEarliestEnd(calls, proof, proof.sentAt),
+        ...setters.map(({ sentAt, request }) => sentAt + request.ttlMs - ROUNDING_MS),
+      ),
+    };
   });
 }
 
@@ -154,9 +205,11 @@ function describe({ request: { call, key, owner, caller, at } }: Call): string {
 }
 
 function findCalls(history: readonly Entry[]): Call[] {
-  const answers = new Map(filterEvents(history, 'reservationAnswered').map((entry) => [entry.caller, entry]));
+  const answers = new Map(
+    filterEvents(history, 'reservationAnswered').map((entry) => [`${entry.caller} ${entry.key}`, entry]),
+  );
   return filterEvents(history, 'reservationRequested').map((request) => {
-    const answer = answers.get(request.caller);
+    const answer = answers.get(`${request.caller} ${request.key}`);
     return {
       request,
       outcome: answer?.outcome ?? 'failed',
@@ -169,7 +222,7 @@ function findCalls(history: readonly Entry[]): Call[] {
 }
 
 function findHeldLocks(history: readonly Entry[], calls: readonly Call[]): HeldLock[] {
-  const runs = new Set(calls.map(({ request }) => request.caller));
+  const runs = new Set(calls.map(({ request }) => `${request.caller} ${request.key}`));
   const requestedAt = new Map(filterEvents(history, 'requested').map(({ caller, at }) => [caller, at]));
   const tokens = new Map(
     filterEvents(history, 'acquired').map(({ caller, key, token }) => [`${caller} ${key}`, token]),
@@ -177,6 +230,6 @@ function findHeldLocks(history: readonly Entry[], calls: readonly Call[]): HeldL
   return filterEvents(history, 'acquired', 'observed').flatMap(({ caller, key, at, held }) => {
     if (!held) return [];
     const token = tokens.get(`${caller} ${key}`)!;
-    return [{ caller, key, at, token, isRun: runs.has(caller), requestedAt: requestedAt.get(caller)! }];
+    return [{ caller, key, at, token, isRun: runs.has(`${caller} ${key}`), requestedAt: requestedAt.get(caller)! }];
   });
 }

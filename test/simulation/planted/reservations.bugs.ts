@@ -2,6 +2,8 @@ import { type ClaimRequest, type LockBackend, type ReservationRequest } from '..
 import { QueueDraft } from '../../../lib/backends/cas/queue-draft.js';
 import { type LocalClaim } from '../../../lib/core/local-claim.js';
 import { LocalQueue } from '../../../lib/core/local-queue.js';
+import { type ReservationEntry } from '../../../lib/core/reservation-entry.js';
+import { Reservations } from '../../../lib/core/reservations.js';
 import { createCasReservationsFamily } from '../families/cas.family.js';
 import { type Family } from '../families/family.js';
 import { createMemoryReservationsFamily } from '../families/memory.family.js';
@@ -28,6 +30,19 @@ export const reservationsBugs: readonly PlantedBug[] = [
     family: withChangedRequests(async (request) =>
       request.type === 'read' ? request : { ...request, ttlMs: 2 * request.ttlMs },
     ),
+  },
+  {
+    name: 'the undo of a refused cart ignores the revision, and removes a reservation that another call relies on',
+    caughtBy: 'reservations',
+    family: createMemoryReservationsFamily(),
+    plant: () =>
+      replaceMethod(Reservations.prototype, 'undo', () => {
+        return async function (this: Reservations, created: ReadonlyMap<string, ReservationEntry>, options: never) {
+          for (const [key, { reservation, sequence }] of created) {
+            await this['change']({ key, owner: reservation.reservedBy, sequence }, 0, options);
+          }
+        };
+      }),
   },
   {
     name: 'the claim of a run is handed off to a local waiter, past the reservation',

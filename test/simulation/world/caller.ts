@@ -17,7 +17,7 @@ type Kind = 'acquire' | 'try' | 'run' | 'reenter';
 /** The parts of a caller's request that are not random. */
 export interface CallerRole {
   readonly isInBurst?: boolean;
-  readonly key?: string;
+  readonly keys?: LockKeys;
   /** If set, the caller runs its body through this function. */
   readonly runWithReservation?: (options: ReservationRunOptions, body: (lock: Lock) => Promise<void>) => Promise<void>;
 }
@@ -57,7 +57,7 @@ export class Caller {
       ? rng.oneOf<Kind>('run', 'run', 'reenter')
       : rng.oneOf<Kind>('acquire', 'try', 'run', 'run', 'reenter');
     const several = ['a', 'b', 'c'].filter(() => rng.chance(0.6));
-    this.keys = role.key ?? (several.length > 0 && rng.chance(0.2) ? several : rng.oneOf('a', 'a', 'b'));
+    this.keys = role.keys ?? (several.length > 0 && rng.chance(0.2) ? several : rng.oneOf('a', 'a', 'b'));
     this.maxHolders = isReserved ? 1 : rng.oneOf(1, 1, 1, 1, 2, Infinity);
     this.workMs = pace * rng.oneOf(0, 1, 10, 50, 400, 1_000);
     this.abort = rng.chance(0.3) ? new AbortController() : undefined;
@@ -66,6 +66,7 @@ export class Caller {
         mode: this.maxHolders === 1 ? 'exclusive' : this.maxHolders === 2 ? { limit: 2 } : 'shared',
         waitMs: pace * rng.oneOf(0, 20, 300, 2_000, Infinity, Infinity),
       }),
+      ...(isReserved && rng.chance(0.7) && { waitMs: pace * rng.oneOf(20, 300, 2_000) }),
       ...(rng.chance(0.2) && { leaseMs: rng.oneOf(...process.family.leasesMs) }),
       ...(rng.chance(0.1) && { maxHoldMs: rng.oneOf(1, 50, 800) }),
       ...(this.abort !== undefined && { signal: this.abort.signal }),

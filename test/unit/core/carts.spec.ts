@@ -227,4 +227,22 @@ describe('runWithReservation with a cart', () => {
     expect(two.events.filter(({ type }) => type === 'acquire-failed')).toHaveLength(1);
     expect(getRetainedState(two.locks)).toEqual(NO_RETAINED_STATE);
   });
+
+  it('ends at once if its signal aborts while it releases its keys for a retry', async () => {
+    const { one, world } = start();
+    const two = world.process();
+    await one.locks.reserve(SEATS, ANN);
+    void one.locks.runWithReservation({ key: 'seat:2', owner: 'ann' }, () => world.after(9_000));
+    await flushPromises();
+    two.network.fault = (call) => (call === 'withdraw' ? 'hangs' : 'none');
+    const controller = new AbortController();
+    const call = trackPromise(
+      two.locks.runWithReservation(CART, { waitMs: 3_000, signal: controller.signal }, () => 0),
+    );
+    await world.clock.advance(100);
+    expect(two.network.count('withdraw')).toBeGreaterThan(0);
+    controller.abort('stop');
+    await flushPromises();
+    expect(call.error).toBe('stop');
+  });
 });
