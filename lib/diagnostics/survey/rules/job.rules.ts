@@ -126,7 +126,7 @@ export function detectOverdueJobs({ jobs, now }: Snapshot): readonly Problem[] {
     const cause =
       parseIntervalMs(jobSnapshot.schedule) === undefined
         ? 'No replica schedules this job. Check that one is running.'
-        : 'No replica with this job has been up for a whole interval, whose timer starts anew with each process. ' +
+        : 'No replica with this job has been up for a whole interval, whose timer restarts with each process. ' +
           'Check that one is running, and use `@Cron` if replicas restart that often.';
     const remedy = `${cause} If the job was removed from the code, run \`nestjs-locked remove-job\` with its key.`;
     return { kind: 'overdue-job', severity: 'warning', job, since: nextTick, sentence, remedy };
