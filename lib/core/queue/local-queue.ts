@@ -69,6 +69,13 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
     return this.waitersWithClaim.size + this.backlog.size;
   }
 
+  /** Whether all callers have finished, and the queue only keeps the key locked until their `minHoldMs` is over. */
+  get isIdle(): boolean {
+    const { claims } = this.holders;
+    if (this.size > 0 || this.openClaimCount > claims.size) return false;
+    return [...claims].every(({ locks }) => [...locks].every(({ isReleaseDeferred }) => isReleaseDeferred));
+  }
+
   /** Returns the waiters in order of arrival. */
   getWaiters(): readonly LocalWaiter[] {
     return [...this.waitersWithClaim, ...this.backlog];

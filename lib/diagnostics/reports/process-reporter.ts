@@ -167,10 +167,14 @@ export class ProcessReporter {
     if (this.pollsUntilReport <= 0 && this.writeInFlight === undefined) this.updateReport();
   }
 
-  /** Whether the service has had a lock, a response or an event since its last report. */
+  /**
+   * Whether the service has a caller, or has had a response or an event since its last report. A released lock does not
+   * count, because a job keeps the key of each tick locked until the next one.
+   */
   private get isWorking(): boolean {
     const { queues, runtime } = this.source;
-    return queues.size > 0 || this.hasNewEvents || runtime.responseCount !== this.lastResponseCount;
+    if (this.hasNewEvents || runtime.responseCount !== this.lastResponseCount) return true;
+    return queues.values().some(({ isIdle }) => !isIdle);
   }
 
   private recordActivity(now: number, newLosses: readonly RecordedLoss[]): void {

@@ -178,6 +178,14 @@ describe('the page', () => {
     expect([idle.requests, web.requests]).toEqual([[], []]);
   });
 
+  it('does not make a replica send anything after its start, if that replica uses no lock', async () => {
+    const unused = await start();
+    await pass(1);
+    unused.requests.length = 0;
+    await pass(600);
+    expect(unused.requests).toEqual([]);
+  });
+
   it('names a holder that hangs, whatever options its waiters have', async () => {
     const web = await start();
     for (let count = 0; count < 6; count += 1)
@@ -243,6 +251,15 @@ describe('the jobs on the page', () => {
   }
 
   const DAILY = { cron: '0 6 * * *', timeZone: 'UTC' };
+
+  it('do not make a replica send requests between two ticks, although it keeps the key of the last one', async () => {
+    const run = jest.fn();
+    const worker = await startJob(DAILY, run);
+    await pass(90);
+    worker.requests.length = 0;
+    await pass(300);
+    expect([run.mock.calls.length, worker.requests]).toEqual([1, []]);
+  });
 
   it('stay overdue for as long as no replica has them, although other jobs run', async () => {
     const web = await start([createOutbox(HOUR * 1_000)]);
