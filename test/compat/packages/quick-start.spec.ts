@@ -25,7 +25,7 @@ interface Shipment {
   readonly endedAt: string;
 }
 
-const readme = readFileSync(join(ROOT, 'README.md'), 'utf8');
+const [, quickStart = ''] = /^## Quick start\n(.*?)^## /ms.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'))!;
 
 let redis: RedisServer;
 /** The locks of the test, which holds a key until the requests wait for it. */
@@ -52,14 +52,14 @@ describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, opt
     const nest = 'node_modules/@nestjs/cli/bin/nest.js';
     installation.run(nest, 'new', 'shop', '--skip-git', '--skip-install', '--package-manager=npm', ...options);
 
-    const [, packages] = /^npm install nestjs-locked (.+)$/m.exec(readme)!;
-    const [, olderConfig] = /with NestJS 10 or 11, write `(.+?)`/.exec(readme)!;
+    const [, packages] = /^npm install nestjs-locked (.+)$/m.exec(quickStart)!;
+    const [, olderConfig] = /with NestJS 10 or 11, write `(.+?)`/.exec(quickStart)!;
     const names = /^1[01]\./.test(cli) ? packages!.replace('@nestjs/config', olderConfig!) : packages!;
     npm(project, 'install', '--prefer-offline', '--no-audit', '--no-fund', pack(installation.folder), names);
-    for (const [, code, name] of readme.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)) {
+    for (const [, code, name] of quickStart.matchAll(/^```ts\n(\/\/ (\S+)\n.*?)^```$/gms)) {
       installation.write(`shop/src/${name}`, code!);
     }
-    registerReportsController();
+    addReportsController();
     npm(project, 'run', 'build');
     urls = [await startReplica(), await startReplica()];
   }, 900_000);
@@ -77,7 +77,7 @@ describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, opt
   });
 
   it('responds to both requests of the curl command', async () => {
-    const [command] = /^curl .+$/m.exec(readme)!;
+    const [command] = /^curl .+$/m.exec(quickStart)!;
     const [first, second] = urls;
     const { stdout } = await promisify(exec)(
       command.replace('localhost:3000', first!).replace('localhost:3001', second!),
@@ -94,8 +94,10 @@ describe.each(PROJECTS)('the quick start in a new project of $name', ({ cli, opt
     await postToBothReplicas('/reports/yearly', ['report:yearly']);
   });
 
-  /** Makes the one change that README describes in words. */
-  function registerReportsController(): void {
+  /** Adds a controller with LockInterceptor and LockService, which the quick start only mentions. */
+  function addReportsController(): void {
+    const controller = readFileSync(join(import.meta.dirname, 'reports.controller.ts'), 'utf8');
+    installation.write('shop/src/reports.controller.ts', controller);
     const module = readFileSync(join(project, 'src/app.module.ts'), 'utf8');
     const changed = module.replace('controllers: [', 'controllers: [ReportsController, ');
     installation.write(

@@ -2,8 +2,7 @@ import { setTimeout } from 'node:timers/promises';
 import { Controller, type ExecutionContext, Post, UseInterceptors } from '@nestjs/common';
 import { LockInterceptor, LockService } from 'nestjs-locked';
 
-const getKey = (context: ExecutionContext) =>
-  `report:${context.switchToHttp().getRequest().ip}`;
+const getKey = (context: ExecutionContext) => `report:${context.switchToHttp().getRequest().ip}`;
 
 @Controller('reports')
 export class ReportsController {
