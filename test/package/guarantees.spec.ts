@@ -4,10 +4,10 @@ import { describe, expect, it } from '@jest/globals';
 import { ROOT } from '../support/source.js';
 
 const docs = join(ROOT, 'docs');
-const textOf = (page: string): string => readFileSync(join(docs, page), 'utf8');
+const page = readFileSync(join(docs, 'guarantees.md'), 'utf8');
 
-describe.each(['guarantees.md', 'simulation.md'])('docs/%s', (page) => {
-  const links = textOf(page).matchAll(/\]\((?<path>[^\s)]+?)(?:\s+'(?<title>[^']+)')?\)/g);
+describe('docs/guarantees.md', () => {
+  const links = page.matchAll(/\]\((?<path>[^\s)]+?)(?:\s+'(?<title>[^']+)')?\)/g);
 
   it.each(Array.from(links, ({ groups }) => groups!))('links to $path with the title $title', ({ path, title }) => {
     // docs.spec.ts checks the anchors.
@@ -15,13 +15,10 @@ describe.each(['guarantees.md', 'simulation.md'])('docs/%s', (page) => {
     expect(existsSync(file)).toBe(true);
     if (title !== undefined) expect(readFileSync(file, 'utf8').replace(/\s+/g, ' ')).toContain(title);
   });
-});
 
-describe('docs/guarantees.md', () => {
   it('names a test for each guarantee', () => {
-    const sentences = textOf('guarantees.md')
-      .split(/\n(?=- |\n|#)/)
-      .filter((part) => part.startsWith('- '));
+    const [guarantees] = page.split('\n## Simulation and fault injection\n');
+    const sentences = guarantees!.split(/\n(?=- |\n|#)/).filter((part) => part.startsWith('- '));
     expect(sentences.length).toBeGreaterThan(15);
     for (const sentence of sentences) expect(sentence).toMatch(/\]\(\.\.\/test\/\S+ '/);
   });
