@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, posix } from 'node:path';
 import { describe, expect, it } from '@jest/globals';
 import { postgresTableSql } from '../../lib/backends/postgres/index.js';
 import * as core from '../../lib/core/index.js';
@@ -15,13 +15,14 @@ const pages = names
   .filter((name) => name.endsWith('.md') && !name.includes('node_modules'))
   .map((name) => `docs/${name.replaceAll('\\', '/')}`);
 
+const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
 const headingsOf = (file: string): string[] => findAnchors(readFileSync(file, 'utf8'));
 
 describe('the links of', () => {
   const links = (page: string): string[] =>
     Array.from(readFileSync(join(ROOT, page), 'utf8').matchAll(/\]\((?!https?:)([^\s)]+)/g), ([, link]) => link!);
 
-  it.each(['README.md', 'AGENTS.md', 'CONTRIBUTING.md', 'SECURITY.md', ...pages])(
+  it.each(['README.md', 'AGENTS.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'SECURITY.md', ...pages])(
     '%s lead to files and headings that exist',
     (page) => {
       for (const link of links(page)) {
@@ -32,6 +33,36 @@ describe('the links of', () => {
       }
     },
   );
+});
+
+it('the pages have at most 15 warning boxes, so that readers still notice each one', () => {
+  const boxes = ['README.md', 'AGENTS.md', ...pages].flatMap((page) =>
+    Array.from(read(page).matchAll(/^ *> \[!(WARNING|CAUTION)\]/gm), () => page),
+  );
+  expect(boxes.length).toBeGreaterThan(0);
+  expect(boxes.length > 15 ? boxes : []).toEqual([]);
+});
+
+it('each snippet is shown by a page, named by a test, or imported by such a snippet', () => {
+  const snippets = names
+    .map((name) => `docs/${name.replaceAll('\\', '/')}`)
+    .filter((path) => /^docs\/snippets\/.+\.\w+$/.test(path));
+  const texts = [...['README.md', ...pages].map(read), ...readSourceFiles('test').values()];
+  const named = texts.flatMap((text) => text.match(/docs\/snippets\/[\w./-]+/g) ?? []);
+  // An import names a TypeScript file with the extension of its output.
+  const toSource = (path: string): string => path.replace(/\.js$/, '.ts');
+  const paths = new Set(named.map(toSource));
+  // A test that names a folder uses all of its files.
+  const used = new Set(snippets.filter((file) => [...paths].some((path) => `${file}/`.startsWith(`${path}/`))));
+  // The loop also visits what it adds.
+  for (const file of used) {
+    for (const [, path] of read(file).matchAll(/(?:from |import |URL\()'(\.[^']+)'/g)) {
+      const imported = toSource(posix.join(posix.dirname(file), path!));
+      if (snippets.includes(imported)) used.add(imported);
+    }
+  }
+  expect(snippets.length).toBeGreaterThan(50);
+  expect(snippets.filter((file) => !used.has(file))).toEqual([]);
 });
 
 describe('docs/README.md', () => {
