@@ -10,11 +10,11 @@ const OTHERS = ['01-ticket-sale', '09-transactions', 'dist'];
 const folders = readdirSync(SAMPLES, { withFileTypes: true }).filter((entry) => entry.isDirectory());
 const samples = folders.map(({ name }) => name).filter((name) => !OTHERS.includes(name));
 const specs = [...readSourceFiles('test/compat/servers/samples').values()].join('\n');
-const readme = readFileSync(join(SAMPLES, '../README.md'), 'utf8');
+const list = readFileSync(join(SAMPLES, '../docs/README.md'), 'utf8');
 
 describe.each(samples)('sample %s', (name) => {
-  it('is started by a test, and named in the README', () => {
+  it('is started by a test, and listed in docs/README.md', () => {
     expect(specs).toMatch(new RegExp(`(SampleProcess.start|useTwoReplicas)\\('${name}'`));
-    expect(readme).toContain(`(sample/${name})`);
+    expect(list).toContain(`(../sample/${name})`);
   });
 });
