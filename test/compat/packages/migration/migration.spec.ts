@@ -31,7 +31,7 @@ interface Outcome {
   readonly most: number;
 }
 
-/** The pages in docs/migration show the code of these replicas. */
+/** docs/migration/packages.md shows the code of these replicas during and after the migration. */
 describe('a rolling deploy', () => {
   const installed = new Installation();
   /** The replicas of a deploy wait for each other, so that one deploy leaves a core idle. */
