@@ -1,16 +1,14 @@
 import { type INestApplication, type LoggerService } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
-import { AppModule } from '../../../docs/snippets/mongoose-app/app.module.js';
+import { AppModule } from '../../../docs/snippets/orms/mongoose/app.module.js';
 import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
-import { until } from '../../support/until.js';
 
 describe('two replicas of the Mongoose application of docs/backends/mongodb.md', () => {
   const apps: INestApplication[] = [];
-  const messages: string[] = [];
   const errors: string[] = [];
   const logger: LoggerService = {
-    log: (message: string) => messages.push(message),
+    log: () => undefined,
     warn: () => undefined,
     error: (message: string) => errors.push(message),
   };
@@ -34,13 +32,9 @@ describe('two replicas of the Mongoose application of docs/backends/mongodb.md',
     const request = { method: 'POST', body: new URLSearchParams({ amount: '1' }) };
     const expected = Array.from({ length: 20 }, (_, index) => String(index + 1));
     const balances = expected.map(async (_, index) => {
-      const response = await fetch(`${urls[index % 2]}/wallets/ada/deposits`, request);
+      const response = await fetch(`${urls[index % 2]}/wallets/1/deposits`, request);
       return response.text();
     });
     expect((await Promise.all(balances)).toSorted()).toEqual(expected.toSorted());
-  });
-
-  it('run the job', async () => {
-    await until('the job has logged', () => messages.some((message) => message.startsWith('Wallets: ')));
   });
 });

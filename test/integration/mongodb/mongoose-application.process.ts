@@ -1,4 +1,4 @@
-// One replica of the Mongoose application of the documentation, with an endpoint and a job. It prints its URL
+// One replica of a Mongoose application, with an endpoint and a job. It prints its URL
 // and the ticks that it runs.
 import { Controller, Injectable, Module, Param, Post } from '@nestjs/common';
 import { ModuleRef, NestFactory } from '@nestjs/core';

@@ -6,7 +6,7 @@ import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.j
 import { TestProcess } from '../../support/test-process.js';
 import { NonRetryableError, until } from '../../support/until.js';
 
-describe('the Mongoose application of the documentation, on two replicas', () => {
+describe('a Mongoose application on two replicas', () => {
   let server: MongoDbServer;
   let replicas: TestProcess[] = [];
   let urls: string[];
