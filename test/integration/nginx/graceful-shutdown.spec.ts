@@ -14,7 +14,7 @@ import { until } from '../../support/until.js';
 
 /** The settings that the documentation shows, for replicas on these ports. */
 function documentedSettings(ports: readonly number[]): string {
-  const page = readFileSync(join(import.meta.dirname, '../../../docs/graceful-shutdown.md'), 'utf8');
+  const page = readFileSync(join(import.meta.dirname, '../../../docs/going-to-production.md'), 'utf8');
   const [, settings] = /```nginx\n(.+?)```/s.exec(page)!;
   return ports.reduce((text, port, n) => text.replace(`shop-${n + 1}:3000`, `127.0.0.1:${port}`), settings!);
 }

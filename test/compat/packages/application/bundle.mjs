@@ -1,6 +1,6 @@
 // Bundles a program into one file: node bundle.mjs <tool> <program> <output>. The output format is that of its name.
-// The settings are those of docs/bundling.md. webpack may write more files, for parts of Nest 12 that the program does
-// not use.
+// The settings are those of docs/going-to-production.md. webpack may write more files, for parts of Nest 12 that the
+// program does not use.
 const [tool, program, output] = process.argv.slice(2);
 const isModule = output.endsWith('.mjs');
 
