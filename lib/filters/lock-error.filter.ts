@@ -67,7 +67,7 @@ class AnyLockError {
  * | LockReentrancyError, LockConfigError: a programming error | 500 | |
  *
  * The `errorResponseFactory` option of LockModule customizes these responses. They are sent over HTTP, RPC, WebSockets
- * and GraphQL. On other transports, the caller receives the error itself. `docs/responses.md` describes each format. It
+ * and GraphQL. On other transports, the caller receives the error itself. `docs/errors.md` describes each format. It
  * also explains where Nest needs `@UseFilters(LockErrorFilter)`, and which of your own filters run first.
  *
  * If an HTTP response would have the status 500, and the application has a global catch-all filter, that filter

@@ -5,7 +5,7 @@ import { createLockResponse } from '../../../docs/snippets/responses/create-lock
 import { createRootModule } from '../../support/create-root-module.js';
 import { withApplication } from '../../support/documentation.js';
 
-describe('docs/responses.md', () => {
+describe('the error responses of docs/errors.md', () => {
   it('responds with 409 if the lock is busy', async () => {
     @Controller()
     class BusyController {

@@ -4,7 +4,7 @@ import { StuckLocksService } from '../../../docs/snippets/troubleshooting/stuck-
 import { createRootModule } from '../../support/create-root-module.js';
 import { withApplication } from '../../support/documentation.js';
 
-it('docs/troubleshooting.md shows a service that passes a stuck lock to the next caller', async () => {
+it('docs/errors.md shows a service that passes a stuck lock to the next caller', async () => {
   await withApplication(createRootModule({ providers: [StuckLocksService] }), async (app) => {
     const locks = app.get(LockService);
     const stuck = await locks.acquire('order:7');
