@@ -1,12 +1,18 @@
 import { describe, expect, it } from '@jest/globals';
-import { type CanActivate, type ExecutionContext, type INestApplication, Injectable } from '@nestjs/common';
+import {
+  type CanActivate,
+  type ExecutionContext,
+  type INestApplication,
+  Injectable,
+  SetMetadata,
+} from '@nestjs/common';
 import { APP_GUARD, Reflector } from '@nestjs/core';
 import { LockModule } from 'nestjs-locked';
-import { LockDashboardModule } from 'nestjs-locked/dashboard';
-import { DashboardModule as PublicDashboardModule } from '../../../docs/snippets/dashboard/global-guard/dashboard.module.js';
-import { IS_PUBLIC_KEY } from '../../../docs/snippets/dashboard/global-guard/public.decorator.js';
+import { basicAuth, LockDashboardModule } from 'nestjs-locked/dashboard';
 import { OperatorGuard } from '../../../docs/snippets/dashboard/operator.guard.js';
 import { startApp } from './applications.js';
+
+const IS_PUBLIC_KEY = 'isPublic';
 
 /** Rejects every request to a route that is not public, as a guard for bearer tokens does with a browser. */
 @Injectable()
@@ -32,10 +38,13 @@ describe('docs/dashboard.md', () => {
     expect((await fetch(`${url}/locks`, { headers: { authorization } })).status).toBe(200);
   });
 
-  it('shows a dashboard behind a global guard for bearer tokens', async () => {
-    process.env['LOCKS_PASSWORD'] = 'open-sesame-20-chars';
+  it('describes a dashboard behind a global guard for bearer tokens', async () => {
+    const dashboard = LockDashboardModule.forRootAsync({
+      decorators: [SetMetadata(IS_PUBLIC_KEY, true)],
+      useFactory: () => ({ guard: basicAuth({ user: 'ops', password: 'open-sesame-20-chars' }) }),
+    });
     const { url } = await startApp({
-      imports: [LockModule.forRoot(), PublicDashboardModule],
+      imports: [LockModule.forRoot(), dashboard],
       providers: [{ provide: APP_GUARD, useClass: BearerGuard }],
     });
     expect((await fetch(`${url}/locks`)).status).toBe(401);
