@@ -45,7 +45,7 @@ export class ReservationCall {
       throw new LockConfigError(
         `the ${backend.name} backend does not support reservations. Use Redis, PostgreSQL, MySQL, SQLite, ` +
           'MongoDB, etcd or memory for them, if necessary in a second lock service (see ' +
-          'nestjs-locked/docs/multiple-backends.md)',
+          'nestjs-locked/docs/backends/README.md#multiple-backends)',
         key,
       );
     }
