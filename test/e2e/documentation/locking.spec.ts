@@ -7,12 +7,15 @@ import { BonusController } from '../../../docs/snippets/locking/bonus.controller
 import { InterestService } from '../../../docs/snippets/locking/interest.service.js';
 import { OrdersRepository } from '../../../docs/snippets/locking/orders.repository.js';
 import { OrdersService } from '../../../docs/snippets/locking/orders.service.js';
+import { ReportsService } from '../../../docs/snippets/locking/reports.service.js';
 import { TransfersService } from '../../../docs/snippets/locking/transfers.service.js';
 import { WalletsRepository } from '../../../docs/snippets/locking/wallets.repository.js';
+import { WalletsService } from '../../../docs/snippets/locking/wallets.service.js';
 import { createRootModule } from '../../support/create-root-module.js';
 import { withApplication } from '../../support/documentation.js';
 import { until } from '../../support/until.js';
 
+// The semaphore of the page is tested in test/compat/servers/samples/rate-limited-api.spec.ts.
 describe('docs/locking.md', () => {
   it('does not both ship and cancel an order', async () => {
     await withApplication(createRootModule({ providers: [OrdersService, OrdersRepository] }), async (app) => {
@@ -60,6 +63,24 @@ describe('docs/locking.md', () => {
       expect(await app.get(WalletsRepository).getBalance('ann')).toBe(0);
       await lock.release();
       expect((await Promise.all(balances)).toSorted()).toEqual([1, 2, 3, 4, 5]);
+    });
+  });
+
+  it('skips one of two concurrent reports', async () => {
+    await withApplication(createRootModule({ providers: [ReportsService] }), async (app) => {
+      const reports = app.get(ReportsService);
+      expect(await Promise.all([reports.generate(), reports.generate()])).toEqual(['The report is ready', undefined]);
+    });
+  });
+
+  it('lets readers share the lock, and queues a new reader behind waiting writers', async () => {
+    await withApplication(createRootModule({ providers: [WalletsService, WalletsRepository] }), async (app) => {
+      const wallets = app.get(WalletsService);
+      const reader = await app.get(LockService).acquire('wallet:ann', { mode: 'shared' });
+      expect(await wallets.getBalance('ann')).toBe(0);
+      const calls = Promise.all([wallets.deposit('ann', 5), wallets.deposit('ann', 5), wallets.getBalance('ann')]);
+      await reader.release();
+      expect(await calls).toEqual([undefined, undefined, 10]);
     });
   });
 });

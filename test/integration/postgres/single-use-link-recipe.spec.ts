@@ -1,11 +1,12 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
+import { Controller, Module, Param, Post } from '@nestjs/common';
+import { ConfigModule } from '@nestjs/config';
 import type { HttpException, INestApplication } from '@nestjs/common';
 import { LockModule } from 'nestjs-locked';
 import { PostgresBackend } from 'nestjs-locked/postgres';
 import { Pool } from 'pg';
-import { AppModule } from '../../../docs/snippets/single-use-link/app.module.js';
 import { GiftsService } from '../../../docs/snippets/single-use-link/gifts.service.js';
 import { LinksService } from '../../../docs/snippets/single-use-link/links.service.js';
 import { HttpProvider } from '../../support/http-provider.js';
@@ -14,6 +15,30 @@ import { Replicas } from '../../support/replicas.js';
 import { ROOT } from '../../support/source.js';
 
 const CLICKS = 20;
+
+@Controller('links')
+class LinksController {
+  constructor(private readonly links: LinksService) {}
+
+  @Post(':token')
+  use(@Param('token') token: string): Promise<unknown> {
+    return this.links.use(token);
+  }
+}
+
+@Module({
+  imports: [ConfigModule.forRoot()],
+  controllers: [LinksController],
+  providers: [
+    LinksService,
+    GiftsService,
+    {
+      provide: Pool,
+      useFactory: () => new Pool({ connectionString: process.env['DATABASE_URL'] }).on('error', () => undefined),
+    },
+  ],
+})
+class AppModule {}
 
 describe('the recipe "Single-use links"', () => {
   const provider = new HttpProvider();
@@ -24,14 +49,11 @@ describe('the recipe "Single-use links"', () => {
     postgres = await startPostgres();
     await provider.start();
     Object.assign(process.env, { DATABASE_URL: postgres.url, GIFTS_URL: provider.url });
-    const page = readFileSync(join(ROOT, 'docs/recipes/single-use-link.md'), 'utf8');
+    const page = readFileSync(join(ROOT, 'docs/recipes/charge-once.md'), 'utf8');
     await postgres.admin.query(/```sql\n(.*?)```/s.exec(page)![1]!);
     const lockModule = LockModule.forRootAsync({
       useFactory: () => ({ backend: new PostgresBackend({ url: postgres.url, createTable: true }), waitMs: Infinity }),
     });
-    // The page adds GiftsService to the providers of AppModule, which does not export its pool.
-    const providers: unknown[] = Reflect.getMetadata('providers', AppModule);
-    providers.push(GiftsService);
     replicas = await Replicas.start(AppModule, { imports: [lockModule] });
   });
   afterAll(async () => {

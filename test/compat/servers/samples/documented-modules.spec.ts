@@ -1,15 +1,13 @@
 import { afterAll, beforeAll, beforeEach, expect, it } from '@jest/globals';
-import type { Type } from '@nestjs/common';
+import type { ModuleMetadata, Type } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
-import { AppModule as CooldownModule } from '../../../../docs/snippets/cool-down/app.module.js';
 import { PasswordResetController } from '../../../../docs/snippets/cool-down/password-reset.controller.js';
-import { AppModule as ImportModule } from '../../../../docs/snippets/nightly-import/app.module.js';
 import { ImportsService } from '../../../../docs/snippets/nightly-import/imports.service.js';
 import { OrdersRepository } from '../../../../docs/snippets/nightly-import/orders.repository.js';
 import { AppModule as RentalsModule } from '../../../../docs/snippets/reservations/app.module.js';
 import { AppModule as ReportsModule } from '../../../../docs/snippets/task-scheduling/app.module.js';
 import { ReportsService } from '../../../../docs/snippets/task-scheduling/reports.service.js';
-import { AppModule as DocumentsModule } from '../../../../docs/snippets/who-is-editing/app.module.js';
+import { DocumentsController } from '../../../../docs/snippets/who-is-editing/documents.controller.js';
 import { closeApp, type HttpClient, startHttpApp } from '../../../support/apps.js';
 import { MessageCollector } from '../../../support/message-collector.js';
 import { type RedisServer, startRedisServer } from '../../../support/redis-server.js';
@@ -28,11 +26,14 @@ beforeEach(() => {
 afterAll(() => redis?.stop());
 
 /** Starts a replica, and waits until it has reached Redis, because a busy machine may need long for that. */
-async function start(module: Type): Promise<HttpClient> {
-  const replica = await startHttpApp({ imports: [module] }, log);
+async function start(module: Type, additions: ModuleMetadata = {}): Promise<HttpClient> {
+  const replica = await startHttpApp({ imports: [module], ...additions }, log);
   await until('Redis responds', () => replica.app.get(LockService).inspect('any'));
   return replica;
 }
+
+const startDocuments = () => start(RentalsModule, { controllers: [DocumentsController] });
+const startCooldown = () => start(RentalsModule, { controllers: [PasswordResetController] });
 
 const asUser = (user: string, method = 'POST'): RequestInit => ({ method, headers: { 'x-user': user } });
 
@@ -46,7 +47,7 @@ it('task scheduling: sends no report twice', async () => {
 });
 
 it('nightly import: imports a day when the method is called', async () => {
-  const { app } = await start(ImportModule);
+  const { app } = await start(ReportsModule, { providers: [ImportsService, OrdersRepository] });
   await app.get(ImportsService).importYesterday();
   expect(log.getMessages(OrdersRepository)).toContainEqual(expect.stringMatching(/orders of \d{4}-\d\d-\d\d$/));
 });
@@ -61,7 +62,7 @@ it('reservations: one replica respects and releases the reservation of another',
 it('who is editing: names the editor after a restart, and lets only her extend and release the document', async () => {
   const editor = async (replica: HttpClient, method: string, user: string): Promise<unknown> =>
     (await replica('/documents/1/editor', asUser(user, method))).json();
-  const [stopped, b] = [await start(DocumentsModule), await start(DocumentsModule)];
+  const [stopped, b] = [await startDocuments(), await startDocuments()];
   /** Lets Ann's reservation last for an hour, so that it outlasts a slow restart. Returns its end. */
   const prolong = async (): Promise<Date> =>
     (await b.app.get(LockService).extendReservation({ key: 'document:1', owner: 'ann' }, { ttlMs: 3_600_000 }))!
@@ -69,7 +70,7 @@ it('who is editing: names the editor after a restart, and lets only her extend a
   await editor(stopped, 'POST', 'ann');
   const end = await prolong();
   await closeApp(stopped.app);
-  const a = await start(DocumentsModule);
+  const a = await startDocuments();
 
   expect(await editor(b, 'POST', 'bob')).toEqual({ owner: 'ann', expiresAt: end.toISOString() });
   expect([await editor(b, 'PUT', 'bob'), await editor(a, 'DELETE', 'bob')]).toEqual([false, false]);
@@ -86,10 +87,10 @@ it('who is editing: names the editor after a restart, and lets only her extend a
 });
 
 it('cooldown: sends one email to each user, also after a restart', async () => {
-  const stopped = await start(CooldownModule);
+  const stopped = await startCooldown();
   await stopped('/users/ann/password-reset', { method: 'POST' });
   await closeApp(stopped.app);
-  for (const replica of [await start(CooldownModule), await start(CooldownModule)])
+  for (const replica of [await startCooldown(), await startCooldown()])
     for (const user of ['ann', 'bob']) await replica(`/users/${user}/password-reset`, { method: 'POST' });
   expect(log.getMessages(PasswordResetController)).toEqual([
     'Sending an email to user ann',

@@ -8,8 +8,9 @@ import { type HttpResponse, send } from './http.js';
 import { SampleProcess } from './sample-process.js';
 
 const LIMIT = 3;
+const MODULE = 'test/compat/servers/samples/quotes.module.ts';
 
-describe('sample 07-rate-limited-api with two replicas', () => {
+describe('the semaphore of docs/locking.md with two replicas', () => {
   const replicas: SampleProcess[] = [];
   let redis: RedisServer;
   let partner: ManualServer;
@@ -20,7 +21,7 @@ describe('sample 07-rate-limited-api with two replicas', () => {
     partner = await new ManualServer().start();
     locks = new LockManager({ backend: new RedisBackend({ url: redis.url }) });
     const env = { REDIS_URL: redis.url, PARTNER_URL: partner.url };
-    const started = ['one', 'other'].map(() => SampleProcess.start('07-rate-limited-api', env));
+    const started = ['one', 'other'].map(() => SampleProcess.start(MODULE, env));
     replicas.push(...(await Promise.all(started)));
   });
   afterAll(async () => {

@@ -1,9 +1,11 @@
 import { spawn } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { startMariaDb } from '../../../support/mariadb-server.js';
 import { type PostgresServer, startPostgres } from '../../../support/postgres-server.js';
+import { ROOT } from '../../../support/source.js';
 import { type HttpResponse, send } from './http.js';
 import { type SampleProcess, useTwoReplicas } from './sample-process.js';
 
@@ -12,6 +14,8 @@ const CLIENTS = 40;
 let postgres: PostgresServer;
 beforeAll(async () => {
   postgres = await startPostgres();
+  const page = readFileSync(join(ROOT, 'docs/recipes/book-a-room.md'), 'utf8');
+  for (const [, sql] of page.matchAll(/```sql\n(.*?)```/gs)) await postgres.admin.query(sql!);
 });
 afterAll(() => postgres?.stop());
 
@@ -30,8 +34,8 @@ function statuses(answers: readonly HttpResponse[]): number[] {
   return answers.map(({ status }) => status).toSorted((a, b) => a - b);
 }
 
-describe('sample 11-book-a-room with two replicas', () => {
-  const post = inTurns(useTwoReplicas('11-book-a-room', onPostgres));
+describe('the recipe "Preventing double bookings" with two replicas', () => {
+  const post = inTurns(useTwoReplicas('docs/snippets/book-a-room/postgres/app.module.ts', onPostgres));
   const book = (room: string, from: string, to: string, key?: string): Promise<HttpResponse> =>
     post(`rooms/${room}/bookings`, key, { from: `2030-01-01T${from}Z`, to: `2030-01-01T${to}Z` });
 
@@ -67,8 +71,8 @@ describe('sample 11-book-a-room with two replicas', () => {
   });
 });
 
-describe('sample 12-last-seat with two replicas', () => {
-  const post = inTurns(useTwoReplicas('12-last-seat', onPostgres));
+describe('the recipe "Preventing overselling" with two replicas', () => {
+  const post = inTurns(useTwoReplicas('test/compat/servers/samples/tickets.module.ts', onPostgres));
   const open = (concert: string, seats: number): Promise<unknown> =>
     postgres.admin.query('INSERT INTO concert (id, seats_left) VALUES ($1, $2)', [concert, seats]);
   const sold = async (concert: string): Promise<unknown> => {

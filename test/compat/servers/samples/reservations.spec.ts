@@ -30,7 +30,8 @@ async function restart(replicas: SampleProcess[], index: number, env: NodeJS.Pro
   replicas[index] = await SampleProcess.start(replica.name, env);
 }
 
-describe('sample 13-reservations with two replicas', () => {
+describe('the recipe "Holding seats during checkout" with two replicas', () => {
+  const module = 'docs/snippets/hold-a-seat/app.module.ts';
   const [BALANCE, TOTAL] = [1_000, 90];
   const replicas: SampleProcess[] = [];
   let postgres: PostgresServer;
@@ -39,7 +40,7 @@ describe('sample 13-reservations with two replicas', () => {
   beforeAll(async () => {
     postgres = await startPostgres();
     // The replicas start one after the other, because each of them creates the tables that are missing.
-    for (const index of [A, B]) replicas[index] = await SampleProcess.start('13-reservations', getEnv());
+    for (const index of [A, B]) replicas[index] = await SampleProcess.start(module, getEnv());
     await postgres.admin.query('INSERT INTO wallet SELECT generate_series(1, 20), $1', [BALANCE]);
   });
   afterAll(async () => {
@@ -196,7 +197,7 @@ describe('sample 13-reservations with two replicas', () => {
   });
 });
 
-describe('sample 14-hand-over with two replicas', () => {
+describe('the recipe "Handing a lock to a BullMQ worker" with two replicas', () => {
   const storage = new ManualServer();
   let queue: Queue;
   beforeAll(async () => {
@@ -204,7 +205,7 @@ describe('sample 14-hand-over with two replicas', () => {
     queue = new Queue('exports', { connection: { url: redis.url } });
   });
   const getEnv = () => ({ REDIS_URL: redis.url, STORAGE_URL: storage.url });
-  const replicas = useTwoReplicas('14-hand-over', getEnv);
+  const replicas = useTwoReplicas('docs/snippets/hand-over/app.module.ts', getEnv);
   afterAll(async () => {
     await queue?.close();
     await storage.stop();

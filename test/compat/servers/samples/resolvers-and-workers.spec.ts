@@ -112,15 +112,15 @@ describe('sample 06-bullmq with two workers of four jobs at a time', () => {
   });
 });
 
-describe('sample 10-leader with two replicas', () => {
-  const replicas = useTwoReplicas('10-leader', onRedis);
+describe('docs/leader-election.md with two replicas', () => {
+  const replicas = useTwoReplicas('docs/snippets/leader-election/app.module.ts', onRedis);
 
   it('sends invoices from one replica, and from the other one when the first has stopped', async () => {
     const sends = (replica: SampleProcess): boolean =>
       replica.lines.some((line) => line === 'Sending the next invoice');
     const leader = await until('one replica sends', () => replicas.find(sends));
     const [other] = replicas.filter((replica) => replica !== leader);
-    expect(other!.lines).toEqual(['ready']);
+    expect(other!.lines).toEqual([`ready at ${other!.url}`]);
     await leader.stop();
     // The output of a process may arrive after its end.
     await until('the leader has stepped down', () => leader.lines.at(-1) === 'Stopped sending invoices');

@@ -1,9 +1,13 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll } from '@jest/globals';
+import { ROOT } from '../../../support/source.js';
 import { TestProcess } from '../../../support/test-process.js';
 import { NonRetryableError, until } from '../../../support/until.js';
 
-/** A sample in a process of its own, which gets the URLs of its servers as variables. */
+/**
+ * An application in a process of its own, which gets the URLs of its servers as variables. Its name is the folder of a
+ * sample, or the path in the repository of a file that exports an `AppModule`.
+ */
 export class SampleProcess extends TestProcess {
   private constructor(
     readonly name: string,
@@ -12,7 +16,10 @@ export class SampleProcess extends TestProcess {
   ) {
     // No colours, and a free port.
     const common = { NO_COLOR: '1', PORT: '0' };
-    super(join(import.meta.dirname, `../../../../sample/${name}/main.ts`), [], { env: { ...common, ...env }, imports });
+    const [program, args] = name.endsWith('.module.ts')
+      ? [join(import.meta.dirname, 'module.process.ts'), [join(ROOT, name)]]
+      : [join(ROOT, 'sample', name, 'main.ts'), []];
+    super(program, args, { env: { ...common, ...env }, imports });
   }
 
   /** Starts a sample. Resolves when it has printed that it is ready. */

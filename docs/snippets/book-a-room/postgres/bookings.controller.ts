@@ -1,4 +1,12 @@
-import { BadRequestException, Body, Controller, Headers, Param, ParseDatePipe, Post } from '@nestjs/common';
+import {
+  BadRequestException,
+  Body,
+  Controller,
+  Headers,
+  Param,
+  ParseDatePipe,
+  Post,
+} from '@nestjs/common';
 import { BookingsService } from './bookings.service.js';
 
 @Controller('rooms')

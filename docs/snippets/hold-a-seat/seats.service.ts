@@ -1,4 +1,10 @@
-import { ConflictException, GoneException, HttpException, HttpStatus, Injectable } from '@nestjs/common';
+import {
+  ConflictException,
+  GoneException,
+  HttpException,
+  HttpStatus,
+  Injectable,
+} from '@nestjs/common';
 import { InjectRepository } from '@nestjs/typeorm';
 import { Locked, LockNotAcquiredError, LockService } from 'nestjs-locked';
 import { In, Repository } from 'typeorm';
@@ -59,7 +65,8 @@ export class SeatsService {
 
     const wallet = await this.wallets.findOneBy({ userId });
     const balance = (wallet?.balance ?? 0) - seats.length * PRICE;
-    if (balance < 0) throw new HttpException('The balance is too low', HttpStatus.PAYMENT_REQUIRED);
+    if (balance < 0)
+      throw new HttpException('The balance is too low', HttpStatus.PAYMENT_REQUIRED);
 
     await this.tickets.insert(seats.map((seat) => ({ seat, userId })));
     await this.wallets.update({ userId }, { balance });

@@ -21,12 +21,15 @@ export class TicketsService {
           'UPDATE concert SET seats_left = seats_left - 1 WHERE id = $1 AND seats_left > 0',
           [concert],
         );
-        if (updated.rowCount === 0) throw new ConflictException(`No seat is left for ${concert}`);
+        if (updated.rowCount === 0)
+          throw new ConflictException(`No seat is left for ${concert}`);
       }
       const select = 'SELECT id, concert FROM ticket WHERE client_key = $1';
       const [ticket] = (await client.query<Ticket>(select, [key])).rows;
       if (ticket?.concert !== concert) {
-        throw new UnprocessableEntityException('This Idempotency-Key belongs to another ticket');
+        throw new UnprocessableEntityException(
+          'This Idempotency-Key belongs to another ticket',
+        );
       }
       return ticket;
     });
