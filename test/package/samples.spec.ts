@@ -5,7 +5,7 @@ import { readSourceFiles } from '../support/source.js';
 
 const SAMPLES = join(import.meta.dirname, '../../sample');
 /** Two samples that have tests of their own, and the compiler's output. */
-const OTHERS = ['01-ticket-sale', '09-transactions', 'dist'];
+const OTHERS = ['01-ticket-sale', '07-transactions', 'dist'];
 
 const folders = readdirSync(SAMPLES, { withFileTypes: true }).filter((entry) => entry.isDirectory());
 const samples = folders.map(({ name }) => name).filter((name) => !OTHERS.includes(name));

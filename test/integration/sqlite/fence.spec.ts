@@ -5,7 +5,7 @@ import { DataSource, EntitySchema } from 'typeorm';
 import { addTransactionalDataSource, initializeTransactionalContext, runInTransaction } from 'typeorm-transactional';
 import { LockManager, type RunOptions } from 'nestjs-locked';
 import { afterCommit, fence, FencedTransactions, fromTypeOrm, withoutTransaction } from 'nestjs-locked/transactions';
-import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
+import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { loadSqlite, type SqliteDatabase } from '../../../lib/backends/sqlite/sqlite.driver.js';
 import { describeWithSqlite } from '../../support/sqlite-node.js';

@@ -1,5 +1,5 @@
 import { describe } from '@jest/globals';
-import { type Database } from '../../../sample/09-transactions/database.js';
+import { type Database } from '../../../sample/07-transactions/database.js';
 import { startMariaDb } from '../../support/mariadb-server.js';
 import { startPostgres } from '../../support/postgres-server.js';
 import { useDatabase } from '../../support/use-database.js';

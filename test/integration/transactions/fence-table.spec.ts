@@ -3,9 +3,9 @@ import { afterEach, beforeEach, expect, it } from '@jest/globals';
 import { type LockBackend } from 'nestjs-locked/backend';
 import { LockConfigError, LockManager, type RunOptions } from 'nestjs-locked';
 import { fence, FencedTransactions, type FencedTransactionsOptions, fenceTableSql } from 'nestjs-locked/transactions';
-import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
-import { type Database } from '../../../sample/09-transactions/database.js';
-import { openDatabase } from '../../../sample/09-transactions/open-database.js';
+import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
+import { type Database } from '../../../sample/07-transactions/database.js';
+import { openDatabase } from '../../../sample/07-transactions/open-database.js';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 import { describeDatabases } from './databases.js';
 

@@ -1,8 +1,8 @@
 import { expect, it } from '@jest/globals';
 import { LockManager } from 'nestjs-locked';
-import { BrokenBackend } from '../../../sample/09-transactions/broken.backend.js';
-import { createTransactions } from '../../../sample/09-transactions/break-the-lock.js';
-import { openDatabase } from '../../../sample/09-transactions/open-database.js';
+import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
+import { createTransactions } from '../../../sample/07-transactions/break-the-lock.js';
+import { openDatabase } from '../../../sample/07-transactions/open-database.js';
 import { startMariaDb } from '../../support/mariadb-server.js';
 import { startPostgres } from '../../support/postgres-server.js';
 
