@@ -19,7 +19,7 @@ const TOPICS = {
   'orms/prisma': 'prisma',
   'recipes/book-a-room': 'double booking oversell inventory',
   'recipes/charge-once': 'idempotency idempotent payment duplicate',
-  'recipes/run-migrations': 'migrations boot startup',
+  'recipes/run-migrations': 'boot startup',
   'recipes/single-flight': 'cache stampede refresh oauth',
   reservations: 'reservation reserve cooldown debounce',
   'task-scheduling': 'cron scheduler',
