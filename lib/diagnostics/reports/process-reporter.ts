@@ -168,13 +168,14 @@ export class ProcessReporter {
   }
 
   /**
-   * Whether the service has a caller, or has had a response or an event since its last report. A released lock does not
-   * count, because a job keeps the key of each tick locked until the next one.
+   * Whether the service has had a lock, a response or an event since its last report. The key of a finished tick does
+   * not count, because a job keeps it locked until the next tick. Other keys that `minHoldMs` keeps locked do count:
+   * without a report, a reader could not tell them from keys whose holder hangs.
    */
   private get isWorking(): boolean {
     const { queues, runtime } = this.source;
     if (this.hasNewEvents || runtime.responseCount !== this.lastResponseCount) return true;
-    return queues.values().some(({ isIdle }) => !isIdle);
+    return queues.values().some((queue) => !(queue.key.startsWith(INTERNAL_KEY_PREFIX) && queue.isIdle));
   }
 
   private recordActivity(now: number, newLosses: readonly RecordedLoss[]): void {

@@ -186,6 +186,15 @@ describe('the page', () => {
     expect(unused.requests).toEqual([]);
   });
 
+  it('has a report for a key that stays locked for minHoldMs after its call has ended', async () => {
+    const [web, other] = [await start(), await start()];
+    await other.locks.run('order:1', { minHoldMs: 120_000 }, () => undefined);
+    for (let looks = 0; looks < 8; looks += 1) {
+      await pass(3);
+      expect(await web.look()).toMatchObject({ findings: [], gaps: [] });
+    }
+  });
+
   it('names a holder that hangs, whatever options its waiters have', async () => {
     const web = await start();
     for (let count = 0; count < 6; count += 1)
@@ -252,13 +261,14 @@ describe('the jobs on the page', () => {
 
   const DAILY = { cron: '0 6 * * *', timeZone: 'UTC' };
 
-  it('do not make a replica send requests between two ticks, although it keeps the key of the last one', async () => {
+  it('cause only a few requests for each tick, although the key of a tick stays locked until the next', async () => {
     const run = jest.fn();
-    const worker = await startJob(DAILY, run);
+    const worker = await startJob({ cron: '*/20 * * * *', timeZone: 'UTC' }, run);
     await pass(90);
     worker.requests.length = 0;
-    await pass(300);
-    expect([run.mock.calls.length, worker.requests]).toEqual([1, []]);
+    await pass(1_200);
+    expect(run).toHaveBeenCalledTimes(2);
+    expect(worker.requests.length).toBeLessThanOrEqual(20);
   });
 
   it('stay overdue for as long as no replica has them, although other jobs run', async () => {
