@@ -16,7 +16,7 @@ import type { RecordStore } from 'nestjs-locked/backend';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { attachLockService } from 'nestjs-locked/testing';
 import { INTERNALS } from '../../lib/core/api/internals.js';
-import { ImportsService } from '../../docs/snippets/nightly-import/imports.service.js';
+import { NightlyImportService } from '../../docs/snippets/nightly-import/nightly-import.service.js';
 import { OrdersRepository } from '../../docs/snippets/nightly-import/orders.repository.js';
 import { FaultyNetwork } from '../support/test-cluster.js';
 import { createApp, LogCollector } from '../support/apps.js';
@@ -215,7 +215,7 @@ describe('a job with @OnOneInstance', () => {
   it('catches up on the latest tick once, and reports those before (recipe "import each night")', async () => {
     const days: string[] = [];
     const providers = [
-      ImportsService,
+      NightlyImportService,
       { provide: OrdersRepository, useValue: { replaceDay: async (day: string) => days.push(day) } },
     ];
     await shop.start(...providers);

@@ -1,4 +1,4 @@
-import { Controller, Logger, Param, Post } from '@nestjs/common';
+import { Controller, Logger, Param, ParseIntPipe, Post } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 
 @Controller('users/:id/password-reset')
@@ -8,7 +8,7 @@ export class PasswordResetController {
   constructor(private readonly lockService: LockService) {}
 
   @Post()
-  async sendEmail(@Param('id') id: string) {
+  async sendEmail(@Param('id', ParseIntPipe) id: number) {
     const result = await this.lockService.reserve(`reset-email:${id}`, { ttlMs: 5 * 60_000 });
     if (result.reserved) this.logger.log(`Sending an email to user ${id}`);
   }

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { BadGatewayException, GoneException, Injectable } from '@nestjs/common';
 import { ConfigService } from '@nestjs/config';
 import { Locked } from 'nestjs-locked';
@@ -11,11 +12,21 @@ export class GiftsService {
     private readonly config: ConfigService,
   ) {}
 
-  @Locked((token: string) => `link:${hashToken(token)}`)
+  async create(userId: string): Promise<string> {
+    const token = randomBytes(32).toString('base64url');
+    await this.pool.query(
+      `INSERT INTO gift_link (token_hash, user_id, expires_at)
+       VALUES ($1, $2, now() + interval '30 days')`,
+      [hashToken(token), userId],
+    );
+    return token;
+  }
+
+  @Locked((token: string) => `gift:${hashToken(token)}`)
   async redeem(token: string): Promise<void> {
     const hash = hashToken(token);
     const { rows } = await this.pool.query<{ userId: string }>(
-      `SELECT user_id AS "userId" FROM link
+      `SELECT user_id AS "userId" FROM gift_link
        WHERE token_hash = $1 AND used_at IS NULL AND expires_at > now()`,
       [hash],
     );
@@ -30,6 +41,6 @@ export class GiftsService {
     });
     if (!response.ok) throw new BadGatewayException('Ordering the gift failed. Try again.');
 
-    await this.pool.query('UPDATE link SET used_at = now() WHERE token_hash = $1', [hash]);
+    await this.pool.query('UPDATE gift_link SET used_at = now() WHERE token_hash = $1', [hash]);
   }
 }

@@ -50,7 +50,7 @@ describe('the recipe "Single-use links"', () => {
     await provider.start();
     Object.assign(process.env, { DATABASE_URL: postgres.url, GIFTS_URL: provider.url });
     const page = readFileSync(join(ROOT, 'docs/recipes/charge-once.md'), 'utf8');
-    await postgres.admin.query(/```sql\n(.*?)```/s.exec(page)![1]!);
+    for (const [, sql] of page.matchAll(/```sql\n(.*?)```/gs)) await postgres.admin.query(sql!);
     const lockModule = LockModule.forRootAsync({
       useFactory: () => ({ backend: new PostgresBackend({ url: postgres.url, createTable: true }), waitMs: Infinity }),
     });
@@ -69,15 +69,22 @@ describe('the recipe "Single-use links"', () => {
   });
 
   it('rejects an unknown and an expired link, and does not store the token', async () => {
-    const token = await createLink();
-    const { rows } = await postgres.admin.query('UPDATE link SET expires_at = now() RETURNING *');
-    expect(JSON.stringify(rows)).not.toContain(token);
+    const [token, gift] = [await createLink(), await createGift()];
+    for (const table of ['link', 'gift_link']) {
+      const { rows } = await postgres.admin.query(`UPDATE ${table} SET expires_at = now() RETURNING *`);
+      for (const secret of [token, gift]) expect(JSON.stringify(rows)).not.toContain(secret);
+    }
     const [app] = replicas.apps;
-    expect([await click(app, token), await click(app, 'unknown'), await redeem(app, token)]).toEqual([410, 410, 410]);
+    expect([await click(app, token), await click(app, 'unknown'), await redeem(app, gift)]).toEqual([410, 410, 410]);
+  });
+
+  it('rejects a link of the other kind', async () => {
+    const [app] = replicas.apps;
+    expect([await click(app, await createGift()), await redeem(app, await createLink())]).toEqual([410, 410]);
   });
 
   it('keeps the link valid when the side effect fails, and runs the side effect successfully once', async () => {
-    const token = await createLink();
+    const token = await createGift();
     provider.respond = async () => [provider.requests.length === 1 ? 500 : 200, {}];
     const statuses = await replicas.callConcurrently(CLICKS, (app) => redeem(app, token));
     expect(statuses.toSorted()).toEqual([201, ...Array<number>(CLICKS - 2).fill(410), 502]);
@@ -87,6 +94,10 @@ describe('the recipe "Single-use links"', () => {
 
   function createLink(): Promise<string> {
     return replicas.apps[0].get(LinksService).create('ann');
+  }
+
+  function createGift(): Promise<string> {
+    return replicas.apps[0].get(GiftsService).create('ann');
   }
 });
 

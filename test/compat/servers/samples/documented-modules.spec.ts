@@ -2,7 +2,7 @@ import { afterAll, beforeAll, beforeEach, expect, it } from '@jest/globals';
 import type { ModuleMetadata, Type } from '@nestjs/common';
 import { LockService } from 'nestjs-locked';
 import { PasswordResetController } from '../../../../docs/snippets/cool-down/password-reset.controller.js';
-import { ImportsService } from '../../../../docs/snippets/nightly-import/imports.service.js';
+import { NightlyImportService } from '../../../../docs/snippets/nightly-import/nightly-import.service.js';
 import { OrdersRepository } from '../../../../docs/snippets/nightly-import/orders.repository.js';
 import { AppModule as RentalsModule } from '../../../../docs/snippets/reservations/app.module.js';
 import { AppModule as ReportsModule } from '../../../../docs/snippets/task-scheduling/app.module.js';
@@ -47,8 +47,8 @@ it('task scheduling: sends no report twice', async () => {
 });
 
 it('nightly import: imports a day when the method is called', async () => {
-  const { app } = await start(ReportsModule, { providers: [ImportsService, OrdersRepository] });
-  await app.get(ImportsService).importYesterday();
+  const { app } = await start(ReportsModule, { providers: [NightlyImportService, OrdersRepository] });
+  await app.get(NightlyImportService).importYesterday();
   expect(log.getMessages(OrdersRepository)).toContainEqual(expect.stringMatching(/orders of \d{4}-\d\d-\d\d$/));
 });
 
@@ -86,14 +86,14 @@ it('who is editing: names the editor after a restart, and lets only her extend a
   expect(await editor(a, 'PUT', 'ann')).toBe(false);
 });
 
-it('cooldown: sends one email to each user, also after a restart', async () => {
+it('cooldown: sends one email to each user, also after a restart and for another spelling of the ID', async () => {
   const stopped = await startCooldown();
-  await stopped('/users/ann/password-reset', { method: 'POST' });
+  await stopped('/users/7/password-reset', { method: 'POST' });
   await closeApp(stopped.app);
   for (const replica of [await startCooldown(), await startCooldown()])
-    for (const user of ['ann', 'bob']) await replica(`/users/${user}/password-reset`, { method: 'POST' });
+    for (const user of ['7', '07', '8']) await replica(`/users/${user}/password-reset`, { method: 'POST' });
   expect(log.getMessages(PasswordResetController)).toEqual([
-    'Sending an email to user ann',
-    'Sending an email to user bob',
+    'Sending an email to user 7',
+    'Sending an email to user 8',
   ]);
 });

@@ -6,7 +6,7 @@ import { OrdersRepository } from './orders.repository.js';
 const HOUR = 60 * 60_000;
 
 @Injectable()
-export class ImportsService {
+export class NightlyImportService {
   constructor(private readonly orders: OrdersRepository) {}
 
   @Cron('0 3 * * *', { timeZone: 'UTC' })
