@@ -3,7 +3,7 @@ import type { ModulesContainer } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
 import { hasOnlyUnknownHosts } from '../interop/nestjs-cls.adapter.js';
-import { describeMissingService, hasLockService } from '../invocation/inject-lock-service.util.js';
+import { describeMissingService, getInjectionAdvice, hasLockService } from '../invocation/inject-lock-service.util.js';
 import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import { captureConfigError } from '../invocation/resolve-invocation.js';
 import { getLockModules, type ImportedLockModule } from '../lock-modules.util.js';
@@ -95,7 +95,7 @@ function getMethodError(
   const hasService =
     instance === undefined ? lockModules.some(({ name }) => name === service) : hasLockService(instance, service);
   const operation = `${declaration.operation} in ${module}`;
-  if (!hasService) return describeMissingService(operation, service);
+  if (!hasService) return `${describeMissingService(operation, service)} ${getInjectionAdvice(service)}`;
   if (!transaction || hasTransactions(lockModules, service)) return undefined;
   return (
     `${operation} has transaction: true, but its LockModule has no option transactions. ` +

@@ -34,9 +34,11 @@ export function injectLockService(
   return (instance) => {
     const service = (instance as Instance)?.[property];
     if (service !== undefined) return MockSubstitute.resolve(service, operation);
+    // The startup validation finds most other causes, so the advice for tests comes first.
     throw new LockConfigError(
-      `${describeMissingService(operation, name)} In a test, call attachLockService(instance, locks) of nestjs-locked/testing. A constructor ` +
-        'cannot call the method: call it in onModuleInit.',
+      `${describeMissingService(operation, name)} In a test, call attachLockService(instance, new NoopLockService()) ` +
+        `of nestjs-locked/testing. In an application: ${getInjectionAdvice(name)} A constructor cannot call the ` +
+        'method: call it in onModuleInit.',
     );
   };
 }
@@ -51,12 +53,17 @@ export function setLockService(instance: object, name: string, service: LockMana
   Object.defineProperty(instance, getServiceProperty(name), { value: service, configurable: true, writable: true });
 }
 
-/** Returns the error message for a locked method whose instance has no lock service. */
+/** Returns the first sentence of the error for a locked method whose instance has no lock service. */
 export function describeMissingService(operation: string, name: string): string {
+  return `${operation} needs the lock service '${name}', but that service was not injected.`;
+}
+
+/** Returns what an application must do so that Nest injects the lock service with this name. */
+export function getInjectionAdvice(name: string): string {
   return (
-    `${operation} needs the lock service '${name}', but that service was not injected. Import ${formatModuleImport(name)} in the root module, ` +
-    'or with isGlobal: false in the module of the class. Its options must not depend on the class, and Nest must create ' +
-    'the instance: with new, useFactory or useValue it does not.'
+    `Import ${formatModuleImport(name)} in the root module, or with isGlobal: false in the module of the class. Its ` +
+    'options must not depend on the class, and Nest must create the instance: with new, useFactory or useValue it ' +
+    'does not.'
   );
 }
 

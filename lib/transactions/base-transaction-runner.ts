@@ -109,13 +109,7 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
   assertNotInTransaction(key: string): void {
     const { insideTransaction } = this;
     if (insideTransaction === 'allow' || this.hasWarned || !this.isActive()) return;
-    const message =
-      `Lock ${quote(key)} was requested inside an open transaction, so it would be released before the commit, ` +
-      'and the next holder would read old data. Request it before the transaction begins: ' +
-      'put @Locked above @Transactional(), and LockInterceptor before an interceptor that opens transactions. ' +
-      'Or let the outer call with transaction: true lock this key too, and set reentrant: true here. ' +
-      'If one of the keys is reserved, use one runWithReservation call instead, with the others in additionalKeys. ' +
-      ADVICE_FOR_LISTENERS;
+    const message = describeLockInsideTransaction(key, this.client.router.scope?.settings.lock);
     if (insideTransaction === 'error') throw new LockConfigError(message, key);
     this.hasWarned = true;
     process.emitWarning(message, 'LockTransactionWarning');
@@ -263,6 +257,20 @@ function canJoinTransaction(lock: Lock, outerLock: Lock): boolean {
   // wait for that caller.
   const outerTokens = outerLock.fencingTokens;
   return lock[INTERNALS].isReentered && [...lock.fencingTokens].every(([key, token]) => outerTokens.get(key) === token);
+}
+
+/** @param outerLock The lock of the open transaction, or undefined if the application has opened it itself. */
+function describeLockInsideTransaction(key: string, outerLock: Lock | undefined): string {
+  const advice =
+    outerLock === undefined
+      ? 'Request it before the transaction begins: put @Locked above @Transactional(), and LockInterceptor before an ' +
+        'interceptor that opens transactions.'
+      : `Add this key to the keys of the outer lock ${quote(outerLock.key)}, and set reentrant: true here. ` +
+        'If one of the keys is reserved, use one runWithReservation call instead, with the others in additionalKeys.';
+  return (
+    `Lock ${quote(key)} was requested inside an open transaction, so it would be released before the commit, ` +
+    `and the next holder would read old data. ${advice} ${ADVICE_FOR_LISTENERS}`
+  );
 }
 
 function createInsideTransactionError({ key }: Lock): LockConfigError {

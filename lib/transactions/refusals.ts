@@ -10,7 +10,7 @@ import type { SqlDialect } from './fence.sql.js';
 export const REFUSALS = {
   rolledBack:
     'was rolled back, so it refuses the queries of work that its method has left running. ' +
-    'Start work that must continue after a failure in withoutTransaction().',
+    'Start such work in afterCommit(), or in withoutTransaction() if it must continue after a failure.',
   ended:
     'has ended, but the code still uses its transaction object. Await all work of the method, or use afterCommit().',
   endedByCode:

@@ -102,6 +102,10 @@ it('without typeorm-transactional, currentTransaction writes in the fenced trans
     await expect(plain.transaction('SERIALIZABLE', () => locks.run('wallet', () => 0))).rejects.toThrow(
       'inside an open transaction',
     );
+    // The application has no @Transactional(), so the error names the outer lock instead.
+    await expect(locks.run('order', { transaction: true }, () => locks.run('wallet', () => 0))).rejects.toThrow(
+      /^Lock "wallet" [^@]+ Add this key to the keys of the outer lock "order"[^@]+$/,
+    );
   } finally {
     await plain.destroy();
   }
