@@ -13,13 +13,13 @@ const TOPICS = {
   'going-to-production': 'production checklist sigterm kubernetes pool pm2 docker onModuleDestroy',
   'leader-election': 'leader election',
   locking: 'deadlock mutex semaphore throttle timeout ttl',
-  'migration/index': 'migration setnx advisory',
+  'migration/': 'migration setnx advisory',
   observability: 'sentry',
   'orms/other-orms': 'drizzle kysely knex mikroorm',
   'orms/prisma': 'prisma',
   'recipes/book-a-room': 'double booking oversell inventory',
   'recipes/charge-once': 'idempotency idempotent payment duplicate',
-  'recipes/run-migrations': 'boot startup',
+  'recipes/run-migrations': 'migrations boot startup',
   'recipes/single-flight': 'cache stampede refresh oauth',
   reservations: 'reservation reserve cooldown debounce',
   'task-scheduling': 'cron scheduler',
@@ -28,7 +28,7 @@ const TOPICS = {
 };
 
 for (const page of Object.keys(TOPICS)) {
-  const file = `../${page.replace(/index$/, 'README')}.md`;
+  const file = `../${page.replace(/\/$/, '/README')}.md`;
   if (!existsSync(join(import.meta.dirname, file))) throw new Error(`TOPICS names a missing page: ${page}`);
 }
 
@@ -46,7 +46,7 @@ export const search = {
         // Only the build calls this function. The first section of a page has no titles above it.
         extractField: (section, field) => {
           if (field !== 'topics') return section[field];
-          return section.titles.length === 0 ? (TOPICS[section.id.slice(1).split('.html')[0]] ?? '') : '';
+          return section.titles.length === 0 ? (TOPICS[section.id.slice(1).split(/\.html|#/)[0]] ?? '') : '';
         },
       },
       searchOptions: { boost: { topics: 50, title: 4, text: 2, titles: 1 } },
