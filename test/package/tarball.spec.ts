@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join, posix, relative, sep } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
@@ -94,6 +94,24 @@ describe('the published package', () => {
         ({ target, anchor }) => !packed.includes(target) || (anchor && !findAnchors(read(target)).includes(anchor)),
       );
       expect(broken).toEqual([]);
+    });
+
+    it('whose other links lead to the repository after the step of the release', () => {
+      const url = 'https://example.com/owner/repository/blob/v1.0.0';
+      execFileSync(process.execPath, ['tools/link-to-repository.mjs', url], { cwd: clone, timeout: 100_000 });
+      const released = pages().map((page) => ({ page, text: readFileSync(join(clone, page), 'utf8') }));
+
+      const relativeLinks = released.flatMap(({ page, text }) => linksIn(page, text));
+      const missing = relativeLinks.filter(({ target }) => !packed.includes(target));
+      // Only the site has the frame of the demo, and its page says how to get there.
+      expect(missing).toEqual([{ page: 'docs/try.md', target: 'docs/playground.html' }]);
+      expect(relativeLinks.length).toBeGreaterThan(100);
+
+      const paths = released
+        .flatMap(({ text }) => text.split(`${url}/`).slice(1))
+        .map((rest) => rest.split(/[\s)#]/)[0]!);
+      expect(paths).toContain('sample/01-ticket-sale');
+      expect(paths.filter((path) => packed.includes(path) || !existsSync(join(ROOT, path)))).toEqual([]);
     });
 
     it('for all that its messages and docstrings name', () => {
