@@ -1,7 +1,7 @@
 import { Logger, type Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { runOutsideOfLocks } from '../core/handles/lock-context.js';
-import { getTransactionFrames, runAsListener } from '../core/handles/transaction-context.js';
+import { getTransactionContexts, runAsListener } from '../core/handles/transaction-context.js';
 import { isLockError } from '../errors/lock.error.js';
 import { getLockServiceToken } from '../get-lock-service-token.util.js';
 import { isBullListener } from '../interop/bull.adapter.js';
@@ -71,7 +71,7 @@ export function detachEmittedListeners(modules: ModulesContainer): void {
 function detachFromTransaction(method: Method): Method {
   const detached = detachFromLockContext(method);
   return function (...args) {
-    const isInTransaction = getTransactionFrames().some(({ role }) => role === 'member');
+    const isInTransaction = getTransactionContexts().some(({ kind }) => kind === 'member');
     return (isInTransaction ? detached : method).apply(this, args);
   };
 }

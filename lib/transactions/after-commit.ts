@@ -1,5 +1,5 @@
 import { AsyncResource } from 'node:async_hooks';
-import { getTransactionFrames, runAfterCommit, runOutsideTransactions } from '../core/handles/transaction-context.js';
+import { getTransactionContexts, runAfterCommit, runOutsideTransactions } from '../core/handles/transaction-context.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 
 /**
@@ -20,10 +20,10 @@ import { LockConfigError } from '../errors/lock-config.error.js';
  */
 export function afterCommit(callback: () => unknown): void {
   if (typeof callback !== 'function') throw new LockConfigError('afterCommit(callback): callback must be a function');
-  if (getTransactionFrames().some((frame) => frame.role === 'application' && frame.isOpen())) {
+  if (getTransactionContexts().some((context) => context.kind === 'application' && context.isOpen())) {
     throw new LockConfigError(
-      'afterCommit() was called in a transaction that the application has opened, whose commit it cannot see. ' +
-        'Open the transaction with transaction: true, or call the callback after the transaction.',
+      'afterCommit() was called in a transaction that the application or its ORM has opened, whose commit it ' +
+        'cannot see. Open the transaction with transaction: true, or call the callback after the transaction.',
     );
   }
   void runAfterCommit(AsyncResource.bind(() => runOutsideTransactions(async () => callback())));

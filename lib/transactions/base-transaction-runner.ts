@@ -1,18 +1,14 @@
 import { INTERNALS } from '../core/api/internals.js';
 import type { TransactionOptions, TransactionRunner } from '../core/api/lock-options.interface.js';
 import type { Lock } from '../core/api/lock.interface.js';
-import {
-  type LockedTransaction,
-  runCommittedTasks,
-  runOutsideTransactions,
-} from '../core/handles/transaction-context.js';
+import { runCommittedTasks, runOutsideTransactions } from '../core/handles/transaction-context.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
 import { COUNT_RULE, type OptionRules } from '../utils/validate-options.js';
 import { Deferred } from './deferred.js';
 import type { SqlDialect } from './fence.sql.js';
 import type { TransactionCall, TransactionRouter } from './transaction-router.js';
-import { type FenceSteps, TransactionScope } from './transaction-scope.js';
+import { type FenceSteps, type Leave, TransactionScope, type TransactionSettings } from './transaction-scope.js';
 
 /** The options that apply to transactions in any database. */
 export interface TransactionRunnerOptions {
@@ -47,13 +43,13 @@ export const RUNNER_OPTION_RULES: OptionRules<TransactionRunnerOptions> = {
  *
  * @internal
  */
-export interface TransactionOpener {
+export interface TransactionManager {
   /** Calls the transaction method of the client, which runs `body`. */
-  readonly open: (body: () => Promise<unknown>) => PromiseLike<unknown>;
+  readonly run: (body: () => Promise<unknown>) => PromiseLike<unknown>;
   /** Returns whether the package knows of an open transaction of the calling code. Default: never. */
   readonly isActive?: () => boolean;
   /** Returns the function that leaves the package's context. It is called before each transaction. */
-  readonly prepareLeave?: () => LockedTransaction['leave'] | Promise<LockedTransaction['leave']>;
+  readonly prepareLeave?: () => Leave | Promise<Leave>;
 }
 
 /**
@@ -65,11 +61,9 @@ export interface TransactionClient<Handle> {
   /** The name of the adapter, for error messages. */
   readonly adapter: string;
   readonly router: TransactionRouter<Handle>;
-  readonly opener: TransactionOpener;
+  readonly transactionManager: TransactionManager;
   readonly dialect: SqlDialect | undefined;
   readonly supportedOptions: readonly (keyof TransactionOptions)[];
-  /** Returns how many connections the client has, or Infinity if that is not known. */
-  readonly getPoolSize: () => number;
   /** Whether the queries of the client reach the router. Otherwise, a rollback must wait for the method. */
   readonly isHooked: boolean;
 }
@@ -85,7 +79,9 @@ export interface LockedCall<T> {
   readonly options: TransactionOptions;
 }
 
-const ADVICE_FOR_LISTENERS = 'If an event has called this code, emit the event after the commit.';
+const ADVICE_FOR_LISTENERS =
+  'If an event has called this code, emit the event after the commit. A subscriber of the ORM runs in the ' +
+  'transaction of its write, so lock the method that writes.';
 
 /**
  * Implements the rules that apply to transactions in any database: which calls may request a lock inside a transaction,
@@ -109,7 +105,7 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
   assertNotInTransaction(key: string): void {
     const { insideTransaction } = this;
     if (insideTransaction === 'allow' || this.hasWarned || !this.isActive()) return;
-    const message = describeLockInsideTransaction(key, this.client.router.scope?.settings.lock);
+    const message = describeLockInsideTransaction(key, this.client.router.scope?.settings.key);
     if (insideTransaction === 'error') throw new LockConfigError(message, key);
     this.hasWarned = true;
     process.emitWarning(message, 'LockTransactionWarning');
@@ -119,7 +115,7 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
     const { router } = this.client;
     this.assertSupported(lock, options);
     const join = (scope: TransactionScope<Handle>): Promise<T> => {
-      if (!canJoinTransaction(lock, scope.settings.lock)) throw createInsideTransactionError(lock);
+      if (!canJoinTransaction(lock, scope.settings)) throw createInsideTransactionError(lock);
       scope.assertAllowed(options);
       return body().catch((error: unknown) => {
         if (this.client.isHooked) scope.abortAfterInnerFailure(error);
@@ -132,7 +128,7 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
     };
     // Work that an ended transaction has left running is still in the contexts of that transaction.
     return router.route({}, join, () =>
-      runOutsideTransactions(begin, (frame) => frame.client === router && frame.role === 'member'),
+      runOutsideTransactions(begin, ({ client, kind }) => client === router && kind === 'member'),
     );
   }
 
@@ -141,9 +137,9 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
 
   /** Opens one transaction, runs the fence and the body in it, and commits it if the lock is still held. */
   protected async runInTransaction<T>({ lock, body, options }: LockedCall<T>, fence: FenceSteps<Handle>): Promise<T> {
-    const { router, opener, dialect, getPoolSize, isHooked } = this.client;
-    const leave = (await opener.prepareLeave?.()) ?? ((callback) => callback());
-    const settings = { client: router, lock, dialect, poolSize: getPoolSize(), leave };
+    const { router, transactionManager, dialect, isHooked } = this.client;
+    const leave = await transactionManager.prepareLeave?.();
+    const settings = { client: router, key: lock.key, fencingTokens: lock.fencingTokens, dialect, leave };
     const steps: FenceSteps<Handle> = {
       enter: async (scope) => {
         await fence.enter(scope);
@@ -178,10 +174,10 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
         throw this.createNotJoinedError('asked for a transaction, but its client is not in one');
       return (work = body());
     };
-    await router.intercept(start, async () => opener.open(runBody));
+    await router.intercept(start, async () => transactionManager.run(runBody));
     if (committed === undefined || work === undefined)
       throw this.createNotJoinedError('did not see the commit of its transaction');
-    await runCommittedTasks(lock, committed.afterCommitTasks);
+    await runCommittedTasks(lock, committed.takeAfterCommitTasks());
     return work;
   }
 
@@ -238,8 +234,8 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
 
   /** Returns whether the calling code is inside an open transaction. */
   private isActive(): boolean {
-    const { router, opener } = this.client;
-    return router.scope?.root.isOpen ?? (router.handle !== undefined || opener.isActive?.() === true);
+    const { router, transactionManager } = this.client;
+    return router.handle !== undefined || (router.scope === undefined && transactionManager.isActive?.() === true);
   }
 
   private assertSupported({ key }: Lock, options: TransactionOptions): void {
@@ -252,20 +248,19 @@ export abstract class BaseTransactionRunner<Handle> implements TransactionRunner
 }
 
 /** Returns whether the transaction of the outer lock is already fenced for this lock, so that the body can join it. */
-function canJoinTransaction(lock: Lock, outerLock: Lock): boolean {
+function canJoinTransaction(lock: Lock, { fencingTokens: outerTokens }: TransactionSettings): boolean {
   // Equal tokens are not enough. Another caller that shares the claim has the same token, but the transaction does not
   // wait for that caller.
-  const outerTokens = outerLock.fencingTokens;
   return lock[INTERNALS].isReentered && [...lock.fencingTokens].every(([key, token]) => outerTokens.get(key) === token);
 }
 
-/** @param outerLock The lock of the open transaction, or undefined if the application has opened it itself. */
-function describeLockInsideTransaction(key: string, outerLock: Lock | undefined): string {
+/** @param outerKey The lock of the open transaction, or undefined if the application has opened it itself. */
+function describeLockInsideTransaction(key: string, outerKey: string | undefined): string {
   const advice =
-    outerLock === undefined
+    outerKey === undefined
       ? 'Request it before the transaction begins: put @Locked above @Transactional(), and LockInterceptor before an ' +
         'interceptor that opens transactions.'
-      : `Add this key to the keys of the outer lock ${quote(outerLock.key)}, and set reentrant: true here. ` +
+      : `Add this key to the keys of the outer lock ${quote(outerKey)}, and set reentrant: true here. ` +
         'If one of the keys is reserved, use one runWithReservation call instead, with the others in additionalKeys.';
   return (
     `Lock ${quote(key)} was requested inside an open transaction, so it would be released before the commit, ` +

@@ -1,4 +1,4 @@
-import { getTransactionFrames, noopTransactions } from '../core/handles/transaction-context.js';
+import { getTransactionContexts, noopTransactions } from '../core/handles/transaction-context.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 
 /**
@@ -45,7 +45,7 @@ export function currentTransaction(client: object): unknown {
   const getTransaction = sources.get(Reflect.get(Object(client), SOURCE_KEY));
   const transaction = getTransaction?.(client);
   if (transaction !== undefined) return transaction;
-  if (getTransactionFrames().some((frame) => frame.client === noopTransactions)) {
+  if (getTransactionContexts().some((context) => context.client === noopTransactions)) {
     if ('manager' in client) return client.manager;
     return 'startSession' in client ? undefined : client;
   }

@@ -62,17 +62,22 @@ export function encodeKey(key: string): string {
  * @internal
  */
 export interface FenceSql {
-  /** Whether `raiseExclusive` returns its rows, so that `findRows` is not needed after it. */
-  readonly returnsRaisedRows: boolean;
   /**
    * Locks both rows of each key, stores the writer in them, and raises their tokens unless they are already larger. A
-   * writer is the random id of one `Fence`. Because the writer always changes, the transaction reads the current rows
-   * afterwards, even if its snapshot is older.
+   * writer is the random id of one `Fence`. On PostgreSQL, the statement returns the rows.
    *
    * Parameters for each key: key, exclusive token, writer, key, shared token, writer. For MySQL, the first key and the
    * writer follow once more at the end.
    */
   readonly raiseExclusive: (keyCount: number) => string;
+  /**
+   * Selects both rows of each key after `raiseExclusive`, unless that statement has returned them. On MySQL, it is a
+   * locking read, because a plain one would begin the snapshot of the transaction. Code that locks a row of its own and
+   * then reads would miss what was committed while it waited.
+   *
+   * Parameters for each key: key.
+   */
+  readonly findRaisedRows: ((keyCount: number) => string) | undefined;
   /**
    * Raises the token in the shared row if the new token is larger, and creates the exclusive row if it is missing. The
    * statement must not rewrite an unchanged row, because concurrent readers with REPEATABLE READ would fail.
@@ -105,10 +110,13 @@ export interface FenceSql {
 /** @internal */
 export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
   const isMySql = dialect === 'mysql';
-  /** Repeats `text` for each key. For PostgreSQL, it replaces the question marks with numbered parameters. */
-  const repeatForKeys = (keyCount: number, text: string, separator: string): string => {
+  // Some clients declare each string parameter as text, which PostgreSQL does not convert by itself.
+  const [text, token] = dialect === 'postgres' ? ['CAST(? AS text)', 'CAST(? AS bigint)'] : ['?', '?'];
+  const createRow = (mode: string): string => `(${text}, '${mode}', ${token}, ${text}, ${NOW})`;
+  /** Repeats `part` for each key. For PostgreSQL, it replaces the question marks with numbered parameters. */
+  const repeatForKeys = (keyCount: number, part: string, separator: string): string => {
     let parameter = 0;
-    const repeated = Array<string>(keyCount).fill(text).join(separator);
+    const repeated = Array<string>(keyCount).fill(part).join(separator);
     return dialect === 'postgres' ? repeated.replaceAll('?', () => `$${(parameter += 1)}`) : repeated;
   };
   // PostgreSQL and SQLite reject the statement if the table lacks its primary key, but MySQL inserts the rows again in
@@ -117,7 +125,7 @@ export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
   // already waiting for that row. Other statements wait at the exclusive row of a key, which comes first.
   const upsert = (keyCount: number, update: string): string =>
     `INSERT INTO ${table} (lock_key, mode, token, writer, updated_at) VALUES ` +
-    repeatForKeys(keyCount, `(?, 'exclusive', ?, ?, ${NOW}), (?, 'shared', ?, ?, ${NOW})`, ', ') +
+    repeatForKeys(keyCount, `${createRow('exclusive')}, ${createRow('shared')}`, ', ') +
     (isMySql
       ? `, (?, 'shared', 0, ?, ${NOW}) ON DUPLICATE KEY UPDATE ${update}`
       : ` ON CONFLICT (lock_key, mode) DO UPDATE SET ${update}`);
@@ -143,11 +151,14 @@ export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
   }[dialect];
   // MySQL has no RETURNING, and some clients of SQLite do not return the rows of an INSERT.
   const returnsRaisedRows = dialect === 'postgres';
+  // The conditions have the whole primary key, because a locking read of MySQL would otherwise lock other keys too.
+  const bothRows = `lock_key = ${text} AND mode IN ('exclusive', 'shared')`;
+  const exclusiveRow = `lock_key = ${text} AND mode = 'exclusive'`;
   return {
-    returnsRaisedRows,
     raiseExclusive: (keyCount) =>
       upsert(keyCount, `${raiseToken}, writer = ${newWriter}, updated_at = ${NOW}`) +
       (returnsRaisedRows ? ` RETURNING ${columns}` : ''),
+    findRaisedRows: returnsRaisedRows ? undefined : (keyCount) => select(columns, keyCount, bothRows) + readLockClause,
     // MySQL needs no condition, because it does not write a row whose values are unchanged. The time comes
     // first there, because each assignment sees the results of the earlier ones.
     raiseShared: (keyCount) =>
@@ -157,11 +168,9 @@ export function createFenceSql(dialect: SqlDialect, table: string): FenceSql {
           ? `updated_at = IF(${isLarger}, ${NOW}, updated_at), ${raiseToken}`
           : `token = ${newToken}, updated_at = ${NOW} WHERE ${isLarger}`,
       ),
-    // The condition has the whole primary key, because MySQL with SERIALIZABLE would otherwise lock other keys too.
-    findRows: (keyCount) => select(columnsWithEngine, keyCount, "lock_key = ? AND mode IN ('exclusive', 'shared')"),
-    findRowsByWriter: (keyCount) => select(columns, keyCount, "lock_key = ? AND mode = 'exclusive' AND writer = ?"),
-    lockExclusiveRows: (keyCount) =>
-      select(columnsWithEngine, keyCount, "lock_key = ? AND mode = 'exclusive'") + readLockClause,
+    findRows: (keyCount) => select(columnsWithEngine, keyCount, bothRows),
+    findRowsByWriter: (keyCount) => select(columns, keyCount, `${exclusiveRow} AND writer = ${text}`),
+    lockExclusiveRows: (keyCount) => select(columnsWithEngine, keyCount, exclusiveRow) + readLockClause,
   };
 }
 

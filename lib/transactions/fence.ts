@@ -6,7 +6,7 @@ import { LockLostError } from '../errors/lock-lost.error.js';
 import { quote } from '../errors/messages.js';
 import { isName, type OptionRules, validateOptions } from '../utils/validate-options.js';
 import { isDatabaseError } from './database-errors.js';
-import { type FenceRow, parseFenceRows } from './fence-row.js';
+import { type FenceRow, parseFenceRows, parseRows } from './fence-row.js';
 import {
   DEFAULT_TABLE,
   type FenceSql,
@@ -18,8 +18,8 @@ import {
 
 /**
  * Runs a statement in the open transaction, and returns the result of the database client. That result must contain the
- * rows of a SELECT, and on PostgreSQL those of `INSERT … RETURNING`. `values` are bound in order to the parameters of
- * the statement, which are `$1`, `$2` and so on for PostgreSQL, and `?` for the other databases.
+ * rows of a SELECT, on PostgreSQL also those of `INSERT … RETURNING`, and on MySQL those of SHOW. `values` are bound in
+ * order to the parameters of the statement, which are `$1`, `$2` and so on for PostgreSQL, and `?` elsewhere.
  */
 export type FenceQuery = (sql: string, values: string[]) => Promise<unknown>;
 
@@ -50,7 +50,7 @@ export const FENCE_OPTION_RULES: OptionRules<FenceOptions> = {
  *
  * `fence` stores the lock's fencing token in a row for the key. From then on, `fence` fails in any transaction with an
  * older token, and the row lock makes transactions for the same key wait for each other. Fencing costs one statement on
- * PostgreSQL, and two on the other databases.
+ * PostgreSQL, two on SQLite, and three on MySQL, where it does not begin the snapshot of the transaction.
  *
  * With a shared lock, call `fence` before the transaction begins, and again as the last statement of the transaction.
  * Transactions with shared locks then do not wait for each other.
@@ -99,7 +99,8 @@ export function createFencedError(lock: Lock): LockLostError {
     'the database has a larger fencing token for this key, although this process still held the lock. ' +
     'The transaction was rolled back. The likely cause is that two lock namespaces, such as staging and production, ' +
     'share one table of fencing tokens, or that the locks have moved to another backend. ' +
-    'Give each namespace its own table, or empty the table after a move. Otherwise, the lock was just taken away.';
+    'Give each namespace its own table. After a move, stop all replicas, and then empty the table. ' +
+    'Otherwise, the lock was just taken away.';
   return new LockLostError(lock.key, 'fenced', description);
 }
 
@@ -161,7 +162,9 @@ export class Fence {
     const raised = tokens.map(([key, token]) => [key, token, token - 1n] as const);
     try {
       const result = await this.upsert(this.sql.raiseExclusive, raised);
-      const rows = this.sql.returnsRaisedRows ? parseFenceRows(result) : await this.select(this.sql.findRows, tokens);
+      const { findRaisedRows } = this.sql;
+      const rows = findRaisedRows === undefined ? parseFenceRows(result) : await this.select(findRaisedRows, tokens);
+      if (this.options.dialect === 'mysql') this.assertValidEngine(await this.readEngine());
       this.assertValidRows(rows, tokens);
       const isStored =
         rows.every(({ writer }) => writer === this.writerId) && hasTokens(rows, raised, (stored, own) => stored >= own);
@@ -254,12 +257,31 @@ export class Fence {
     return parseFenceRows(await this.query(buildSql(tokens.length), parameters));
   }
 
+  /**
+   * Returns the storage engine of a table of MySQL. It must run in a transaction, and does not begin its snapshot, as a
+   * query of `information_schema` would in MySQL 8.
+   */
+  private async readEngine(): Promise<string> {
+    const read = async (): Promise<string | undefined> => {
+      const rows = parseRows(await this.query(`SHOW CREATE TABLE ${this.options.table ?? DEFAULT_TABLE}`, []));
+      return /^\) .*?ENGINE=(\w+)/m.exec(rows.join())?.[1];
+    };
+    const engine = await read();
+    if (engine !== undefined) return engine;
+    // The SQL mode ANSI hides the engine.
+    await this.query("SET @nestjs_locked_sql_mode = @@sql_mode, sql_mode = ''", []);
+    return (await read().finally(() => this.query('SET sql_mode = @nestjs_locked_sql_mode', []))) ?? 'unknown';
+  }
+
+  private assertValidEngine(engine: string): void {
+    if (engine !== 'InnoDB') throw this.createUnsafeTableError(`its storage engine is ${engine} instead of InnoDB`);
+  }
+
   /** Fails if the rows that were read for these keys show that the table cannot refuse a late transaction. */
   private assertValidRows(rows: readonly FenceRow[], tokens: KeyTokenPairs): void {
     const keys = new Set(tokens.map(([key]) => key));
     for (const { encodedKey, token, engine } of rows) {
-      if (engine !== undefined && engine !== 'InnoDB')
-        throw this.createUnsafeTableError(`its storage engine is ${engine} instead of InnoDB`);
+      if (engine !== undefined) this.assertValidEngine(engine);
       if (!keys.has(encodedKey)) throw this.createUnsafeTableError('its column lock_key confuses different keys');
       if (!/^\d+$/.test(token)) throw this.createUnsafeTableError('its column token is not a bigint');
     }
@@ -291,7 +313,7 @@ export class Fence {
     const { dialect = 'postgres', table = DEFAULT_TABLE } = this.options;
     return new LockConfigError(
       `The table ${table} for fencing tokens cannot protect lock ${quote(this.lock.key)}, because ${problem}. ` +
-        'Exclude the table from the schema of your ORM, drop it, and create it with the result of fenceTableSql(): ' +
+        'Exclude the table from the schema of your ORM. Keep its rows, and alter it to match fenceTableSql(): ' +
         fenceTableSql(dialect, table),
       this.lock.key,
       { cause },

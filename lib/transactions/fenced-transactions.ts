@@ -1,11 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { TransactionOptions, TransactionRunner } from '../core/api/lock-options.interface.js';
 import type { Lock } from '../core/api/lock.interface.js';
-import type { LockedTransaction } from '../core/handles/transaction-context.js';
 import { FUNCTION_RULE, type OptionRules, requireOption, validateOptions } from '../utils/validate-options.js';
 import type { FenceQuery } from './fence.js';
 import { SQL_OPTION_RULES, type SqlTransactionOptions, SqlTransactionRunner } from './sql-transaction-runner.js';
 import { TransactionRouter } from './transaction-router.js';
+import type { Leave } from './transaction-scope.js';
 
 /** Options of FencedTransactions. The options connect the class to the transaction handling of your application. */
 export interface FencedTransactionsOptions extends SqlTransactionOptions {
@@ -58,9 +58,9 @@ export class FencedTransactions implements TransactionRunner {
     const { run, query, isActive, dialect = 'postgres' } = options;
     // The library keeps its transaction object to itself, so the handle has no content.
     const router = new TransactionRouter<object>();
-    const open = async (body: () => Promise<unknown>): Promise<unknown> =>
+    const runInTransaction = async (body: () => Promise<unknown>): Promise<unknown> =>
       router.transaction({ begin: (callback) => run(async () => callback({})), getSavepoint: () => undefined, body });
-    const prepareLeave = (): LockedTransaction['leave'] => {
+    const prepareLeave = (): Leave => {
       const runBeforeTransaction = AsyncLocalStorage.snapshot();
       return (callback) => (isActive() ? runBeforeTransaction(callback) : callback());
     };
@@ -68,11 +68,10 @@ export class FencedTransactions implements TransactionRunner {
       {
         adapter: 'FencedTransactions',
         router,
-        opener: { open, isActive, prepareLeave },
+        transactionManager: { run: runInTransaction, isActive, prepareLeave },
         dialect,
         query: (sql, values) => query(sql, values),
         supportedOptions: [],
-        getPoolSize: () => (dialect === 'sqlite' ? 1 : Infinity),
         isHooked: false,
       },
       options,

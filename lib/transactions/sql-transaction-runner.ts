@@ -155,9 +155,9 @@ export class SqlTransactionRunner<Handle> extends BaseTransactionRunner<Handle> 
 
   /** Creates the table inside a transaction, because opening one may select the database or the schema. */
   private async createTable(): Promise<void> {
-    const { router, opener, query, dialect } = this.client;
+    const { router, transactionManager, query, dialect } = this.client;
     const sql = fenceTableSql(dialect, this.options.table);
-    const create = async (): Promise<unknown> => opener.open(async () => query(sql, [], router.handle));
+    const create = async (): Promise<unknown> => transactionManager.run(async () => query(sql, [], router.handle));
     try {
       // If several processes create the table at the same time, PostgreSQL rejects all statements but one. The table
       // exists by then, so a second try succeeds.

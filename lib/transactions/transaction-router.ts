@@ -1,6 +1,7 @@
 import type { TransactionOptions } from '../core/api/lock-options.interface.js';
-import { getTransactionFrames, runInFrame } from '../core/handles/transaction-context.js';
+import { getTransactionContexts, runInTransactionContext } from '../core/handles/transaction-context.js';
 import { hasMethod } from '../utils/validate-options.js';
+import { REFUSALS } from './refusals.js';
 import type { Begin, Requirements, TransactionScope } from './transaction-scope.js';
 
 /**
@@ -25,20 +26,25 @@ export interface TransactionCall<Handle> extends OrmCall<Handle> {
   readonly getSavepoint: (handle: Handle) => Begin<Handle> | undefined;
   /** Calls the caller's callback. `scope` is undefined if the transaction is the application's own. */
   readonly body: (handle: Handle, scope?: TransactionScope<Handle>) => unknown;
-  /** Whether the body is a list of statements, which may wait for another inner transaction. */
-  readonly isBatch?: boolean;
+  /** Default: `'callback'`. */
+  readonly kind?: 'callback' | 'batch';
 }
 
-/** A locked transaction that is being opened. `start` is removed when the client has been asked for it. */
-interface Opening<Handle> {
-  start: ((call: TransactionCall<Handle>) => Promise<unknown>) | undefined;
-}
+/**
+ * The limit for a query of `withoutTransaction` while an earlier one is overdue, which means that the pool is probably
+ * exhausted. With the usual limit, each ten calls of a backlog would stop the pool for another 20 seconds.
+ */
+const EXHAUSTED_POOL_WAIT_MS = 500;
 
-/** The frames of core/handles/transaction-context.ts, with the types of one ORM. */
-type Frame<Handle> = { readonly client: object } & (
-  | { readonly role: 'member' | 'listener'; readonly transaction: TransactionScope<Handle> }
-  | { readonly role: 'application'; readonly isOpen: () => boolean; readonly getHandle: () => Handle | undefined }
-  | { readonly role: 'orm'; readonly opening?: Opening<Handle> }
+/** Handles the transaction that the client is asked for, in place of the ORM. */
+type Interceptor<Handle> = (call: TransactionCall<Handle>) => Promise<unknown>;
+
+/** The contexts of core/handles/transaction-context.ts, with the types of one ORM. */
+type Context<Handle> = { readonly client: object } & (
+  | { readonly kind: 'member' | 'listener' | 'suspended'; readonly transaction: TransactionScope<Handle> }
+  | { readonly kind: 'application'; readonly isOpen: () => boolean; readonly getHandle: () => Handle | undefined }
+  // The list of interceptors has one entry, until a transaction has used it.
+  | { readonly kind: 'orm'; readonly interceptors?: Interceptor<Handle>[] }
 );
 
 /**
@@ -50,39 +56,41 @@ type Frame<Handle> = { readonly client: object } & (
  */
 export class TransactionRouter<Handle> {
   private readonly hooked = new WeakSet<object>();
+  /** How many queries of `withoutTransaction` are still waiting although their time limit has passed. */
+  private overdueQueries = 0;
 
   /** Whether the calling code was started by a locked transaction, even if that transaction has ended. */
   get isRouting(): boolean {
-    const role = this.getFrame()?.role;
-    return role === 'member' || role === 'listener';
+    const context = this.getContext();
+    return context !== undefined && 'transaction' in context;
   }
 
   /** Whether the calling code is a listener of a locked transaction. */
   get isListening(): boolean {
-    return this.getFrame()?.role === 'listener';
+    return this.getContext()?.kind === 'listener';
   }
 
   /** Whether the caller is the ORM itself, which works for a locked transaction. */
   get isOrmCalling(): boolean {
-    return this.getFrame()?.role === 'orm';
+    return this.getContext()?.kind === 'orm';
   }
 
   /** Whether the next transaction of the calling code is a locked one. See `intercept`. */
-  get isOpening(): boolean {
-    const frame = this.getFrame();
-    return frame?.role === 'orm' && frame.opening !== undefined;
+  get isIntercepting(): boolean {
+    const context = this.getContext();
+    return context?.kind === 'orm' && context.interceptors !== undefined;
   }
 
   /** The transaction that the calling code is a member of, which may have ended. */
   get scope(): TransactionScope<Handle> | undefined {
-    const frame = this.getFrame();
-    return frame?.role === 'member' ? frame.transaction : undefined;
+    const context = this.getContext();
+    return context?.kind === 'member' ? context.transaction : undefined;
   }
 
   /** The innermost open transaction of the calling code, whether it is locked or the application's own. */
   get handle(): Handle | undefined {
-    const frame = this.getFrame();
-    if (frame?.role === 'application') return frame.getHandle();
+    const context = this.getContext();
+    if (context?.kind === 'application') return context.getHandle();
     return [this.scope, this.scope?.root].find((scope) => scope?.isOpen)?.handle;
   }
 
@@ -97,7 +105,17 @@ export class TransactionRouter<Handle> {
     send: (handle: Handle, scope: TransactionScope<Handle>) => unknown,
     fallback: () => unknown,
   ): unknown {
-    return this.route(call, (scope) => scope.send((handle) => send(handle, scope)), fallback);
+    return this.route(call, (scope) => scope.send((handle) => send(handle, scope), call.sql), fallback);
+  }
+
+  /**
+   * Routes a call of the ORM that may send several statements. The commit waits for the call, and if the call fails
+   * after a write, the transaction fails too.
+   */
+  operation(call: OrmCall<Handle>, run: (handle: Handle) => unknown, fallback: () => unknown): unknown {
+    // For other code, it is enough that each statement is routed.
+    if ((call.bound ?? this.scope) === undefined) return fallback();
+    return this.route(call, (scope) => scope.runInner('operation', undefined, ({ handle }) => run(handle)), fallback);
   }
 
   /** Routes a call that sends no statement in a transaction. `proceed` is called unless the call is refused. */
@@ -107,26 +125,21 @@ export class TransactionRouter<Handle> {
 
   /** Routes a transaction. It is the locked one that is being opened, an inner one, or the application's own. */
   transaction(call: TransactionCall<Handle>): unknown {
-    const frame = this.getFrame();
-    if (frame?.role === 'orm') {
-      const { opening } = frame;
-      if (opening?.start === undefined) return call.begin(call.body, {});
-      const { start } = opening;
-      opening.start = undefined;
-      return start(call);
-    }
+    const context = this.getContext();
+    const interceptor = context?.kind === 'orm' ? context.interceptors?.pop() : undefined;
+    if (interceptor !== undefined) return interceptor(call);
     const body = (scope: TransactionScope<Handle>): unknown => call.body(scope.handle, scope);
     return this.route(
       call,
-      (scope) => scope.runInner(call.getSavepoint(scope.handle), body, call.isBatch === true),
-      () => call.begin((handle) => this.runInApplicationTransaction(handle, () => call.body(handle)), {}),
+      (scope) => scope.runInner(call.kind ?? 'callback', call.getSavepoint(scope.handle), body),
+      () => call.begin((handle) => this.runUntilSettled(handle, () => call.body(handle)), {}),
     );
   }
 
-  /** Runs `open`, and passes the transaction that it asks the client for to `start`. */
-  intercept<T>(start: (call: TransactionCall<Handle>) => Promise<unknown>, open: () => T): T {
-    const frame: Frame<Handle> = { client: this, role: 'orm', opening: { start } };
-    return runInFrame(frame, open);
+  /** Runs `open`, and passes the transaction that it asks the client for to `interceptor`. */
+  intercept<T>(interceptor: Interceptor<Handle>, open: () => T): T {
+    const context: Context<Handle> = { client: this, kind: 'orm', interceptors: [interceptor] };
+    return runInTransactionContext(context, open);
   }
 
   /** Calls `join` with the open transaction that the call belongs to, or `fallback` if there is none. */
@@ -136,14 +149,18 @@ export class TransactionRouter<Handle> {
     fallback: () => T,
   ): T | Promise<Awaited<T>>;
   route(call: OrmCall<Handle>, join: (scope: TransactionScope<Handle>) => unknown, fallback: () => unknown): unknown {
-    const frame = this.getFrame();
-    if (frame?.role === 'orm') return fallback();
+    const context = this.getContext();
+    if (context?.kind === 'orm') return fallback();
     const { bound } = call;
-    const own = frame?.role === 'member' ? frame.transaction : undefined;
+    const own = context?.kind === 'member' ? context.transaction : undefined;
     // The object of an outer transaction may be used inside an inner one.
     const scope = bound === undefined || own?.isWithin(bound) ? own : bound;
-    if (scope === undefined)
-      return frame?.role === 'listener' ? frame.transaction.waitForEnd().then(fallback) : fallback();
+    if (scope === undefined) {
+      if (context?.kind === 'listener') return context.transaction.waitForEnd().then(fallback);
+      const result = fallback();
+      if (context?.kind === 'suspended') void this.limitWait(context.transaction, result);
+      return result;
+    }
     const joinIfAllowed = (target: TransactionScope<Handle>): unknown => {
       target.assertAllowed(call);
       return join(target);
@@ -152,22 +169,24 @@ export class TransactionRouter<Handle> {
   }
 
   /**
-   * Runs the callback of a transaction that the application has opened, so that a lock inside of it can be refused. The
-   * transaction counts as open until the callback has settled.
+   * Runs code in a transaction that the application has opened, so that a lock inside of it can be refused.
+   *
+   * @param getOwnHandle Returns undefined when that transaction has ended.
    */
-  private runInApplicationTransaction(handle: Handle, callback: () => unknown): unknown {
-    const outer = this.getFrame();
-    const getOuterHandle = outer?.role === 'application' && outer.isOpen() ? outer.getHandle : () => undefined;
-    let isOpen = true;
-    const close = (): void => void (isOpen = false);
-    const getHandle = (): Handle | undefined => (isOpen ? handle : getOuterHandle());
-    const frame: Frame<Handle> = {
-      client: this,
-      role: 'application',
-      getHandle,
-      isOpen: () => getHandle() !== undefined,
-    };
-    return runInFrame(frame, () => {
+  runInApplicationTransaction<T>(getOwnHandle: () => Handle | undefined, callback: () => T): T {
+    const outer = this.getContext();
+    const getOuterHandle = outer?.kind === 'application' && outer.isOpen() ? outer.getHandle : undefined;
+    const getHandle = (): Handle | undefined => getOwnHandle() ?? getOuterHandle?.();
+    const isOpen = (): boolean => getHandle() !== undefined;
+    const context: Context<Handle> = { client: this, kind: 'application', getHandle, isOpen };
+    return runInTransactionContext(context, callback);
+  }
+
+  /** Runs the callback of an application's transaction, which counts as open until the callback has settled. */
+  private runUntilSettled(handle: Handle, callback: () => unknown): unknown {
+    let openHandle: Handle | undefined = handle;
+    const close = (): void => void (openHandle = undefined);
+    const run = (): unknown => {
       let result: unknown;
       try {
         result = callback();
@@ -175,16 +194,28 @@ export class TransactionRouter<Handle> {
         if (!hasMethod(result, 'then')) close();
       }
       // Any other result is passed on as it is, because Knex commits by itself only if the callback returns a promise.
-      return isOpen ? Promise.resolve(result).finally(close) : result;
-    });
+      return openHandle === undefined ? result : Promise.resolve(result).finally(close);
+    };
+    return this.runInApplicationTransaction(() => openHandle, run);
   }
 
-  private getFrame(): Frame<Handle> | undefined {
-    // Only this router and its scopes create frames with this client.
-    const frame = getTransactionFrames().find((each): each is Frame<Handle> => each.client === this);
-    // The package that has opened a transaction may run its own hooks in that frame later.
-    return frame?.role === 'orm' && frame.opening !== undefined && frame.opening.start === undefined
-      ? undefined
-      : frame;
+  /**
+   * Limits the wait for a query of `withoutTransaction`. If the transaction stays idle, it probably waits for the query,
+   * and holds the connection or the row that the query needs. It is then rolled back.
+   */
+  private async limitWait(scope: TransactionScope<Handle>, query: unknown): Promise<void> {
+    const settled = Promise.allSettled([query]);
+    if (!(await scope.staysIdleBefore(settled, this.overdueQueries > 0 ? EXHAUSTED_POOL_WAIT_MS : undefined))) return;
+    scope.refuse(REFUSALS.suspendedTimeout);
+    this.overdueQueries += 1;
+    await settled;
+    this.overdueQueries -= 1;
+  }
+
+  private getContext(): Context<Handle> | undefined {
+    // Only this router and its scopes create contexts with this client.
+    const context = getTransactionContexts().find((each): each is Context<Handle> => each.client === this);
+    // The package that has opened a transaction may run its own hooks in that context later.
+    return context?.kind === 'orm' && context.interceptors?.length === 0 ? undefined : context;
   }
 }

@@ -1,5 +1,8 @@
-import type { Lock } from '../core/api/lock.interface.js';
-import { type AfterCommitTask, type LockedTransaction, runInFrame } from '../core/handles/transaction-context.js';
+import {
+  type AfterCommitTask,
+  type LockedTransaction,
+  runInTransactionContext,
+} from '../core/handles/transaction-context.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { isLockError } from '../errors/lock.error.js';
 import { quote } from '../errors/messages.js';
@@ -13,8 +16,13 @@ import { checkIsolationLevel, checkStatement, REFUSALS } from './refusals.js';
 /** How long a transaction may send no statement while a query waits for it. It probably waits for that query then. */
 const MAX_IDLE_MS = 20_000;
 
-/** For each client, the calls of `borrowConnection` that have not ended, with their transactions. */
-const loansByClient = new WeakMap<object, Set<{ readonly root: { readonly isOpen: boolean } }>>();
+/**
+ * How long the queries of a rolled-back transaction are refused after its call. The refusal must end, because a socket
+ * that the method has opened keeps its async context, and runs the callbacks of later requests in it.
+ */
+const REFUSAL_PERIOD_MS = 30_000;
+
+const EMPTY_QUEUE: Promise<void> = Promise.resolve();
 
 /**
  * Runs a callback in a transaction of the ORM, which commits if the callback resolves. `Handle` is the ORM's object for
@@ -25,21 +33,41 @@ const loansByClient = new WeakMap<object, Set<{ readonly root: { readonly isOpen
 export type Begin<Handle> = (callback: (handle: Handle) => Promise<unknown>) => PromiseLike<unknown>;
 
 /**
- * What a transaction shares with its inner transactions.
+ * Runs a callback outside the async context in which another package keeps a transaction.
+ *
+ * @internal
+ */
+export type Leave = <T>(callback: () => T, isCommitted: boolean) => T;
+
+/**
+ * What a transaction shares with its inner transactions. Timers and sockets keep it alive through their async context,
+ * so it must not refer to the lock or to the call.
  *
  * @internal
  */
 export interface TransactionSettings {
-  /** The client of the frames. */
+  /** The client of the transaction contexts. */
   readonly client: object;
-  readonly lock: Lock;
+  readonly key: string;
+  readonly fencingTokens: ReadonlyMap<string, bigint>;
   readonly dialect: SqlDialect | undefined;
   /** The isolation level in the spelling of the ORM, or undefined if it is the default of the database. */
   readonly isolationLevel: unknown;
-  /** How many connections the client has, or Infinity if that is not known. */
-  readonly poolSize: number;
-  readonly leave: LockedTransaction['leave'];
+  readonly leave: Leave | undefined;
 }
+
+/**
+ * What the body of a transaction is.
+ *
+ * | Kind        | The body                                    | Other statements | If its parent's body ends first |
+ * | ----------- | ------------------------------------------- | ---------------- | ------------------------------- |
+ * | `callback`  | is code of the application                  | wait for it      | the parent fails                |
+ * | `batch`     | is a list of statements                     | wait for it      | the parent waits for it         |
+ * | `operation` | is one call of the ORM, such as `save()`    | run in between   | the parent waits for it         |
+ *
+ * @internal
+ */
+export type TransactionKind = 'callback' | 'batch' | 'operation';
 
 /**
  * What a query or an inner transaction needs in order to join.
@@ -68,38 +96,38 @@ export interface FenceSteps<Handle> {
 /**
  * A transaction of a locked method, or an inner transaction of it. It decides what happens to each query of its body.
  *
- * | State         | Meaning                                           | A new query                          |
- * | ------------- | ------------------------------------------------- | ------------------------------------ |
- * | `open`        | the body runs                                     | joins, or is refused                 |
- * | `closing`     | the body has returned; statements are in flight   | waits for the outcome                |
- * | `committing`  | the fence has been checked, and nothing can abort | waits for the outcome                |
- * | `committed`   |                                                   | goes to the parent, or to the pool   |
- * | `rolled-back` | it is rolled back, or about to be                 | is refused                           |
+ * | State         | Meaning                                           | A new query                             |
+ * | ------------- | ------------------------------------------------- | --------------------------------------- |
+ * | `open`        | the body runs                                     | joins, or is refused                    |
+ * | `closing`     | the body has returned; statements are in flight   | waits for the outcome                   |
+ * | `committing`  | the fence has been checked, and nothing can abort | waits for the outcome                   |
+ * | `committed`   |                                                   | goes to the parent, or to the pool      |
+ * | `rolled-back` | it is rolled back, or about to be                 | is refused until 30 s after the call    |
  *
  * Statements are sent one at a time. So none is on its way when the database has ended the transaction after a
- * deadlock, and a rollback waits for one statement at most. An inner transaction takes one turn in the queue of its
- * parent, so that its rollback cannot undo the statements of other code.
+ * deadlock, and a rollback waits for one statement at most. A savepoint takes one turn in the queue of its parent, so
+ * that its rollback cannot undo the statements of other code.
  *
  * @internal
  */
 export class TransactionScope<Handle> implements LockedTransaction {
   private state: 'open' | 'closing' | 'committing' | 'committed' | 'rolled-back' = 'open';
-  /** Why the state is `rolled-back`. */
+  /** Why the state is `rolled-back`, until `run` has ended. */
   private failure: unknown;
   private openHandle: Handle | undefined;
   /** Resolves when all statements and inner transactions that have joined so far have ended. */
-  private queue: Promise<unknown> = Promise.resolve();
+  private queue = EMPTY_QUEUE;
+  /** How many entries of the queue are inner transactions. */
+  private queuedTransactions = 0;
   private readonly children = new Set<TransactionScope<Handle>>();
   private readonly tasks: AfterCommitTask[] = [];
-  private readonly commitListeners: (() => void)[] = [];
-  private readonly aborted = new Deferred();
+  /** Ends the wait for the body, while there is one. */
+  private stopWaitingForBody: (() => void) | undefined;
   private readonly ended = new Deferred();
-  /** Whether this inner transaction has no callback, so that its code cannot be told from that of its parent. */
-  private isManual = false;
-  /** Whether a rollback of this inner transaction would undo only its own statements. */
-  private canUndo = true;
-  /** Whether this inner transaction is a list of statements, which can wait for its turn without a deadlock. */
-  private isBatch = false;
+  /** Whether a statement other than SELECT has succeeded, and has not been undone. */
+  private hasWritten = false;
+  /** When `run` ended. */
+  private endedAt = Infinity;
   /** When the last statement ended, or Infinity while one is in flight. Only the root has this value. */
   private idleSince = systemClock.now();
   private sentStatements = 0;
@@ -109,6 +137,7 @@ export class TransactionScope<Handle> implements LockedTransaction {
   constructor(
     readonly settings: TransactionSettings,
     private readonly parent?: TransactionScope<Handle>,
+    private readonly kind: TransactionKind = 'callback',
   ) {
     this.root = parent?.root ?? this;
   }
@@ -128,57 +157,48 @@ export class TransactionScope<Handle> implements LockedTransaction {
     return this.sentStatements;
   }
 
-  /** The callbacks of `afterCommit`, including those of committed inner transactions. */
-  get afterCommitTasks(): readonly AfterCommitTask[] {
-    return this.tasks;
-  }
-
   /**
    * Runs `body` in a transaction that `begin` opens. If `body` has started, this method waits for it, even if the
    * transaction ends earlier. It resolves only after the commit.
    *
+   * @param begin Is undefined for an inner transaction without a savepoint, whose parent then fails with it.
    * @throws the error of `body`, and otherwise the first reason for the rollback.
    */
   async run<T>(
-    begin: Begin<Handle>,
+    begin: Begin<Handle> | undefined,
     body: (scope: TransactionScope<Handle>) => T | PromiseLike<T>,
     fence?: FenceSteps<Handle>,
   ): Promise<T> {
+    const { parent } = this;
     let work: Promise<T> | undefined;
     const startBody = (): Promise<T> => (work = this.runAsMember(async () => body(this)));
     const transact = (): Promise<void> => this.transact(begin, (handle) => this.runSteps(handle, startBody, fence));
-    await (this.parent?.enqueue(transact) ?? transact());
-    if (work !== undefined && this.state === 'committed') return work;
-    await work;
-    throw this.failure;
+    try {
+      await (parent === undefined || this.kind === 'operation' ? transact() : parent.enqueue(transact, true));
+      if (work !== undefined && this.state === 'committed') return await work;
+      await work;
+      throw this.failure;
+    } finally {
+      this.failure = undefined;
+      this.endedAt = systemClock.now();
+    }
   }
 
-  /**
-   * Runs `body` in an inner transaction of this open transaction. Without a savepoint, it uses the transaction of its
-   * parent, which then fails with it.
-   */
+  /** Runs `body` in an inner transaction of this open transaction, as `run` does. */
   async runInner<T>(
+    kind: TransactionKind,
     savepoint: Begin<Handle> | undefined,
     body: (scope: TransactionScope<Handle>) => T | PromiseLike<T>,
-    isBatch: boolean,
   ): Promise<T> {
-    if (!isBatch && [...this.children].some((child) => !child.isBatch)) throw this.refuse(REFUSALS.concurrent);
-    const child = new TransactionScope(this.settings, this);
-    child.isBatch = isBatch;
-    child.canUndo = savepoint !== undefined;
-    const result = child.run(savepoint ?? ((callback) => callback(this.handle)), body);
+    if (kind === 'callback' && this.hasInnerCallback) throw this.refuse(REFUSALS.concurrent);
+    const child = new TransactionScope(this.settings, this, kind);
     this.children.add(child);
-    return result;
-  }
-
-  /** Says that this inner transaction has no callback. The statements of its parent then run in it, without waiting. */
-  markManual(): void {
-    this.isManual = true;
+    return child.run(savepoint, body);
   }
 
   /**
-   * Calls `join` with the transaction that a query of this transaction's code belongs to, or `fallback` if the
-   * outermost transaction has been committed.
+   * Calls `join` with the transaction that a query of this transaction's code belongs to, or `fallback` if the query
+   * no longer belongs to any.
    *
    * @param bound The transaction whose ORM object the code has used, if any. It is this one or an ancestor.
    * @throws LockConfigError or LockLostError if the query is refused.
@@ -189,36 +209,36 @@ export class TransactionScope<Handle> implements LockedTransaction {
     fallback: () => T | PromiseLike<T>,
   ): Promise<T> {
     if (this.state === 'open') return join(this);
-    this.assertNotRolledBack();
-    if (bound === this) throw this.createError(REFUSALS.ended);
-    await this.ended.promise;
-    this.assertNotRolledBack();
+    if (bound === this) {
+      this.assertNotRolledBack();
+      throw this.createError(REFUSALS.ended);
+    }
+    if (this.isUndecided) await this.ended.promise;
+    if (this.isRefusing) throw this.createRolledBackError();
     return this.parent === undefined ? fallback() : this.parent.route(bound, join, fallback);
   }
 
   /** Rolls the whole transaction back and throws if this transaction cannot meet the requirements. */
   assertAllowed({ refusal, sql, isolationLevel }: Requirements): void {
+    const { dialect, isolationLevel: actualLevel } = this.settings;
     const reason =
       refusal ??
-      (typeof sql === 'string' ? checkStatement(sql, this.settings.dialect) : undefined) ??
-      (isolationLevel === undefined ? undefined : checkIsolationLevel(isolationLevel, this.settings.isolationLevel));
+      (typeof sql === 'string' ? checkStatement(sql, dialect) : undefined) ??
+      (isolationLevel === undefined ? undefined : checkIsolationLevel(isolationLevel, actualLevel, dialect));
     if (reason !== undefined) throw this.refuse(reason);
   }
 
   /** Sends a statement in this open transaction, when all earlier statements have ended. */
-  send<T>(statement: (handle: Handle) => T | PromiseLike<T>): Promise<T> {
-    const manualChild = [...this.children].find((child) => child.isManual && child.isOpen);
-    if (manualChild !== undefined) {
-      manualChild.canUndo = false;
-      return manualChild.send(statement);
-    }
+  send<T>(statement: (handle: Handle) => T | PromiseLike<T>, sql?: unknown): Promise<T> {
     const { root } = this;
     return this.enqueue(async () => {
       this.assertNotRolledBack();
       root.sentStatements += 1;
       root.idleSince = Infinity;
       try {
-        return await this.runAsOrm(async () => statement(this.handle));
+        const result = await this.runAsOrm(async () => statement(this.handle));
+        this.hasWritten ||= typeof sql !== 'string' || !/^\s*select\b/i.test(sql);
+        return result;
       } catch (error) {
         // MySQL has ended the transaction, and would commit each further statement.
         if (this.settings.dialect === 'mysql' && isDatabaseError(error, 'conflict')) root.abort(error);
@@ -235,13 +255,29 @@ export class TransactionScope<Handle> implements LockedTransaction {
    * @throws LockConfigError if the transaction stays idle.
    */
   async waitForEnd(): Promise<void> {
+    const { ended } = this.root;
+    if (await this.staysIdleBefore(ended.promise)) throw this.createError(REFUSALS.listenerTimeout);
+    await ended.promise;
+  }
+
+  /**
+   * Returns true as soon as the outermost transaction has sent no statement for `limitMs`, and false if the event or
+   * the end of that transaction comes first. The event must not reject.
+   */
+  async staysIdleBefore(event: Promise<unknown>, limitMs = MAX_IDLE_MS): Promise<boolean> {
     const { root } = this;
-    if (!(await root.waitUnlessIdle(root.ended.promise))) throw this.createError(REFUSALS.listenerTimeout);
+    const happened = event.then(() => true);
+    let delayMs = limitMs;
+    while (root.canAbort && delayMs > 0) {
+      if (await waitWithTimeout(systemClock, delayMs, happened, () => false, false)) return false;
+      delayMs = Math.min(limitMs, root.idleSince + limitMs - systemClock.now());
+    }
+    return root.canAbort;
   }
 
   /** Begins the rollback of this transaction and of its inner transactions, unless it is too late for that. */
   abort(reason: unknown): void {
-    if (this.state === 'open' || this.state === 'closing') this.markRolledBack(reason);
+    if (this.canAbort) this.markRolledBack(reason);
   }
 
   /** Aborts this transaction, because it has the writes of failed code that should have been a transaction. */
@@ -249,10 +285,11 @@ export class TransactionScope<Handle> implements LockedTransaction {
     this.abort(this.createError(REFUSALS.cannotUndo, cause));
   }
 
-  /** Calls `listener` when this transaction has been committed, or at once if that has happened. */
-  onCommit(listener: () => void): void {
-    if (this.state === 'committed') listener();
-    else this.commitListeners.push(listener);
+  /** Aborts the outermost transaction, so that the call fails even if its method catches the returned error. */
+  refuse(reason: string): LockConfigError {
+    const error = this.createError(reason);
+    this.root.abort(error);
+    return error;
   }
 
   /** Returns whether this is the other transaction or one of its inner transactions. */
@@ -260,50 +297,68 @@ export class TransactionScope<Handle> implements LockedTransaction {
     return this === other || this.parent?.isWithin(other) === true;
   }
 
-  /** Runs `callback` so that the hooks let its statements pass. */
-  runAsOrm<T>(callback: () => T): T {
-    return runInFrame({ client: this.settings.client, role: 'orm' }, callback);
+  /** Removes and returns the callbacks of `afterCommit`, including those of committed inner transactions. */
+  takeAfterCommitTasks(): AfterCommitTask[] {
+    return this.tasks.splice(0);
   }
 
   leave<T>(callback: () => T): T {
-    return this.settings.leave(callback);
+    const { leave } = this.settings;
+    return leave === undefined ? callback() : leave(callback, this.root.state === 'committed');
   }
 
-  borrowConnection(): () => void {
-    const { root } = this;
-    const { client, poolSize } = this.settings;
-    if (!root.isOpen) return () => undefined;
-    const loans = loansByClient.get(client) ?? new Set();
-    for (const loan of loans) if (!loan.root.isOpen) loans.delete(loan);
-    const waiting = new Set([root, ...[...loans].map((loan) => loan.root)]);
-    if (waiting.size >= poolSize) throw this.createError(REFUSALS.noConnection);
-    const loan = { root };
-    loansByClient.set(client, loans.add(loan));
-    return () => void loans.delete(loan);
+  assertCanSuspend(): void {
+    if (this.root.canAbort && this.settings.dialect === 'sqlite') throw this.createError(REFUSALS.noConnection);
   }
 
   deferUntilCommit(task: AfterCommitTask): boolean {
-    if (this.state === 'committed') return this.parent?.deferUntilCommit(task) ?? false;
-    if (this.state !== 'rolled-back') this.tasks.push(task);
-    return true;
+    if (this.isUndecided) this.tasks.push(task);
+    return this.isUndecided || this.isRefusing || this.parent?.deferUntilCommit(task) === true;
+  }
+
+  private get canAbort(): boolean {
+    return this.state === 'open' || this.state === 'closing';
+  }
+
+  private get isUndecided(): boolean {
+    return this.state !== 'committed' && this.state !== 'rolled-back';
+  }
+
+  private get isRefusing(): boolean {
+    // Nothing was undone for a failed operation, so its parent decides about the work that it has left running.
+    if (this.kind === 'operation' && this.endedAt !== Infinity) return false;
+    return this.state === 'rolled-back' && systemClock.now() < this.root.endedAt + REFUSAL_PERIOD_MS;
+  }
+
+  private get hasInnerCallback(): boolean {
+    return [...this.children].some((child) => child.kind === 'callback');
   }
 
   /** Lets the ORM begin and end the transaction, and records the outcome. It never rejects. */
-  private async transact(begin: Begin<Handle>, callback: (handle: Handle) => Promise<unknown>): Promise<void> {
+  private async transact(
+    begin: Begin<Handle> | undefined,
+    callback: (handle: Handle) => Promise<unknown>,
+  ): Promise<void> {
     const { parent } = this;
     try {
       this.assertNotRolledBack();
-      await this.runAsOrm(async () => begin(callback));
+      await (begin === undefined ? callback((parent ?? this).handle) : this.runAsOrm(async () => begin(callback)));
       if (this.state !== 'committing') throw this.createError(REFUSALS.endedByCode);
       this.state = 'committed';
-      for (const task of parent === undefined ? [] : this.tasks) parent?.deferUntilCommit(task);
+      if (parent !== undefined) {
+        parent.hasWritten ||= this.hasWritten;
+        for (const task of this.takeAfterCommitTasks()) parent.deferUntilCommit(task);
+      }
     } catch (error) {
       // The first reason is kept, because an ORM may replace it with the error of its rollback.
       this.markRolledBack(error);
-      if (!this.canUndo) parent?.abortAfterInnerFailure(this.failure);
+      if (parent !== undefined && begin === undefined && (this.hasWritten || this.kind !== 'operation')) {
+        parent.hasWritten = true;
+        parent.abortAfterInnerFailure(this.failure);
+      }
     }
-    for (const listener of this.commitListeners.splice(0)) if (this.state === 'committed') listener();
     this.openHandle = undefined;
+    this.queue = EMPTY_QUEUE;
     parent?.children.delete(this);
     this.ended.resolve();
   }
@@ -319,9 +374,9 @@ export class TransactionScope<Handle> implements LockedTransaction {
       this.openHandle = handle;
       if (fence !== undefined) await this.runFenceStep(fence.enter);
       this.assertNotRolledBack();
-      const value = await Promise.race([startBody(), this.aborted.promise]);
-      if (this.children.size > 0) this.abort(this.createError(REFUSALS.stillOpen));
+      const value = await this.waitUnlessAborted(startBody);
       this.moveTo('closing');
+      if (this.children.size > 0) await this.waitForChildren();
       await this.queue;
       this.assertNotRolledBack();
       if (fence !== undefined) await this.runFenceStep(fence.check);
@@ -329,40 +384,58 @@ export class TransactionScope<Handle> implements LockedTransaction {
       return value;
     } catch (error) {
       this.abort(error);
+      await this.waitForChildren();
       await this.queue;
       throw this.failure;
     }
   }
 
+  private waitUnlessAborted(startBody: () => Promise<unknown>): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      this.stopWaitingForBody = () => resolve(undefined);
+      startBody().then(resolve, reject);
+    }).finally(() => (this.stopWaitingForBody = undefined));
+  }
+
+  /** Waits until the inner transactions have ended. Those that the ORM does not end by itself are aborted. */
+  private async waitForChildren(): Promise<void> {
+    const allEnded = Promise.all([...this.children].map((child) => child.ended.promise));
+    const isStuck = this.canAbort && (this.hasInnerCallback || (await this.staysIdleBefore(allEnded)));
+    if (isStuck) this.abort(this.createError(REFUSALS.stillOpen));
+    await allEnded;
+  }
+
   /** Runs statements of the fence in a scope of their own, which is open whatever the state of this one is. */
-  private runFenceStep(step: (scope: TransactionScope<Handle>) => Promise<void>): Promise<void> {
-    const scope = new TransactionScope<Handle>(this.settings);
-    scope.openHandle = this.handle;
-    return scope.runAsMember(() => step(scope));
+  private async runFenceStep(step: (scope: TransactionScope<Handle>) => Promise<void>): Promise<void> {
+    const { handle } = this;
+    this.idleSince = Infinity;
+    await new TransactionScope<Handle>(this.settings).run((callback) => callback(handle), step);
+    this.idleSince = systemClock.now();
   }
 
   private runAsMember<T>(callback: () => T): T {
-    return runInFrame({ client: this.settings.client, role: 'member', transaction: this }, callback);
+    return runInTransactionContext({ client: this.settings.client, kind: 'member', transaction: this }, callback);
   }
 
-  private enqueue<T>(task: () => Promise<T>): Promise<T> {
-    const turn = this.queue;
-    if (this.children.size > 0) {
-      void this.root.waitUnlessIdle(turn).then((hasTurn) => hasTurn || this.refuse(REFUSALS.waitsForItself));
-    }
-    const result = turn.then(task);
-    this.queue = result.catch(() => undefined);
+  /** Runs `callback` so that the hooks let its statements pass. */
+  private runAsOrm<T>(callback: () => T): T {
+    return runInTransactionContext({ client: this.settings.client, kind: 'orm' }, callback);
+  }
+
+  /** Runs a statement or an inner transaction in its turn. An operation takes its turns in the queue of its parent. */
+  private enqueue<T>(task: () => Promise<T>, isTransaction = false): Promise<T> {
+    const owner = this.kind === 'operation' ? this.parent : undefined;
+    const result = owner?.enqueue(task, isTransaction) ?? this.waitForTurn(task, isTransaction);
+    this.queue = result.then(ignore, ignore);
     return result;
   }
 
-  /** Returns true after the event, or false when this open transaction has been idle for MAX_IDLE_MS before it. */
-  private async waitUnlessIdle(event: Promise<unknown>): Promise<boolean> {
-    const happened = event.then(() => true);
-    for (let delayMs = MAX_IDLE_MS; delayMs > 0;) {
-      if (await waitWithTimeout(systemClock, delayMs, happened, () => false, false)) return true;
-      if (this.isOpen) delayMs = Math.min(MAX_IDLE_MS, this.idleSince + MAX_IDLE_MS - systemClock.now());
-    }
-    return false;
+  private waitForTurn<T>(task: () => Promise<T>, isTransaction: boolean): Promise<T> {
+    if (this.queuedTransactions > 0)
+      void this.staysIdleBefore(this.queue).then((isStuck) => isStuck && this.refuse(REFUSALS.waitsForItself));
+    if (!isTransaction) return this.queue.then(task);
+    this.queuedTransactions += 1;
+    return this.queue.then(task).finally(() => (this.queuedTransactions -= 1));
   }
 
   private moveTo(state: 'closing' | 'committing'): void {
@@ -374,29 +447,26 @@ export class TransactionScope<Handle> implements LockedTransaction {
     if (this.state === 'rolled-back') return;
     this.state = 'rolled-back';
     this.failure = reason;
+    this.tasks.length = 0;
     for (const child of this.children) child.abort(this.createRolledBackError());
-    this.aborted.resolve();
+    this.stopWaitingForBody?.();
   }
 
   private assertNotRolledBack(): void {
     if (this.state === 'rolled-back') throw this.createRolledBackError();
   }
 
-  /** Aborts the outermost transaction, so that the call fails even if its method catches the returned error. */
-  private refuse(reason: string): LockConfigError {
-    const error = this.createError(reason);
-    this.root.abort(error);
-    return error;
-  }
-
-  /** Returns the error for a refused query. It is the lost lock or the first refusal, if there was one. */
+  /** Returns the error for a refused query. During the call, it is the lost lock or the first refusal, if any. */
   private createRolledBackError(): Error {
-    return isLockError(this.failure) ? this.failure : this.createError(REFUSALS.rolledBack, this.failure);
+    const failure = isLockError(this.root.failure) ? this.root.failure : this.failure;
+    return isLockError(failure) ? failure : this.createError(REFUSALS.rolledBack, failure);
   }
 
   private createError(reason: string, cause?: unknown): LockConfigError {
-    const { key } = this.settings.lock;
+    const { key } = this.settings;
     const options = cause === undefined ? undefined : { cause };
     return new LockConfigError(`The transaction of lock ${quote(key)} ${reason}`, key, options);
   }
 }
+
+function ignore(): void {}

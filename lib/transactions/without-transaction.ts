@@ -1,4 +1,4 @@
-import { runOnOtherConnection } from '../core/handles/transaction-context.js';
+import { runSuspended } from '../core/handles/transaction-context.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 
 /**
@@ -10,16 +10,17 @@ import { LockConfigError } from '../errors/lock-config.error.js';
  * ```
  *
  * The queries of the callback are not fenced, and need another connection of the pool. They wait for each row that the
- * transaction has changed or locked, so a method that awaits such a query waits for itself. Prefer `afterCommit` where
- * it fits. The callback also leaves the contexts of `typeorm-transactional` and `@nestjs-cls/transactional`.
+ * transaction has changed or locked, so a method that awaits such a query waits for itself. If a query has waited for
+ * 20 seconds in which the transaction sent none, the transaction is rolled back, and its call fails. Prefer
+ * `afterCommit` where it fits. The callback also leaves the contexts of `typeorm-transactional` and
+ * `@nestjs-cls/transactional`.
  *
- * @throws LockConfigError if `callback` is no function, or if each connection of the pool has a transaction that waits
- * for such a callback. That is always so with one connection.
+ * @throws LockConfigError if `callback` is no function, or on SQLite, where the transaction has the only connection.
  */
 export function withoutTransaction<T>(callback: () => PromiseLike<T>): Promise<T>;
 export function withoutTransaction<T>(callback: () => T): T;
 export function withoutTransaction(callback: () => unknown): unknown {
   if (typeof callback !== 'function')
     throw new LockConfigError('withoutTransaction(callback): callback must be a function');
-  return runOnOtherConnection(callback);
+  return runSuspended(callback);
 }

@@ -11,55 +11,53 @@ export type AfterCommitTask = () => unknown;
 export interface LockedTransaction {
   /** Runs `callback` outside the async contexts in which other packages keep this transaction. */
   leave<T>(callback: () => T): T;
-  /**
-   * Records that the transaction may wait for work on another connection, until the returned function is called.
-   *
-   * @throws LockConfigError if all connections of the pool would then wait, so that the work could never get one.
-   */
-  borrowConnection(): () => void;
-  /** Keeps the task until the commit, or drops it after a rollback. Returns false if the commit has happened. */
+  /** @throws LockConfigError if the transaction is open, and no query could run outside of it. */
+  assertCanSuspend(): void;
+  /** Keeps the task until the commit, or drops it after a rollback. Returns false if the task need not wait. */
   deferUntilCommit(task: AfterCommitTask): boolean;
 }
 
 /**
  * Says how the running code is related to the transactions of one database client.
  *
- * | Role          | The code                                              | Its queries                          |
+ * | Kind          | The code                                              | Its queries                          |
  * | ------------- | ----------------------------------------------------- | ------------------------------------ |
  * | `member`      | was started by a method with `transaction: true`      | join the transaction, or are refused |
  * | `listener`    | was started by an event that such a method emitted    | wait until the transaction has ended |
+ * | `suspended`   | was started by `withoutTransaction` in such a method  | run on the pool, with a time limit   |
  * | `application` | runs in a transaction that the application has opened | are not changed                      |
  * | `orm`         | is the ORM, which works for the transaction           | are not changed                      |
  */
-export type TransactionFrame = { readonly client: object } & (
-  | { readonly role: 'member' | 'listener'; readonly transaction: LockedTransaction }
-  | { readonly role: 'application'; readonly isOpen: () => boolean }
-  | { readonly role: 'orm' }
+export type TransactionContext = { readonly client: object } & (
+  | { readonly kind: 'member' | 'listener' | 'suspended'; readonly transaction: LockedTransaction }
+  | { readonly kind: 'application'; readonly isOpen: () => boolean }
+  | { readonly kind: 'orm' }
 );
 
-const NO_FRAMES: readonly TransactionFrame[] = [];
-const storage = new AsyncLocalStorage<readonly TransactionFrame[]>();
+const NO_CONTEXTS: readonly TransactionContext[] = [];
+const storage = new AsyncLocalStorage<readonly TransactionContext[]>();
 
 const afterCommitLogger = {
   log: (message: string, _error: unknown): void => process.emitWarning(message, 'AfterCommitWarning'),
 };
 
-/** Returns the frames of the running code, from the outermost to the innermost. Each client has at most one. */
-export function getTransactionFrames(): readonly TransactionFrame[] {
-  return storage.getStore() ?? NO_FRAMES;
+/** Returns the contexts of the running code, from the outermost to the innermost. Each client has at most one. */
+export function getTransactionContexts(): readonly TransactionContext[] {
+  return storage.getStore() ?? NO_CONTEXTS;
 }
 
-/** Runs `callback` with this frame in place of the one that its client has now. */
-export function runInFrame<T>(frame: TransactionFrame, callback: () => T): T {
-  return storage.run([...getTransactionFrames().filter(({ client }) => client !== frame.client), frame], callback);
+/** Runs `callback` with this context in place of the one that its client has now. */
+export function runInTransactionContext<T>(context: TransactionContext, callback: () => T): T {
+  const others = getTransactionContexts().filter(({ client }) => client !== context.client);
+  return storage.run([...others, context], callback);
 }
 
-/** Runs `callback` outside all transactions, or outside those of the frames that `isLeft` selects. */
+/** Runs `callback` outside all transactions, or outside those of the contexts that `isLeft` selects. */
 export function runOutsideTransactions<T>(
   callback: () => T,
-  isLeft: (frame: TransactionFrame) => boolean = () => true,
+  isLeft: (context: TransactionContext) => boolean = () => true,
 ): T {
-  return replaceFrames((frame) => (isLeft(frame) ? undefined : frame), callback);
+  return replaceContexts((context) => (isLeft(context) ? undefined : context), callback);
 }
 
 /**
@@ -67,54 +65,58 @@ export function runOutsideTransactions<T>(
  *
  * @throws LockConfigError if the callback could never get a connection.
  */
-export function runOnOtherConnection(
+export function runSuspended(
   callback: () => unknown,
-  isLeft: (frame: TransactionFrame) => boolean = () => true,
+  isLeft: (context: TransactionContext) => boolean = () => true,
 ): unknown {
-  const returners: (() => void)[] = [];
-  const returnConnections = (): void => returners.forEach((returnConnection) => returnConnection());
-  let isPending = false;
-  try {
-    for (const frame of getTransactionFrames())
-      if (frame.role === 'member' && isLeft(frame)) returners.push(frame.transaction.borrowConnection());
-    return runOutsideTransactions(() => {
-      const result = callback();
-      isPending = hasMethod(result, 'then');
-      // This also starts a lazy query, which would otherwise start where it is awaited: inside the transaction.
-      return isPending ? Promise.resolve(result).finally(returnConnections) : result;
-    }, isLeft);
-  } finally {
-    if (!isPending) returnConnections();
-  }
+  const suspend = (context: TransactionContext): TransactionContext | undefined => {
+    if (!isLeft(context) || context.kind === 'suspended') return context;
+    if (context.kind !== 'member') return undefined;
+    context.transaction.assertCanSuspend();
+    return { ...context, kind: 'suspended' };
+  };
+  return replaceContexts(suspend, () => {
+    const result = callback();
+    // This starts a lazy query, which would otherwise start where it is awaited: inside the transaction.
+    return hasMethod(result, 'then') ? Promise.resolve(result) : result;
+  });
 }
 
 /** Runs `callback` as a listener of the transactions that the calling code is a member of. */
 export function runAsListener<T>(callback: () => T): T {
-  return replaceFrames((frame) => (frame.role === 'member' ? { ...frame, role: 'listener' } : frame), callback);
+  return replaceContexts(
+    (context) => (context.kind === 'member' ? { ...context, kind: 'listener' } : context),
+    callback,
+  );
 }
 
-/** Runs `callback` with other frames, and leaves the contexts of each transaction whose member it no longer is. */
-function replaceFrames<T>(replace: (frame: TransactionFrame) => TransactionFrame | undefined, callback: () => T): T {
-  const frames = getTransactionFrames();
-  const replaced = frames.flatMap((frame) => replace(frame) ?? []);
-  const changed = frames.filter((frame) => !replaced.includes(frame));
+/** Runs `callback` with other contexts, and leaves each transaction whose member it no longer is. */
+function replaceContexts<T>(
+  replace: (context: TransactionContext) => TransactionContext | undefined,
+  callback: () => T,
+): T {
+  const contexts = getTransactionContexts();
+  const replaced = contexts.flatMap((context) => replace(context) ?? []);
+  const changed = contexts.filter((context) => !replaced.includes(context));
   if (changed.length === 0) return callback();
   // Our contexts are set before and after `leave`, which may call hooks, and may restore an earlier async context.
   const lockContext = lockContextStorage.getStore();
-  const runWithFrames = (inner: () => T) => (): T =>
+  const runWithContexts = (inner: () => T) => (): T =>
     storage.run(replaced, () => lockContextStorage.run(lockContext, inner));
-  let run = runWithFrames(callback);
-  for (const frame of changed) {
+  let run = runWithContexts(callback);
+  for (const context of changed) {
     const inner = run;
-    if (frame.role === 'member') run = runWithFrames(() => frame.transaction.leave(inner));
+    if (context.kind === 'member') run = runWithContexts(() => context.transaction.leave(inner));
   }
   return run();
 }
 
 /** Runs the task after the commit of the calling code's transaction, or now if it has none. It never rejects. */
 export async function runAfterCommit(task: AfterCommitTask): Promise<void> {
-  const frames = getTransactionFrames().toReversed();
-  if (frames.some((frame) => 'transaction' in frame && frame.transaction.deferUntilCommit(task))) return;
+  for (const context of getTransactionContexts().toReversed()) {
+    const canDefer = context.kind === 'member' || context.kind === 'listener';
+    if (canDefer && context.transaction.deferUntilCommit(task)) return;
+  }
   try {
     await task();
   } catch (error) {
@@ -140,7 +142,7 @@ export function setAfterCommitLogger(log: typeof afterCommitLogger.log): void {
   afterCommitLogger.log = log;
 }
 
-/** Runs methods with `transaction: true` in tests without a database. It is also the client of its frames. */
+/** Runs methods with `transaction: true` in tests without a database. It is also the client of its contexts. */
 export const noopTransactions: TransactionRunner = {
   assertNotInTransaction: () => undefined,
   async run(lock, body) {
@@ -148,15 +150,15 @@ export const noopTransactions: TransactionRunner = {
     let isCommitted = false;
     const transaction: LockedTransaction = {
       leave: (callback) => callback(),
-      borrowConnection: () => () => undefined,
+      assertCanSuspend: () => undefined,
       deferUntilCommit(task) {
         if (!isCommitted) tasks.push(task);
         return !isCommitted;
       },
     };
-    const result = await runInFrame({ client: noopTransactions, role: 'member', transaction }, body);
+    const result = await runInTransactionContext({ client: noopTransactions, kind: 'member', transaction }, body);
     isCommitted = true;
-    await runCommittedTasks(lock, tasks);
+    await runCommittedTasks(lock, tasks.splice(0));
     return result;
   },
 };

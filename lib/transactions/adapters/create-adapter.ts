@@ -2,11 +2,11 @@ import type { TransactionOptions, TransactionRunner } from '../../core/api/lock-
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { formatValue } from '../../errors/messages.js';
 import { hasMethod, type OptionRules, validateOptions } from '../../utils/validate-options.js';
-import type { TransactionOpener } from '../base-transaction-runner.js';
+import type { TransactionManager } from '../base-transaction-runner.js';
 import { DEFAULT_TABLE, type SqlDialect } from '../fence.sql.js';
 import { SQL_OPTION_RULES, type SqlClient, SqlTransactionRunner } from '../sql-transaction-runner.js';
 import type { TransactionRouter } from '../transaction-router.js';
-import { createHostOpener } from './create-host-opener.js';
+import { createHostTransactionManager } from './create-host-transaction-manager.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
 
 /** A method of an ORM. Its parameters are left open, because they differ between the versions of the ORM. */
@@ -24,23 +24,14 @@ export interface Orm<Handle> {
   readonly getDatabaseType: () => unknown;
   /** The schema that the ORM is configured for, if it is a string. */
   readonly schema?: unknown;
-  /** Returns the size of the pool, if the ORM tells it. */
-  readonly getPoolSize?: () => unknown;
   /** Default: only `isolationLevel`. */
   readonly supportedOptions?: readonly (keyof TransactionOptions)[];
   /** Installs the hooks on the client unless it has them, and returns their router. */
   readonly hook: () => TransactionRouter<Handle>;
   /** Opens transactions without the `host` option. */
-  readonly opener: TransactionOpener;
+  readonly transactionManager: TransactionManager;
   readonly query: SqlClient<Handle>['query'];
 }
-
-/**
- * The default size of the pools of `pg`, `mysql2` and Knex.
- *
- * @internal
- */
-export const DEFAULT_POOL_SIZE = 10;
 
 /** @internal */
 export const ADAPTER_OPTION_RULES: OptionRules<OrmAdapterOptions> = {
@@ -72,11 +63,10 @@ export function createAdapter<Handle>(orm: Orm<Handle>, options: OrmAdapterOptio
   const { host, dialect = detectDialect(orm), table = DEFAULT_TABLE, ...otherOptions } = options;
   const { adapter, schema, query, supportedOptions = ['isolationLevel'] } = orm;
   const router = orm.hook();
-  const opener = host === undefined ? orm.opener : createHostOpener(host, router);
-  const getPoolSize = (): number => (dialect === 'sqlite' ? 1 : Number(orm.getPoolSize?.()) || Infinity);
+  const transactionManager = host === undefined ? orm.transactionManager : createHostTransactionManager(host, router);
   const needsSchema = dialect === 'postgres' && typeof schema === 'string' && schema !== '' && !table.includes('.');
   return new SqlTransactionRunner(
-    { adapter: `${adapter}()`, router, opener, dialect, query, supportedOptions, getPoolSize, isHooked: true },
+    { adapter: `${adapter}()`, router, transactionManager, dialect, query, supportedOptions, isHooked: true },
     { ...otherOptions, table: needsSchema ? `"${schema.replaceAll('"', '""')}".${table}` : table },
   );
 }

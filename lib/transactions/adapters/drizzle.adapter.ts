@@ -3,7 +3,6 @@ import type { SqlDialect } from '../fence.sql.js';
 import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
 import { type DrizzleDatabase, hookDrizzle } from './drizzle.hooks.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
-import { readProperty } from './wrap-own-method.js';
 
 /** The members by which a database of Drizzle is recognized. */
 export interface DrizzleDatabaseLike {
@@ -29,14 +28,12 @@ export function fromDrizzle(db: DrizzleDatabaseLike, options: OrmAdapterOptions 
     ['transaction', 'select', 'execute'],
     'fromDrizzle() needs the result of drizzle() for PostgreSQL or MySQL',
   );
-  const readPool = (...path: string[]): unknown => readProperty(db.session.client, ...path);
   return createAdapter<DrizzleDatabase>(
     {
       adapter: 'fromDrizzle',
       getDatabaseType: () => detectDialect(db),
-      getPoolSize: () => readPool('options', 'max') ?? readPool('pool', 'config', 'connectionLimit'),
       hook: () => hookDrizzle(db),
-      opener: { open: (body) => db.transaction(body) },
+      transactionManager: { run: (body) => db.transaction(body) },
       // The object has what Drizzle uses of an `sql` template, which cannot be created without importing Drizzle.
       query: (sql, params, transaction) =>
         (transaction ?? db).execute({ getSQL: () => ({ toQuery: () => ({ sql, params }) }) }),

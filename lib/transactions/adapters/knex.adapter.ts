@@ -4,7 +4,6 @@ import { TransactionRouter } from '../transaction-router.js';
 import { assertClient, createAdapter, type OrmMethod, replaceNumberedParameters } from './create-adapter.js';
 import { findKnexRouter, hookKnex, type Knex } from './knex.hooks.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
-import { readProperty } from './wrap-own-method.js';
 
 /** The members by which an instance of Knex is recognized. */
 export interface KnexLike {
@@ -14,7 +13,8 @@ export interface KnexLike {
 
 /**
  * Creates the `transactions` option of LockModule for Knex. In a method with `transaction: true`, the instance uses the
- * transaction, and `knex.transaction()` becomes a savepoint.
+ * transaction, and `knex.transaction()` becomes a savepoint if its callback returns a promise. Otherwise, it is
+ * refused.
  *
  * The adapter wraps `runner` and `transaction` in the class of the instance's client, and leaves other pools alone. It
  * notices a lock inside a transaction of the application if the callback of that transaction returns a promise.
@@ -34,9 +34,8 @@ export function fromKnex(knex: KnexLike, options: OrmAdapterOptions = {}): Trans
     {
       adapter: 'fromKnex',
       getDatabaseType: () => knex.client.dialect,
-      getPoolSize: () => readProperty(knex.client, 'pool', 'max'),
       hook,
-      opener: { open: (body) => knex.transaction(body) },
+      transactionManager: { run: (body) => knex.transaction(body) },
       query: (sql, values, transaction) => (transaction ?? knex).raw(replaceNumberedParameters(sql), values),
     },
     options,

@@ -10,7 +10,6 @@ import { hasMethod } from '../../utils/validate-options.js';
 import { REFUSALS } from '../refusals.js';
 import type { TransactionRouter } from '../transaction-router.js';
 import type { TransactionScope } from '../transaction-scope.js';
-import { ManualTransaction } from './manual-transaction.js';
 import { type CallOriginal, readProperty, wrapClassMethod, wrapOwnMethod } from './wrap-own-method.js';
 
 /**
@@ -31,9 +30,6 @@ interface Runner {
 
 type Router = TransactionRouter<Knex>;
 type Scope = TransactionScope<Knex>;
-
-/** The reason of `trx.rollback()` without an error. */
-const NO_ERROR = new Error('trx.rollback() was called');
 
 /** The router of each client and of each pool. A copy that `withUserParams()` makes has the pool of its original. */
 const targets = new WeakMap<object, { readonly router: Router; readonly bound: Scope | undefined }>();
@@ -95,53 +91,32 @@ function routeTransaction(
 ): unknown {
   const [container, config, outer] = args;
   if (typeof container !== 'function') return call();
-  const run = (body: (transaction: Knex, scope: Scope) => unknown): unknown =>
-    router.transaction({
-      bound,
-      isolationLevel: readProperty(config, 'isolationLevel'),
-      // Knex's own result is also an event emitter.
-      begin: (callback, { isolationLevel }) => {
-        const options = isolationLevel ? { ...Object(config), isolationLevel: isolationLevel.toLowerCase() } : config;
-        return call([callback, options, outer]) as PromiseLike<unknown>;
-      },
-      getSavepoint: (handle) => (callback) => handle.transaction(callback),
-      body: (handle, scope) => {
-        if (scope === undefined) return container(handle);
-        hookKnex(router, handle, scope);
-        return body(handle, scope);
-      },
-    });
-  if (router.isOrmCalling || (bound ?? router.scope) === undefined) {
-    return run((handle, scope) => {
-      hookEnd(router, handle, (end) => router.guard({ bound: scope, refusal: REFUSALS.endedByCode }, end));
-      return container(handle);
-    });
-  }
-  const { ended } = new ManualTransaction((manual) =>
-    run((handle, scope) => {
-      hookEnd(router, handle, (_end, method, value) =>
-        method === 'commit' ? manual.commit(value) : manual.rollback(value ?? NO_ERROR),
-      );
+  return router.transaction({
+    bound,
+    isolationLevel: readProperty(config, 'isolationLevel'),
+    // Knex's own result is also an event emitter.
+    begin: (callback, { isolationLevel }) => {
+      const options = isolationLevel ? { ...Object(config), isolationLevel: isolationLevel.toLowerCase() } : config;
+      return call([callback, options, outer]) as PromiseLike<unknown>;
+    },
+    getSavepoint: (handle) => (callback) => handle.transaction(callback),
+    body: (handle, scope) => {
+      if (scope === undefined) return container(handle);
+      hookKnex(router, handle, scope);
+      hookEnd(router, handle, scope);
       const result: unknown = container(handle);
       // Knex ends a transaction by itself only if the callback returns a promise.
-      if (hasMethod(result, 'then')) return Promise.race([manual.decision, result]);
-      scope.markManual();
-      return manual.decision;
-    }),
-  );
-  return ended.catch((error: unknown) => {
-    if (error !== NO_ERROR || readProperty(config, 'doNotRejectOnRollback') === false) throw error;
+      if (!hasMethod(result, 'then')) throw scope.refuse(REFUSALS.manual);
+      return result;
+    },
   });
 }
 
-/** Replaces `commit` and `rollback` of a transaction for all callers except Knex itself. */
-function hookEnd(
-  router: Router,
-  transaction: Knex,
-  replace: (end: CallOriginal, method: 'commit' | 'rollback', value: unknown) => unknown,
-): void {
-  for (const method of ['commit', 'rollback'] as const)
-    wrapOwnMethod(transaction, method, (call, [value]) =>
-      router.isOrmCalling ? call() : replace(call, method, value),
-    );
+/** Refuses `commit` and `rollback` of a transaction for all callers except Knex itself. */
+function hookEnd(router: Router, transaction: Knex, bound: Scope): void {
+  const guard = async (call: CallOriginal): Promise<unknown> =>
+    router.guard({ bound, refusal: REFUSALS.endedByCode }, call);
+  wrapOwnMethod(transaction, 'commit', guard);
+  // The rollback of Knex never rejects, so its callers do not expect that. The call fails all the same.
+  wrapOwnMethod(transaction, 'rollback', (call) => guard(call).catch(() => undefined));
 }

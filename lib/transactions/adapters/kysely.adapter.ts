@@ -46,7 +46,7 @@ export function fromKysely(db: KyselyLike, options: OrmAdapterOptions = {}): Tra
       getDatabaseType: () => DIALECTS_BY_STATEMENT.get(compileExample(db.withoutPlugins())),
       schema: detectSchema(db),
       hook,
-      opener: { open: (body) => db.transaction().execute(body) },
+      transactionManager: { run: (body) => db.transaction().execute(body) },
       query: (sql, values, transaction) => executeSql(transaction ?? db, sql, values),
     },
     options,

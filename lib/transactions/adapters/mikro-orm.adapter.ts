@@ -4,13 +4,11 @@ import {
   ADAPTER_OPTION_RULES,
   assertClient,
   createAdapter,
-  DEFAULT_POOL_SIZE,
   type OrmMethod,
   replaceNumberedParameters,
 } from './create-adapter.js';
 import { type EntityManager, MikroOrmHooks, type Transaction } from './mikro-orm.hooks.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
-import { readProperty } from './wrap-own-method.js';
 
 const OPTION_RULES: OptionRules<OrmAdapterOptions> = {
   ...ADAPTER_OPTION_RULES,
@@ -27,9 +25,11 @@ export interface MikroOrmEntityManagerLike {
  * Creates the `transactions` option of LockModule for MikroORM on an SQL database. In a method with
  * `transaction: true`, the injected `EntityManager`, repositories and forks use the transaction, and `transactional()`
  * becomes a savepoint. The method starts with an empty identity map, so it does not get entities that were loaded
- * before the lock. Its changes are flushed before the commit, also those under `@CreateRequestContext()`.
+ * before the lock. Its changes are flushed before the commit. As in `transactional()`, a fork must flush its own
+ * changes, and so must code under `@CreateRequestContext()`.
  *
- * The adapter wraps methods of this `EntityManager`, of its driver and of its connections.
+ * The adapter wraps methods of the driver and its connections, and `transactional` and `flush` in the class of the
+ * `EntityManager`, where it leaves other instances of MikroORM alone.
  *
  * @throws LockConfigError if the argument is no `EntityManager`, its database is not supported, or an option is
  * invalid.
@@ -45,13 +45,11 @@ export function fromMikroOrm(
       adapter: 'fromMikroOrm',
       getDatabaseType: () => getDatabaseType(em),
       schema: em.config.get('schema'),
-      getPoolSize: () => readProperty(em.config.get('pool'), 'max') ?? DEFAULT_POOL_SIZE,
       hook: () => MikroOrmHooks.of(em).router,
-      opener: {
-        // Without `requires_new`, un-awaited code from a finished transaction would try to create a savepoint in it.
-        open: (body) => em.transactional(body, { clear: true, propagation: 'requires_new' }),
+      transactionManager: {
+        run: (body) => MikroOrmHooks.of(em).transactional(body),
         isActive: () => isOpen(em.getTransactionContext()),
-        prepareLeave: () => (callback) => MikroOrmHooks.of(em).leave(callback),
+        prepareLeave: () => MikroOrmHooks.of(em).leave,
       },
       query: (sql, values, transaction) =>
         em.getConnection('write').execute(replaceNumberedParameters(sql), values, 'all', transaction),

@@ -7,8 +7,9 @@
  * | `transactional` of a connection               | the locked transaction, savepoints, the application's own      |
  * | `begin`, `commit`, `rollback` of a connection | refusing manual transactions                                   |
  * | `getKnex` or `getClient` of a connection      | hooking the query builder that the EntityManager hands out     |
- * | `EntityManager.fork`                          | giving a new request context the transaction's EntityManager   |
  * | `EntityManager.transactional`                 | refusing independent transactions, and leaving the context     |
+ * | `EntityManager.flush`                         | failing the transaction if a flush fails                       |
+ * | `EventManager.getSubscribers`                 | unlinking an ended transaction from the one before it          |
  * | `driver.convertException`                     | keeping the class of our errors                                |
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
@@ -18,10 +19,10 @@ import { hasMethod } from '../../utils/validate-options.js';
 import { setTransactionSource } from '../current-transaction.js';
 import { REFUSALS } from '../refusals.js';
 import { type OrmCall, TransactionRouter } from '../transaction-router.js';
-import type { TransactionScope } from '../transaction-scope.js';
+import type { Leave, TransactionScope } from '../transaction-scope.js';
 import { hookKnex, type Knex } from './knex.hooks.js';
 import { bindKyselyTransaction, hookKysely, type Kysely } from './kysely.hooks.js';
-import { type CallOriginal, readProperty, wrapOwnMethod } from './wrap-own-method.js';
+import { type CallOriginal, wrapClassMethod, wrapOwnMethod } from './wrap-own-method.js';
 
 /**
  * A transaction of Knex in MikroORM 6, or of Kysely in MikroORM 7.
@@ -39,17 +40,10 @@ interface Connection {
   transactional(body: (transaction: Transaction) => Promise<unknown>, options: object): Promise<unknown>;
 }
 
-interface UnitOfWork {
-  getIdentityMap(): Iterable<object>;
-  register(entity: object): unknown;
-}
-
 interface TransactionOptions {
   readonly ctx?: object | undefined;
   readonly isolationLevel?: unknown;
   readonly propagation?: string;
-  /** Is called instead of opening a transaction. Only `leave` sets it. */
-  readonly onContext?: () => void;
 }
 
 /** @internal */
@@ -58,11 +52,15 @@ export interface EntityManager {
   transactional(body: () => Promise<unknown>, options: TransactionOptions & { clear: boolean }): Promise<unknown>;
   getTransactionContext(): Transaction | undefined;
   getContext(validate: boolean): EntityManager;
-  getUnitOfWork(useContext: false): UnitOfWork;
+  resetTransactionContext(): void;
+  getEventManager(): { getSubscribers(): Set<{ afterFlush?: () => void }> };
+  clear(): void;
   getPlatform(): object;
   getDriver(): { readonly replicas?: readonly Connection[] };
   getConnection(type: 'write'): Connection;
 }
+
+const ignoreFlush = (): void => undefined;
 
 const hooksByDriver = new WeakMap<object, MikroOrmHooks>();
 
@@ -78,76 +76,102 @@ export class MikroOrmHooks {
     this.primary = em.getConnection('write');
     for (const connection of [this.primary, ...(driver.replicas ?? [])]) this.hookConnection(connection);
     wrapOwnMethod(driver, 'convertException', (call, [error]) => (isLockError(error) ? error : call()));
+    // These hooks are in the class, because each fork needs them.
+    wrapClassMethod<EntityManager>(em, 'transactional', (call, [, options], self) => {
+      const hooks = hooksByDriver.get(self.getDriver());
+      return hooks?.router.scope === undefined ? call() : hooks.routeTransactional(call, self, Object(options));
+    });
+    wrapClassMethod<EntityManager>(em, 'flush', (call, _args, self) => {
+      const hooks = hooksByDriver.get(self.getDriver());
+      return hooks?.router.scope === undefined ? call() : hooks.routeFlush(call, self);
+    });
   }
 
   /** Hooks the ORM of an EntityManager once. */
   static of(em: EntityManager): MikroOrmHooks {
     const hooks = hooksByDriver.get(em.getDriver()) ?? new MikroOrmHooks(em);
     hooksByDriver.set(em.getDriver(), hooks);
-    hooks.hookEntityManager(em);
     setTransactionSource(em, () => hooks.router.handle && em.getContext(false));
     return hooks;
   }
 
+  /** Runs `body` in a new transaction, with an empty identity map. */
+  async transactional(body: () => Promise<unknown>): Promise<unknown> {
+    const getSubscribers = (em: EntityManager) => em.getEventManager().getSubscribers();
+    const inherited = new Set(getSubscribers(this.em.getContext(false)));
+    let own: EntityManager | undefined;
+    let added: { afterFlush?: () => void }[] = [];
+    const run = (): Promise<unknown> => {
+      own = this.em.getContext(false);
+      added = [...getSubscribers(own)].filter((subscriber) => !inherited.has(subscriber));
+      return body();
+    };
+    try {
+      // Without `requires_new`, un-awaited code from a finished transaction would try to create a savepoint in it.
+      return await this.em.transactional(run, { clear: true, propagation: 'requires_new' });
+    } catch (error) {
+      // A timer or a socket may use this EntityManager later, and would flush the changes of the failed method.
+      own?.clear();
+      throw error;
+    } finally {
+      // MikroORM has added a subscriber that updates the parent. If the method schedules itself, these subscribers
+      // would keep the EntityManagers of all rounds alive.
+      for (const subscriber of added) {
+        subscriber.afterFlush = ignoreFlush;
+        if (own !== undefined) getSubscribers(own).delete(subscriber);
+      }
+    }
+  }
+
   /**
-   * Runs `callback` with a new EntityManager that has no transaction. Only `transactional` can create the context for
-   * that, so it is called with an option that makes our hook stop before the transaction begins.
+   * Runs `callback` with an EntityManager that has no transaction. After the commit, that is the one of the method.
+   * Before, it is a new one, because a flush would save the changes of the method. Only `transactional` can create the
+   * context for a new one, so it is called, and stopped before the transaction begins.
    */
-  leave<T>(callback: () => T): T {
-    let runOutside: ((inner: () => T) => T) | undefined;
-    const onContext = (): void => void (runOutside = AsyncLocalStorage.snapshot());
-    this.em.transactional(async () => undefined, { clear: true, onContext }).catch(() => undefined);
+  readonly leave: Leave = (callback, isCommitted) => {
+    if (isCommitted) return this.runAfterTransaction(this.em, callback);
+    let runOutside: (<T>(inner: () => T) => T) | undefined;
+    const stop = async (): Promise<void> => void (runOutside = AsyncLocalStorage.snapshot());
+    this.router.intercept(stop, () => this.em.transactional(stop, { clear: true }).catch(() => undefined));
     if (runOutside === undefined)
       throw new LockConfigError('MikroORM cannot leave a transaction that has the option ignoreNestedTransactions.');
-    const inner = this.em.getContext(false);
-    return runOutside(() => {
-      const outer = this.em.getContext(false).getUnitOfWork(false);
-      // The callback may change an entity of the method. Before the commit, its flush would save the method's changes.
-      this.roots.get(Object(inner.getTransactionContext()))?.onCommit(() => {
-        // The entities that the callback has loaded itself come last, so that they stay.
-        for (const entity of [...inner.getUnitOfWork(false).getIdentityMap(), ...outer.getIdentityMap()])
-          outer.register(entity);
-      });
-      return callback();
-    });
+    return runOutside(callback);
+  };
+
+  /** An EntityManager keeps its transaction for ever, and would not open a new one for a flush. */
+  private runAfterTransaction<T>(em: EntityManager, callback: () => T): T {
+    if (this.roots.has(Object(em.getTransactionContext()))) em.resetTransactionContext();
+    return callback();
   }
 
   /**
-   * Returns the EntityManager of the transaction in place of the fork that `@CreateRequestContext()` asks for. A fork
-   * would not be flushed, and would have its own copies of the entities.
+   * A flush in the transaction has no savepoint, unlike that of a fork, so its failure fails the transaction. Whether it
+   * has written is not known, because MikroORM may run it in the async context of an earlier flush.
    */
-  private shareEntityManager(): EntityManager {
-    const { router } = this;
-    const shared = this.em.getContext(false);
-    const unitOfWork = shared.getUnitOfWork(false);
-    const [callersEntity] = unitOfWork.getIdentityMap();
-    if (callersEntity !== undefined && router.shouldHook(unitOfWork)) {
-      wrapOwnMethod(unitOfWork, 'clear', (call) => {
-        if (router.scope?.isOpen) router.scope.assertAllowed({ refusal: REFUSALS.sharedClear });
-        return call();
-      });
-    }
-    return shared;
+  private routeFlush(call: CallOriginal, em: EntityManager): unknown {
+    const flush = async (scope: TransactionScope<Transaction>): Promise<unknown> => {
+      try {
+        return await call();
+      } catch (error) {
+        if (em.getTransactionContext() !== undefined) scope.abortAfterInnerFailure(error);
+        throw error;
+      }
+    };
+    return this.router.route(
+      {},
+      (scope) => scope.runInner('operation', undefined, () => flush(scope)),
+      () => this.runAfterTransaction(em, call),
+    );
   }
 
-  private hookEntityManager(em: EntityManager): void {
-    const { router } = this;
-    if (!router.shouldHook(em)) return;
-    wrapOwnMethod(em, 'fork', (call, [options]) => {
-      if (!router.scope?.root.isOpen) return call();
-      const isRequestContext =
-        readProperty(options, 'useContext') === true && Object.keys(Object(options)).length === 1;
-      const fork = isRequestContext ? this.shareEntityManager() : (call() as EntityManager);
-      this.hookEntityManager(fork);
-      return fork;
-    });
-    wrapOwnMethod(em, 'transactional', (call, [, options]) => {
-      const propagation = readProperty(options, 'propagation');
-      const refusal =
-        propagation === 'requires_new' || propagation === 'not_supported' ? REFUSALS.independent : undefined;
-      if (readProperty(options, 'onContext') !== undefined || router.scope === undefined) return call();
-      return router.guard({ refusal, isolationLevel: readProperty(options, 'isolationLevel') }, call);
-    });
+  private routeTransactional(call: CallOriginal, em: EntityManager, options: TransactionOptions): unknown {
+    const { propagation, isolationLevel } = options;
+    const isIndependent = propagation === 'requires_new' || propagation === 'not_supported';
+    return this.router.route(
+      { refusal: isIndependent ? REFUSALS.independent : undefined, isolationLevel },
+      () => call(),
+      () => this.runAfterTransaction(em, call),
+    );
   }
 
   private hookConnection(connection: Connection): void {
@@ -184,12 +208,11 @@ export class MikroOrmHooks {
     callback: (transaction: Transaction) => unknown,
     options: TransactionOptions,
   ): unknown {
-    if (options.onContext !== undefined) return Promise.resolve(options.onContext());
     return this.router.transaction({
       ...this.describeCall(options.ctx),
       isolationLevel: options.isolationLevel,
       // The implicit transaction of a flush has no propagation.
-      isBatch: options.propagation === undefined,
+      kind: options.propagation === undefined ? 'batch' : 'callback',
       begin: async (body, { isolationLevel }) => {
         const level = isolationLevel?.toLowerCase() ?? options.isolationLevel;
         return call([body, { ...options, isolationLevel: level, ctx: this.dropEndedContext(options.ctx) }]);
@@ -205,7 +228,6 @@ export class MikroOrmHooks {
 
   private bind(transaction: Transaction, scope: TransactionScope<Transaction>): void {
     this.roots.set(transaction, scope.root);
-    this.hookEntityManager(this.em.getContext(false));
     this.hookQueryBuilder(transaction, scope);
   }
 

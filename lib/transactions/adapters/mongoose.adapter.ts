@@ -12,13 +12,13 @@ import {
   type LockedCall,
   RUNNER_OPTION_RULES,
   type TransactionClient,
-  type TransactionOpener,
+  type TransactionManager,
 } from '../base-transaction-runner.js';
 import { getCauseChain } from '../database-errors.js';
 import { DEFAULT_TABLE } from '../fence.sql.js';
 import type { FenceSteps, TransactionScope } from '../transaction-scope.js';
 import { ADAPTER_OPTION_RULES, assertClient } from './create-adapter.js';
-import { createHostOpener } from './create-host-opener.js';
+import { createHostTransactionManager } from './create-host-transaction-manager.js';
 import {
   BOUNDED_WRITE_CONCERN,
   DURABLE,
@@ -122,8 +122,8 @@ export function fromMongoose(connection: MongooseClientLike, options: MongooseAd
   const { host, collection = DEFAULT_TABLE } = options;
   assertSupportedVersion(connection.base.version);
   const router = hookMongoose(connection, beginOnce);
-  const opener: TransactionOpener =
-    host === undefined ? { open: (body) => connection.transaction(body) } : createHostOpener(host, router);
+  const transactionManager: TransactionManager =
+    host === undefined ? { run: (body) => connection.transaction(body) } : createHostTransactionManager(host, router);
   // With this option of Mongoose, queries would carry the session even where they must not join.
   const withoutSession = <T>(callback: () => T): T => {
     const storage = connection.base.transactionAsyncLocalStorage;
@@ -132,18 +132,17 @@ export function fromMongoose(connection: MongooseClientLike, options: MongooseAd
   const client: TransactionClient<Session> = {
     adapter: 'fromMongoose()',
     router,
-    opener: {
-      ...opener,
-      open: (body) => opener.open(() => withoutSession(body)),
+    transactionManager: {
+      ...transactionManager,
+      run: (body) => transactionManager.run(() => withoutSession(body)),
       async prepareLeave() {
-        const leaveHost = await opener.prepareLeave?.();
-        return (callback) => withoutSession(() => (leaveHost === undefined ? callback() : leaveHost(callback)));
+        const leaveHost = await transactionManager.prepareLeave?.();
+        return (callback, isCommitted) =>
+          withoutSession(() => (leaveHost === undefined ? callback() : leaveHost(callback, isCommitted)));
       },
     },
     dialect: undefined,
     supportedOptions: [],
-    // A transaction of MongoDB occupies no connection between its statements.
-    getPoolSize: () => Infinity,
     isHooked: true,
   };
   return new MongooseTransactions(client, connection, collection, options);

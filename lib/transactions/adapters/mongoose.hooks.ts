@@ -109,6 +109,13 @@ class MongooseHooks {
       wrapOwnMethod(collection, method, (call, args) => this.routeQuery(call, args, position));
     for (const method of ['find', 'aggregate'])
       wrapOwnMethod(collection, method, (call, args) => this.routeCursor(call, args));
+    for (const method of ['initializeOrderedBulkOp', 'initializeUnorderedBulkOp']) {
+      wrapOwnMethod(collection, method, (call) => {
+        const { scope, handle } = this.router;
+        if (scope !== undefined && handle !== undefined) throw scope.refuse(REFUSALS.bulkOperation);
+        return call();
+      });
+    }
     return collection;
   }
 
@@ -116,7 +123,7 @@ class MongooseHooks {
     const { router } = this;
     wrapOwnMethod(session, 'withTransaction', (call, [callback, options]) => {
       if (typeof callback !== 'function') return call();
-      const isLocked = router.isOpening;
+      const isLocked = router.isIntercepting;
       return router.transaction({
         bound: this.roots.get(session),
         begin: async (body) => (isLocked ? this.beginLocked(call, session, body) : call([body, options])),

@@ -1,5 +1,5 @@
 import type { TransactionRunner } from '../../core/api/lock-options.interface.js';
-import { assertClient, createAdapter, DEFAULT_POOL_SIZE, type OrmMethod } from './create-adapter.js';
+import { assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
 import { hookPrisma, type PrismaClient } from './prisma.hooks.js';
 import { readProperty } from './wrap-own-method.js';
@@ -13,7 +13,8 @@ export interface PrismaClientLike {
 /**
  * Creates the `transactions` option of LockModule for Prisma. In a method with `transaction: true`, the client uses the
  * transaction, and so do its base client and all clients that `$extends()` derives from them. An inner `$transaction`
- * becomes a savepoint. Prisma 6 has none, so a failed inner transaction fails the call there.
+ * becomes a savepoint. Prisma 6 has none, so a failed inner transaction fails the call there. A failed nested
+ * write or `createMany` fails the transaction around it, because a part of it may have been written.
  *
  * The `transactionOptions` of the client apply, such as its timeout of 5 seconds, unless the call sets its own.
  *
@@ -28,19 +29,16 @@ export function fromPrisma(prisma: PrismaClientLike, options: OrmAdapterOptions 
     ['$transaction', '$queryRawUnsafe', '_createPrismaPromise', '_createItxClient'],
     'fromPrisma() needs a PrismaClient of an SQL database',
   );
-  const driverAdapter = readProperty(prisma, '_engineConfig', 'adapter');
   return createAdapter<PrismaClient>(
     {
       adapter: 'fromPrisma',
       // Prisma has no public property for the `provider` of the schema.
       getDatabaseType: () => readProperty(prisma, '_activeProvider'),
       // Prisma's own engine follows `?schema=` by itself.
-      schema: readProperty(driverAdapter, 'options', 'schema'),
-      getPoolSize: () =>
-        readProperty(driverAdapter, 'config') && (readProperty(driverAdapter, 'config', 'max') ?? DEFAULT_POOL_SIZE),
+      schema: readProperty(prisma, '_engineConfig', 'adapter', 'options', 'schema'),
       supportedOptions: ['isolationLevel', 'timeoutMs'],
       hook: () => hookPrisma(prisma),
-      opener: { open: (body) => prisma.$transaction(body) },
+      transactionManager: { run: (body) => prisma.$transaction(body) },
       query: (sql, values, transaction) => (transaction ?? prisma).$queryRawUnsafe(sql, ...values),
     },
     options,

@@ -8,6 +8,7 @@
  * | `_request`                | telling extensions, such as the one for read replicas, about the transaction |
  * | `_requestHandler.request` | sending a query in the transaction, before Prisma batches it with others    |
  * | `_createPrismaPromise`    | reading which transaction a client belongs to                               |
+ * | `_runtimeDataModel`       | recognizing a nested write                                                  |
  * | `_createItxClient`        | the object for a transaction, with the extensions of a given client         |
  */
 /* oxlint-disable no-underscore-dangle -- Prisma defines these names */
@@ -32,6 +33,9 @@ export interface PrismaClient {
 /** A query on its way through the client. Its descriptor says which transaction it belongs to. */
 interface Request {
   readonly transaction?: object | undefined;
+  readonly modelName?: string;
+  readonly action: string;
+  readonly args?: unknown;
 }
 
 const ISOLATION_LEVEL_NAMES: Record<IsolationLevel, string> = {
@@ -39,6 +43,9 @@ const ISOLATION_LEVEL_NAMES: Record<IsolationLevel, string> = {
   'REPEATABLE READ': 'RepeatableRead',
   SERIALIZABLE: 'Serializable',
 };
+
+/** The error of a referential action that Prisma carries out itself, with `relationMode = "prisma"`. */
+const VIOLATED_RELATION = 'P2014';
 
 const hooksByClient = new WeakMap<PrismaClient, PrismaHooks>();
 
@@ -88,11 +95,26 @@ class PrismaHooks {
     const descriptor = transaction && this.placeholders.has(transaction) ? undefined : transaction;
     const sql = readProperty(request, 'protocolQuery', 'query', 'arguments', 'query');
     const sendWith = (used: object | undefined): unknown => call([{ ...request, transaction: used }]);
-    return this.router.query(
-      { ...this.describeCall(descriptor), sql },
-      (handle) => sendWith(getDescriptor(handle)),
-      () => sendWith(descriptor),
+    const send = async (handle: PrismaClient, scope: TransactionScope<PrismaClient>): Promise<unknown> => {
+      try {
+        return await sendWith(getDescriptor(handle));
+      } catch (error) {
+        if (this.mayHaveWritten(request, error)) scope.abortAfterInnerFailure(error);
+        throw error;
+      }
+    };
+    return this.router.query({ ...this.describeCall(descriptor), sql }, send, () => sendWith(descriptor));
+  }
+
+  /** Returns whether a failed request may consist of several writes, for which Prisma would open a transaction. */
+  private mayHaveWritten({ modelName = '', action, args }: Request, error: unknown): boolean {
+    if (action.startsWith('createMany') || readProperty(error, 'code') === VIOLATED_RELATION) return true;
+    const written = ['data', 'create', 'update'].flatMap((name) =>
+      Object.entries(Object(readProperty(args, name))).flatMap(([field, value]) => (value === undefined ? [] : field)),
     );
+    const fields = readProperty(this.base, '_runtimeDataModel', 'models', modelName, 'fields');
+    const columns = Array.isArray(fields) ? fields.filter(({ kind }) => kind !== 'object') : [];
+    return written.some((field) => !columns.some(({ name }) => name === field));
   }
 
   private routeCallback(
@@ -104,7 +126,7 @@ class PrismaHooks {
     const defaultLevel = readProperty(this.base, '_engineConfig', 'transactionOptions', 'isolationLevel');
     return this.router.transaction({
       ...this.describeCall(getDescriptor(client)),
-      isolationLevel: options.isolationLevel ?? (this.router.isOpening ? defaultLevel : undefined),
+      isolationLevel: options.isolationLevel ?? (this.router.isIntercepting ? defaultLevel : undefined),
       begin: async (body, { isolationLevel, timeoutMs }) => {
         const level = isolationLevel && { isolationLevel: ISOLATION_LEVEL_NAMES[isolationLevel] };
         return call([body, { ...options, ...level, ...(timeoutMs && { timeout: timeoutMs }) }]);
@@ -130,7 +152,7 @@ class PrismaHooks {
     };
     return this.router.route(
       { ...this.describeCall(getDescriptor(client)), isolationLevel: readProperty(options, 'isolationLevel') },
-      (scope) => scope.runInner(getSavepoint(scope.handle), runQueries, true),
+      (scope) => scope.runInner('batch', getSavepoint(scope.handle), runQueries),
       call,
     );
   }

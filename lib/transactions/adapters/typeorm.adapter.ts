@@ -1,9 +1,9 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { TransactionRunner } from '../../core/api/lock-options.interface.js';
-import type { LockedTransaction } from '../../core/handles/transaction-context.js';
 import { LockConfigError } from '../../errors/lock-config.error.js';
 import { FUNCTION_RULE, type OptionRules, validateOptions } from '../../utils/validate-options.js';
-import type { TransactionOpener } from '../base-transaction-runner.js';
+import type { TransactionManager } from '../base-transaction-runner.js';
+import type { Leave } from '../transaction-scope.js';
 import { ADAPTER_OPTION_RULES, assertClient, createAdapter, type OrmMethod } from './create-adapter.js';
 import type { OrmAdapterOptions } from './orm-adapter-options.interface.js';
 import { type DataSource, type EntityManager, hookTypeOrm, isTransactionalDataSource } from './typeorm.hooks.js';
@@ -28,11 +28,11 @@ const OPTION_RULES: OptionRules<TypeOrmAdapterOptions> = { ...ADAPTER_OPTION_RUL
 
 /**
  * Creates the `transactions` option of LockModule for TypeORM. In a method with `transaction: true`, the DataSource,
- * its `EntityManager`, repositories and query runners use the transaction, and their own transactions become
- * savepoints.
+ * its `EntityManager`, repositories and query runners use the transaction, and subscribers get its query runner.
+ * `transaction()` becomes a savepoint, and `QueryRunner.startTransaction()` is refused.
  *
- * The adapter wraps `createQueryRunner` and `manager.transaction` of this DataSource. It notices a lock inside a
- * transaction of the application, unless a `QueryRunner` has started that transaction.
+ * The adapter wraps methods in the classes of TypeORM, which leave other DataSources alone. It notices a lock inside
+ * `transaction()`, and in a subscriber of a write that has a transaction.
  *
  * @throws LockConfigError if the argument is no `DataSource`, its database is not supported, or an option is invalid.
  */
@@ -49,18 +49,16 @@ export function fromTypeOrm(dataSource: TypeOrmDataSourceLike, options: TypeOrmA
         'fromTypeOrm(dataSource, { runInTransaction }).',
     );
   }
-  const readDriver = (...path: string[]): unknown => readProperty(dataSource, 'driver', ...path);
   return createAdapter<EntityManager>(
     {
       adapter: 'fromTypeOrm',
       getDatabaseType: () => dataSource.options.type,
       schema: dataSource.options.schema,
-      getPoolSize: () => readDriver('master', 'options', 'max') ?? readDriver('pool', 'config', 'connectionLimit'),
       hook: () => hookTypeOrm(dataSource),
-      opener:
+      transactionManager:
         runInTransaction === undefined
-          ? { open: (body) => dataSource.manager.transaction(body) }
-          : createTransactionalOpener(dataSource, runInTransaction),
+          ? { run: (body) => dataSource.manager.transaction(body) }
+          : createTransactionalManager(dataSource, runInTransaction),
       query: (sql, values, manager) => (manager ?? dataSource).query(sql, values),
     },
     otherOptions,
@@ -68,22 +66,22 @@ export function fromTypeOrm(dataSource: TypeOrmDataSourceLike, options: TypeOrmA
 }
 
 /** Lets typeorm-transactional open the transactions. */
-function createTransactionalOpener(
+function createTransactionalManager(
   dataSource: DataSource,
   runInTransaction: NonNullable<TypeOrmAdapterOptions['runInTransaction']>,
-): TransactionOpener {
+): TransactionManager {
   const connectionName = readProperty(dataSource, '@transactional/data-source');
   const isActive = (): boolean => dataSource.manager.queryRunner?.isTransactionActive === true;
   // The propagation NOT_SUPPORTED cannot leave a transaction for good, because it restores the transaction for work
   // that is still running. So the way out is a context from before the transaction. The package's storage driver
   // cls-hooked needs one of its own contexts for that, and the driver AsyncLocalStorage would share it between all
   // listeners.
-  const prepareLeave = async (): Promise<LockedTransaction['leave']> => {
+  const prepareLeave = async (): Promise<Leave> => {
     const runBefore = AsyncLocalStorage.snapshot();
     const options = { connectionName, propagation: 'NOT_SUPPORTED' };
     const runInEmptyContext = await runInTransaction(async () => AsyncLocalStorage.snapshot(), options);
     return (callback) =>
       isActive() ? runBefore(() => (isActive() ? runInEmptyContext(callback) : callback())) : callback();
   };
-  return { open: (body) => runInTransaction(body, { connectionName }), isActive, prepareLeave };
+  return { run: (body) => runInTransaction(body, { connectionName }), isActive, prepareLeave };
 }

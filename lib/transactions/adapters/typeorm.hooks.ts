@@ -1,25 +1,32 @@
 /*
  * Makes the queries of TypeORM join. Tested with versions 0.3 and 1.1.
  *
- * | Name                                   | Used for                                                     |
- * | -------------------------------------- | ------------------------------------------------------------ |
- * | `DataSource.createQueryRunner`         | reaching the runner that sends each query                    |
- * | `EntityManager.transaction`            | the locked transaction, savepoints, the application's own    |
- * | `QueryRunner.isTransactionActive`      | allowing pessimistic locks, and `save()` without a savepoint |
- * | `QueryRunner.transactionDepth`         | telling the events of a savepoint from those of the commit   |
- * | `QueryRunner.databaseConnection`       | recognizing a runner that has a connection of its own        |
+ * | Name                               | Used for                                                               |
+ * | ---------------------------------- | ---------------------------------------------------------------------- |
+ * | `EntityManager.transaction`        | the locked transaction, savepoints, the application's own              |
+ * | `queryRunner` of a builder         | running a query builder or a `save()` with the transaction's runner    |
+ * | `QueryRunner.query`                | sending a statement in the transaction                                 |
+ * | `QueryRunner.databaseConnection`   | recognizing a runner that has a connection of its own                  |
+ * | `QueryRunner.transactionDepth`     | telling the events of a savepoint from those of the commit             |
+ * | `QueryRunner.broadcaster`          | hiding those events, and recognizing a subscriber inside a transaction |
  */
 import { setTransactionSource } from '../current-transaction.js';
-import { Deferred } from '../deferred.js';
 import { REFUSALS } from '../refusals.js';
 import { type OrmCall, TransactionRouter } from '../transaction-router.js';
 import type { TransactionScope } from '../transaction-scope.js';
-import { ManualTransaction } from './manual-transaction.js';
-import { type CallOriginal, wrapOwnMethod } from './wrap-own-method.js';
+import { type CallOriginal, wrapClassMethod } from './wrap-own-method.js';
 
-interface QueryRunner {
-  isTransactionActive: boolean;
-  data: unknown;
+/** An object that belongs to a DataSource. TypeORM 0.3 has only the second property. */
+interface DataSourcePart {
+  readonly dataSource?: DataSource;
+  readonly connection: DataSource;
+}
+
+interface QueryRunner extends DataSourcePart {
+  data: object;
+  readonly manager: EntityManager;
+  readonly isTransactionActive: boolean;
+  readonly isReleased: boolean;
   readonly transactionDepth: number;
   readonly databaseConnection?: unknown;
   readonly broadcaster: object;
@@ -27,9 +34,13 @@ interface QueryRunner {
   query(...args: readonly unknown[]): Promise<unknown>;
 }
 
-/** @internal */
-export interface EntityManager {
+/** An EntityManager or a query builder. Without a runner, it creates one for each call. */
+interface RunnerUser extends DataSourcePart {
   readonly queryRunner?: QueryRunner;
+}
+
+/** @internal */
+export interface EntityManager extends RunnerUser {
   transaction(body: (manager: EntityManager) => Promise<unknown>): Promise<unknown>;
   query(sql: string, values: string[]): Promise<unknown>;
 }
@@ -39,23 +50,43 @@ export interface DataSource {
   readonly options: { readonly type: string; readonly schema?: unknown; readonly isolationLevel?: unknown };
   readonly manager: EntityManager;
   createQueryRunner(): QueryRunner;
+  createQueryBuilder(): Record<(typeof WRITE_BUILDERS)[number], () => object>;
   initialize(): Promise<unknown>;
   query(sql: string, values: string[]): Promise<unknown>;
 }
 
-type Scope = TransactionScope<EntityManager>;
+type Router = TransactionRouter<EntityManager>;
+type Hook<Self> = (router: Router, call: CallOriginal, self: Self, args: readonly unknown[]) => unknown;
 
-const hooksByDataSource = new WeakMap<DataSource, TypeOrmHooks>();
+const PERSIST_METHODS = ['save', 'remove', 'softRemove', 'recover'];
+const SELECT_METHODS = ['getRawMany', 'getRawAndEntities', 'getCount', 'getExists', 'getManyAndCount'];
+const WRITE_BUILDERS = ['insert', 'update', 'delete', 'softDelete'] as const;
+/** The events that TypeORM sends while the depth of the runner includes the transaction or savepoint. */
+const EVENTS_INSIDE_TRANSACTION = /AfterTransactionStart|BeforeTransaction(Commit|Rollback)/;
+
+const routers = new WeakMap<DataSource, Router>();
+/** The locked transaction that the manager of a runner belongs to. */
+const owners = new WeakMap<EntityManager, TransactionScope<EntityManager>>();
 
 /**
- * Hooks a DataSource once, and returns its router.
+ * Hooks a DataSource once, and returns its router. The hooks are in the classes, because TypeORM creates a runner, a
+ * manager and a builder for each query.
  *
  * @internal
  */
-export function hookTypeOrm(dataSource: DataSource): TransactionRouter<EntityManager> {
-  const hooks = hooksByDataSource.get(dataSource) ?? new TypeOrmHooks(dataSource);
-  hooksByDataSource.set(dataSource, hooks);
-  return hooks.router;
+export function hookTypeOrm(dataSource: DataSource): Router {
+  const router = routers.get(dataSource) ?? new TransactionRouter();
+  routers.set(dataSource, router);
+  const runner = dataSource.createQueryRunner();
+  hookRunners(runner);
+  hookBroadcasters(runner.broadcaster);
+  hook(runner.manager, 'transaction', routeTransaction);
+  for (const method of PERSIST_METHODS) hook(runner.manager, method, routePersistence);
+  const builder = dataSource.createQueryBuilder();
+  for (const method of SELECT_METHODS) hook(builder, method, routeSelect);
+  for (const kind of WRITE_BUILDERS) hook(builder[kind](), 'execute', routeOperation);
+  setTransactionSource(dataSource, () => router.handle);
+  return router;
 }
 
 /**
@@ -67,154 +98,139 @@ export function isTransactionalDataSource(dataSource: DataSource): boolean {
   return Object.getOwnPropertyDescriptor(dataSource, 'manager')?.get !== undefined;
 }
 
-class TypeOrmHooks {
-  readonly router = new TransactionRouter<EntityManager>();
-  /** The locked transaction whose connection a runner has. */
-  private readonly owners = new WeakMap<object, Scope>();
-  /** The inner transactions that a runner has started and not ended, from the outermost to the innermost. */
-  private readonly manualTransactions = new WeakMap<object, { scope: Scope; transaction: ManualTransaction }[]>();
+/** Wraps a method in the class of `instance`, for the objects of the DataSources that have an adapter. */
+function hook<Self extends DataSourcePart>(instance: object, method: string, route: Hook<Self>): void {
+  wrapClassMethod<Self>(instance, method, (call, args, self) => {
+    const router = routers.get(getDataSource(self));
+    return router === undefined ? call() : route(router, call, self, args);
+  });
+}
 
-  constructor(private readonly dataSource: DataSource) {
-    let runnerPrototype: object | undefined;
-    wrapOwnMethod(dataSource, 'createQueryRunner', (call) => {
-      const runner = call() as QueryRunner;
-      // One prototype for all runners of this DataSource is cheaper than wrapping the methods of each.
-      runnerPrototype ??= this.createRunnerPrototype(Object.getPrototypeOf(runner));
-      Object.setPrototypeOf(runner, runnerPrototype);
-      const root = this.router.scope?.root;
-      // Subscribers collect events in `data`, and read them when the runner of the transaction commits.
-      if (root?.isOpen) Object.assign(runner, { isTransactionActive: true, data: root.handle.queryRunner?.data });
-      return runner;
-    });
-    this.hookManager(dataSource.manager);
-    setTransactionSource(dataSource, () => this.router.handle);
+function getDataSource(part: DataSourcePart): DataSource {
+  return part.dataSource ?? part.connection;
+}
+
+function hookRunners(example: QueryRunner): void {
+  hook<QueryRunner>(example, 'connect', (router, call, runner) =>
+    router.query(describeCall(router, runner), (handle) => handle.queryRunner?.connect(), call),
+  );
+  hook<QueryRunner>(example, 'query', (router, call, runner, args) =>
+    router.query({ ...describeCall(router, runner), sql: args[0] }, (own) => own.queryRunner?.query(...args), call),
+  );
+  const refusals = {
+    stream: REFUSALS.stream,
+    startTransaction: REFUSALS.manual,
+    commitTransaction: REFUSALS.endedByCode,
+    rollbackTransaction: REFUSALS.endedByCode,
+  };
+  for (const [method, refusal] of Object.entries(refusals)) {
+    hook<QueryRunner>(example, method, (router, call, { manager }) =>
+      router.guard({ bound: owners.get(manager), refusal }, call),
+    );
   }
+  // The pool would get a connection with an open transaction. Only the method is refused, because
+  // `DataSource.destroy()` calls `release` until the connection is free.
+  hook<QueryRunner>(example, 'release', (router, call, { manager, isTransactionActive }) => {
+    const root = isTransactionActive ? owners.get(manager) : undefined;
+    return root !== undefined && root === router.scope?.root
+      ? Promise.reject(root.refuse(REFUSALS.endedByCode))
+      : call();
+  });
+}
 
-  private hookManager(manager: EntityManager): void {
-    const { dataSource, router } = this;
-    if (!router.shouldHook(manager)) return;
-    wrapOwnMethod(manager, 'transaction', (call, args) => {
-      const callback = args.find((arg) => typeof arg === 'function');
-      if (callback === undefined) return call();
-      const { queryRunner } = manager;
-      const requestedLevel = typeof args[0] === 'string' ? args[0] : undefined;
-      // typeorm-transactional makes the same call for the propagations REQUIRES_NEW and NESTED.
-      const isAmbiguous = queryRunner === undefined && isTransactionalDataSource(dataSource);
-      return router.transaction({
-        bound: queryRunner && this.owners.get(queryRunner),
-        refusal: isAmbiguous ? REFUSALS.independent : undefined,
-        isolationLevel: requestedLevel ?? (router.isOpening ? dataSource.options.isolationLevel : undefined),
-        begin: async (body, { isolationLevel = requestedLevel }) =>
-          call(isolationLevel ? [isolationLevel, body] : [body]),
-        getSavepoint: (handle) => (body) => handle.transaction(body),
-        body: (handle, scope) => {
-          if (scope !== undefined) this.bind(handle, scope.root);
-          return callback(handle);
-        },
-      });
-    });
-  }
-
-  /** Makes the manager and the runner of a locked transaction follow its state. */
-  private bind(manager: EntityManager, root: Scope): void {
-    this.hookManager(manager);
-    const runner = manager.queryRunner;
-    if (runner !== undefined && this.router.shouldHook(runner)) this.hideSavepoints(runner);
-    // On SQLite, all code shares one runner.
-    if (runner === undefined || root.settings.dialect === 'sqlite' || this.owners.has(runner)) return;
-    this.owners.set(runner, root);
-    wrapOwnMethod(runner, 'release', (call) => (this.router.isOrmCalling ? call() : Promise.resolve()));
-  }
-
-  /** Keeps subscribers from taking the end of a savepoint for a commit, after which they would publish their events. */
-  private hideSavepoints(runner: QueryRunner): void {
-    wrapOwnMethod(runner.broadcaster, 'broadcast', (call, [event]) => {
-      const isInsideSavepoint = /^(AfterTransactionStart|BeforeTransaction(Commit|Rollback))$/.test(String(event));
-      const isOfSavepoint =
-        String(event).includes('Transaction') && runner.transactionDepth > (isInsideSavepoint ? 1 : 0);
-      return isOfSavepoint && this.router.isOrmCalling ? Promise.resolve() : call();
+function hookBroadcasters(example: object): void {
+  const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(example));
+  for (const method of methods.filter((name) => /^broadcast\w+Event$/.test(name))) {
+    const isTransactionEvent = method.includes('Transaction');
+    const depthOfTransaction = EVENTS_INSIDE_TRANSACTION.test(method) ? 1 : 0;
+    wrapClassMethod<{ queryRunner: QueryRunner }>(example, method, (call, _args, { queryRunner: runner }) => {
+      const router = runner.isTransactionActive ? routers.get(getDataSource(runner)) : undefined;
+      if (router === undefined) return call();
+      // Subscribers would take the end of a savepoint for a commit, and publish their events.
+      if (router.isOrmCalling)
+        return isTransactionEvent && runner.transactionDepth > depthOfTransaction ? undefined : call();
+      if (router.handle !== undefined || owners.has(runner.manager)) return call();
+      // A subscriber is the only code that runs in the transaction which TypeORM opens for a `save()`.
+      return router.runInApplicationTransaction(() => (runner.isTransactionActive ? runner.manager : undefined), call);
     });
   }
+}
 
-  private createRunnerPrototype(classPrototype: object): object {
-    const { router } = this;
-    const prototype: object = Object.create(classPrototype);
-    const hook = (
-      method: string,
-      route: (call: CallOriginal, runner: QueryRunner, args: readonly unknown[]) => unknown,
-    ): void =>
-      wrapOwnMethod<QueryRunner>(prototype, method, (call, args, runner) =>
-        this.isRouted(runner) ? route(call, runner, args) : call(),
-      );
-    hook('connect', (call, runner) =>
-      router.query(this.describeCall(runner), (handle) => handle.queryRunner?.connect(), call),
-    );
-    hook('query', (call, runner, args) =>
-      router.query(
-        { ...this.describeCall(runner), sql: args[0] },
-        (handle) => handle.queryRunner?.query(...args),
-        call,
-      ),
-    );
-    hook('stream', (call, runner) => router.guard({ ...this.describeCall(runner), refusal: REFUSALS.stream }, call));
-    hook('startTransaction', (call, runner, [isolationLevel]) =>
-      router.route({ ...this.describeCall(runner), isolationLevel }, (scope) => this.startManual(runner, scope), call),
-    );
-    hook('commitTransaction', (call, runner) => this.endManual(runner, call, (transaction) => transaction.commit()));
-    hook('rollbackTransaction', (call, runner) =>
-      this.endManual(runner, call, (transaction) =>
-        transaction.rollback(new Error('rollbackTransaction() was called')),
-      ),
-    );
-    return prototype;
-  }
+/**
+ * Routes a method that needs a runner. In a locked transaction, the method gets the runner of that transaction, so that
+ * TypeORM and its subscribers see the real state.
+ */
+function routeOperation(
+  router: Router,
+  call: CallOriginal,
+  self: RunnerUser,
+  args: readonly unknown[],
+  adapt = (runner: QueryRunner): QueryRunner => runner,
+): unknown {
+  const run = ({ queryRunner }: EntityManager): unknown =>
+    call(args, withRunner(self, queryRunner && adapt(queryRunner)));
+  return router.operation(describeCall(router, self.queryRunner), run, () => call(args, self));
+}
 
-  private isRouted(runner: QueryRunner): boolean {
-    const { router } = this;
-    return router.isRouting || (this.getBoundScope(runner) !== undefined && !router.isOrmCalling);
-  }
+function routePersistence(router: Router, call: CallOriginal, manager: RunnerUser, args: readonly unknown[]): unknown {
+  return routeOperation(router, call, manager, args, keepSubscriberData);
+}
 
-  private getBoundScope(runner: QueryRunner): Scope | undefined {
-    return this.manualTransactions.get(runner)?.at(-1)?.scope ?? this.owners.get(runner);
-  }
+/** A lazy relation uses the runner that has loaded its entity until the release, also in a listener or in a timer. */
+function routeSelect(router: Router, call: CallOriginal, builder: RunnerUser, args: readonly unknown[]): unknown {
+  const runner = builder.queryRunner;
+  const isInherited = runner?.isReleased === false && owners.has(runner.manager) && router.isRouting;
+  return routeOperation(router, call, isInherited ? withRunner(builder, undefined) : builder, args);
+}
 
-  private describeCall(runner: QueryRunner): OrmCall<EntityManager> {
-    const bound = this.getBoundScope(runner);
-    // A connection may have settings, such as the `search_path` of a tenant, that the transaction does not have.
-    const isForeign =
-      bound === undefined && Boolean(runner.databaseConnection) && runner !== this.router.handle?.queryRunner;
-    return { bound, refusal: isForeign ? REFUSALS.otherConnection : undefined };
-  }
+function withRunner(user: RunnerUser, runner: QueryRunner | undefined): RunnerUser {
+  return Object.create(user, { queryRunner: { value: runner } });
+}
 
-  private async startManual(runner: QueryRunner, parent: Scope): Promise<void> {
-    const started = new Deferred<Scope>();
-    const transaction = new ManualTransaction(({ decision }) => {
-      const body = (scope: Scope): Promise<unknown> => {
-        scope.markManual();
-        started.resolve(scope);
-        return decision;
-      };
-      return parent.runInner((callback) => parent.handle.transaction(callback), body, false);
-    });
-    transaction.ended.catch(started.reject);
-    const entry = { scope: await started.promise, transaction };
-    this.manualTransactions.set(runner, [...(this.manualTransactions.get(runner) ?? []), entry]);
-    runner.isTransactionActive = true;
-  }
+/**
+ * `save()` restores the `data` of its runner when it ends, which would erase what subscribers have collected for the
+ * commit. With the returned view of the runner, it does so only if it has set the `data` of its own options.
+ */
+function keepSubscriberData(runner: QueryRunner): QueryRunner {
+  let previous: object | undefined;
+  let hasOwnData = false;
+  const set = (data: object): void => {
+    hasOwnData ||= data !== previous;
+    if (hasOwnData) runner.data = data;
+  };
+  return Object.create(runner, { data: { get: () => (previous = runner.data), set } });
+}
 
-  /** Ends the innermost manual transaction of a runner. It stays after a failed commit, because a rollback follows. */
-  private async endManual(
-    runner: QueryRunner,
-    call: CallOriginal,
-    end: (transaction: ManualTransaction) => Promise<void>,
-  ): Promise<unknown> {
-    const entries = this.manualTransactions.get(runner) ?? [];
-    const entry = entries.at(-1);
-    if (entry === undefined)
-      return this.router.guard({ bound: this.owners.get(runner), refusal: REFUSALS.endedByCode }, call);
-    await end(entry.transaction);
-    entries.pop();
-    runner.isTransactionActive = entries.length > 0 || runner.transactionDepth > 0;
-    return undefined;
-  }
+function routeTransaction(
+  router: Router,
+  call: CallOriginal,
+  manager: EntityManager,
+  args: readonly unknown[],
+): unknown {
+  const callback = args.find((arg) => typeof arg === 'function');
+  if (callback === undefined) return call();
+  const dataSource = getDataSource(manager);
+  const requestedLevel = typeof args[0] === 'string' ? args[0] : undefined;
+  // typeorm-transactional makes the same call for the propagations REQUIRES_NEW and NESTED.
+  const isAmbiguous = manager.queryRunner === undefined && isTransactionalDataSource(dataSource);
+  return router.transaction({
+    ...(isAmbiguous ? { refusal: REFUSALS.independent } : describeCall(router, manager.queryRunner)),
+    isolationLevel: requestedLevel ?? (router.isIntercepting ? dataSource.options.isolationLevel : undefined),
+    begin: async (body, { isolationLevel = requestedLevel }) => call(isolationLevel ? [isolationLevel, body] : [body]),
+    getSavepoint: (handle) => (body) => handle.transaction(body),
+    body: (handle, scope) => {
+      // On SQLite, all code shares one runner.
+      if (scope !== undefined && scope.settings.dialect !== 'sqlite') owners.set(handle, scope.root);
+      return callback(handle);
+    },
+  });
+}
+
+function describeCall(router: Router, runner: QueryRunner | undefined): OrmCall<EntityManager> {
+  const bound = runner && owners.get(runner.manager);
+  if (runner === undefined || bound !== undefined || router.scope === undefined) return { bound };
+  // A connection may have settings, such as the `search_path` of a tenant, and `data` is meant for subscribers. The
+  // runner of the transaction has neither.
+  const hasOwnState = Boolean(runner.databaseConnection) || Object.keys(runner.data).length > 0;
+  return { refusal: hasOwnState && runner.manager !== router.handle ? REFUSALS.otherConnection : undefined };
 }

@@ -1,9 +1,9 @@
 /**
- * Calls the original method with the `this` of the caller, and by default with the caller's arguments.
+ * Calls the original method by default with the arguments and the `this` of the caller.
  *
  * @internal
  */
-export type CallOriginal = (args?: readonly unknown[]) => unknown;
+export type CallOriginal = (args?: readonly unknown[], self?: unknown) => unknown;
 
 /**
  * Replaces a method of this object, and leaves its prototype alone. If the object lacks the method, nothing happens:
@@ -26,7 +26,7 @@ export function wrapOwnMethod<Self = object>(
     writable: true,
     enumerable: Object.prototype.propertyIsEnumerable.call(target, method),
     value(this: Self, ...args: unknown[]): unknown {
-      return wrapper((values = args) => Reflect.apply(getOriginal(), this, values), args, this);
+      return wrapper((values = args, self = this) => Reflect.apply(getOriginal(), self, values), args, this);
     },
   });
 }

@@ -11,7 +11,7 @@ let database: DataSource;
 let locks: LockManager;
 
 beforeAll(async () => {
-  server = await startMariaDb();
+  server = await startMariaDb(['--innodb-snapshot-isolation=ON']);
   database = await new DataSource({ type: 'mariadb', url: server.url }).initialize();
   locks = new LockManager({ backend: new MemoryBackend(), transactions: fromTypeOrm(database, { createTable: true }) });
 });
@@ -54,3 +54,16 @@ it.each([
     expect(await database.query('SELECT value FROM pair')).toEqual([{ value: 1 }, { value: 1 }]);
   },
 );
+
+it('with innodb_snapshot_isolation, calls for different keys may change one row', async () => {
+  await database.query('CREATE OR REPLACE TABLE counter (id int PRIMARY KEY, value int)');
+  await database.query('INSERT INTO counter VALUES (1, 0)');
+  let startedCount = 0;
+  const add = async (): Promise<void> => {
+    startedCount += 1;
+    await until('five calls have passed the fence', () => startedCount >= 5);
+    await database.query('UPDATE counter SET value = value + 1');
+  };
+  await Promise.all(Array.from({ length: 50 }, (_, id) => locks.run(`customer:${id}`, { transaction: true }, add)));
+  expect(await database.query('SELECT value FROM counter')).toEqual([{ value: 50 }]);
+});

@@ -1,4 +1,6 @@
-import { afterAll, beforeAll, it } from '@jest/globals';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from '@jest/globals';
 import { type MariaDbServer, startMariaDb } from '../../support/mariadb-server.js';
 import { type MongoDbServer, startMongoDb } from '../../support/mongodb-server.js';
 import {
@@ -6,9 +8,11 @@ import {
   createMySqlWallets,
   createPostgresWallets,
   expectOrmSuitePasses,
+  ORM_SUITES_FOLDER,
 } from '../../support/orm-suites.js';
 import { type PostgresServer, startPostgres } from '../../support/postgres-server.js';
 import { type RedisServer, startRedisServer } from '../../support/redis-server.js';
+import { ROOT } from '../../support/source.js';
 
 // These ORMs are development dependencies. test/compat/packages/orms runs the same suite with all ORMs and versions.
 
@@ -37,4 +41,22 @@ it.each([
 ])('with %s, every query joins the transaction, or the call fails', async (_name, orm, mode, createDatabase) => {
   const urls = [await createDatabase()];
   await expectOrmSuitePasses({ suite: 'joining', orm, modes: [mode], redisUrl: redis.url, urls });
+});
+
+it.each([
+  ['TypeORM on PostgreSQL', 'typeorm', () => createPostgresWallets(postgres)],
+  ['TypeORM on MariaDB', 'typeorm', () => createMySqlWallets(mariaDb)],
+  ['Drizzle', 'drizzle', () => createPostgresWallets(postgres)],
+  ['Mongoose', 'mongoose', () => createMongoDbWallets(mongoDb)],
+])("with %s, code behaves as in the ORM's own transaction, or is refused", async (_name, orm, createDatabase) => {
+  const urls = [await createDatabase()];
+  await expectOrmSuitePasses({ suite: 'differential', orm, modes: ['direct'], redisUrl: redis.url, urls });
+});
+
+it('the documentation lists each difference that the differential suite accepts', () => {
+  const sources = readdirSync(ORM_SUITES_FOLDER).map((file) => readFileSync(join(ORM_SUITES_FOLDER, file), 'utf8'));
+  const titles = [...sources.join().matchAll(/differs\(\s*'([^']+)'/g)].map(([, title]) => title);
+  const list = /^## Differences[^]*?^## /m.exec(readFileSync(join(ROOT, 'docs/transactions.md'), 'utf8'))?.[0];
+  expect(titles.length).toBeGreaterThan(0);
+  expect(titles.filter((title) => !list?.includes(`- **${title}.**`))).toEqual([]);
 });

@@ -1,5 +1,6 @@
 import { describe, expect, it } from '@jest/globals';
 import { CronTime } from 'cron';
+import type { JobRecord } from '../../../lib/jobs/records/job-record.js';
 import type { Machine } from '../kernel/machine.js';
 import { SeededRandom } from '../kernel/seeded-random.js';
 import { Cluster, type JobSettings } from './cluster.js';
@@ -201,6 +202,22 @@ describe('a job', () => {
     expect(cluster.runs).toEqual([]);
     await pass(5 * MINUTE);
     expect(getOutcomes(cluster)).toEqual(['completed']);
+  });
+
+  it('does not run a won tick after a long pause if the backend has lost that write, and another replica ran it', async () => {
+    const { cluster, pass } = startCluster('0 * * * *', [0]);
+    await pass(MINUTE);
+    const restoreSnapshot = await cluster.takeSnapshot();
+    await cluster.advanceTo(START + HOUR - 500);
+    const hasWon = async (): Promise<boolean> => ((await cluster.readRecord()) as JobRecord).running.length > 0;
+    for (let steps = 0; steps < 5_000 && !(await hasWon()); steps += 1) await pass(0.5);
+    cluster.replicas[0]!.machine.stall(3 * HOUR);
+    await pass(SECOND);
+    expect([cluster.runs, await hasWon()]).toEqual([[], true]);
+    await restoreSnapshot();
+    cluster.start(1, { clockErrorMs: 0 });
+    await pass(3 * HOUR + MINUTE);
+    expect([cluster.runs.length, findRepeatedTicks(cluster)]).toEqual([4, []]);
   });
 
   it('reports a skipped tick whose write had no response, although newer outcomes have displaced it', async () => {

@@ -41,3 +41,26 @@ export async function assertRefused({ a, b, key, id }, work, message) {
 export function ignoreConnectionErrors(pool) {
   return pool.on('error', () => undefined).on('connect', (client) => client.on('error', () => undefined));
 }
+
+/** Marks an operation of the differential suite whose call must fail with this message, and store nothing. */
+export const refused = (refusal, run) => ({ run, refusal });
+
+/**
+ * Marks an operation of the differential suite that differs from the ORM's own transaction.
+ *
+ * @param _title The entry in the list of differences in docs/transactions.md. joining.spec.ts checks that it exists.
+ * @param expected What is observed with `transaction: true`.
+ */
+export const differs = (_title, expected, run) => ({ run, expected });
+
+/** Returns the result of a query, or the name of its error. */
+export async function attempt(query) {
+  try {
+    return await query();
+  } catch (error) {
+    return `caught ${error.name}`;
+  }
+}
+
+export const USE_LOCK_ALONE = /Remove transaction: true, so that the lock alone protects this code/;
+export const LET_ERROR_PASS = /Let (that|the) error pass|transaction is aborted/i;

@@ -2,7 +2,10 @@
 import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
+import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { afterCommit, currentTransaction, withoutTransaction } from 'nestjs-locked/transactions';
 import { assertJoins, assertRefused, FAILURE, isMySql, isPostgres, POOL_SIZE } from './helpers.mjs';
@@ -15,6 +18,33 @@ const fail = () => Promise.reject(FAILURE);
 
 /** Returns the inner transaction of the ORM, also where typeorm-transactional refuses that of the DataSource. */
 const getInner = ({ orm }) => orm.innerTransaction ?? orm.transaction;
+
+setFlagsFromString('--expose-gc');
+const collectGarbage = runInNewContext('gc');
+
+/** Returns a gate that opens when `arrive` has been called `count` times. */
+function createBarrier(count) {
+  const { open, opened } = createGate();
+  let arrived = 0;
+  return { opened, arrive: () => ((arrived += 1) === count && open(), opened) };
+}
+
+/** Runs `work` with a function that lets time pass for the package's timers of 20 seconds, and for its clocks. */
+async function withVirtualTime(work) {
+  const { setTimeout: startTimer } = globalThis;
+  const timers = [];
+  mock.method(globalThis, 'setTimeout', (callback, delayMs, ...args) => {
+    if (delayMs !== 20_000) return startTimer(callback, delayMs, ...args);
+    timers.push(callback);
+    return startTimer(() => undefined, 0);
+  });
+  const advance = async (elapsedMs) => {
+    const now = performance.now.bind(performance);
+    mock.method(performance, 'now', () => now() + elapsedMs);
+    for (const callback of timers.splice(0)) callback();
+  };
+  return work(advance).finally(() => mock.restoreAll());
+}
 
 const QUERIES = {
   async 'a query through the injected client joins'(context) {
@@ -72,7 +102,7 @@ const QUERIES = {
     const { a, url } = context;
     if (a.orm.sql === undefined) return;
     await assertRefused(context, () => a.orm.sql(a.db, '/* done */ commit'), /cannot be committed or rolled back/);
-    if (isMySql(url)) await assertRefused(context, () => a.orm.sql(a.db, 'TRUNCATE wallet'), /MySQL would commit/);
+    if (isMySql(url)) await assertRefused(context, () => a.orm.sql(a.db, 'TRUNCATE wallet'), /MySQL could commit/);
   },
 
   async 'the method does not run if the hook does not work'({ start, key }) {
@@ -185,6 +215,15 @@ const INNER_TRANSACTIONS = {
     assert.equal(Object.values(row)[0].toUpperCase(), 'SERIALIZABLE');
   },
 
+  async 'READ COMMITTED is refused where the transaction may have a snapshot'(context) {
+    const { a, key, url } = context;
+    if (a.orm.sql === undefined) return;
+    const work = () => getInner(a)(async () => 'done', 'READ COMMITTED');
+    await assert.rejects(a.run(key, work, { isolationLevel: 'REPEATABLE READ' }), /isolationLevel: 'READ COMMITTED'/);
+    assert.equal(await a.run(key, work, { isolationLevel: 'READ COMMITTED' }), 'done');
+    if (isMySql(url)) await assertRefused(context, work, /isolationLevel: 'READ COMMITTED'/);
+  },
+
   async 'the propagations of @nestjs-cls/transactional keep their meaning, or are refused'(context) {
     const { a, b, start, key, id, mode } = context;
     if (mode !== 'host') return;
@@ -220,6 +259,48 @@ const LATE_WORK = {
     const kept = await a.run(key, () => [currentTransaction(a.orm.client)]);
     await assert.rejects(async () => a.orm.add(kept[0], id, 1));
     assert.equal(await b.readCommitted(id), 0);
+  },
+
+  async 'after a rollback, the refusal ends after 30 seconds, except for the transaction object'(context) {
+    const { a, b, key, id } = context;
+    let runLate, tx;
+    const call = a.run(key, () => {
+      [runLate, tx] = [AsyncResource.bind((work) => work()), currentTransaction(a.orm.client)];
+      throw FAILURE;
+    });
+    await assert.rejects(call, isFailure);
+    await withVirtualTime(async (advance) => {
+      await advance(30_000);
+      await assert.rejects(async () => a.orm.add(tx, id, 10));
+      await runLate(() => a.add(id));
+      await new Promise((resolve) => runLate(() => afterCommit(resolve)));
+    });
+    await a.run(key, () => a.add(id));
+    assert.equal(await b.readCommitted(id), 2);
+  },
+
+  async 'a method that schedules itself keeps nothing of its earlier rounds alive'({ a, key, id }) {
+    const references = [];
+    const alive = await new Promise((resolve, reject) => {
+      const countAlive = async () => {
+        await nextTurn();
+        collectGarbage();
+        // A connection may keep the async context in which it was opened or last used.
+        return references.slice(0, -5).filter((reference) => reference.deref() !== undefined).length;
+      };
+      const runRound = () => {
+        const call = a.run(key, async (lock) => {
+          const result = { balance: await a.read(id) };
+          const tx = a.orm.linksTransactions ? {} : currentTransaction(a.orm.client);
+ references.push(new WeakRef(result), new WeakRef(lock), new WeakRef(tx));
+          afterCommit(() => result);
+          void call.then(() => setImmediate(references.length < 120 ? runRound : () => resolve(countAlive())), reject);
+          return result;
+        });
+      };
+      runRound();
+    });
+    assert.ok(alive <= 3 * POOL_SIZE, `${alive} objects are alive`);
   },
 
   async 'a query that starts while the transaction closes is stored'({ a, b, key, id }) {
@@ -376,19 +457,24 @@ const LISTENERS = {
     assert.equal(await b.readCommitted(id), 2);
   },
 
-  async 'withoutTransaction is refused if all connections would wait for another one'({ a, key, id }) {
-    if (a.orm.tellsPoolSize === false) return;
-    const allBegun = createGate();
-    let begun = 0;
+  async 'calls that take the whole pool and wait for withoutTransaction fail after 20 seconds'({ a, b, key, id, url }) {
+    if (!isPostgres(url) && !isMySql(url)) return;
+    const [allBegun, allWaiting] = [createBarrier(POOL_SIZE), createBarrier(POOL_SIZE)];
     const work = async () => {
-      if ((begun += 1) === POOL_SIZE) allBegun.open();
-      await allBegun.opened;
-      await withoutTransaction(() => a.add(id, 0));
+      await allBegun.arrive();
+      const written = withoutTransaction(() => a.add(id));
+      await nextTurn();
+      void allWaiting.arrive();
+      await written;
     };
-    const results = await Promise.allSettled(Array.from({ length: POOL_SIZE }, (_, n) => a.run(`${key}:${n}`, work)));
-    const reasons = results.flatMap(({ reason }) => reason ?? []);
-    assert.equal(reasons.length, 1);
-    assert.match(reasons[0].message, /no other connection can become free/);
+    const results = await withVirtualTime(async (advance) => {
+      const calls = Promise.allSettled(Array.from({ length: POOL_SIZE }, (_, n) => a.run(`${key}:${n}`, work)));
+      await allWaiting.opened;
+      await advance(20_000);
+      return calls;
+    });
+    for (const { reason } of results) assert.match(reason.message, /withoutTransaction\(\) has waited too long/);
+    assert.equal(await b.readCommitted(id), POOL_SIZE);
   },
 
   async 'withoutTransaction leaves the transaction, also for work that outlives the method'({ a, b, key, id }) {

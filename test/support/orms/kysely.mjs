@@ -14,15 +14,16 @@ export async function open(url, { schema }) {
   const base = new Database({ dialect: new (isMySql(url) ? MysqlDialect : PostgresDialect)({ pool }) });
   const client = schema === undefined ? base : base.withSchema(schema);
   // Each setting returns a new builder.
-  const transaction = (body, level = 'READ COMMITTED') =>
-    client.transaction().setIsolationLevel(level.toLowerCase()).setAccessMode('read write').execute(body);
+  const transaction = (body, level) =>
+    (level ? client.transaction().setIsolationLevel(level.toLowerCase()) : client.transaction())
+      .setAccessMode('read write')
+      .execute(body);
   return {
     client,
     // A service derives this instance before the adapter exists.
     derived: base.withSchema(isMySql(url) ? new URL(url).pathname.slice(1) : 'public'),
     adapt: (options) => fromKysely(client, { createTable: true, ...options }),
     clsAdapter: (token) => createClsAdapter(token, transaction),
-    tellsPoolSize: false,
     transaction,
     read: async (db, id) => (await db.selectFrom('wallet').selectAll().where('id', '=', id).execute())[0].balance,
     write: (db, id, balance) => db.updateTable('wallet').set({ balance }).where('id', '=', id).execute(),

@@ -5,16 +5,22 @@ import { Locked } from 'nestjs-locked';
 import { attachLockService } from 'nestjs-locked/testing';
 import { afterCommit, fromMikroOrm } from 'nestjs-locked/transactions';
 import { assertJoins, assertRefused, DROP_FENCES, FAILURE, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import { createGate } from './run-suite.mjs';
 
-const decorators = core.CreateRequestContext ? core : await import('@mikro-orm/decorators/legacy');
+export const decorators = core.CreateRequestContext ? core : await import('@mikro-orm/decorators/legacy');
 
 export async function open(url, { schema }) {
   const { MikroORM } = await import(isMySql(url) ? '@mikro-orm/mariadb' : '@mikro-orm/postgresql');
   const properties = { id: { type: 'number', primary: true }, balance: { type: 'number' } };
   const Wallet = new core.EntitySchema({ name: 'Wallet', properties });
+  const id = { type: 'number', primary: true };
+  const books = { kind: '1:m', entity: () => Book, mappedBy: 'author' };
+  const Author = new core.EntitySchema({ name: 'Author', properties: { id, name: { type: 'string' }, books } });
+  const author = { kind: 'm:1', entity: () => Author, nullable: true };
+  const Book = new core.EntitySchema({ name: 'Book', properties: { id, title: { type: 'string' }, author } });
   // Reads outside a transaction use the connections of the replica.
   const options = {
-    entities: [Wallet],
+    entities: [Wallet, Author, Book],
     clientUrl: url,
     // Both replicas are in one process, so each ORM needs a name.
     contextName: randomUUID(),
@@ -27,6 +33,9 @@ export async function open(url, { schema }) {
   return {
     client,
     Wallet,
+    Author,
+    linksTransactions: core.CreateRequestContext === undefined,
+    Book,
     adapt: ({ retries }) => fromMikroOrm(client, { createTable: true, retries }),
     transaction: (body, level) => client.transactional(body, level && { isolationLevel: level.toLowerCase() }),
     read: async (em, id) => (await em.findOneOrFail(Wallet, id)).balance,
@@ -50,7 +59,7 @@ export async function open(url, { schema }) {
 }
 
 /** Returns a method of a service with these decorators, which are listed from top to bottom. */
-function decorate(a, method, ...list) {
+export function decorate(a, method, ...list) {
   class Service {
     em = a.db;
   }
@@ -62,12 +71,13 @@ function decorate(a, method, ...list) {
 }
 
 export const CASES = {
-  async 'the changes of a request context are flushed, in any order of the decorators'({ a, b, key, id }) {
+  async 'the flush of a request context joins, in any order of the decorators'({ a, b, key, id }) {
     const { CreateRequestContext, EnsureRequestContext } = decorators;
     const locked = () => Locked(key, { transaction: true });
     const deposit = async (shouldFail) => {
       await a.deposit(id);
-      if (shouldFail) await a.db.flush().then(() => Promise.reject(FAILURE));
+      await a.db.flush();
+      if (shouldFail) throw FAILURE;
     };
     const orders = [
       [CreateRequestContext(), locked()],
@@ -82,28 +92,71 @@ export const CASES = {
     assert.equal(await b.readCommitted(id), 3);
   },
 
-  async 'a helper with its own request context changes the same entity'(context) {
-    const { a, id } = context;
-    const helper = decorate(a, async () => a.deposit(id), decorators.CreateRequestContext());
-    await assertJoins(context, () => a.deposit(id).then(helper), 2);
-    const clearing = decorate(a, async () => a.db.clear(), decorators.CreateRequestContext());
-    await assertRefused(context, () => a.read(id).then(clearing), /cannot clear its EntityManager/);
-  },
-
-  async "a listener and a callback of afterCommit can change the method's entity"({ a, b, key, id }) {
-    const change = async (wallet) => {
-      await a.db.count(a.orm.Wallet);
-      wallet.balance += 10;
-      await a.db.flush();
-    };
-    const changed = new Promise((resolve) => a.events.once('loaded', (wallet) => resolve(change(wallet))));
+  async "a callback of afterCommit can change the method's entity, and a listener after it has loaded it"(context) {
+    const { a, b, key, id } = context;
+    const change = (wallet) => ((wallet.balance += 10), a.db.flush());
+    const reload = () => a.db.findOneOrFail(a.orm.Wallet, id);
+    const changed = new Promise((resolve) => a.events.once('loaded', () => resolve(reload().then(change))));
     await a.run(key, async () => {
-      const wallet = await a.db.findOneOrFail(a.orm.Wallet, id);
-      a.events.emit('loaded', wallet);
-      afterCommit(() => changed.then(() => change(wallet)));
+      const wallet = await reload();
+      a.events.emit('loaded');
+      afterCommit(() => changed.then(() => a.db.refresh(wallet)).then(() => change(wallet)));
       wallet.balance += 1;
     });
     assert.equal(await b.readCommitted(id), 21);
+  },
+
+  async 'an event and a callback of afterCommit do not copy the identity map'({ a, key }) {
+    const sizes = [];
+    const identityMaps = new Set();
+    const getIdentityMap = () => a.db.getUnitOfWork().getIdentityMap();
+    const ended = createGate();
+    let listener;
+    a.events.once('renewed', () => (listener = ended.opened.then(() => sizes.push([...getIdentityMap()].length))));
+    await a.run(key, async () => {
+      await a.db.find(a.orm.Wallet, {});
+      identityMaps.add(getIdentityMap());
+      a.events.emit('renewed');
+      afterCommit(() => identityMaps.add(getIdentityMap()));
+    });
+    ended.open();
+    await listener;
+    assert.deepEqual([sizes, identityMaps.size], [[0], 1]);
+  },
+
+  async 'late work sees what a later locked call has stored, and can change its entity'({ a, b, key, id }) {
+    const ended = createGate();
+    let late;
+    const work = async () => {
+      await a.run(key, () => a.deposit(id));
+      await a.deposit(id);
+      await a.db.flush();
+    };
+    await a.run(key, () => ((late = ended.opened.then(work)), a.read(id))).finally(ended.open);
+    await late;
+    assert.equal(await b.readCommitted(id), 2);
+  },
+
+  async 'the changes of a failed call are not left for a later flush'(context) {
+    const { a, id } = context;
+    let em;
+    const work = () => ((em = a.db.getContext()), a.deposit(id).then(() => a.db.fork().begin()));
+    await assertRefused(context, work, /begun manually/);
+    assert.deepEqual([...em.getUnitOfWork().getIdentityMap()], []);
+  },
+
+  async 'a flush after the commit has a transaction of its own'({ a, b, key, id }) {
+    const ended = createGate();
+    let late;
+    const flush = async () => {
+      await a.deposit(id);
+      const subscriber = { afterUpdate: () => Promise.reject(FAILURE) };
+      a.db.getContext().getEventManager().registerSubscriber(subscriber);
+      await a.db.flush();
+    };
+    await a.run(key, () => void (late = ended.opened.then(flush))).finally(ended.open);
+    await assert.rejects(late, FAILURE);
+    assert.equal(await b.readCommitted(id), 0);
   },
 
   async 'forks join, and may flush in parallel'(context) {

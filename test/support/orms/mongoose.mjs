@@ -22,7 +22,6 @@ export async function open(url, { mode }) {
       return new TransactionalAdapterMongoose({ mongooseConnectionToken });
     },
     hasSavepoints: false,
-    tellsPoolSize: false,
     transaction: (body) => client.transaction(body),
     read: async (session, id) => (await wallets.find({ _id: id }, null, optionsOf(session)))[0].balance,
     write: (session, id, balance) => wallets.updateOne({ _id: id }, { balance }, optionsOf(session)),

@@ -5,6 +5,8 @@ import { PrismaPg } from '@prisma/adapter-pg';
 import { currentTransaction, fromPrisma } from 'nestjs-locked/transactions';
 import { assertJoins, assertRefused, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
 
+const LEVELS = { 'READ COMMITTED': 'ReadCommitted', SERIALIZABLE: 'Serializable' };
+
 export async function open(url, { schema }) {
   const { default: generated } = await import(`./generated/${isMySql(url) ? 'mysql' : 'prisma'}/index.js`);
   const { hostname: host, port, pathname } = new URL(url);
@@ -29,8 +31,7 @@ export async function open(url, { schema }) {
     adapt: (options) => fromPrisma(client, { createTable: true, ...options }),
     clsAdapter: (prismaInjectionToken) => new TransactionalAdapterPrisma({ prismaInjectionToken }),
     hasSavepoints: !generated.Prisma.prismaVersion.client.startsWith('6'),
-    tellsPoolSize: !isMySql(url),
-    transaction: (body, level) => base.$transaction(body, level && { isolationLevel: 'Serializable' }),
+    transaction: (body, level) => base.$transaction(body, level && { isolationLevel: LEVELS[level] }),
     read: async (db, id) => (await db.wallet.findUnique({ where: { id } })).balance,
     write: (db, id, balance) => db.wallet.update({ where: { id }, data: { balance } }),
     add: (db, id, amount) => db.wallet.update({ where: { id }, data: { balance: { increment: amount } } }),

@@ -10,7 +10,8 @@
 //   adapt(options)              calls the adapter
 //   clsAdapter(token)           the adapter for @nestjs-cls/transactional, in the mode "host"
 //   hasSavepoints               default: true
-//   hasSchema, tellsPoolSize    default: true
+//   linksTransactions           whether the ORM's async context keeps each earlier transaction; default: false
+//   hasSchema                   default: true
 //   transaction(body, level)    the ORM's own transaction, with an optional isolation level
 //   read(db, id), write(db, id, balance), add(db, id, amount), fail(db), sql(db, text)
 //   addWithDriver(id, amount)   goes around the ORM
@@ -42,11 +43,13 @@ export async function runSuite(getCases) {
       const start = async (options) => startReplica(await open(url, { mode, ...options }), { mode, ...options });
       const [a, b] = [await start(), await start()];
       const results = (report[`${new URL(url).protocol}${mode}`] = {});
-      for (const [index, [name, run]] of Object.entries(getCases(CASES)).entries()) {
+      for (const [index, [name, run]] of Object.entries(await getCases(CASES, { file, url, orm: a.orm })).entries()) {
         const id = index + 1;
         await a.inRequest(async () => a.orm.add(a.db, id, -(await a.read(id))));
         // The key has the characters that stand for parameters.
-        const call = a.inRequest(() => run({ a, b, start, url, mode, id, key: `${file}?$1:${process.pid}:${id}` }));
+        const call = a.inRequest(() =>
+          run({ a, b, start, open, url, mode, id, key: `${file}?$1:${process.pid}:${id}` }),
+        );
         const timeout = sleep(CASE_TIMEOUT_MS, 'did not end', { ref: false });
         results[name] = await Promise.race([call.then(() => 'passed', describeError), timeout]);
         if (results[name] === 'did not end') return exit(report);

@@ -1,14 +1,37 @@
 import assert from 'node:assert/strict';
-import { currentTransaction, fromTypeOrm, withoutTransaction } from 'nestjs-locked/transactions';
+import { AsyncResource } from 'node:async_hooks';
+import { afterCommit, currentTransaction, fromTypeOrm } from 'nestjs-locked/transactions';
 import { DataSource, EntitySchema } from 'typeorm';
-import { addSql, assertJoins, assertRefused, DROP_FENCES, INVALID_STATEMENT, isMySql, POOL_SIZE } from './helpers.mjs';
+import {
+  addSql,
+  assertJoins,
+  assertRefused,
+  DROP_FENCES,
+  FAILURE,
+  INVALID_STATEMENT,
+  isMySql,
+  POOL_SIZE,
+} from './helpers.mjs';
 
-export async function open(url, { schema, poolSize = POOL_SIZE }) {
-  const columns = { id: { type: 'int', primary: true }, balance: { type: 'int' } };
-  const entities = [new EntitySchema({ name: 'wallet', columns })];
+const ID = { type: 'int', primary: true };
+const AUTHOR = new EntitySchema({
+  name: 'author',
+  columns: { id: ID, name: { type: 'varchar' }, deleted: { type: 'timestamp', deleteDate: true, nullable: true } },
+  relations: { books: { type: 'one-to-many', target: 'book', inverseSide: 'author', cascade: true } },
+});
+const BOOK = new EntitySchema({
+  name: 'book',
+  columns: { id: ID, title: { type: 'varchar' } },
+  relations: { author: { type: 'many-to-one', target: 'author', joinColumn: { name: 'author_id' } } },
+});
+
+export async function open(url, { schema }) {
+  const columns = { id: ID, balance: { type: 'int' } };
+  const entities = [new EntitySchema({ name: 'wallet', columns }), AUTHOR, BOOK];
   const type = isMySql(url) ? 'mariadb' : 'postgres';
-  const client = await new DataSource({ type, url, entities, schema, poolSize }).initialize();
+  const client = await new DataSource({ type, url, entities, schema, poolSize: POOL_SIZE }).initialize();
   const pool = isMySql(url) ? client.driver.pool.promise() : client.driver.master;
+  const getRows = (result) => result.rows ?? result[0];
   return {
     client,
     adapt: (options) => fromTypeOrm(client, { createTable: true, ...options }),
@@ -23,25 +46,19 @@ export async function open(url, { schema, poolSize = POOL_SIZE }) {
     fail: (db) => db.query(INVALID_STATEMENT),
     sql: (db, text) => db.query(text),
     addWithDriver: (id, amount) => pool.query(addSql(id, amount)),
-    removeHook: () => void delete client.createQueryRunner,
+    removeHook: () => void (client.query = async (text, values) => getRows(await pool.query(text, values))),
     dropFences: () => client.query(DROP_FENCES),
     close: () => client.destroy(),
   };
 }
 
-/** The transaction of TypeORM's documentation, with a query runner. */
-async function runManually(dataSource, body) {
-  const runner = dataSource.createQueryRunner();
-  await runner.connect();
-  await runner.startTransaction();
+/** Runs `work` while the DataSource has this subscriber. */
+export async function withSubscriber(dataSource, subscriber, work) {
+  dataSource.subscribers.push(subscriber);
   try {
-    await body(runner.manager);
-    await runner.commitTransaction();
-  } catch (error) {
-    await runner.rollbackTransaction();
-    throw error;
+    return await work();
   } finally {
-    await runner.release();
+    dataSource.subscribers.pop();
   }
 }
 
@@ -62,19 +79,26 @@ export const CASES = {
     await assertJoins(context, work, 2);
   },
 
-  async 'the transaction of a query runner is a savepoint'(context) {
+  async 'a query runner of the application is in no transaction of its own, and its queries join'(context) {
     const { a, id } = context;
     await assertJoins(context, async () => {
-      await runManually(a.db, async (manager) => a.orm.write(manager, id, (await a.read(id)) + 1));
-      const failing = runManually(a.db, (manager) => a.orm.add(manager, id, 10).then(() => a.orm.fail(manager)));
-      await assert.rejects(failing, /missing/);
+      const runner = a.db.createQueryRunner();
+      await runner.connect();
+      await a.orm.write(runner.manager, id, (await a.read(id)) + 1);
+      assert.equal(runner.isTransactionActive, false);
+      await runner.release();
     });
+    const withData = () => a.orm.add(Object.assign(a.db.createQueryRunner(), { data: { user: 1 } }).manager, id, 1);
+    await assertRefused(context, withData, /another transaction or connection/);
   },
 
-  async "the rollback of a query runner cannot undo other code's write silently"(context) {
-    const { a, id } = context;
-    const work = () => runManually(a.db, (manager) => a.add(id).then(() => a.orm.fail(manager)));
-    await assertRefused(context, work, /could not be undone separately/);
+  async 'the refusal of an outer transaction names only remedies that keep the lock'({ a, key, id }) {
+    const runner = a.db.createQueryRunner();
+    await runner.startTransaction();
+    const error = await a.run(key, () => a.orm.add(runner.manager, id, 1)).catch((reason) => reason);
+    await runner.rollbackTransaction().finally(() => runner.release());
+    assert.match(error.message, /Remove the outer transaction/);
+    assert.doesNotMatch(error.message, /withoutTransaction|afterCommit/);
   },
 
   async 'a query runner from before the lock joins, unless it has a connection'(context) {
@@ -89,33 +113,75 @@ export const CASES = {
   async 'the code cannot end the transaction through its query runner'(context) {
     const getRunner = () => currentTransaction(context.a.db).queryRunner;
     await assertRefused(context, () => getRunner().commitTransaction(), /cannot be committed or rolled back/);
-    await assertJoins(context, () =>
-      getRunner()
-        .release()
-        .then(() => context.a.add(context.id)),
-    );
+    await assertRefused(context, () => getRunner().release(), /cannot be committed or rolled back/);
+    const endAndRelease = (runner = getRunner()) => runner.commitTransaction().finally(() => runner.release());
+    await assertRefused(context, endAndRelease, /cannot be committed or rolled back/);
   },
 
-  async 'a subscriber publishes what it has collected after the real commit'(context) {
-    const { a, id } = context;
-    const published = [];
-    a.db.subscribers.push({
-      afterUpdate: ({ queryRunner }) => void (queryRunner.data.events ??= []).push('updated'),
-      afterTransactionCommit: ({ queryRunner }) => void published.push(...(queryRunner.data.events?.splice(0) ?? [])),
-    });
-    const work = () => a.add(id).then(() => a.db.transaction((manager) => a.orm.add(manager, id, 1)));
-    await assertJoins(context, work, 2).finally(() => a.db.subscribers.pop());
-    assert.deepEqual(published, ['updated', 'updated']);
+  async 'the DataSource can be destroyed while a method runs'({ b, start, key, id }) {
+    const closing = await start();
+    // A shutdown is not started by the method.
+    const destroy = AsyncResource.bind(() => closing.db.destroy());
+    await assert.rejects(closing.run(key, () => closing.add(id).then(destroy)));
+    await closing.db.initialize();
+    await closing.close();
+    assert.equal(await b.readCommitted(id), 0);
+  },
+
+  async 'a subscriber of a plain save() is inside a transaction, until its commit'({ a, key, id }) {
+    const refusals = [];
+    const tryEach = async () => {
+      const uses = [() => a.locks.run(key, () => 0), () => a.run(key, () => 0), async () => afterCommit(() => 0)];
+      for (const use of uses)
+        refusals.push(
+          await use().then(
+            () => 'allowed',
+            ({ name }) => name,
+          ),
+        );
+    };
+    const subscriber = { afterUpdate: tryEach, afterTransactionCommit: () => refusals.length === 3 && tryEach() };
+    await withSubscriber(a.db, subscriber, () => a.write(id, 1));
+    assert.deepEqual(refusals, [...Array(3).fill('LockConfigError'), ...Array(3).fill('allowed')]);
+    const withoutOwnTransaction = () => a.db.getRepository('wallet').save({ id, balance: 2 }, { transaction: false });
+    await withSubscriber(a.db, { afterUpdate: () => a.locks.run(key, () => 0) }, withoutOwnTransaction);
+  },
+
+  async 'a save() that outlives the method is stored with the writes of its subscriber, or not at all'(context) {
+    const { a, b, key, id } = context;
+    for (const [balance, finish] of [
+      [1, () => Promise.reject(FAILURE)],
+      [2, () => a.add(id, 10)],
+    ]) {
+      let saved;
+      const call = () => a.run(key, () => void (saved = Promise.allSettled([a.write(id, balance)])));
+      let hasRun = false;
+      const afterUpdate = () => (hasRun ? undefined : ((hasRun = true), finish()));
+      await withSubscriber(a.db, { afterUpdate }, () => Promise.allSettled([call()]).then(() => saved));
+      assert.equal(await b.readCommitted(id), balance === 1 ? 0 : 12);
+    }
+  },
+
+  async "a listener's read through the runner of a loaded entity waits for the commit"({ a, key, id }) {
+    // That is how TypeORM loads a lazy relation.
+    const load = (runner) => a.db.createQueryBuilder('wallet', 'wallet', runner).where({ id }).getOne();
+    const loaded = new Promise((resolve) => a.events.once('loaded', (runner) => resolve(load(runner))));
+    await a.run(key, () => (a.events.emit('loaded', currentTransaction(a.db).queryRunner), a.add(id)));
+    assert.equal((await loaded).balance, 1);
+  },
+
+  async 'the data of a subscriber survives the end of a save()'({ a, key, id }) {
+    let published;
+    const subscriber = {
+      afterUpdate: ({ queryRunner }) => void (queryRunner.data = { events: ['updated'] }),
+      afterTransactionCommit: ({ queryRunner }) => void (published = queryRunner.data.events),
+    };
+    await withSubscriber(a.db, subscriber, () => a.run(key, () => a.write(id, 1)));
+    assert.deepEqual(published, ['updated']);
   },
 
   async 'a stream is refused'(context) {
     const work = () => context.a.db.getRepository('wallet').createQueryBuilder().stream();
     await assertRefused(context, work, /cannot stream/);
-  },
-
-  async 'withoutTransaction is refused with a pool of one connection'({ start, key, id }) {
-    const single = await start({ poolSize: 1 });
-    const call = single.run(key, () => withoutTransaction(() => single.read(id)));
-    await assert.rejects(call, /only one connection/).finally(() => single.close());
   },
 };

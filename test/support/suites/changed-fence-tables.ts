@@ -118,6 +118,18 @@ export function testChangedFenceTables(start: StartServer, dialect: 'postgres' |
       for (const mode of MODES) await call(createManager('SET LOCAL ROLE app'), mode);
       expect(calls).toBe(3);
     });
+
+    it('accepts parameters that the client declares as text, as the Rust engine of Prisma does', async () => {
+      await query(fenceTableSql(dialect));
+      const queryWithText = async (sql: string, values: string[]): Promise<unknown> => {
+        await query(`PREPARE typed (${values.map(() => 'text').join()}) AS ${sql}`);
+        const result = await query(`EXECUTE typed (${values.map((value) => `'${value}'`).join()})`);
+        return query('DEALLOCATE typed').then(() => result);
+      };
+      const run = (lock: Lock): Promise<void> =>
+        database.transaction('READ COMMITTED', () => fence(lock, queryWithText));
+      for (const mode of MODES) await createManager().run('wallet', { mode }, run);
+    });
     return;
   }
 
@@ -157,6 +169,31 @@ export function testChangedFenceTables(start: StartServer, dialect: 'postgres' |
       await query(`DROP TABLE ${table}`);
     }
     expect(calls).toBe(2);
+  });
+
+  it('reads the engine in the SQL mode ANSI too, and keeps that mode', async () => {
+    const locks = createManager("SET sql_mode = 'ANSI'");
+    const readMode = (): Promise<unknown> =>
+      query('SELECT @@sql_mode AS mode').finally(() => query("SET sql_mode = ''"));
+    expect(await locks.run('wallet', { transaction: true }, readMode)).toEqual([
+      { mode: expect.stringContaining('ANSI') },
+    ]);
+    await query(`DROP TABLE ${TABLE}`);
+    await query(`${createModel({})} ENGINE=MyISAM`);
+    await expect(call(locks, 'exclusive')).rejects.toMatchObject(unsafe('engine is MyISAM'));
+  });
+
+  it.each(["''", "'ANSI'"])('does not begin the snapshot of the transaction, in the SQL mode %s', async (mode) => {
+    await query(fenceTableSql(dialect));
+    await query('CREATE TABLE IF NOT EXISTS ticket (id int)');
+    await query('DELETE FROM ticket');
+    const sellOutside = AsyncResource.bind(() => query('INSERT INTO ticket VALUES (1)'));
+    const readAfterSale = (): Promise<unknown> => sellOutside().then(() => query('SELECT id FROM ticket'));
+    const locks = createManager(`SET sql_mode = ${mode}`);
+    expect(await locks.run('wallet', { transaction: true }, readAfterSale)).toEqual([{ id: 1 }]);
+    const readAfterFence = (lock: Lock): Promise<unknown> =>
+      database.transaction('REPEATABLE READ', () => fence(lock, query, { dialect }).then(readAfterSale));
+    expect(await locks.run('wallet', readAfterFence)).toHaveLength(2);
   });
 
   it('creates the table with InnoDB if the server has another default engine', async () => {

@@ -1,7 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, expect, it } from '@jest/globals';
-import { LockConfigError, LockLostError, LockManager, type RunOptions } from 'nestjs-locked';
+import { type Lock, LockConfigError, LockLostError, LockManager, type RunOptions } from 'nestjs-locked';
 import { fence, FencedTransactions, fenceTableSql, type FencedTransactionsOptions } from 'nestjs-locked/transactions';
 import { readBalance, createAccount, createTransactions } from '../../../sample/07-transactions/break-the-lock.js';
 import { BrokenBackend } from '../../../sample/07-transactions/broken.backend.js';
@@ -41,7 +42,7 @@ export function testFencedTransactions(start: StartServer): void {
   /** Returns a manager whose locks work. */
   const working = (): LockManager => new LockManager({ backend: new MemoryBackend(), transactions: transactions() });
 
-  it('costs two statements (three on MySQL), and two more for the first caller of a shared claim', async () => {
+  it('costs two statements (four on MySQL), and two more for the first caller of a shared claim', async () => {
     // A caller joins a shared claim only for a short time. On a busy machine, that could be over.
     const clock = { ...systemClock, now: () => 0, wall: () => 0 };
     const locks = new LockManager({ backend: new MemoryBackend(), transactions: transactions() }, { clock });
@@ -52,7 +53,7 @@ export function testFencedTransactions(start: StartServer): void {
     };
     // The first call creates the table.
     await cost('exclusive');
-    expect(await cost('exclusive')).toBe(database.dialect === 'mysql' ? 3 : 2);
+    expect(await cost('exclusive')).toBe(database.dialect === 'mysql' ? 4 : 2);
     expect(await cost('shared')).toBe(4);
     let ofNext: number | undefined;
     await cost('shared', async () => (ofNext = await outside(() => cost('shared'))));
@@ -250,6 +251,35 @@ export function testFencedTransactions(start: StartServer): void {
     });
     await expect(waiting).rejects.toBe(sold);
     expect(await database.query('SELECT text FROM stock')).toEqual([{ text: 'paid' }]);
+  });
+
+  /** Takes the lock of the key away from its holder, and waits until the holder knows it. */
+  async function revoke(locks: LockManager, { key, signal }: Lock): Promise<void> {
+    const { holders } = await locks.inspect(key);
+    await Promise.all([once(signal, 'abort'), locks.forceRelease(key, holders[0]!)]);
+  }
+
+  it('is not committed if its lock is lost while the body runs', async () => {
+    await database.query('CREATE TABLE IF NOT EXISTS unlocked (id int)');
+    const locks = working();
+    const running = locks.run('lost', inTransaction, async (lock) => {
+      await database.query('INSERT INTO unlocked VALUES (1)');
+      await revoke(locks, lock);
+    });
+    await expect(running).rejects.toBeInstanceOf(LockLostError);
+    expect(await database.query('SELECT * FROM unlocked')).toEqual([]);
+  });
+
+  it('does not start its body if its lock is lost before it has passed the fence', async () => {
+    let hasStarted = false;
+    let ended: Promise<unknown> | undefined;
+    const run: FencedTransactionsOptions['run'] = (body) =>
+      (ended = revoke(locks, LockManager.current()!).then(() => database.transaction('READ COMMITTED', body))) as never;
+    const locks: LockManager = new LockManager({ backend: new MemoryBackend(), transactions: transactions({ run }) });
+    await working().run('table', inTransaction, () => undefined);
+    await expect(locks.run('waiting', inTransaction, () => (hasStarted = true))).rejects.toBeInstanceOf(LockLostError);
+    await expect(ended).rejects.toBeInstanceOf(LockLostError);
+    expect(hasStarted).toBe(false);
   });
 
   it('passes on the error of the body untouched, and rolls back', async () => {

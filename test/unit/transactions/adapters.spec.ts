@@ -14,7 +14,7 @@ import {
   fromPrisma,
   fromTypeOrm,
 } from 'nestjs-locked/transactions';
-import { DataSource, type DataSourceOptions } from 'typeorm';
+import { DataSource, type DataSourceOptions, EntityManager } from 'typeorm';
 import { MemoryBackend } from '../../../lib/backends/memory/index.js';
 
 // These tests need no database. test/support/orms tests the hooks of all ORMs on real databases.
@@ -139,15 +139,12 @@ describe('the version of Mongoose', () => {
   });
 });
 
-describe('the wrapped method of a client', () => {
-  it('is wrapped once, on the instance only', () => {
-    const [dataSource, other] = [createTypeOrm('postgres'), createTypeOrm('postgres')];
-    fromTypeOrm(dataSource);
-    const wrapped = dataSource.createQueryRunner;
-    fromTypeOrm(dataSource);
-    expect(dataSource.createQueryRunner).toBe(wrapped);
-    expect(other.createQueryRunner).not.toBe(wrapped);
-    expect(Object.keys(dataSource)).toEqual(Object.keys(other));
+describe('the wrapped method of a class', () => {
+  it('is wrapped once', () => {
+    fromTypeOrm(createTypeOrm('postgres'));
+    const wrapped = EntityManager.prototype.save;
+    fromTypeOrm(createTypeOrm('postgres'));
+    expect(EntityManager.prototype.save).toBe(wrapped);
   });
 });
 

@@ -4,10 +4,15 @@ import { checkIsolationLevel, checkStatement, REFUSALS } from '../../../lib/tran
 const DIALECTS = ['postgres', 'mysql', 'sqlite'] as const;
 
 describe('checkStatement', () => {
+  it.each(['BEGIN', 'begin isolation level serializable', 'START  TRANSACTION'])(
+    'refuses %j as a manual transaction',
+    (sql) => {
+      for (const dialect of DIALECTS) expect(checkStatement(sql, dialect)).toBe(REFUSALS.manual);
+    },
+  );
+
   it.each([
-    'BEGIN',
-    'begin isolation level serializable',
-    'START  TRANSACTION',
+    "PREPARE TRANSACTION 'a'",
     'COMMIT;',
     'END',
     'ABORT',
@@ -15,7 +20,7 @@ describe('checkStatement', () => {
     'ROLLBACK WORK',
     "INSERT INTO a VALUES ('b'); COMMIT",
     '\n /* one\n two */ -- three\n commit',
-  ])('refuses %j, which begins or ends a transaction', (sql) => {
+  ])('refuses %j, which ends a transaction', (sql) => {
     for (const dialect of DIALECTS) expect(checkStatement(sql, dialect)).toBe(REFUSALS.endedByCode);
   });
 
@@ -29,7 +34,9 @@ describe('checkStatement', () => {
     'RELEASE SAVEPOINT a',
     'ROLLBACK TO SAVEPOINT a',
     'ROLLBACK WORK TO a',
-    'BEGIN NOT ATOMIC SELECT 1; END',
+    '(SELECT 1) UNION (SELECT 2);',
+    "SET @a = 'autocommit'",
+    'SELECT /*!40001 SQL_NO_CACHE */ 1',
     'CREATE TEMPORARY TABLE a (b int)',
     'DROP TEMPORARY TABLE a',
   ])('allows %j', (sql) => {
@@ -48,9 +55,14 @@ describe('checkStatement', () => {
     ['ALTER TABLE a ADD b int', 'ALTER'],
     ['RENAME TABLE a TO b', 'RENAME'],
     ['/* reset */ TRUNCATE a', 'TRUNCATE'],
-    ['LOCK TABLES a WRITE', 'LOCK TABLES'],
-  ])('refuses %j only on MySQL, which would commit', (sql, command) => {
-    expect(checkStatement(sql, 'mysql')).toContain(`cannot include ${command}, because MySQL would commit`);
+    ['LOCK TABLES a WRITE', 'LOCK'],
+    ['SELECT 1; call transfer(1)', 'CALL'],
+    ['/*!50000 CALL transfer() */', 'CALL'],
+    ['EXECUTE prepared', 'EXECUTE'],
+    ['SET @a = 1, SESSION autocommit = 1', 'SET'],
+    ['BEGIN NOT ATOMIC SELECT 1; END', 'BEGIN'],
+  ])('refuses %j only on MySQL, which could commit', (sql, command) => {
+    expect(checkStatement(sql, 'mysql')).toContain(`this ${command} statement, because MySQL could commit`);
     for (const dialect of ['postgres', 'sqlite'] as const) expect(checkStatement(sql, dialect)).toBeUndefined();
   });
 });
@@ -64,15 +76,16 @@ describe('checkIsolationLevel', () => {
     ['RepeatableRead', 'serializable'],
     ['Serializable', 'SERIALIZABLE'],
   ])('allows %s in a transaction whose level is %s', (requested, actual) => {
-    expect(checkIsolationLevel(requested, actual)).toBeUndefined();
+    expect(checkIsolationLevel(requested, actual, 'postgres')).toBeUndefined();
   });
 
   it.each([
     ['RepeatableRead', undefined, 'REPEATABLE READ'],
     ['repeatable read', 'READ COMMITTED', 'REPEATABLE READ'],
+    ['read committed', 'REPEATABLE READ', 'READ COMMITTED'],
     ['serializable', undefined, 'SERIALIZABLE'],
     ['SERIALIZABLE', 'RepeatableRead', 'SERIALIZABLE'],
   ])('refuses %s in a transaction whose level is %s, and names the option', (requested, actual, level) => {
-    expect(checkIsolationLevel(requested, actual)).toContain(`transaction: { isolationLevel: '${level}' }`);
+    expect(checkIsolationLevel(requested, actual, 'postgres')).toContain(`transaction: { isolationLevel: '${level}' }`);
   });
 });

@@ -36,6 +36,6 @@ describe('a transaction that the application has opened', () => {
   });
 
   it('refuses afterCommit, because its commit cannot be seen', () => {
-    expect(() => transact('own', () => afterCommit(() => undefined))).toThrow('that the application has opened');
+    expect(() => transact('own', () => afterCommit(() => undefined))).toThrow('whose commit it cannot see');
   });
 });

@@ -1,5 +1,6 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
-import { type Lock } from 'nestjs-locked';
+import { withoutTransaction } from 'nestjs-locked/transactions';
 import { runAsListener } from '../../../lib/core/handles/transaction-context.js';
 import { Deferred } from '../../../lib/transactions/deferred.js';
 import { REFUSALS } from '../../../lib/transactions/refusals.js';
@@ -62,11 +63,11 @@ function watch(promise: Promise<unknown>): () => unknown {
 function start(method: () => Promise<unknown>, begin = createBegin('outer')): () => unknown {
   const scope = new TransactionScope<string>({
     client: router,
-    lock: { key: 'a' } as Lock,
+    key: 'a',
+    fencingTokens: new Map(),
     dialect: 'postgres',
     isolationLevel: undefined,
-    poolSize: Infinity,
-    leave: (callback) => callback(),
+    leave: undefined,
   });
   return watch(scope.run(begin, () => method().then(() => 'result')));
 }
@@ -125,6 +126,84 @@ describe('a query that waits for an inner transaction', () => {
     await jest.advanceTimersByTimeAsync(45_000);
     expect(getOutcome()).toBe('result');
     expect(log).toEqual(['inner: slow', 'inner: commit', 'outer: load', 'outer: commit']);
+  });
+});
+
+describe('a query of withoutTransaction', () => {
+  const queryOutside = (durationMs: number): Promise<unknown> =>
+    withoutTransaction(async () =>
+      router.query(
+        {},
+        () => undefined,
+        () => sleep(durationMs),
+      ),
+    );
+
+  it('may take longer than 20 seconds while the transaction sends statements, and so may other work', async () => {
+    const getOutcome = start(async () => {
+      await Promise.all([queryOutside(50_000), query('slow', 45_000)]);
+      await withoutTransaction(() => sleep(50_000));
+    });
+    await jest.advanceTimersByTimeAsync(100_000);
+    expect(getOutcome()).toBe('result');
+  });
+
+  it('rolls an idle transaction back after 20 seconds, and others after half a second while it still waits', async () => {
+    const getFirstOutcome = start(() => queryOutside(30_000));
+    await jest.advanceTimersByTimeAsync(19_999);
+    expect(log).toEqual([]);
+    await jest.advanceTimersByTimeAsync(1);
+    const getSecondOutcome = start(() => queryOutside(10_000));
+    await jest.advanceTimersByTimeAsync(500);
+    expect(log).toEqual(['outer: rollback', 'outer: rollback']);
+    await jest.advanceTimersByTimeAsync(10_000);
+    const getThirdOutcome = start(() => queryOutside(1_000));
+    await jest.advanceTimersByTimeAsync(1_000);
+    const timeout = refusal(REFUSALS.suspendedTimeout);
+    expect([getFirstOutcome(), getSecondOutcome(), getThirdOutcome()]).toMatchObject([timeout, timeout, 'result']);
+  });
+});
+
+describe('an operation of the ORM that the method does not see to its end', () => {
+  const startOperation = (run: () => Promise<unknown>) => async (): Promise<void> =>
+    void watch(Promise.resolve(router.operation({}, run, run)));
+
+  it('is part of the transaction', async () => {
+    const getOutcome = start(startOperation(() => query('parent', 1_000).then(() => query('child'))));
+    await jest.advanceTimersByTimeAsync(1_000);
+    expect([getOutcome(), log]).toEqual(['result', ['outer: parent', 'outer: child', 'outer: commit']]);
+  });
+
+  it('fails the call if it has failed while an inner operation was writing', async () => {
+    const runOperation = async (run: () => Promise<unknown>): Promise<unknown> => router.operation({}, run, run);
+    const writeBoth = (): Promise<unknown> => runOperation(() => query('parent', 1_000).then(() => query('child')));
+    const failMeanwhile = (): Promise<unknown> =>
+      Promise.all([writeBoth(), sleep(500).then(() => Promise.reject(failure))]);
+    const getOutcome = start(() => runOperation(failMeanwhile).catch(() => undefined));
+    await jest.advanceTimersByTimeAsync(1_000);
+    expect([getOutcome(), log]).toMatchObject([refusal(REFUSALS.cannotUndo), ['outer: parent', 'outer: rollback']]);
+  });
+
+  it('fails the call if it sends no statement for 20 seconds', async () => {
+    const getOutcome = start(startOperation(() => sleep(60_000)));
+    await jest.advanceTimersByTimeAsync(20_000);
+    expect(getOutcome()).toMatchObject(refusal(REFUSALS.stillOpen));
+  });
+});
+
+describe('a query of a transaction that was rolled back', () => {
+  it('is refused until 30 seconds after the end of the method', async () => {
+    let runInMethod = AsyncLocalStorage.snapshot();
+    start(async () => {
+      runInMethod = AsyncLocalStorage.snapshot();
+      router.scope!.abort(failure);
+      await sleep(60_000);
+    });
+    await jest.advanceTimersByTimeAsync(89_999);
+    await expect(runInMethod(() => query('early'))).rejects.toMatchObject(refusal(REFUSALS.rolledBack));
+    await jest.advanceTimersByTimeAsync(1);
+    await runInMethod(() => query('late'));
+    expect(log).toEqual(['outer: rollback', 'pool: late']);
   });
 });
 

@@ -132,8 +132,14 @@ afterAll(async () => {
   mikroOrm7.remove();
 });
 
-describe.each(['fence', 'joining'] as const)('the adapter passes the %s suite with', (suite) => {
-  const [direct, both] = [['direct'], ['direct', 'host']];
+describe.each(['fence', 'joining', 'differential'] as const)('the adapter passes the %s suite with', (suite) => {
+  const direct = ['direct'];
+  // The differential suite compares with the ORM alone, so it needs no package that opens transactions.
+  const both = suite === 'differential' ? direct : ['direct', 'host'];
+  const transactional: [string, string, string[], Installation][] = [
+    ['typeorm-transactional and TypeORM 0.3', 'typeorm-transactional', ['ASYNC_LOCAL_STORAGE'], olderOrms],
+    ['typeorm-transactional and TypeORM 1', 'typeorm-transactional', ['CLS_HOOKED'], orms],
+  ];
 
   async function expectPasses(installation: Installation, orm: string, modes: string[], urls: string[]): Promise<void> {
     const run = {
@@ -152,11 +158,10 @@ describe.each(['fence', 'joining'] as const)('the adapter passes the %s suite wi
   const createPostgresUrl = (): Promise<string> =>
     createPostgresWallets(postgres, suite === 'fence' ? 'repeatable read' : 'read committed');
 
-  it.concurrent.each([
+  it.concurrent.each<[string, string, string[], Installation]>([
     ['TypeORM 0.3', 'typeorm', both, olderOrms],
     ['TypeORM 1', 'typeorm', both, orms],
-    ['typeorm-transactional and TypeORM 0.3', 'typeorm-transactional', ['ASYNC_LOCAL_STORAGE'], olderOrms],
-    ['typeorm-transactional and TypeORM 1', 'typeorm-transactional', ['CLS_HOOKED'], orms],
+    ...(suite === 'differential' ? [] : transactional),
     ['Prisma 6', 'prisma', both, olderOrms],
     ['Prisma 7', 'prisma', both, orms],
     ['Drizzle', 'drizzle', both, orms],
@@ -234,6 +239,19 @@ function generatePrismaClient(installation: Installation, provider: string, fold
       id      Int @id
       balance Int
       @@map("wallet")
+    }
+    model Author {
+      id    Int    @id
+      name  String @unique
+      books Book[]
+      @@map("author")
+    }
+    model Book {
+      id       Int     @id
+      title    String  @unique
+      authorId Int?    @map("author_id")
+      author   Author? @relation(fields: [authorId], references: [id])
+      @@map("book")
     }`;
   const engine = isPrisma6 ? "engine: 'js', experimental: { adapter: true }, adapter: async () => ({})" : '';
   installation.write('prisma.config.ts', `export default { schema: 'schema.prisma', ${engine} };\n`);

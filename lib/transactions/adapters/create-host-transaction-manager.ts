@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { runOnOtherConnection } from '../../core/handles/transaction-context.js';
-import type { TransactionOpener } from '../base-transaction-runner.js';
+import { runSuspended } from '../../core/handles/transaction-context.js';
+import type { TransactionManager } from '../base-transaction-runner.js';
 import { REFUSALS } from '../refusals.js';
 import type { TransactionRouter } from '../transaction-router.js';
 import type { TransactionHostLike } from './orm-adapter-options.interface.js';
@@ -12,10 +12,10 @@ import { readProperty, wrapOwnMethod } from './wrap-own-method.js';
  *
  * @internal
  */
-export function createHostOpener<Handle>(
+export function createHostTransactionManager<Handle>(
   host: TransactionHostLike,
   router: TransactionRouter<Handle>,
-): TransactionOpener {
+): TransactionManager {
   if (router.shouldHook(host)) hookHost(host, router);
   const leave = <T>(callback: () => T): T => {
     let runOutside = (inner: () => T): T => inner();
@@ -24,7 +24,7 @@ export function createHostOpener<Handle>(
     return runOutside(callback);
   };
   return {
-    open: (body) => host.withTransaction(body),
+    run: (body) => host.withTransaction(body),
     isActive: () => host.isTransactionActive(),
     prepareLeave: () => leave,
   };
@@ -40,6 +40,6 @@ function hookHost<Handle>(host: TransactionHostLike, router: TransactionRouter<H
   wrapOwnMethod(host, 'withoutTransaction', (call) => {
     // The host also calls this method for other propagations if it has no transaction.
     if (!host.isTransactionActive()) return call();
-    return runOnOtherConnection(call, ({ client, role }) => client === router && role !== 'listener');
+    return runSuspended(call, ({ client, kind }) => client === router && kind !== 'listener');
   });
 }
