@@ -200,8 +200,8 @@ export class TransactionRouter<Handle> {
   }
 
   /**
-   * Limits the wait for a query of `withoutTransaction`. If the transaction stays idle, it probably waits for the query,
-   * and holds the connection or the row that the query needs. It is then rolled back.
+   * Limits the wait for a query of `withoutTransaction`. If the transaction stays idle, it probably waits for the
+   * query, and holds the connection or the row that the query needs. It is then rolled back.
    */
   private async limitWait(scope: TransactionScope<Handle>, query: unknown): Promise<void> {
     const settled = Promise.allSettled([query]);

@@ -145,8 +145,8 @@ export class MikroOrmHooks {
   }
 
   /**
-   * A flush in the transaction has no savepoint, unlike that of a fork, so its failure fails the transaction. Whether it
-   * has written is not known, because MikroORM may run it in the async context of an earlier flush.
+   * A flush in the transaction has no savepoint, unlike that of a fork, so its failure fails the transaction. Whether
+   * it has written is not known, because MikroORM may run it in the async context of an earlier flush.
    */
   private routeFlush(call: CallOriginal, em: EntityManager): unknown {
     const flush = async (scope: TransactionScope<Transaction>): Promise<unknown> => {

@@ -66,8 +66,9 @@ async function observe(orm, data, transact, operation, shouldThrow) {
 /** The client without an adapter, for each replica that has one. */
 const plainClients = new WeakMap();
 
-async function compare({ a, open, url, key }, openData, { run, refusal, expected }) {
-  if (!plainClients.has(a)) plainClients.set(a, await open(url, { mode: 'storage' }));
+async function compare({ a, open, url, mode, key }, openData, { run, refusal, expected }) {
+  // In the mode "storage", the queries of Mongoose join its own transaction.
+  if (!plainClients.has(a)) plainClients.set(a, await open(url, { mode: mode === 'direct' ? 'storage' : mode }));
   const plain = plainClients.get(a);
   const data = await openData(plain);
   await data.reset();
