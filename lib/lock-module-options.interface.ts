@@ -12,9 +12,8 @@ export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 
   readonly backend?: LockBackend | undefined;
   /**
    * Whether a shutdown first drains the application: the HTTP server stops listening and responds to the requests that
-   * it has accepted, BullMQ workers take no more jobs, and leaders stop. If one LockModule sets this option to false,
-   * the server and the workers are left to Nest. Running calls then still have `drainMs` to finish when the locks are
-   * closed. Default: true.
+   * it has accepted, and leaders stop. If one LockModule sets this option to false, the server is left to Nest. Running
+   * calls then still have `drainMs` to finish before the `onApplicationShutdown` hooks. Default: true.
    */
   readonly drainOnShutdown?: boolean | undefined;
   /**

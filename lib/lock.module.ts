@@ -19,8 +19,8 @@ import { provideOnce } from './interop/provide-once.util.js';
 import { ASYNC_OPTIONS_TYPE, ConfigurableModuleClass, OPTIONS_TYPE } from './lock.module-definition.js';
 import { EXTRA_RULES } from './lock.providers.js';
 import { validateAsyncOptions } from './module-options.util.js';
-import { LockCloseService } from './shutdown/lock-close.service.js';
 import { LockDrainService } from './shutdown/lock-drain.service.js';
+import { RunningCallsService } from './shutdown/running-calls.service.js';
 import { assertOptionsObject, validateOptions } from './utils/validate-options.js';
 
 /** Provides one instance of a class for each application, even if a lazy module makes Nest create it again. */
@@ -51,8 +51,8 @@ class LockExplorerModule {
 }
 
 /**
- * Drains the application at shutdown. Its `beforeApplicationShutdown` hook is called last, because the hooks of other
- * modules may still need the locks and the HTTP server.
+ * Drains the application at shutdown, and closes the locks. Its shutdown hooks are called last, because the hooks of
+ * other modules may still need the locks and the HTTP server.
  */
 @Global()
 @Module({ providers: [provideClassOnce(LockDrainService, [ModulesContainer, HttpAdapterHost])] })
@@ -60,13 +60,13 @@ class LockDrainModule {}
 
 /**
  * Holds the providers that exist once per application, even if the application imports several LockModules. Its
- * `onApplicationShutdown` hook is called first, because another module may close a connection that a backend uses.
+ * `onApplicationShutdown` hook is called first, because another module may close a connection that a locked call uses.
  */
 @Module({
   imports: [LockExplorerModule, LockDrainModule],
   providers: [
     provideClassOnce(HandlerWrapper, [ModulesContainer]),
-    provideClassOnce(LockCloseService, [ModulesContainer]),
+    provideClassOnce(RunningCallsService, [ModulesContainer]),
     { provide: APP_FILTER, useClass: LockErrorFilter },
   ],
 })

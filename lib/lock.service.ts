@@ -22,9 +22,9 @@ setAfterCommitLogger((message, error) => logger.error(message, error instanceof 
  * }
  * ```
  *
- * At shutdown, the application stops accepting requests. Requests in flight can still acquire locks, and have `drainMs`
- * milliseconds to finish (default: 10,000). After that time, their locks are revoked, and new calls fail with
- * LockBackendError.
+ * At shutdown, the application stops accepting requests. Locks are granted until the shutdown hooks of all other
+ * modules have run. The shutdown waits up to `drainMs` milliseconds for running calls (default: 10,000). A call that
+ * takes longer loses its lock.
  */
 @SetMetadata(LOCK_SERVICE_METADATA, true)
 @Injectable()
@@ -35,6 +35,18 @@ export class LockService extends LockManager {
     isJobOperation: (operation) => jobOperations.has(operation),
     warn: (text) => logger.warn(text),
   }).start();
+
+  /**
+   * Waits for the running calls and sends the last report, so that the application can close a client that the backend
+   * uses.
+   *
+   * @internal
+   */
+  async prepareClose(): Promise<void> {
+    await this[INTERNALS].waitForRunningCalls();
+    this.reporter.stop();
+    await this[INTERNALS].waitForWrites();
+  }
 
   override async close(): Promise<void> {
     await this.drain();

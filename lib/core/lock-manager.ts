@@ -90,6 +90,12 @@ export interface LockManagerInternals {
    * Default: 0.
    */
   drain(otherWork?: Promise<unknown>, acceptMs?: number): Promise<void>;
+  /** Drains, and then waits for the calls that have begun meanwhile, until `drainMs` is over. */
+  waitForRunningCalls(): Promise<void>;
+  /** Waits for `Runtime.pendingWrites`, for a part of the time that the close has for its cleanup. */
+  waitForWrites(): Promise<void>;
+  /** Resolves when some caller has closed the lock manager. */
+  waitUntilClosed(): Promise<void>;
 }
 
 /**
@@ -136,6 +142,9 @@ export class LockManager {
       process: processInfo,
       addPendingCall: () => this.lifecycle.calls.add(),
       drain: (otherWork, acceptMs) => this.lifecycle.drain(otherWork, acceptMs),
+      waitForRunningCalls: () => this.lifecycle.waitForRunningCalls(),
+      waitForWrites: () => this.lifecycle.waitForWrites(),
+      waitUntilClosed: () => this.lifecycle.lifetime.wait(),
       runInternal: (key, runOptions, body) => this.runWithKeys(key, () => [key], runOptions, body),
     };
   }
@@ -405,15 +414,14 @@ export class LockManager {
 
   /**
    * Begins a graceful shutdown, and tells leaders to stop. Call `drain` when your server stops accepting requests, and
-   * call `close` when the server has closed. The lock manager keeps granting locks until `close` is called or `drainMs`
-   * has passed.
+   * call `close` when the server has closed. The lock manager keeps granting locks until `close` is called.
    *
    * Resolves when the `run` calls that started earlier have finished. A `run` call with `waitMs: Infinity` is awaited
    * only if it already has its lock. Do not await `drain` inside a `run` callback, because `drain` would wait for that
    * callback.
    *
-   * After `drainMs`, the promise resolves in any case. All waiters then get LockBackendError, and all holders lose
-   * their locks.
+   * After `drainMs`, the promise resolves in any case. The calls that started earlier then get LockBackendError, or
+   * lose their locks. A later call has `drainMs` from its own start, unless `close` is called.
    */
   drain(): Promise<void> {
     return this.lifecycle.drain();

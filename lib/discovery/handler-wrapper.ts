@@ -14,7 +14,6 @@ import {
 } from '../interop/nest-core.adapter.js';
 import { getDecoratedMethods, getInstanceWrappers, getProviderClass } from '../interop/providers.util.js';
 import { walkPrototypeChain, wrapMethod } from '../interop/wrap-method.util.js';
-import { getListenerWrappings, mayAcquireLocks } from './detach-listeners.js';
 
 /** A class with methods that need a wrapper. */
 interface Target {
@@ -25,12 +24,12 @@ interface Target {
 }
 
 /**
- * Wraps the handlers that a lock covers, and the listeners of an application that may acquire locks. All other methods
- * stay as they are. A wrapper is defined as close to the instance as the code that reads the method allows:
+ * Wraps the handlers that a LockInterceptor covers, and locked `@Sse` methods. All other methods stay as they are. A
+ * wrapper is defined as close to the instance as the code that reads the method allows:
  *
  * | Method                                        | The wrapper is defined on                           |
  * | --------------------------------------------- | --------------------------------------------------- |
- * | a listener, or a route                        | the instance                                        |
+ * | a route                                       | the instance                                        |
  * | a message handler, or a handler of a provider | a new prototype between the instance and its class  |
  * | any method of a class that is not a singleton | the class or a base class (see `wrapClass`)         |
  *
@@ -38,9 +37,6 @@ interface Target {
  */
 @Injectable()
 export class HandlerWrapper implements OnModuleInit {
-  /** The classes that have been scanned. Each is scanned once, because a scan visits all of its methods. */
-  private readonly scanned = new Set<InstanceWrapper>();
-  /** The targets that the constructor has found. */
   private readonly targets: readonly Target[];
   /** The classes whose singleton Nest has not created yet. */
   private readonly pending = new Set<InstanceWrapper>();
@@ -49,7 +45,7 @@ export class HandlerWrapper implements OnModuleInit {
 
   constructor(@Inject(ModulesContainer) private readonly modules: ModulesContainer) {
     checkNestMetadata(modules);
-    this.targets = this.findNewTargets();
+    this.targets = this.findTargets();
     for (const target of this.targets) {
       const { wrapper } = target;
       if (wrapper.scope === Scope.REQUEST || wrapper.scope === Scope.TRANSIENT) {
@@ -64,30 +60,21 @@ export class HandlerWrapper implements OnModuleInit {
     }
   }
 
-  /**
-   * Wraps what the constructor could not know: classes that have a request-scoped dependency, and the listeners of an
-   * application whose only locks are in middleware.
-   */
+  /** Wraps the classes that have a request-scoped dependency, which the constructor could not know. */
   onModuleInit(): void {
     if ([...this.pending].some((wrapper) => !isRequestScoped(wrapper))) warnInstantiationMissed(this.modules);
-    for (const target of [...this.targets, ...this.findNewTargets()]) this.wrap(target);
+    for (const target of this.targets) this.wrap(target);
   }
 
-  private findNewTargets(): Target[] {
+  private findTargets(): Target[] {
     const { modules } = this;
-    const unscanned = getInstanceWrappers(modules).filter(({ wrapper }) => !this.scanned.has(wrapper));
-    if (unscanned.length === 0 || !mayAcquireLocks(modules)) return [];
     const hasGlobalInterceptor = hasGlobalLockInterceptor(modules);
-    return unscanned.flatMap(({ kind, wrapper }) => {
-      this.scanned.add(wrapper);
+    return getInstanceWrappers(modules).flatMap(({ kind, wrapper }) => {
       const type = getProviderClass(wrapper);
       if (type === undefined) return [];
       const isController = kind === 'controller';
       const methods = getDecoratedMethods(type.prototype as object);
-      const wrappings = [
-        ...getListenerWrappings(modules, type, methods),
-        ...getHandlerWrappings(modules, type, methods, { isController, hasGlobalInterceptor }),
-      ];
+      const wrappings = getHandlerWrappings(modules, type, methods, { isController, hasGlobalInterceptor });
       return wrappings.length > 0 ? { wrapper, type, isController, wrappings } : [];
     });
   }
@@ -100,7 +87,7 @@ export class HandlerWrapper implements OnModuleInit {
     // guards only through the original prototype of the instance.
     if (!Object.isExtensible(instance) || instance.constructor !== type) return wrapClass(target);
     for (const { name, purpose, wrap } of wrappings) {
-      const isReadFromPrototype = purpose !== 'detach' && (!isController || isOnlyMessageHandler(instance, name));
+      const isReadFromPrototype = !isController || isOnlyMessageHandler(instance, name);
       const owner = isReadFromPrototype ? this.insertPrototype(instance) : instance;
       wrapMethod(owner, name, purpose, wrap);
     }

@@ -10,7 +10,7 @@ import { getLockModules } from '../lock-modules.util.js';
 import type { LockService } from '../lock.service.js';
 import { JobScheduler } from '../scheduling/job-scheduler.js';
 import { setExploredClasses, warnNeverRuns } from '../scheduling/watch-instances.js';
-import { detachEmittedListeners } from './detach-listeners.js';
+import { detachEmittedListeners, detachEventHandlers } from './detach-listeners.js';
 import { type DecoratorUsage, getEffectiveUsages, validateLocks } from './validate-locks.js';
 
 /** The key that is inspected at startup to check whether a backend responds. No caller locks it. */
@@ -38,6 +38,7 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
     this.usages = this.explore();
     validateLocks(this.modules, this.usages);
     ScheduleAdapter.watchRegistries(this.modules);
+    detachEventHandlers(this.modules);
     if (getLockModules(this.modules).some(({ options }) => options.transactions !== undefined))
       detachEmittedListeners(this.modules);
     this.warnAboutClassesWithoutInstance();

@@ -2,7 +2,9 @@ import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
+import { isQueueListener } from '../interop/bull.adapter.js';
 import { hasOnlyUnknownHosts } from '../interop/nestjs-cls.adapter.js';
+import { GATEWAY_HOOKS, isGateway } from '../interop/websockets.adapter.js';
 import { describeMissingService, getInjectionAdvice, hasLockService } from '../invocation/inject-lock-service.util.js';
 import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import { captureConfigError } from '../invocation/resolve-invocation.js';
@@ -51,6 +53,7 @@ export function validateLocks(modules: ModulesContainer, usages: readonly Decora
   const errors = new Set([
     ...getModuleErrors(lockModules),
     ...usages.flatMap((usage) => getMethodError(usage, lockModules) ?? []),
+    ...usages.flatMap((usage) => getHookError(modules, usage) ?? []),
     ...getKeyErrors(getEffectiveUsages(usages)),
   ]);
   if (errors.size > 0) throw new LockConfigError([...errors].join('\n'));
@@ -100,6 +103,24 @@ function getMethodError(
   return (
     `${operation} has transaction: true, but its LockModule has no option transactions. ` +
     'Pass the adapter of your ORM from nestjs-locked/transactions, such as fromTypeOrm(dataSource).'
+  );
+}
+
+/**
+ * Returns an error for a lock on a method whose caller ignores its promise, so that a lock error would be unhandled.
+ */
+function getHookError(
+  modules: ModulesContainer,
+  { declaration, type, overriddenIn }: DecoratorUsage,
+): string | undefined {
+  const { kind, name } = declaration;
+  if (kind === 'interceptor' || kind === 'leader' || overriddenIn !== undefined) return undefined;
+  const isHook = GATEWAY_HOOKS.includes(String(name)) && isGateway(modules, type);
+  if (!isHook && !isQueueListener(Object(Reflect.get(type.prototype, name)))) return undefined;
+  return (
+    `${type.name}.${String(name)} is a ${isHook ? 'gateway hook' : 'queue listener'}, which nothing awaits, so a busy ` +
+    'lock or an outage of the backend would end the process. Move the lock decorator to a separate method with ' +
+    "reentrant: 'wait', and await that method in a try block."
   );
 }
 

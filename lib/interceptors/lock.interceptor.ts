@@ -7,7 +7,7 @@ import {
   type OnApplicationBootstrap,
   type Type,
 } from '@nestjs/common';
-import { defer, lastValueFrom, mergeMap, Observable } from 'rxjs';
+import { concatAll, defer, lastValueFrom, map, mergeMap, Observable, of } from 'rxjs';
 import type { LockKeys } from '../core/api/lock-options.interface.js';
 import { ClientConnection } from '../invocation/client-connection.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
@@ -17,6 +17,7 @@ import { type Invocation, resolveLockedOptions } from '../invocation/resolve-inv
 import { runAsObservable, runAsPromise, toObservable } from '../invocation/result-handlers.js';
 import { ignoreErrors, type StreamScope } from '../invocation/stream-scope.js';
 import { isStream } from '../invocation/wrap-stream.js';
+import { hasMethod } from '../utils/validate-options.js';
 import { callHandlerInScope } from './wrap-route-handlers.js';
 
 /**
@@ -31,7 +32,8 @@ import { callHandlerInScope } from './wrap-route-handlers.js';
  *
  * If the key can be computed from the arguments of the handler, `@Locked` is simpler.
  *
- * The lock is held until the handler's promise, Observable or streamed response has finished. If an HTTP client
+ * The lock is held until the handler's promise, Observable or streamed response has finished. If an inner interceptor
+ * emits a promise, the lock is held until that promise has settled, and its result is passed on. If an HTTP client
  * disconnects while its request waits for the lock, the handler does not run. If a timeout interceptor abandons a
  * handler that is already running, the lock is held until the handler has finished. The exception is a handler that
  * declares an Observable as its return type: it is unsubscribed, which releases the lock immediately. A result that is
@@ -79,7 +81,12 @@ export function LockInterceptor(
         ...getClientAndInput(context),
       };
       const callHandler = (scope: StreamScope, onPlainResult?: () => void) =>
-        callHandlerInScope({ handler, operation: invocation.operation, scope, onPlainResult }, () => next.handle());
+        callHandlerInScope({ handler, operation: invocation.operation, scope, onPlainResult }, () =>
+          next.handle(),
+        ).pipe(
+          map((value) => awaitInScope(scope, value)),
+          concatAll(),
+        );
       if (!transaction) {
         return holdBackPlainResult((onPlainResult) =>
           runAsObservable(invocation, (getScope) => callHandler(getScope(), onPlainResult)),
@@ -99,6 +106,14 @@ export function LockInterceptor(
     { key, options, service },
   );
   return mixin(KeyedLockInterceptor);
+}
+
+/** Returns the result of a promise, and keeps the scope open for it. Nest would await it only after the release. */
+function awaitInScope(scope: StreamScope, value: unknown): Observable<unknown> | Promise<unknown> {
+  if (!hasMethod(value, 'then')) return of(value);
+  const promise = Promise.resolve(value);
+  scope.holdUntilSettled(promise);
+  return promise;
 }
 
 /**

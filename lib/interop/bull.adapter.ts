@@ -1,12 +1,21 @@
 /*
- * The private names of `@nestjs/bull` that this package relies on. No test installs that package.
+ * The private names of `@nestjs/bull` and `@nestjs/bullmq` that this package relies on. Tested with version 12 of both.
  *
- * | Name                         | Used for                                              |
- * | ---------------------------- | ----------------------------------------------------- |
- * | `bull:module_on_queue_event` | recognizing a listener, such as `@OnQueueCompleted()` |
+ * | Name                                                            | Used for                                      |
+ * | --------------------------------------------------------------- | --------------------------------------------- |
+ * | `bull:module_on_queue_event`                                    | recognizing `@OnQueueCompleted()` and others  |
+ * | `bullmq:worker_events_metadata`, `bullmq:queue_events_metadata` | recognizing `@OnWorkerEvent`, `@OnQueueEvent` |
+ *
+ * If a name changes, a lock decorator on such a listener is no longer refused.
  */
 import 'reflect-metadata';
 
-export function isBullListener(method: object): boolean {
-  return Reflect.hasOwnMetadata('bull:module_on_queue_event', method);
+const LISTENER_METADATA = [
+  'bull:module_on_queue_event',
+  'bullmq:worker_events_metadata',
+  'bullmq:queue_events_metadata',
+];
+
+export function isQueueListener(method: object): boolean {
+  return LISTENER_METADATA.some((key) => Reflect.hasOwnMetadata(key, method));
 }

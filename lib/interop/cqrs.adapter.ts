@@ -1,25 +1,26 @@
 /*
  * The names of `@nestjs/cqrs` that this package relies on. Tested with version 12.
  *
- * | Name                                      | Used for                                                   |
- * | ----------------------------------------- | ---------------------------------------------------------- |
- * | `EventBus.registerSagas`                  | recognizing the EventBus without importing the package     |
- * | `EventBus.publish`, `EventBus.publishAll` | starting event handlers and sagas outside the lock context |
+ * | Name                     | Used for                                                   |
+ * | ------------------------ | ---------------------------------------------------------- |
+ * | `EventBus.registerSagas` | recognizing the EventBus without importing the package     |
+ * | `EventBus.subject$`      | starting event handlers and sagas outside the lock context |
  */
-import type { Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
+import { hasMethod } from '../utils/validate-options.js';
+import { findProvidersWithMethods } from './providers.util.js';
 import { warnProtectionOff } from './warn-protection-off.js';
 
-/** Returns the names of the methods that publish events if a class is the EventBus, otherwise an empty list. */
-export function getPublishMethodNames(modules: ModulesContainer, { prototype }: Type): string[] {
-  if (!('registerSagas' in prototype)) return [];
-  return ['publish', 'publishAll'].filter((name) => {
-    if (name in prototype) return true;
-    warnProtectionOff(modules, {
-      packageName: '@nestjs/cqrs',
-      missingName: `EventBus.${name}`,
-      protection: 'running event handlers and sagas outside the locks of the publisher',
-    });
-    return false;
+/** Returns the subjects through which publishers pass events to handlers. Call it after Nest has created the buses. */
+export function findEventBusSubjects(modules: ModulesContainer): object[] {
+  return findProvidersWithMethods(modules, 'registerSagas').flatMap(({ instance, token }) => {
+    const subject: unknown = Reflect.get(Object(instance), 'subject$');
+    if (hasMethod(subject, 'next')) return [Object(subject)];
+    // A mock in the place of the bus has no subject.
+    if (typeof token === 'function' && instance instanceof token) {
+      const protection = 'running event handlers and sagas outside the locks of the publisher';
+      warnProtectionOff(modules, { packageName: '@nestjs/cqrs', missingName: 'EventBus.subject$', protection });
+    }
+    return [];
   });
 }

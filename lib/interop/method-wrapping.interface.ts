@@ -3,8 +3,7 @@ import type { Method } from './wrap-method.util.js';
 /** A wrapper that a method of a class needs. HandlerWrapper decides on which object the wrapper is defined. */
 export interface MethodWrapping {
   readonly name: string;
-  /** `'detach'` is for listeners. `'client'` and `'track'` are for handlers. */
-  readonly purpose: 'detach' | 'client' | 'track';
+  readonly purpose: 'client' | 'track';
   /** Whether a LockInterceptor of the class or a global one covers the method, regardless of its own decorators. */
   readonly isCoveredByClass?: boolean;
   readonly wrap: (method: Method) => Method;

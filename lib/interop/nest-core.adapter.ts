@@ -66,7 +66,7 @@ export function warnInstantiationMissed(modules: ModulesContainer): void {
   warnProtectionOff(modules, {
     packageName: '@nestjs/core',
     missingName: 'isResolved',
-    protection: 'running listeners outside the locks of their callers, and holding the lock of an abandoned handler',
+    protection: 'holding the lock of an abandoned handler',
   });
 }
 
@@ -102,27 +102,18 @@ export function getEagerModules(modules: ModulesContainer) {
   return [...eager];
 }
 
-/** Returns the tokens that Nest injects into a class or a factory, including the optional ones. */
-export function getInjectionTokens(wrapper: InstanceWrapper): unknown[] {
-  const { inject } = wrapper;
-  return inject?.map((token) => (typeof token === 'object' ? token.token : token)) ?? getClassTokens(wrapper, []);
-}
-
 /**
  * Returns the tokens that a class or a factory needs in order to work. A dependency with both `@Inject` and `@Optional`
  * counts as needed, because the lock decorators declare their lock service that way.
  */
 export function getNeededTokens(wrapper: InstanceWrapper): unknown[] {
-  return (
-    wrapper.inject?.filter((token) => typeof token !== 'object') ??
-    getClassTokens(wrapper, getMetadataList<number>(wrapper, OPTIONAL_PARAMETERS_METADATA))
-  );
+  return wrapper.inject?.filter((token) => typeof token !== 'object') ?? getClassTokens(wrapper);
 }
 
-/** Returns the tokens of all `@Inject` decorators, and the types of the other parameters that are not skipped. */
-function getClassTokens(wrapper: InstanceWrapper, skippedIndexes: readonly number[]): unknown[] {
+/** Returns the tokens of all `@Inject` decorators, and the types of the other parameters that are not optional. */
+function getClassTokens(wrapper: InstanceWrapper): unknown[] {
   const parameters = [...getMetadataList(wrapper, 'design:paramtypes')];
-  for (const index of skippedIndexes) parameters[index] = undefined;
+  for (const index of getMetadataList<number>(wrapper, OPTIONAL_PARAMETERS_METADATA)) parameters[index] = undefined;
   for (const { index, param } of getMetadataList<{ index: number; param: unknown }>(wrapper, PARAMETER_TOKENS_METADATA))
     parameters[index] = param;
   const properties = getMetadataList<{ type: unknown }>(wrapper, PROPERTY_TOKENS_METADATA).map(({ type }) => type);
@@ -184,13 +175,13 @@ export function checkNestMetadata(modules: ModulesContainer): void {
   Catch()(Probe);
   Inject(Probe)(Probe, undefined, 0);
   Inject(Probe)(prototype, 'property');
-  const detachingListeners = 'running listeners outside the locks of their callers';
+  const detectingCopies = 'noticing a second copy of this package';
   for (const [missingName, target, protection] of [
     [INTERCEPTORS_METADATA, Probe, 'holding the lock of LockInterceptor until an abandoned handler has finished'],
     [SSE_METADATA, descriptor.value, 'ending the wait of a locked @Sse method when its client disconnects'],
     [CAUGHT_TYPES_METADATA, Probe, 'telling catch-all exception filters from other filters'],
-    [PARAMETER_TOKENS_METADATA, Probe, detachingListeners],
-    [PROPERTY_TOKENS_METADATA, Probe, detachingListeners],
+    [PARAMETER_TOKENS_METADATA, Probe, detectingCopies],
+    [PROPERTY_TOKENS_METADATA, Probe, detectingCopies],
   ] as const) {
     if (!Reflect.hasMetadata(missingName, target))
       warnProtectionOff(modules, { packageName: '@nestjs/common', missingName, protection });
@@ -205,7 +196,7 @@ export function checkNestMetadata(modules: ModulesContainer): void {
  * | Module   | Its hook must be                      | Nest 10     | Nest 11 and later |
  * | -------- | ------------------------------------- | ----------- | ----------------- |
  * | explorer | the last `onApplicationBootstrap`     | -2          | -2                |
- * | drain    | the last `beforeApplicationShutdown`  | -1          | `Infinity`        |
+ * | drain    | the last of both shutdown hooks       | -1          | `Infinity`        |
  * | core     | the first `onApplicationShutdown`     | `MAX_VALUE` | -1                |
  *
  * Call this function from a constructor, because Nest caches the order before the first hook. `drain` must be global.

@@ -6,10 +6,9 @@
  * | `websockets:is_gateway`      | recognizing a gateway                           |
  * | `websockets:gateway_options` | noticing that the first name has been changed   |
  *
- * The package reads message handlers from the prototype of an instance, and the hooks from the instance itself.
+ * The package reads message handlers from the prototype of an instance.
  */
 import 'reflect-metadata';
-import type { Type } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import { warnProtectionOff } from './warn-protection-off.js';
 
@@ -19,13 +18,13 @@ const GATEWAY_OPTIONS_METADATA = 'websockets:gateway_options';
 /** The methods of a gateway that Nest calls without awaiting them. */
 export const GATEWAY_HOOKS: readonly string[] = ['afterInit', 'handleConnection', 'handleDisconnect'];
 
-export function isGateway(modules: ModulesContainer, type: Type): boolean {
+export function isGateway(modules: ModulesContainer, type: Function): boolean {
   if (Reflect.hasMetadata(GATEWAY_METADATA, type)) return true;
   if (Reflect.hasMetadata(GATEWAY_OPTIONS_METADATA, type)) {
     warnProtectionOff(modules, {
       packageName: '@nestjs/websockets',
       missingName: GATEWAY_METADATA,
-      protection: 'logging the lock errors of gateway hooks, which otherwise end the process',
+      protection: 'refusing a lock decorator on a gateway hook, whose error would end the process',
     });
   }
   return false;

@@ -1,8 +1,7 @@
 import { Server } from 'node:net';
-import type { BeforeApplicationShutdown, OnApplicationBootstrap } from '@nestjs/common';
+import type { BeforeApplicationShutdown, OnApplicationBootstrap, OnApplicationShutdown } from '@nestjs/common';
 import type { HttpAdapterHost, ModulesContainer } from '@nestjs/core';
 import { INTERNALS } from '../core/api/internals.js';
-import { closeBullMqWorkers } from '../interop/bullmq.adapter.js';
 import { getLockModules, getLockServices } from '../lock-modules.util.js';
 import { HttpDrainer } from './http-drainer.js';
 
@@ -16,10 +15,10 @@ const NEXT_REQUEST_TIMEOUT_MS = 1_250;
 const LAST_RESPONSES_TIMEOUT_MS = 400;
 
 /**
- * At shutdown, waits for all work that needs locks: requests, BullMQ jobs, leaders and locked methods. It drains all
- * lock services of the application concurrently, so that each one gets its full `drainMs`.
+ * At shutdown, waits for requests, leaders and locked methods, and closes the lock services after all other hooks. It
+ * handles all lock services of the application concurrently, so that each one gets its full `drainMs`.
  */
-export class LockDrainService implements OnApplicationBootstrap, BeforeApplicationShutdown {
+export class LockDrainService implements OnApplicationBootstrap, BeforeApplicationShutdown, OnApplicationShutdown {
   private httpDrainer: HttpDrainer | undefined;
 
   constructor(
@@ -40,16 +39,20 @@ export class LockDrainService implements OnApplicationBootstrap, BeforeApplicati
     const abortController = new AbortController();
     const nextRequestMs = signal === undefined ? undefined : NEXT_REQUEST_TIMEOUT_MS;
     const httpDrained = this.httpDrainer?.drain(abortController.signal, nextRequestMs);
-    const otherWork = Promise.all([httpDrained, closeBullMqWorkers(this.modules)]);
     await Promise.all(
-      getLockServices(this.modules).map((service) => service[INTERNALS].drain(otherWork, nextRequestMs)),
+      getLockServices(this.modules).map((service) => service[INTERNALS].drain(httpDrained, nextRequestMs)),
     );
     const abortTimer = setTimeout(() => abortController.abort(), LAST_RESPONSES_TIMEOUT_MS);
     await httpDrained;
     clearTimeout(abortTimer);
   }
 
-  /** One LockModule can turn draining off, because all of them share the server and the workers. */
+  // The consumers of queues stop in this hook too, and their jobs need locks until then.
+  async onApplicationShutdown(): Promise<void> {
+    await Promise.all(getLockServices(this.modules).map((service) => service.close()));
+  }
+
+  /** One LockModule can turn draining off, because all of them share the server. */
   private get isEnabled(): boolean {
     return getLockModules(this.modules).every(({ options }) => options.drainOnShutdown !== false);
   }

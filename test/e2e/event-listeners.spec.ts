@@ -14,15 +14,16 @@ import {
   Saga,
 } from '@nestjs/cqrs';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
-import { APP_INTERCEPTOR } from '@nestjs/core';
+import { OnQueueCompleted } from '@nestjs/bull';
 import { OnQueueEvent, OnWorkerEvent } from '@nestjs/bullmq';
 import { WsAdapter } from '@nestjs/platform-ws';
 import { Test } from '@nestjs/testing';
-import { type OnGatewayConnection, WebSocketGateway } from '@nestjs/websockets';
+import { WebSocketGateway } from '@nestjs/websockets';
 import { map, type Observable } from 'rxjs';
 import { WebSocket } from 'ws';
-import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
-import { flushEventLoop, closeApp, LogCollector, startApp, until } from '../support/apps.js';
+import { Locked, LockModule, LockService, WithoutOverlapping } from 'nestjs-locked';
+import { LobbyGateway } from '../../docs/snippets/locking/lobby.gateway.js';
+import { captureError, createApp, flushEventLoop, closeApp, LogCollector, startApp, until } from '../support/apps.js';
 
 const done: string[] = [];
 
@@ -122,24 +123,34 @@ class CancellingHandler implements IEventHandler<Paid> {
 @Injectable()
 class Workers {
   @OnWorkerEvent('completed')
-  @Locked('rooms', { waitMs: 0 })
-  async completed(): Promise<void> {
-    done.push('completed');
-  }
+  @Locked('rooms')
+  async completed(): Promise<void> {}
 
+  @Locked('rooms')
   @OnQueueEvent('failed')
-  @Locked('rooms', { waitMs: 0 })
-  async failed(): Promise<void> {
-    throw new Error('mine');
-  }
+  async failed(): Promise<void> {}
+
+  @OnQueueCompleted()
+  @WithoutOverlapping()
+  async completedInBull(): Promise<void> {}
+
+  /** This class is no gateway. */
+  @Locked('rooms')
+  async handleConnection(): Promise<void> {}
+}
+
+class Presence {
+  @Locked('rooms')
+  async handleDisconnect(): Promise<void> {}
 }
 
 @WebSocketGateway()
-class Rooms implements OnGatewayConnection {
-  @Locked('rooms', { waitMs: 0 })
-  async handleConnection(): Promise<void> {
-    done.push('connected');
-  }
+class Rooms extends Presence {
+  @Locked('rooms')
+  async afterInit(): Promise<void> {}
+
+  @Locked('rooms')
+  async handleConnection(): Promise<void> {}
 }
 
 beforeEach(() => void done.splice(0));
@@ -173,43 +184,44 @@ describe('an event listener that locks the key of the emitting method', () => {
   });
 });
 
-it('a busy lock of a method that Nest does not await is logged, and does not end the process', async () => {
+it('a lock decorator on a gateway hook or on a queue listener fails the start, and names the safe form', async () => {
+  const module = await Test.createTestingModule({
+    imports: [LockModule.forRoot()],
+    providers: [Workers, Rooms],
+  }).compile();
+  const error = await captureError(module.init());
+  const problems = (error as Error).message.split('\n');
+  expect(problems.map((problem) => problem.replace(/,.*/, ''))).toEqual([
+    'Workers.completed is a queue listener',
+    'Workers.failed is a queue listener',
+    'Workers.completedInBull is a queue listener',
+    'Rooms.afterInit is a gateway hook',
+    'Rooms.handleConnection is a gateway hook',
+    'Rooms.handleDisconnect is a gateway hook',
+  ]);
+  expect(problems[0]).toMatch(/separate method .* in a try block/);
+});
+
+it('the gateway of docs/locking.md logs a lock error of its hook, and a direct call gets its error', async () => {
   const log = new LogCollector();
-  // An interceptor of all routes must not change that.
-  const providers = [Rooms, { provide: APP_INTERCEPTOR, useClass: LockInterceptor('all') }];
-  const module = await Test.createTestingModule({ imports: [LockModule.forRoot()], providers })
-    .setLogger(log)
-    .compile();
-  const app = module.createNestApplication();
+  const app = await createApp({ imports: [LockModule.forRoot({ waitMs: 0 })], providers: [LobbyGateway] }, log);
   app.useWebSocketAdapter(new WsAdapter(app));
   await app.listen(0, '127.0.0.1');
-  const lock = await app.get(LockService).acquire('rooms');
-  const connect = async (): Promise<void> => {
+  const gateway = app.get(LobbyGateway);
+  const connectAndClose = async (): Promise<void> => {
     const client = new WebSocket((await app.getUrl()).replace('http', 'ws'));
     await once(client, 'open');
     client.close();
   };
-  await connect();
+  const lock = await app.get(LockService).acquire('lobby');
+  await connectAndClose();
   await until(() => log.errors.length === 1);
-  expect(log.errors).toEqual([expect.objectContaining({ code: 'LOCK_NOT_ACQUIRED' })]);
+  expect(log.errors).toMatchObject([{ code: 'LOCK_NOT_ACQUIRED' }]);
+  await expect(gateway.countDeparture()).rejects.toMatchObject({ code: 'LOCK_NOT_ACQUIRED' });
   await lock.release();
-  await connect();
-  await until(() => done.length === 1);
+  await connectAndClose();
+  await until(() => gateway.departures === 1);
   await closeApp(app);
-});
-
-it('a busy lock of a listener of BullMQ is logged, and an error of its own reaches the process', async () => {
-  const log = new LogCollector();
-  const app = await startApp({ imports: [LockModule.forRoot()], providers: [Workers] }, log);
-  const workers = app.get(Workers);
-  await app.get(LockService).run('rooms', async () => {
-    // BullMQ may call them while the code that caused the event holds the lock.
-    await Promise.all([workers.completed(), workers.failed()]);
-  });
-  expect(log.errors).toEqual(Array(2).fill(expect.objectContaining({ code: 'LOCK_NOT_ACQUIRED' })));
-  await expect(workers.failed()).rejects.toThrow('mine');
-  await workers.completed();
-  expect(done).toEqual(['completed']);
 });
 
 it('an application starts with a mock in the place of the EventBus', async () => {

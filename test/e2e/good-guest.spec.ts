@@ -1,18 +1,15 @@
 import { once } from 'node:events';
 import { ApolloDriver, type ApolloDriverConfig } from '@nestjs/apollo';
-import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
+import { afterEach, beforeEach, describe, expect, it } from '@jest/globals';
 import {
   type CallHandler,
   Controller,
   type ExecutionContext,
-  forwardRef,
   Get,
   type INestApplication,
   Inject,
-  Injectable,
   type ModuleMetadata,
   type NestInterceptor,
-  Optional,
   Param,
   type Provider,
   Scope,
@@ -28,7 +25,7 @@ import { WsAdapter } from '@nestjs/platform-ws';
 import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
 import { defaultIfEmpty, type Observable, Subject, takeUntil } from 'rxjs';
 import { WebSocket } from 'ws';
-import { getLockServiceToken, InjectLockService, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
+import { Locked, LockInterceptor, LockModule, LockService } from 'nestjs-locked';
 import {
   closeApp,
   createApp,
@@ -165,7 +162,7 @@ describe('code that uses no lock', () => {
   });
 
   it('keeps its prototypes, handlers and responses if another handler has a LockInterceptor', async () => {
-    const types = [Users, PingedHandler];
+    const types = [Users, Chat, PingedHandler, EventBus];
     const without = await observe({}, types);
     const observed = await observe({ imports: [LockModule.forRoot()], controllers: [Orders] }, types);
     expect(observed).toEqual({ ...without, prototypes: originalPrototypes });
@@ -389,82 +386,43 @@ describe('the EventBus', () => {
     }
   }
 
-  @Injectable()
-  class ByType {
-    constructor(@Optional() readonly locks: LockService) {}
-  }
-
-  class ByName {
-    @InjectLockService('other') readonly locks: unknown;
-  }
-
-  class ByForwardReference {
-    constructor(@Inject(forwardRef(() => LockService)) readonly locks: unknown) {}
-  }
-
-  const byFactory = {
-    provide: 'user',
-    inject: [{ token: getLockServiceToken(), optional: true }],
-    useFactory: () => 1,
-  };
-
-  function start(user: Provider): Promise<INestApplication> {
-    const imports = [CqrsModule.forRoot(), LockModule.forRoot(), LockModule.forRoot({ name: 'other' })];
-    return startApp({ imports, providers: [PaidHandler, user] });
-  }
-
-  it.each([ByType, ByName, ByForwardReference, byFactory])(
-    'runs handlers outside the lock of the publisher if only %p injects a lock service',
-    async (user) => {
-      const app = await start(user);
-      await app.get(LockService).run('order', () => {
-        app.get(EventBus).publish(new Paid());
-        app.get(EventBus).publishAll([new Paid()]);
-      });
-      expect(app.get(PaidHandler).lockKeys).toEqual([undefined, undefined]);
-    },
-  );
-
-  it('calls a spy that is put on its class after the start', async () => {
-    const app = await start(ByType);
-    const publish = jest.spyOn(EventBus.prototype, 'publish');
-    app.get(EventBus).publish(new Paid());
-    const { length } = publish.mock.calls;
-    publish.mockRestore();
-    expect(length).toBe(1);
+  it('runs handlers outside the lock of the publishing code, and the publisher inside of it', async () => {
+    const app = await startApp({ imports: [CqrsModule.forRoot(), LockModule.forRoot()], providers: [PaidHandler] });
+    const bus = app.get(EventBus);
+    const publisherKeys: unknown[] = [];
+    const { publisher } = bus;
+    bus.publisher = {
+      publish(event) {
+        publisherKeys.push(LockService.current()?.key);
+        publisher.publish(event);
+      },
+    };
+    await app.get(LockService).run('order', () => {
+      bus.publish(new Paid());
+      bus.publishAll([new Paid()]);
+    });
+    expect(publisherKeys).toEqual(['order', 'order']);
+    expect(app.get(PaidHandler).lockKeys).toEqual([undefined, undefined]);
   });
 });
 
 describe('a private name that another package no longer has', () => {
-  @Injectable()
-  class LockUser {
-    constructor(readonly locks: LockService) {}
-  }
-
-  class BusWithoutPublishAll {
-    publish(): void {}
-
+  class BusWithoutSubject {
     registerSagas(): void {}
   }
 
   @SetMetadata('websockets:gateway_options', {})
-  class GatewayWithOtherKey {}
-
-  class ListenersWithOtherKey {
-    @SetMetadata('bullmq:renamed', {})
-    completed(): void {}
-
-    @SetMetadata('bullmq:renamed', {})
-    failed(): void {}
+  class GatewayWithOtherKey {
+    @Locked('rooms')
+    async handleConnection(): Promise<void> {}
   }
 
   it.each([
-    ['@nestjs/cqrs has no "EventBus.publishAll"', BusWithoutPublishAll],
+    ['@nestjs/cqrs has no "EventBus.subject$"', BusWithoutSubject],
     ['@nestjs/websockets has no "websockets:is_gateway"', GatewayWithOtherKey],
-    ['@nestjs/bullmq has no "bullmq:worker_events_metadata"', ListenersWithOtherKey],
   ])('causes one warning: %s', async (text, type) => {
     const log = new LogCollector();
-    await startApp({ imports: [LockModule.forRoot()], providers: [LockUser, type] }, log);
+    await startApp({ imports: [LockModule.forRoot()], providers: [type] }, log);
     expect(log.warnings).toEqual([expect.stringContaining(text)]);
   });
 

@@ -19,7 +19,7 @@ import {
   UseGuards,
   UseInterceptors,
 } from '@nestjs/common';
-import { concatWith, map, Observable, of, Subject, timeout, toArray } from 'rxjs';
+import { concatWith, lastValueFrom, map, Observable, of, Subject, timeout, toArray } from 'rxjs';
 import { LockConfigError, LockInterceptor, LockModule, LockService, type TransactionRunner } from 'nestjs-locked';
 import {
   flushEventLoop,
@@ -239,6 +239,39 @@ describe('LockInterceptor', () => {
     expect(() => LockInterceptor('key', { waitMs: -1 })).toThrow(LockConfigError);
     expect(() => LockInterceptor('')).toThrow(LockConfigError);
   });
+});
+
+it('holds the lock until a promise that an inner interceptor emits has settled', async () => {
+  const emitPromise: NestInterceptor = {
+    intercept: (_context, next) => of(flushEventLoop().then(() => lastValueFrom(next.handle()))),
+  };
+
+  @Controller()
+  class Carts {
+    @Get()
+    @UseInterceptors(LockInterceptor('cart'), emitPromise)
+    async find(@Query('fails') fails?: string): Promise<string> {
+      if (fails) throw new ConflictException();
+      return `held: ${LockService.current()?.held}`;
+    }
+  }
+  const client = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Carts] });
+  expect(await (await client('/')).text()).toBe('held: true');
+  expect((await client('/?fails=1')).status).toBe(409);
+  expect(await getQueueCounts(client.app.get(LockService), 'cart')).toEqual(emptyQueue);
+});
+
+it('handles the rejection of an emitted promise that waits behind another one', async () => {
+  const emitTwo: NestInterceptor = { intercept: () => of(flushEventLoop(), Promise.reject(new ConflictException())) };
+
+  @Controller()
+  class Carts {
+    @Get()
+    @UseInterceptors(LockInterceptor('cart'), emitTwo)
+    find(): void {}
+  }
+  const client = await startHttpApp({ imports: [LockModule.forRoot()], controllers: [Carts] });
+  expect((await client('/')).status).toBe(409);
 });
 
 describe('the disconnection of an HTTP client', () => {

@@ -32,6 +32,7 @@ import {
   createApp,
   emptyQueue,
   captureError,
+  flushEventLoop,
   getStartupProblems,
   getQueueCounts,
   CriticalSection,
@@ -408,21 +409,48 @@ describe('shutdown', () => {
     }
   }
 
-  it.each(places)('closes the backend before %s that may provide its connections', async (_place, place) => {
+  it.each(places)('grants locks in the last hook of %s, and closes the backend afterwards', async (_place, place) => {
     const ended: string[] = [];
 
     @Injectable()
     class Connections implements OnApplicationShutdown {
-      onApplicationShutdown(): void {
-        ended.push('connections');
+      async onApplicationShutdown(): Promise<void> {
+        await app.get(LockService).run('last', () => ended.push('connections'));
       }
     }
 
     const backend = Object.assign(new MemoryBackend(), { close: async () => void ended.push('backend') });
     const app = await startApp(place(Connections, LockModule.forRoot({ backend })));
     await app.close();
-    expect(ended).toEqual(['backend', 'connections']);
+    expect(ended).toEqual(['connections', 'backend']);
   });
+
+  it.each(places)(
+    'waits for a call that began during the drain before %s closes its connections',
+    async (_place, place) => {
+      const ended: string[] = [];
+
+      @Injectable()
+      class Connections implements OnApplicationShutdown {
+        onApplicationShutdown(): void {
+          ended.push('connections');
+        }
+      }
+
+      const app = await startApp(place(Connections, LockModule.forRoot({ drainMs: 600_000 })));
+      const [locks, first, second] = [app.get(LockService), new CriticalSection(), new CriticalSection()];
+      const running = locks.run('first', () => first.run());
+      const closing = app.close();
+      await until(() => locks.isClosing);
+      const later = locks.run('second', () => second.run().then(() => ended.push('call')));
+      first.open();
+      await running;
+      await flushEventLoop();
+      second.open();
+      await Promise.all([later, closing]);
+      expect(ended).toEqual(['call', 'connections']);
+    },
+  );
 
   it.each(places)('keeps its port and its locks while a hook of %s pauses', async (_place, place) => {
     const pause = new CriticalSection();

@@ -16,7 +16,7 @@ const PERMANENT_ERRORS: NonRetryableErrors = {
     [TLS_ERROR_PATTERN, 'no TLS connection. Check the certificates, and the tls options of the URL'],
     [
       /^(Client must be connected|Topology is closed)/,
-      'the client is not connected. Connect it first, and close it after the application has closed its locks',
+      'the client is not connected. Connect it first, and close it only after the last use of a lock',
     ],
   ],
   refused: [[/^14031 /, 'the disk of the server is full. It accepts no new claims until space is freed']],

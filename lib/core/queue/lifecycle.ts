@@ -18,6 +18,8 @@ const CLEANUP_TIMEOUT_MS = 2_500;
  * still be unread in a socket.
  */
 const BLOCKED_THRESHOLD_MS = 50;
+/** How often a shutdown looks for overdue calls when `drainMs` is over. */
+const OVERDUE_CHECK_INTERVAL_MS = 100;
 
 /**
  * The number of open lock managers that use each backend. The last one closes the backend, so 0 means that the backend
@@ -29,12 +31,17 @@ const backendUseCounts = new WeakMap<LockBackend, number>();
 export class Lifecycle {
   /** Counts the bodies that are running, whether or not they still hold their locks. */
   readonly runningBodies = new WaitGroup();
-  private readonly callsBeforeDrain = new WaitGroup();
-  private readonly callsDuringDrain = new WaitGroup();
-  private readonly rejectionListeners = new Set<() => void>();
+  /** Has one entry until the lock manager is closed. */
+  readonly lifetime = new WaitGroup().add();
+  /** The calls that began before the latest step of the shutdown. */
+  private readonly earlierCalls: WaitGroup[] = [];
+  private latestCalls = new WaitGroup();
+  /** The listeners of `onWaitersRejected`, with the times at which they were added. */
+  private readonly rejectionListeners = new Map<() => void, number>();
   private drainPromise: Promise<void> | undefined;
   private closePromise: Promise<void> | undefined;
   private drainTimer: Timer | undefined;
+  private probeTimer: Timer | undefined;
   private drainDeadline = Infinity;
   private cleanupTimeoutMs = CLEANUP_TIMEOUT_MS;
 
@@ -48,7 +55,7 @@ export class Lifecycle {
 
   /** The wait group that counts new calls of `run`. */
   get calls(): WaitGroup {
-    return this.runtime.stage === 'open' ? this.callsBeforeDrain : this.callsDuringDrain;
+    return this.latestCalls;
   }
 
   get isClosed(): boolean {
@@ -57,11 +64,11 @@ export class Lifecycle {
   }
 
   /**
-   * Calls `listener` when the shutdown rejects all waiters, so that calls outside the local queues can fail too.
-   * Returns a function that removes the listener.
+   * Calls `listener` when the shutdown rejects a waiter that begins now, so that calls outside the local queues can
+   * fail too. Returns a function that removes the listener.
    */
   onWaitersRejected(listener: () => void): () => void {
-    this.rejectionListeners.add(listener);
+    this.rejectionListeners.set(listener, this.runtime.clock.now());
     return () => void this.rejectionListeners.delete(listener);
   }
 
@@ -69,6 +76,21 @@ export class Lifecycle {
   drain(otherWork?: Promise<unknown>, acceptMs = 0): Promise<void> {
     this.drainPromise ??= this.drainInFlightCalls(otherWork, acceptMs);
     return this.drainPromise;
+  }
+
+  /** See `LockManagerInternals.waitForRunningCalls`. */
+  async waitForRunningCalls(): Promise<void> {
+    await this.drain();
+    await this.waitForCalls(this.takeRunningCalls());
+    if (this.runtime.stage === 'draining' && this.probeTimer === undefined) this.watchBackend();
+  }
+
+  /** See `LockManagerInternals.waitForWrites`. */
+  async waitForWrites(): Promise<void> {
+    const { clock, pendingWrites, timers } = this.runtime;
+    const startedAt = clock.now();
+    await waitWithTimeout(timers, Math.min(PROBE_TIMEOUT_MS, this.cleanupTimeoutMs / 2), pendingWrites.wait());
+    this.cleanupTimeoutMs -= Math.min(clock.now() - startedAt, this.cleanupTimeoutMs / 2);
   }
 
   /** See `LockManager.close`. */
@@ -87,10 +109,30 @@ export class Lifecycle {
     this.drainDeadline = clock.now() + timeoutMs;
     // Shorten the cleanup by `acceptMs`, so that `acceptMs` does not make the whole shutdown longer.
     this.cleanupTimeoutMs = Math.max(PROBE_TIMEOUT_MS, CLEANUP_TIMEOUT_MS - acceptMs);
-    this.drainTimer = timers.set(this.drainDeadline, false, () => this.revokeAll());
+    this.drainTimer = timers.set(this.drainDeadline, false, () => this.endOverdueCalls());
+    const runningCalls = this.takeRunningCalls();
     this.runtime.advanceTo('draining');
-    const work = Promise.allSettled([this.waitForCalls([this.callsBeforeDrain]), otherWork]);
+    const work = Promise.allSettled([this.waitForCalls(runningCalls), otherWork]);
     await waitWithTimeout(timers, timeoutMs, work);
+  }
+
+  /** Returns the groups of all calls so far, and starts a new group for later calls. */
+  private takeRunningCalls(): readonly WaitGroup[] {
+    this.earlierCalls.push(this.latestCalls);
+    this.latestCalls = new WaitGroup();
+    return [...this.earlierCalls];
+  }
+
+  /**
+   * Runs from the drain deadline until the close. A consumer starts jobs until its own shutdown hook stops it, so each
+   * call has `drainMs` from its own start.
+   */
+  private endOverdueCalls(): void {
+    const { clock, timers } = this.runtime;
+    const now = clock.now();
+    this.drainTimer = timers.set(now + OVERDUE_CHECK_INTERVAL_MS, false, () => this.endOverdueCalls());
+    this.rejectWaiters(now - this.drainMs);
+    this.revokeLocks(now - this.drainMs);
   }
 
   /**
@@ -98,34 +140,56 @@ export class Lifecycle {
    * while no body is running, no call can make progress, so this method rejects all waiters and returns early.
    */
   private async waitForCalls(groups: readonly WaitGroup[]): Promise<void> {
-    const { drainDeadline, queues, runtime } = this;
+    const { drainDeadline, runtime } = this;
     const { clock } = runtime;
     const haveFinished = (): boolean => groups.every(({ count }) => count === 0);
     while (!haveFinished() && clock.now() < drainDeadline) {
-      const { responseCount } = runtime;
-      for (const queue of queues.values()) queue.probeBackend();
       const timeoutMs = Math.min(PROBE_TIMEOUT_MS, drainDeadline - clock.now());
-      const dueAt = clock.now() + timeoutMs;
+      const isStuck = this.probeBackend(timeoutMs);
       await waitWithTimeout(runtime.timers, timeoutMs, Promise.all(groups.map((group) => group.wait())));
-      const wasBlocked = clock.now() - dueAt > BLOCKED_THRESHOLD_MS;
-      const hasResponded = runtime.responseCount !== responseCount;
-      if (haveFinished() || wasBlocked || this.runningBodies.count > 0 || hasResponded) continue;
-      this.cleanupTimeoutMs = PROBE_TIMEOUT_MS;
-      this.rejectAllWaiters();
+      if (haveFinished() || !isStuck()) continue;
+      this.cleanupTimeoutMs = Math.min(this.cleanupTimeoutMs, PROBE_TIMEOUT_MS);
+      this.rejectWaiters(Infinity);
       return;
     }
   }
 
-  private rejectAllWaiters(): void {
-    for (const queue of this.queues.values()) queue.rejectAll(() => createClosedError(queue.key));
-    for (const listener of this.rejectionListeners) listener();
+  /**
+   * Keeps probing until the close, so that a consumer's shutdown hook does not wait long for a backend that is down.
+   */
+  private watchBackend(): void {
+    const { clock, timers } = this.runtime;
+    const probedAt = clock.now();
+    const isStuck = this.probeBackend(PROBE_TIMEOUT_MS);
+    this.probeTimer = timers.set(probedAt + PROBE_TIMEOUT_MS, false, () => {
+      if (isStuck()) this.rejectWaiters(probedAt);
+      this.watchBackend();
+    });
   }
 
-  /** Stops granting locks, rejects all waiters, and revokes all held locks. */
-  private revokeAll(): void {
-    this.runtime.advanceTo('drained');
-    this.rejectAllWaiters();
-    for (const { holders } of this.queues.values()) holders.revokeAll();
+  /** Probes the backend. Returns a function that tells after `timeoutMs` whether no call can make progress. */
+  private probeBackend(timeoutMs: number): () => boolean {
+    const { clock, responseCount } = this.runtime;
+    for (const queue of this.queues.values()) queue.probeBackend();
+    const dueAt = clock.now() + timeoutMs;
+    return () => {
+      const wasBlocked = clock.now() - dueAt > BLOCKED_THRESHOLD_MS;
+      return !wasBlocked && this.runningBodies.count === 0 && this.runtime.responseCount === responseCount;
+    };
+  }
+
+  /** Rejects the callers that began to wait at or before this time. */
+  private rejectWaiters(latestStart: number): void {
+    for (const queue of this.queues.values()) {
+      const waiters = queue.getWaiters().filter(({ startedAt }) => startedAt <= latestStart);
+      queue.rejectAll(() => createClosedError(queue.key), waiters);
+    }
+    for (const [listener, startedAt] of this.rejectionListeners) if (startedAt <= latestStart) listener();
+  }
+
+  /** Revokes the locks that were requested at or before this time. */
+  private revokeLocks(latestStart: number): void {
+    for (const { holders } of this.queues.values()) holders.revokeForShutdown(latestStart);
   }
 
   /**
@@ -135,12 +199,17 @@ export class Lifecycle {
   private async shutDown(): Promise<void> {
     const { runtime } = this;
     await this.drain();
-    await this.waitForCalls([this.callsBeforeDrain, this.callsDuringDrain]);
+    await this.waitForCalls([...this.earlierCalls, this.latestCalls]);
     runtime.timers.cancel(this.drainTimer);
-    this.revokeAll();
+    runtime.timers.cancel(this.probeTimer);
+    runtime.advanceTo('drained');
+    this.rejectWaiters(Infinity);
+    this.revokeLocks(Infinity);
     const cleanupDeadline = runtime.clock.now() + this.cleanupTimeoutMs;
-    await waitWithTimeout(runtime.timers, this.cleanupTimeoutMs, runtime.pendingWork.wait());
+    const pendingWork = Promise.all([runtime.openClaims.wait(), runtime.pendingWrites.wait()]);
+    await waitWithTimeout(runtime.timers, this.cleanupTimeoutMs, pendingWork);
     runtime.advanceTo('closed');
+    this.lifetime.done();
     try {
       await waitWithTimeout(runtime.timers, cleanupDeadline - runtime.clock.now(), closeIfUnused(runtime.backend));
     } finally {

@@ -7,10 +7,10 @@ import type { LocalClaim, LocalLock, LocalWaiter } from './local-claim.js';
 import { type LockReleaser, SingleLockHandle } from './single-lock-handle.js';
 
 /**
- * The reasons for which a lock is lost by accident. After an accidental loss, the next caller in this process waits
- * until the body of the former holder has finished.
+ * The reasons for which a lock is lost without anybody's intent to pass it on. After such a loss, the next caller in
+ * this process waits until the body of the former holder has finished.
  */
-const ACCIDENTAL_LOSSES: readonly LossReason[] = ['lease-expired', 'not-found'];
+const UNINTENDED_LOSSES: readonly LossReason[] = ['lease-expired', 'not-found', 'closed'];
 
 /** The methods of LocalQueue that LocalHolders calls. */
 export interface WaiterSource {
@@ -58,10 +58,14 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     waiter.resolve(lock);
   }
 
-  /** Revokes all locks for a shutdown. A key stays locked in the backend until its `minHoldMs` is over. */
-  revokeAll(): void {
+  /**
+   * Revokes the claims for a shutdown, unless one of their locks was requested after `latestStart`. A key stays locked
+   * in the backend until its `minHoldMs` is over.
+   */
+  revokeForShutdown(latestStart: number): void {
     const now = this.runtime.clock.now();
     for (const claim of [...this.claims]) {
+      if ([...claim.locks].some(({ acquiredAt, waitedMs }) => acquiredAt - waitedMs > latestStart)) continue;
       let keepLockedUntil = now;
       for (const { minHoldUntil } of claim.locks) keepLockedUntil = Math.max(keepLockedUntil, minHoldUntil);
       claim.markLost('closed', keepLockedUntil - now);
@@ -71,7 +75,7 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
   /** Marks the locks of a lost claim as lost. */
   handleLostClaim(claim: LocalClaim, reason: LossReason): void {
     for (const lock of [...claim.locks]) {
-      const keepsBlocking = lock.request.hasBody && !lock.hasEnded && ACCIDENTAL_LOSSES.includes(reason);
+      const keepsBlocking = lock.request.hasBody && !lock.hasEnded && UNINTENDED_LOSSES.includes(reason);
       if (!keepsBlocking) claim.locks.delete(lock);
       lock.cancelDeferredRelease();
       // A released lock whose `minHoldMs` is not over counts as lost too, because other callers can now get the key

@@ -181,7 +181,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
 
   onClosed(): void {
     this.openClaimCount -= 1;
-    this.runtime.pendingWork.done();
+    this.runtime.openClaims.done();
     this.dispatch();
   }
 
@@ -265,7 +265,7 @@ export class LocalQueue implements ClaimListener<LocalClaim>, WaiterSource {
       return;
     }
     this.openClaimCount += 1;
-    runtime.pendingWork.add();
+    runtime.openClaims.add();
     this.assign(claim, waiter);
     claim.attempt();
   }

@@ -16,7 +16,7 @@ import { RenewalGroups } from './renewal-groups.js';
 /**
  * The shutdown stages of a lock manager, in the order in which it goes through them:
  * - `open`: it grants locks.
- * - `draining`: it still grants locks, and prefers its own callers over other processes.
+ * - `draining`: it still grants locks, also after `drainMs`, and prefers its own callers over other processes.
  * - `drained`: it grants no locks, but still withdraws its claims.
  * - `closed`: it no longer retries any request.
  */
@@ -75,8 +75,10 @@ export class Runtime {
   readonly withdrawalSemaphore: Semaphore;
   /** Limits the concurrent requests about reservations. Attempts must not wait behind their backlog. */
   readonly reservationSemaphore: Semaphore;
-  /** Counts the open claims and other work on the backend that `close` waits for. */
-  readonly pendingWork = new WaitGroup();
+  /** The claims that have not been closed. A shutdown waits for them before it closes the backend. */
+  readonly openClaims = new WaitGroup();
+  /** The last writes of jobs and of the reporter, for which a shutdown waits too. */
+  readonly pendingWrites = new WaitGroup();
   /**
    * Runs a callback in the async context in which the lock manager was created. Timers and requests serve all callers,
    * so they must not inherit the locks or the tracing context of the caller that happened to start them.

@@ -84,6 +84,7 @@ export class ProcessReporter {
   /** Whether the backend may have a report that calls this process working, so that its silence would be an alarm. */
   private owesLastReport = false;
   private hasLastWriteFailed = false;
+  private isStopped = false;
   /** The version of the report's record after the last successful write. */
   private recordVersion: string | undefined = undefined;
   /** The value of `runtime.responseCount` at the time of the last report. */
@@ -126,14 +127,15 @@ export class ProcessReporter {
 
   /** Stops polling and writes the last report. The lock service's `close` waits for that write. */
   stop(): void {
-    const { clock, pendingWork } = this.source.runtime;
+    const { clock, pendingWrites } = this.source.runtime;
     this.recordActivity(clock.now(), this.logNewLosses());
     clearInterval(this.interval);
-    if (!this.owesLastReport) return;
-    pendingWork.add();
+    if (!this.owesLastReport || this.isStopped) return;
+    this.isStopped = true;
+    pendingWrites.add();
     void Promise.resolve(this.writeInFlight)
       .then(() => this.sendReport('stopped'))
-      .then(() => pendingWork.done());
+      .then(() => pendingWrites.done());
   }
 
   /** Returns the current report if the backend has refused the last one, so that this process can still show it. */

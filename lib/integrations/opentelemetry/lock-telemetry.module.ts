@@ -1,5 +1,6 @@
 import { type DynamicModule, Module, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
+import { INTERNALS } from '../../core/api/internals.js';
 import { getLockServices } from '../../lock-modules.util.js';
 import { type LockTelemetryOptions, observeLocks } from './observe-locks.js';
 import { observeContendedHolds } from './observe-metrics.js';
@@ -15,7 +16,11 @@ function createLifecycleHooks(
   const stopCallbacks = [observeLocks(options)];
   return {
     onModuleInit: () => stopCallbacks.push(observeContendedHolds(getLockServices(modules))),
-    onApplicationShutdown: () => stopCallbacks.forEach((stop) => stop()),
+    // The lock services are closed in a later hook, so this one must not wait for them.
+    onApplicationShutdown() {
+      const closed = getLockServices(modules).map((service) => service[INTERNALS].waitUntilClosed());
+      void Promise.all(closed).then(() => stopCallbacks.forEach((stop) => stop()));
+    },
   };
 }
 

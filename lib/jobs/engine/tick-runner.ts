@@ -95,7 +95,7 @@ export class TickRunner {
     } finally {
       this.activeRunCount -= 1;
       // The caller does not wait for the last write, but a shutdown does. The heartbeats continue until then.
-      const pendingWrite = runtime.pendingWork.add();
+      const pendingWrite = runtime.pendingWrites.add();
       pendingCall.done();
       void runtime.runDetached(async () => {
         await this.updateUntilDone(recordOutcome);

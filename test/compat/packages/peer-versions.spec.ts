@@ -67,8 +67,8 @@ describe.each(PEER_APPLICATIONS)('an application with Nest $nest', ({ nest, depe
     });
   });
 
-  it('drains after the hooks of every module, and closes the locks before their connections', () => {
-    const seen = { isServingInPause: true, isClosedBeforeConnections: true };
+  it('drains after the hooks of every module, and closes the locks after their last hooks', () => {
+    const seen = { isServingInPause: true, grantsLocksInLastHook: true };
     expect(run('shutdown')).toEqual({
       root: seen,
       ordinary: seen,

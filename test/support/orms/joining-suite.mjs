@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
 import { mock } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { MemoryBackend } from 'nestjs-locked/memory';
@@ -211,7 +211,12 @@ const INNER_TRANSACTIONS = {
     const show = isMySql(url)
       ? 'SELECT trx_isolation_level FROM information_schema.INNODB_TRX WHERE trx_mysql_thread_id = CONNECTION_ID()'
       : "SELECT current_setting('transaction_isolation') AS level";
-    const [row] = await a.run(key, () => getInner(a)(() => a.orm.sql(a.db, show), 'SERIALIZABLE'), serializable);
+    const readLevel = async () => {
+      // InnoDB refreshes its list of transactions only after nobody has read it for 100 ms.
+      if (isMySql(url)) await sleep(200);
+      return a.orm.sql(a.db, show);
+    };
+    const [row] = await a.run(key, () => getInner(a)(readLevel, 'SERIALIZABLE'), serializable);
     assert.equal(Object.values(row)[0].toUpperCase(), 'SERIALIZABLE');
   },
 
@@ -292,7 +297,7 @@ const LATE_WORK = {
         const call = a.run(key, async (lock) => {
           const result = { balance: await a.read(id) };
           const tx = a.orm.linksTransactions ? {} : currentTransaction(a.orm.client);
- references.push(new WeakRef(result), new WeakRef(lock), new WeakRef(tx));
+          references.push(new WeakRef(result), new WeakRef(lock), new WeakRef(tx));
           afterCommit(() => result);
           void call.then(() => setImmediate(references.length < 120 ? runRound : () => resolve(countAlive())), reject);
           return result;
@@ -421,6 +426,13 @@ const LISTENERS = {
     await a.run(key, () => a.deposit(id).then(emit));
     await result;
     assert.equal(await b.readCommitted(id), 2);
+  },
+
+  async "the application's publisher of CQRS events joins"(context) {
+    const { a, id } = context;
+    const { publisher } = a.eventBus;
+    a.eventBus.publisher = { publish: () => a.add(id) };
+    await assertJoins(context, () => a.eventBus.publish({})).finally(() => (a.eventBus.publisher = publisher));
   },
 
   async 'a listener of emitAsync joins'(context) {

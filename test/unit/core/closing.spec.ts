@@ -355,6 +355,53 @@ describe('draining a manager', () => {
   });
 });
 
+describe('a call that begins during a drain', () => {
+  async function startDraining() {
+    const world = new TestCluster();
+    const [other, { locks }] = [world.process(), world.process({ drainMs: 10 * LEASE })];
+    void locks.drain();
+    await world.clock.advance(9 * LEASE);
+    return { world, other: other.locks, locks };
+  }
+
+  it('keeps its lock for drainMs from its own start', async () => {
+    const { world, locks } = await startDraining();
+    const calls = [9, 11].map((leases) => trackPromise(locks.run(`key ${leases}`, () => world.after(leases * LEASE))));
+    await world.clock.advance(11 * LEASE);
+    expect(calls).toMatchObject([{ state: 'fulfilled' }, { error: { code: 'LOCK_LOST', reason: 'closed' } }]);
+  });
+
+  it('waits for a busy key for drainMs from its own start', async () => {
+    const { world, other, locks } = await startDraining();
+    const [first] = await Promise.all([other.acquire('a'), other.acquire('b')]);
+    const calls = ['a', 'b'].map((key) => trackPromise(locks.run(key, { waitMs: 100 * LEASE }, () => key)));
+    await world.clock.advance(9 * LEASE);
+    void first.release();
+    await world.clock.advance(2 * LEASE);
+    expect(calls).toMatchObject([{ value: 'a' }, { error: expect.any(LockBackendError) }]);
+  });
+
+  it('fails within 3 s if the backend is down while the shutdown hooks run', async () => {
+    const world = new TestCluster();
+    const { locks, network } = world.process({ drainMs: 60_000 });
+    await locks[INTERNALS].waitForRunningCalls();
+    network.fault = () => 'hangs';
+    await world.clock.advance(100);
+    const call = trackPromise(locks.run('a', { waitMs: 60_000 }, () => 'ran'));
+    await world.clock.advance(3_000);
+    expect(call.error).toBeInstanceOf(LockBackendError);
+  });
+
+  it('does not start beside a body that has lost its lock after drainMs', async () => {
+    const { world, locks } = await startDraining();
+    void trackPromise(locks.run('a', () => world.after(20 * LEASE)));
+    await world.clock.advance(11 * LEASE);
+    const next = trackPromise(locks.run('a', () => 'ran'));
+    await world.clock.advance(LEASE);
+    expect(next.state).toBe('pending');
+  });
+});
+
 describe('closing a manager inside a body', () => {
   it('takes the lock after drainMs if the body waits for the manager to close', async () => {
     const world = new TestCluster();

@@ -108,7 +108,7 @@ async function shutdown() {
       }
 
       onApplicationShutdown() {
-        seen.isClosedBeforeConnections = locks.isClosed;
+        seen.grantsLocksInLastHook = locks.isClosing && !locks.isClosed;
       }
     }
     const app = await start(place([Hooks]));
