@@ -17,6 +17,12 @@ export interface LockModuleOptions extends Omit<LockManagerOptions, 'backend' | 
    */
   readonly drainOnShutdown?: boolean | undefined;
   /**
+   * Whether this process runs the ticks of `@OnOneInstance` and JobScheduler, and competes in `@LeaderElection`. Set it
+   * to false in a script that imports the application's module. One LockModule turns them off for the whole
+   * application. Default: true.
+   */
+  readonly backgroundTasks?: boolean | undefined;
+  /**
    * Customizes the response that clients receive for a lock error, over HTTP and all other transports. The function
    * receives the error and the default response. It returns a custom response, or undefined to send the default
    * response. Set this option in only one LockModule, because it applies to the whole application. Default: the

@@ -40,3 +40,8 @@ export function getLockModules(modules: ModulesContainer): ImportedLockModule[] 
 export function getLockServices(modules: ModulesContainer): LockService[] {
   return getLockModules(modules).flatMap(({ service }) => service ?? []);
 }
+
+/** Returns false if a LockModule of the application has turned off its jobs and leaders. */
+export function runsBackgroundTasks(modules: ModulesContainer): boolean {
+  return getLockModules(modules).every(({ options }) => options.backgroundTasks !== false);
+}

@@ -28,6 +28,7 @@ const { name: _name, ...MANAGER_RULES } = MANAGER_OPTION_RULES;
 const OPTION_RULES: OptionRules<LockModuleOptions> = {
   ...MANAGER_RULES,
   drainOnShutdown: BOOLEAN_RULE,
+  backgroundTasks: BOOLEAN_RULE,
   errorResponseFactory: FUNCTION_RULE,
 };
 
@@ -52,7 +53,13 @@ export function createLockProviders(name: string): Provider[] {
 function createManagerOptions(options: LockModuleOptions, name: string): LockManagerOptions {
   // If an options factory lacks its `return` statement, fail instead of silently using the defaults.
   assertFactoryOptions(options, EXTRA_RULES, 'LockModule');
-  const { backend = createDefaultBackend(name), errorResponseFactory: _, drainOnShutdown: __, ...rest } = options;
+  const {
+    backend = createDefaultBackend(name),
+    errorResponseFactory: _,
+    drainOnShutdown: __,
+    backgroundTasks: ___,
+    ...rest
+  } = options;
   validateOptions({ ...options, backend }, OPTION_RULES, 'LockModule');
   // This default takes precedence over `npm_package_name`, so that a replica has the same name whether npm or node
   // starts it.

@@ -92,7 +92,10 @@ export interface LockManagerInternals {
   drain(otherWork?: Promise<unknown>, acceptMs?: number): Promise<void>;
   /** Drains, and then waits for the calls that have begun meanwhile, until `drainMs` is over. */
   waitForRunningCalls(): Promise<void>;
-  /** Waits for `Runtime.pendingWrites`, for a part of the time that the close has for its cleanup. */
+  /**
+   * Waits for `Runtime.pendingWrites`, for a part of the time that the close has for its cleanup. See also
+   * `LockBackend.usesApplicationClient`.
+   */
   waitForWrites(): Promise<void>;
   /** Resolves when some caller has closed the lock manager. */
   waitUntilClosed(): Promise<void>;

@@ -36,7 +36,7 @@ const OPTION_RULES: OptionRules<LeaderElectionOptions> = {
  * @param key The key of the lock. At most one provider with this key is the leader at a time. If the class is provided
  * several times, pass a function of the instance.
  * @throws LockConfigError at startup if no LockModule has the name in `service`, if the key or an option is invalid, or
- * if two instances of the class have the same key.
+ * if two providers have the same key. The decorator of a subclass replaces that of its base class.
  */
 export function LeaderElection<Provider>(
   key: ProviderKey<Provider>,

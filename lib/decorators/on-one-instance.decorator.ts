@@ -14,7 +14,7 @@ import { type JobDecorator, createOnOneInstanceDecorator } from '../scheduling/s
  * Each time the job is due, every replica tries to acquire the lock for that tick, and the replica that acquires it
  * runs the job. A `@Timeout` job runs once for all replicas that start within 30 seconds of each other. If no replica
  * ran a tick, or a replica crashed while running it, the outcome is logged and emitted as a `'tick'` event. Set
- * `catchUpMs` and `crashRetries` to run such ticks later.
+ * `catchUpMs` to run a tick after an outage. A crashed run is not repeated.
  *
  * Without a schedule decorator, every call runs the method. Runs may overlap, unless you add `@WithoutOverlapping()`.
  *
@@ -27,8 +27,9 @@ import { type JobDecorator, createOnOneInstanceDecorator } from '../scheduling/s
  * In these cases, a warning is logged.
  *
  * @throws LockConfigError at startup if no LockModule has the name in `service`, if an option is invalid, if the
- * installed version of `@nestjs/schedule` cannot be protected, or if two jobs have the same key. If a class is
- * provided several times, make `key` a function of the instance.
+ * installed version of `@nestjs/schedule` cannot be protected, if `@Cron` has a date or an option that cannot apply to
+ * all replicas, if the provider is transient, or if two jobs have the same key. If a class is provided several times,
+ * make `key` a function of the instance.
  */
 export function OnOneInstance<Provider>(options: OnOneInstanceOptions<Provider> = {}): JobDecorator {
   return createOnOneInstanceDecorator(options);

@@ -6,7 +6,7 @@ import { ScheduleAdapter } from '../interop/schedule.adapter.js';
 import { type Method, unwrapMethod, walkPrototypeChain } from '../interop/wrap-method.util.js';
 import { hasLockService } from '../invocation/inject-lock-service.util.js';
 import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
-import { getLockModules } from '../lock-modules.util.js';
+import { getLockModules, runsBackgroundTasks } from '../lock-modules.util.js';
 import type { LockService } from '../lock.service.js';
 import { JobScheduler } from '../scheduling/job-scheduler.js';
 import { setExploredClasses, warnNeverRuns } from '../scheduling/watch-instances.js';
@@ -51,12 +51,14 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
   /** Starts the jobs first, because a job can fail the startup, and a failed application must not keep a leader. */
   onApplicationBootstrap(): void {
     clearTimeout(this.bootstrapTimer);
-    const jobs = getEffectiveUsages(this.usages).filter(({ declaration }) => declaration.isOnOneInstance);
+    const usages = getEffectiveUsages(this.usages);
+    const jobs = usages.filter(({ declaration }) => declaration.isOnOneInstance);
     for (const { declaration, instance } of jobs) declaration.start?.(instance, this.modules);
     const names = jobs.flatMap(({ declaration, instance }) => declaration.getKey?.(instance) ?? []);
     JobScheduler.of(this.modules).start(new Set(names));
-    for (const { declaration, instance } of this.usages)
-      if (declaration.kind === 'leader' && instance !== undefined) declaration.start?.(instance, this.modules);
+    if (!runsBackgroundTasks(this.modules)) return;
+    for (const { declaration, instance } of usages)
+      if (declaration.kind === 'leader') declaration.start?.(instance, this.modules);
   }
 
   onModuleDestroy(): void {
@@ -79,9 +81,13 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
     ];
     return wrappers.flatMap(({ module, wrapper }) => {
       const instances = getStaticInstances(wrapper);
-      if (instances.length === 0) return this.scan(module, wrapper.metatype?.prototype ?? null);
-      const usages = instances.flatMap((instance) => this.scan(module, Object.getPrototypeOf(instance), instance));
-      return isTransient(wrapper) ? usages.map(dropUninjectedInstance) : usages;
+      const usages =
+        instances.length === 0
+          ? this.scan(module, wrapper.metatype?.prototype ?? null)
+          : instances.flatMap((instance) => this.scan(module, Object.getPrototypeOf(instance), instance));
+      return isTransient(wrapper)
+        ? usages.map((usage) => ({ ...dropUninjectedInstance(usage), isTransient: true }))
+        : usages;
     });
   }
 
@@ -125,7 +131,7 @@ export class LockExplorer implements OnModuleInit, OnApplicationBootstrap, OnMod
   /** Logs a warning later, unless `onApplicationBootstrap` or `onModuleDestroy` has been called by then. */
   private warnIfElectionsAreDelayed(): void {
     const leaders = this.usages.filter(({ declaration, instance }) => declaration.kind === 'leader' && instance);
-    if (leaders.length === 0) return;
+    if (leaders.length === 0 || !runsBackgroundTasks(this.modules)) return;
     const names = [...new Set(leaders.map(({ type }) => type.name))].join(', ');
     const message =
       `The leader election of ${names} has not started after ${BOOTSTRAP_WARNING_MS / 1_000} s, because an ` +

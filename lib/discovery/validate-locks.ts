@@ -4,6 +4,7 @@ import { LockConfigError } from '../errors/lock-config.error.js';
 import { quote } from '../errors/messages.js';
 import { isQueueListener } from '../interop/bull.adapter.js';
 import { hasOnlyUnknownHosts } from '../interop/nestjs-cls.adapter.js';
+import { describeUnsupportedCron, hasSchedule } from '../interop/schedule.adapter.js';
 import { GATEWAY_HOOKS, isGateway } from '../interop/websockets.adapter.js';
 import { describeMissingService, getInjectionAdvice, hasLockService } from '../invocation/inject-lock-service.util.js';
 import { getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
@@ -23,6 +24,7 @@ export interface DecoratorUsage {
   readonly instance: object | undefined;
   /** The instance or prototype that overrides the decorated method, or undefined if the method is not overridden. */
   readonly overriddenIn: object | undefined;
+  readonly isTransient?: boolean;
 }
 
 /** The usage of a job or a leader in an instance. */
@@ -54,6 +56,7 @@ export function validateLocks(modules: ModulesContainer, usages: readonly Decora
     ...getModuleErrors(lockModules),
     ...usages.flatMap((usage) => getMethodError(usage, lockModules) ?? []),
     ...usages.flatMap((usage) => getHookError(modules, usage) ?? []),
+    ...usages.flatMap((usage) => getScheduleError(usage) ?? []),
     ...getKeyErrors(getEffectiveUsages(usages)),
   ]);
   if (errors.size > 0) throw new LockConfigError([...errors].join('\n'));
@@ -124,6 +127,17 @@ function getHookError(
   );
 }
 
+/** Returns an error for a job with `@OnOneInstance` whose schedule would not mean the same on several replicas. */
+function getScheduleError({ declaration, type, isTransient }: DecoratorUsage): string | undefined {
+  if (!declaration.isOnOneInstance) return undefined;
+  const method: object = Object(Reflect.get(type.prototype, declaration.name));
+  const problem =
+    isTransient && hasSchedule(method)
+      ? '@OnOneInstance cannot hide the job of a transient provider from @nestjs/schedule. Make the class a singleton.'
+      : describeUnsupportedCron(method);
+  return problem && `${type.name}.${String(declaration.name)}: ${problem}`;
+}
+
 /** Returns a warning if a subclass overrides a locked method without repeating the lock decorator. */
 function getOverrideWarnings({ declaration, overriddenIn }: DecoratorUsage): string[] {
   // The hook of a leader and a method with @OnOneInstance do not acquire the lock themselves, so an override is safe.
@@ -149,7 +163,7 @@ function getDefaultJobName({ declaration, instance }: DecoratorUsage): string | 
 
 /**
  * Returns the usages of the jobs and leaders that have an instance. The usages of a subclass come first. If it repeats
- * a job decorator on an override, that decorator replaces the one of the base class.
+ * a decorator, that one replaces the decorator of the base class.
  */
 export function getEffectiveUsages(usages: readonly DecoratorUsage[]): InstanceUsage[] {
   const effective: InstanceUsage[] = [];
@@ -159,9 +173,10 @@ export function getEffectiveUsages(usages: readonly DecoratorUsage[]): InstanceU
     if (instance === undefined || (kind !== 'job' && kind !== 'leader')) continue;
     const replacesUsage = (other: InstanceUsage): boolean =>
       other.instance === instance &&
+      other.declaration.kind === kind &&
       other.declaration.name === name &&
       other.declaration.isOnOneInstance === isOnOneInstance;
-    if (kind === 'leader' || !effective.some(replacesUsage)) effective.push({ ...usage, instance });
+    if (!effective.some(replacesUsage)) effective.push({ ...usage, instance });
   }
   return effective;
 }
@@ -187,7 +202,7 @@ function* getKeyErrors(usages: readonly InstanceUsage[]): Iterable<string> {
 
 /**
  * Returns why two usages of one decorator must not have the same key, or undefined if they may. Different methods may
- * exclude each other with `@WithoutOverlapping`, and different classes may compete for one leadership.
+ * exclude each other with `@WithoutOverlapping`.
  */
 function describeSharedKey(key: string, first: InstanceUsage, second: InstanceUsage): string | undefined {
   const { name } = first.type;
@@ -205,6 +220,12 @@ function describeSharedKey(key: string, first: InstanceUsage, second: InstanceUs
   }
   if (isNamedByClass && second.declaration.isNamedByClass)
     return `Two classes have a job with the key ${key}. Set another key in one of them.`;
+  if (kind === 'leader') {
+    return (
+      `${name} and ${second.type.name} have the key ${quote(key)}, so only one of them would lead. Give each class ` +
+      'its own @LeaderElection with another key, or let one leader start the work of both.'
+    );
+  }
   if (!isOnOneInstance) return undefined;
   const methods = [first, second].map(({ type, declaration }) => `${type.name}.${String(declaration.name)}`);
   return (

@@ -9,6 +9,7 @@
  * SCHEDULER_NAME                                 method metadata     the name of an interval or a timeout
  * SCHEDULE_{CRON,INTERVAL,TIMEOUT}_OPTIONS       method metadata     the expression or the delay
  * cronTime, lastDate, fireOnTick                 CronJob             whether a call is a planned tick
+ * setTime                                        CronJob             refusing a change on one replica
  * isActive, or running in cron 3                 CronJob             whether missed ticks count
  */
 import { randomUUID } from 'node:crypto';
@@ -25,6 +26,20 @@ import { type Method, wrapMethod } from './wrap-method.util.js';
 /** The kinds of schedules, as `SchedulerRegistry.doesExist` names them, in the order of the enum `SchedulerType`. */
 const SCHEDULE_TYPES = ['cron', 'timeout', 'interval'] as const;
 type ScheduleType = (typeof SCHEDULE_TYPES)[number];
+/** The options of `@Cron` whose meaning on several replicas is known. docs/task-scheduling.md has the meanings. */
+const CRON_OPTIONS = new Set([
+  'cronTime',
+  'name',
+  'timeZone',
+  'utcOffset',
+  'waitForCompletion',
+  'disabled',
+  'initialDelay',
+  'unrefTimeout',
+]);
+const DATE_REFUSAL =
+  '@OnOneInstance refuses a date, which may differ between the replicas. Use @Timeout for a run after the start, or ' +
+  'JobScheduler.set() for a fixed date.';
 const ADD_METHODS = { cron: 'addCronJob', timeout: 'addTimeout', interval: 'addInterval' } as const;
 
 /** The `SchedulerRegistry` of `@nestjs/schedule`, reduced to the members that this library uses. */
@@ -39,8 +54,7 @@ interface CronJob {
   readonly isActive?: boolean;
   /** The name of `isActive` in `cron` 3, which `@nestjs/schedule` 4 and 5 use. */
   readonly running?: boolean;
-  start(): void;
-  stop(): unknown;
+  setTime(time: CronTime): void;
   /** Calls the entry point, synchronously. */
   fireOnTick(): unknown;
   /** Returns when the timer of the job last fired. Each time, the job creates a new Date. */
@@ -51,7 +65,6 @@ interface CronJob {
 interface ScheduleOptions {
   readonly cronTime?: unknown;
   readonly name?: string | undefined;
-  readonly disabled?: boolean;
   readonly waitForCompletion?: boolean;
   readonly timeout?: number;
 }
@@ -64,23 +77,20 @@ interface Registration {
   isReplaced: boolean;
 }
 
-/** A call that the timer of a scheduler has made. */
-export interface ScheduledCall {
-  readonly timing: JobTiming;
-  /** The planned time of the tick. It is undefined for a cron expression, whose ticks the job calculates itself. */
-  readonly plannedAt?: number;
-}
-
 /** A method with a schedule, on one provider instance. */
 interface ScheduledMethod {
   readonly instance: object;
   readonly name: string;
   /** The names of the class and the method, for messages. */
   readonly operation: string;
-  /** Whether a date may have passed when the application starts. The scheduler itself would fail the start. */
-  readonly acceptsPastDate: boolean;
-  /** Called instead of the method whenever a timer of the scheduler fires. */
-  onTick(call: ScheduledCall): unknown;
+  /**
+   * Called instead of the method whenever a timer of the scheduler fires.
+   *
+   * @param plannedAt Undefined for a cron expression, whose ticks the job calculates itself.
+   */
+  onTick(plannedAt: number | undefined): unknown;
+  /** Called if the application itself calls `fireOnTick()`. */
+  call(args: readonly unknown[]): unknown;
 }
 
 const logger = new Logger('LockModule');
@@ -94,13 +104,12 @@ const adaptersByApplication = new WeakMap<ModulesContainer, Map<string, Schedule
  */
 export class ScheduleAdapter {
   private readonly registrations: Registration[] = [];
-  /** The cron jobs of the entry point. The one that has last fired is first. */
-  private cronJobs: readonly CronJob[] = [];
+  private readonly cronJobs: CronJob[] = [];
+  /** Whether the application has started, after which `setTime()` would change the schedule of only one replica. */
+  private isScheduleFrozen = false;
   /** Whether `fireOnTick()` is on the call stack, and was called by the application and not by a timer. */
   private isFiredByApplication = false;
   private timeoutDueAt: number | undefined;
-  /** The date of `@Cron`, if it had passed before the scheduler could start its job. */
-  private pastDate: number | undefined;
   private readonly intervalTicks: IntervalTicks;
 
   /** Adds the name of a method's entry point to its class, because the scheduler takes the names from there. */
@@ -165,20 +174,27 @@ export class ScheduleAdapter {
     return this.type === 'cron';
   }
 
-  /**
-   * Returns the schedule that the job has at startup, and the tick that is due already because its date has passed.
-   * Returns undefined if the scheduler has not registered the job, as with its option `cronJobs: false`.
-   */
-  getInitialSchedule(): ScheduledCall | undefined {
-    if (this.registrations.length === 0) return undefined;
-    const { pastDate } = this;
-    const timing = this.getTiming(this.cronJobs[0]?.cronTime.realDate === true);
-    return { timing, ...(pastDate !== undefined && { plannedAt: pastDate }) };
+  /** Returns undefined if the scheduler has not registered the job, as with its option `cronJobs: false`. */
+  getTiming(): JobTiming | undefined {
+    const { registrations, timeoutDueAt, type } = this;
+    if (registrations.length === 0) return undefined;
+    if (timeoutDueAt !== undefined) return { kind: 'timeout', time: timeoutDueAt };
+    if (type === 'interval') {
+      const isEnabled = (): boolean =>
+        registrations.some(({ registry, name, isReplaced }) => !isReplaced && registry.doesExist(type, name));
+      return { kind: 'interval', intervalMs: this.options.timeout ?? 0, isEnabled };
+    }
+    // The schedule is taken from the cron job, because the application may have stopped it, or changed it at startup.
+    const getSchedule = (): CronSchedule | undefined => {
+      const job = this.cronJobs.find(isStarted);
+      return job && createCronSchedule(job.cronTime);
+    };
+    return { kind: 'cron', getSchedule, isCalledByScheduler: true };
   }
 
-  /** Whether this adapter starts the cron job instead of the scheduler, because its date may have passed by then. */
-  private get startsCronJob(): boolean {
-    return this.method.acceptsPastDate && typeof this.options.cronTime === 'object' && !this.options.disabled;
+  /** Makes `setTime()` throw from now on. */
+  freezeSchedule(): void {
+    this.isScheduleFrozen = true;
   }
 
   private createEntryPoint(modules: ModulesContainer): Method {
@@ -187,8 +203,7 @@ export class ScheduleAdapter {
     const adapters = adaptersByApplication.get(modules) ?? new Map<string, ScheduleAdapter>();
     adaptersByApplication.set(modules, adapters.set(`${type} ${name}`, this));
     const entryPoint: Method = (...args) => this.handleCall(args);
-    const disabled = this.startsCronJob || options.disabled;
-    Reflect.defineMetadata(getOptionsKey(type), { ...options, name, disabled }, entryPoint);
+    Reflect.defineMetadata(getOptionsKey(type), { ...options, name }, entryPoint);
     Reflect.defineMetadata('SCHEDULER_NAME', name, entryPoint);
     Reflect.defineMetadata('SCHEDULER_TYPE', SCHEDULE_TYPES.indexOf(type) + 1, entryPoint);
     return entryPoint;
@@ -208,25 +223,31 @@ export class ScheduleAdapter {
     if (this.type === 'timeout') this.timeoutDueAt ??= Date.now() + (this.options.timeout ?? 0);
     if (job === undefined) return;
     this.watchCronJob(job);
-    try {
-      if (this.startsCronJob) job.start();
-    } catch (error) {
-      job.stop();
-      // `cron` refuses to start a job whose date has passed.
-      const date = Number(job.cronTime.source);
-      if (date <= Date.now()) this.pastDate = date;
-      else throw error;
-    }
+    this.guardSetTime(job);
+  }
+
+  private guardSetTime(job: CronJob): void {
+    const { setTime } = job;
+    const { operation } = this.method;
+    job.setTime = (time) => {
+      if (this.isScheduleFrozen) {
+        throw new LockConfigError(
+          `${operation}: setTime() would change the schedule on this replica only, and the others would keep running ` +
+            'the old one. Call it in onApplicationBootstrap(), or use JobScheduler for a schedule that changes.',
+        );
+      }
+      if (time.realDate) throw new LockConfigError(`${operation}: ${DATE_REFUSAL}`);
+      setTime.call(job, time);
+    };
   }
 
   /** A timer and the application both call `fireOnTick()`, but only a timer first sets a new `lastDate()`. */
   private watchCronJob(job: CronJob): void {
     const { fireOnTick } = job;
     let lastDate = job.lastDate();
-    this.cronJobs = [...this.cronJobs, job];
+    this.cronJobs.push(job);
     job.fireOnTick = () => {
       this.isFiredByApplication = job.lastDate() === lastDate;
-      if (!this.isFiredByApplication) this.cronJobs = [job, ...this.cronJobs.filter((other) => other !== job)];
       // A timer that is late for the next tick too fires twice in a row, and sets only one new date for both calls.
       void Promise.resolve(job.lastDate()).then((date) => (lastDate = date));
       try {
@@ -238,53 +259,20 @@ export class ScheduleAdapter {
   }
 
   private async handleCall(args: readonly unknown[]): Promise<unknown> {
-    const { instance, name, operation } = this.method;
-    if (this.isFiredByApplication) return (Reflect.get(instance, name) as Method).call(instance, ...args);
+    const { operation } = this.method;
+    if (this.isFiredByApplication) return this.method.call(args);
     // If a cron job is due during startup, it fires just before the scheduler registers it.
     if (this.registrations.length === 0) await Promise.resolve();
-    if (this.registrations.length > 0) return this.method.onTick(this.describeCall(Date.now()));
+    if (this.registrations.length > 0) return this.method.onTick(this.getPlannedTime(Date.now()));
     throw new LockConfigError(
       `${operation} does not run, because @OnOneInstance has not seen how @nestjs/schedule registered it. Import ` +
         'LockModule.forRoot() in the root module, and provide the class in a module that is loaded at startup.',
     );
   }
 
-  private describeCall(now: number): ScheduledCall {
-    const [job] = this.cronJobs;
-    if (job === undefined) {
-      const plannedAt =
-        this.type === 'interval' ? this.intervalTicks.take(now) : Math.min(now, this.timeoutDueAt ?? now);
-      return { timing: this.getTiming(false), plannedAt };
-    }
-    // The schedule is taken from the cron job, because the application may have changed it with `setTime`.
-    const { cronTime } = job;
-    if (cronTime.realDate) return { timing: this.getTiming(true), plannedAt: Number(cronTime.source) };
-    if (isStarted(job)) return { timing: this.getTiming(false) };
-    // A cron job that has once had a date stops after each tick, also when it has an expression again.
-    return { timing: this.getTiming(true), plannedAt: createCronSchedule(cronTime).getLatestTick(now) };
-  }
-
-  private getTiming(hasDate: boolean): JobTiming {
-    const { type, options } = this;
-    const isEnabled = (): boolean =>
-      this.registrations.some(({ registry, name, isReplaced }) => !isReplaced && registry.doesExist(type, name));
-    if (type === 'interval') return { kind: 'interval', intervalMs: options.timeout ?? 0, isEnabled };
-    if (type === 'timeout') return { kind: 'once', isTimeout: true, getTime: () => this.timeoutDueAt, isEnabled };
-    if (hasDate) {
-      const getTime = (): number | undefined => {
-        const job = this.cronJobs.find(({ cronTime }) => cronTime.realDate);
-        return job && Number(job.cronTime.source);
-      };
-      // A cron job stops itself when it fires for its date.
-      const wasStarted = (job: CronJob): boolean => isStarted(job) || Boolean(job.lastDate());
-      const isPlanned = (): boolean => this.pastDate !== undefined || this.cronJobs.some(wasStarted);
-      return { kind: 'once', isTimeout: false, getTime, isEnabled: () => isEnabled() && isPlanned() };
-    }
-    const getSchedule = (): CronSchedule | undefined => {
-      const job = this.cronJobs.find(isStarted);
-      return job === undefined || job.cronTime.realDate ? undefined : createCronSchedule(job.cronTime);
-    };
-    return { kind: 'cron', getSchedule, isCalledByScheduler: true };
+  private getPlannedTime(now: number): number | undefined {
+    if (this.type === 'interval') return this.intervalTicks.take(now);
+    return this.timeoutDueAt && Math.min(now, this.timeoutDueAt);
   }
 }
 
@@ -301,6 +289,17 @@ export function findSchedulerRegistries(modules: ModulesContainer): readonly Sch
 export function hasSchedule(method: unknown): boolean {
   if (typeof method !== 'function') return false;
   return ['SCHEDULER_TYPE', ...SCHEDULE_TYPES.map(getOptionsKey)].some((key) => Reflect.hasMetadata(key, method));
+}
+
+/** Returns why `@OnOneInstance` cannot follow the options of a method's `@Cron`, or undefined if it can. */
+export function describeUnsupportedCron(method: object): string | undefined {
+  if (getScheduleType(method) !== 'cron') return undefined;
+  const options: ScheduleOptions = Reflect.getMetadata(getOptionsKey('cron'), method) ?? {};
+  if (typeof options.cronTime === 'object') return DATE_REFUSAL;
+  const [name] = Object.entries(options).find(([key, value]) => value !== undefined && !CRON_OPTIONS.has(key)) ?? [];
+  if (name === undefined) return undefined;
+  const remedy = name === 'threshold' ? ', and limit late ticks with catchUpMs' : ', or remove @OnOneInstance';
+  return `@OnOneInstance cannot apply the option ${name} of @Cron to all replicas. Remove the option${remedy}.`;
 }
 
 /**
@@ -328,8 +327,9 @@ function toCronJob(handle: object, operation: string): CronJob {
     );
   }
   const missingName =
-    ['lastDate', 'fireOnTick', 'running' in handle ? 'running' : 'isActive'].find((name) => !(name in handle)) ??
-    ['source', 'realDate', 'getNextDateFrom'].find((name) => !(name in cronTime));
+    ['lastDate', 'fireOnTick', 'setTime', 'running' in handle ? 'running' : 'isActive'].find(
+      (name) => !(name in handle),
+    ) ?? ['source', 'realDate', 'getNextDateFrom'].find((name) => !(name in cronTime));
   if (missingName === undefined) return handle as CronJob;
   throw new LockConfigError(
     `${operation}: the cron jobs of this version of @nestjs/schedule have no "${missingName}", which @OnOneInstance ` +
@@ -340,7 +340,7 @@ function toCronJob(handle: object, operation: string): CronJob {
 function describeReplacement(operation: string, name: string): string {
   return (
     `The application has replaced the schedule "${name}" of ${operation} in SchedulerRegistry. The replacement runs ` +
-    'on every replica, in spite of @OnOneInstance. Call setTime() on the cron job instead, or use JobScheduler.'
+    'on every replica, in spite of @OnOneInstance. Use JobScheduler for a schedule that changes.'
   );
 }
 

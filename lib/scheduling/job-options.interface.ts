@@ -16,16 +16,10 @@ export interface OnOneInstanceOptions<Provider = unknown> extends JobOptions<Pro
   /**
    * For how long the application or the backend may be down before a tick is missed, in milliseconds, up to 7 days. Of
    * the ticks that came due during an outage, only the latest runs. A tick that waits only for its own busy replica may
-   * start until the next one is due, whatever this option says. It needs a cron expression or a date. The minimum is
+   * start 5 minutes later than that, unless the next one is due. It needs a cron expression or a date. The minimum is
    * one second, and a smaller value counts as 1,000. Default: 30,000.
    */
   readonly catchUpMs?: number | undefined;
-  /**
-   * How many times another replica retries a run whose replica has crashed. Set this option only if the method may
-   * safely run twice for one tick: the first run may have done part of its work, or its process may be paused and
-   * resume later. Default: 0.
-   */
-  readonly crashRetries?: number | undefined;
 }
 
 /** Options of `JobScheduler.set`. */

@@ -5,7 +5,6 @@ import { quote } from '../errors/messages.js';
 import { MAX_CATCH_UP_MS, MAX_JOB_NAME_BYTES } from '../jobs/records/job-record.js';
 import {
   BOOLEAN_RULE,
-  COUNT_RULE,
   createInvalidOptionError,
   isIntegerInRange,
   isName,
@@ -17,13 +16,10 @@ import {
 } from '../utils/validate-options.js';
 import type { JobOptions, OnOneInstanceOptions, ScheduledJobOptions } from './job-options.interface.js';
 
-const RECOVERY_RULES = {
-  catchUpMs: [
-    `from 0 to ${MAX_CATCH_UP_MS} milliseconds (7 days)`,
-    (value) => isNumberInRange(value, 0, MAX_CATCH_UP_MS),
-  ],
-  crashRetries: COUNT_RULE,
-} satisfies Record<string, OptionRule>;
+const CATCH_UP_RULE: OptionRule = [
+  `from 0 to ${MAX_CATCH_UP_MS} milliseconds (7 days)`,
+  (value) => isNumberInRange(value, 0, MAX_CATCH_UP_MS),
+];
 
 export const WITHOUT_OVERLAPPING_RULES: OptionRules<JobOptions> = {
   key: ['a string or a function', (value) => typeof value === 'string' || typeof value === 'function'],
@@ -32,7 +28,7 @@ export const WITHOUT_OVERLAPPING_RULES: OptionRules<JobOptions> = {
 
 export const ON_ONE_INSTANCE_RULES: OptionRules<OnOneInstanceOptions> = {
   ...WITHOUT_OVERLAPPING_RULES,
-  ...RECOVERY_RULES,
+  catchUpMs: CATCH_UP_RULE,
 };
 
 export const SCHEDULED_JOB_RULES: OptionRules<ScheduledJobOptions> = {
@@ -42,7 +38,7 @@ export const SCHEDULED_JOB_RULES: OptionRules<ScheduledJobOptions> = {
   ]),
   timeZone: ['the name of a time zone', isName],
   utcOffset: ['a whole number of minutes', (value) => isIntegerInRange(value, -1_440, 1_440)],
-  ...RECOVERY_RULES,
+  catchUpMs: CATCH_UP_RULE,
   withoutOverlapping: BOOLEAN_RULE,
   service: MODULE_NAME_RULE,
 };

@@ -1,37 +1,25 @@
-import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
-import { INTERNALS } from '../core/api/internals.js';
 import type { LockManager } from '../core/lock-manager.js';
-import { jobOperations } from '../diagnostics/reports/job-operations.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
 import { formatValue } from '../errors/messages.js';
 import { parseCronExpression } from '../interop/cron.adapter.js';
 import { formatModuleImport } from '../invocation/inject-lock-service.util.js';
 import { MockSubstitute } from '../invocation/mock-substitute.js';
-import type { JobDefinition, JobTiming } from '../jobs/engine/job-definition.interface.js';
-import { getCurrentRun, Job } from '../jobs/engine/job.js';
+import type { JobTiming } from '../jobs/engine/job-definition.interface.js';
+import { getCurrentRun, type Job } from '../jobs/engine/job.js';
 import type { CronSchedule } from '../jobs/schedules/cron-schedule.js';
-import { getLockModules } from '../lock-modules.util.js';
+import { getLockModules, runsBackgroundTasks } from '../lock-modules.util.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
-import { onAbort } from '../utils/abort.js';
-import { sleep } from '../utils/sleep.js';
 import { createInvalidOptionError, validateOptions } from '../utils/validate-options.js';
 import type { ScheduledJobOptions } from './job-options.interface.js';
 import { SCHEDULED_JOB_RULES, validateJobKey } from './job-options.js';
 import { OverlapGuard } from './overlap-guard.js';
+import { startJob } from './start-job.js';
 
 /** The operation of all jobs of `set`. It omits their keys, because the operation is an attribute of metrics. */
 const OPERATION = 'JobScheduler.set';
-/** How often a job with a date compares the date with the wall clock, which may be adjusted meanwhile. */
-const DATE_CHECK_INTERVAL_MS = 60_000;
 
-const logger = new Logger('LockModule');
 const schedulers = new WeakMap<ModulesContainer, JobScheduler>();
-
-interface StartedJob {
-  readonly job: Job;
-  readonly timing: JobTiming;
-}
 
 /** A job that was added with `set`. */
 interface RuntimeJob {
@@ -42,15 +30,14 @@ interface RuntimeJob {
   /** See `getFingerprint`. */
   readonly fingerprint: string;
   handler: () => unknown;
-  /** Stops the job. It is undefined until the job has started. */
-  stop?: (reason: 'replaced' | 'removed') => Promise<void>;
+  /** Undefined until the job has started. */
+  job?: Job | undefined;
 }
 
 /** The options of `set` other than the schedule, with their defaults. */
 interface JobSettings {
   readonly service: string;
   readonly catchUpMs: number | undefined;
-  readonly crashRetries: number;
   readonly withoutOverlapping: boolean;
 }
 
@@ -68,8 +55,6 @@ interface JobSettings {
  * order in which they were made. Cron expressions need the package `cron`, but not ScheduleModule.
  */
 export class JobScheduler {
-  /** The started jobs of each lock service by key, including those of `@OnOneInstance`. */
-  private readonly jobsByService = new Map<LockManager, Map<string, StartedJob>>();
   private readonly runtimeJobs = new Map<string, RuntimeJob>();
   /** The last pending call of `set` or `remove` for each key. */
   private readonly pendingCalls = new Map<string, Promise<unknown>>();
@@ -78,7 +63,7 @@ export class JobScheduler {
   private isShuttingDown = false;
 
   /**
-   * Returns the scheduler of an application. All of its LockModules and decorated jobs share it.
+   * Returns the scheduler of an application. All of its LockModules share it.
    *
    * @internal
    */
@@ -116,8 +101,8 @@ export class JobScheduler {
       this.assertNotDecorated(key);
       this.findLockService(next.settings.service);
       const previous = this.runtimeJobs.get(key);
-      if (previous?.stop !== undefined)
-        await previous.stop(previous.settings.service === next.settings.service ? 'replaced' : 'removed');
+      if (previous?.job !== undefined)
+        await this.stop(previous.job, previous.settings.service !== next.settings.service);
       this.runtimeJobs.set(key, next);
       if (this.decoratedKeys !== undefined) this.startRuntimeJob(next);
     });
@@ -125,16 +110,17 @@ export class JobScheduler {
 
   /**
    * Removes a job from this replica. A run that is in progress continues. Resolves to false if there is no such job.
+   * The job's record notes the removal, so the job is no longer reported as overdue, and no tick is caught up later.
    *
    * @throws LockConfigError if a method with `@OnOneInstance` has this key.
    */
   async remove(key: string): Promise<boolean> {
     return this.runInOrder('remove', key, async () => {
       this.assertNotDecorated(key);
-      const job = this.runtimeJobs.get(key);
-      this.runtimeJobs.delete(key);
-      await job?.stop?.('removed');
-      return job !== undefined;
+      const { job } = this.runtimeJobs.get(key) ?? {};
+      const hasExisted = this.runtimeJobs.delete(key);
+      if (job !== undefined) await this.stop(job, true);
+      return hasExisted;
     });
   }
 
@@ -159,76 +145,37 @@ export class JobScheduler {
   }
 
   /**
-   * Notes that the application is shutting down. A job that is stopped or removed from now on keeps its schedule in its
-   * record, so that the ticks until the restart are caught up or reported.
+   * Notes that the application is shutting down. A job that is removed from now on keeps its schedule in its record, so
+   * that the ticks until the restart are caught up or reported.
    *
    * @internal
    */
   beginShutdown(): void {
     this.isShuttingDown = true;
-    for (const jobs of this.jobsByService.values())
-      for (const { job, timing } of jobs.values())
-        if (timing.kind === 'cron' && timing.isCalledByScheduler) job.beginShutdown();
   }
 
-  /**
-   * Starts a job, unless one with this key and this kind of schedule has been started, and returns the started job.
-   * Both `set` and `@OnOneInstance` start their jobs here. Returns undefined if the lock service is a mock.
-   *
-   * @internal
-   */
-  register(locks: LockManager, definition: Omit<JobDefinition, 'logger'>): Job | undefined {
-    if (locks instanceof MockSubstitute) return undefined;
-    const jobs = this.jobsByService.get(locks) ?? new Map<string, StartedJob>();
-    this.jobsByService.set(locks, jobs);
-    const existing = jobs.get(definition.name);
-    if (existing?.timing.kind === definition.timing.kind) return existing.job;
-    void existing?.job.stop('replaced');
-    const job = new Job(locks, { ...definition, logger });
-    jobs.set(definition.name, { job, timing: definition.timing });
-    jobOperations.add(definition.operation);
-    // The job must not inherit the locks or the tracing context of the request that has added it.
-    locks[INTERNALS].runtime.runDetached(() => job.start());
-    return job;
+  private stop(job: Job, isRemoved: boolean): Promise<void> {
+    return job.stop(isRemoved && !this.isShuttingDown ? 'removed' : 'replaced');
   }
 
   private startRuntimeJob(runtimeJob: RuntimeJob): void {
+    if (!runsBackgroundTasks(this.modules)) return;
     const { key, schedule, settings } = runtimeJob;
-    const { service, catchUpMs, crashRetries, withoutOverlapping } = settings;
-    const locks = this.findLockService(service);
-    const guard = withoutOverlapping ? new OverlapGuard(locks, key, OPERATION) : undefined;
+    const locks = this.findLockService(settings.service);
+    const guard = settings.withoutOverlapping ? new OverlapGuard(locks, key, OPERATION) : undefined;
     const callHandler = (): unknown => runtimeJob.handler.call(undefined);
     const call = (): unknown => (guard === undefined ? callHandler() : guard.run(callHandler, getCurrentRun()));
-    const timing: JobTiming =
-      typeof schedule === 'number'
-        ? { kind: 'once', isTimeout: false, getTime: () => schedule, isEnabled: () => true }
-        : { kind: 'cron', getSchedule: () => schedule, isCalledByScheduler: false };
-    const definition = {
-      name: key,
-      operation: OPERATION,
-      timing,
-      catchUpMs,
-      crashRetries,
-      waitsForCompletion: false,
-      call,
-    };
-    const job = this.register(locks, definition);
-    if (job === undefined) return;
-    const scheduledAt = locks[INTERNALS].runtime.clock.wall();
-    const runOnce = async (time: number): Promise<void> => {
-      await job.handleScheduledCall(time, scheduledAt);
-      await job.waitForOtherRuns();
-      // The job can be released, because its record prevents a second run if the application sets it again.
+    // A job with a date can be released, because its record prevents a second run if the application sets it again.
+    const onFinished = async (): Promise<void> => {
       if (this.runtimeJobs.get(key) !== runtimeJob) return;
       this.runtimeJobs.delete(key);
-      await runtimeJob.stop?.('replaced');
+      await runtimeJob.job?.stop('replaced');
     };
-    const cancelTimer = typeof schedule === 'number' ? callAt(locks, schedule, () => runOnce(schedule)) : undefined;
-    runtimeJob.stop = (reason) => {
-      cancelTimer?.();
-      this.jobsByService.get(locks)?.delete(key);
-      return job.stop(this.isShuttingDown ? 'replaced' : reason);
-    };
+    const timing: JobTiming =
+      typeof schedule === 'number'
+        ? { kind: 'date', time: schedule, onFinished }
+        : { kind: 'cron', getSchedule: () => schedule, isCalledByScheduler: false };
+    runtimeJob.job = startJob(locks, { name: key, operation: OPERATION, timing, catchUpMs: settings.catchUpMs, call });
   }
 
   /**
@@ -284,30 +231,12 @@ async function createRuntimeJob(
 }
 
 function getSettings(options: ScheduledJobOptions): JobSettings {
-  const { service = DEFAULT_MODULE_NAME, catchUpMs, crashRetries = 0, withoutOverlapping = false } = options;
-  return { service, catchUpMs, crashRetries, withoutOverlapping };
+  const { service = DEFAULT_MODULE_NAME, catchUpMs, withoutOverlapping = false } = options;
+  return { service, catchUpMs, withoutOverlapping };
 }
 
 /** Returns a text that is equal for two calls of `set` if they have the same schedule and settings. */
 function getFingerprint(options: ScheduledJobOptions): string {
   const { cron, timeZone, utcOffset } = options;
   return JSON.stringify([typeof cron === 'string' ? cron : cron.getTime(), timeZone, utcOffset, getSettings(options)]);
-}
-
-/**
- * Calls `callback` when the wall clock has reached `time`, unless the lock service begins to close before. Returns a
- * function that cancels the call.
- */
-function callAt(locks: LockManager, time: number, callback: () => Promise<unknown>): () => void {
-  const { runtime } = locks[INTERNALS];
-  const canceled = new AbortController();
-  const removeListener = onAbort(runtime.closingSignal, () => canceled.abort());
-  const waitAndCall = async (): Promise<void> => {
-    while (!canceled.signal.aborted && runtime.clock.wall() < time)
-      await sleep(runtime, Math.min(time - runtime.clock.wall(), DATE_CHECK_INTERVAL_MS), canceled.signal, true);
-    removeListener();
-    if (!canceled.signal.aborted) await callback();
-  };
-  runtime.runDetached(waitAndCall).catch((error: unknown) => logger.error(error));
-  return () => canceled.abort();
 }

@@ -37,9 +37,7 @@ export class OverlapGuard {
       await delay(SHUTDOWN_DELAY_MS);
       if (locks.isClosed) return undefined;
     }
-    // A retry waits for the lock, because the crashed run may hold it until its lease expires.
-    const isRetry = run !== undefined && run.attempt > 1;
-    const options = { operation, waitMs: isRetry ? Infinity : 0, backendTimeoutMs: GRACE_PERIOD_MS };
+    const options = { operation, waitMs: 0, backendTimeoutMs: GRACE_PERIOD_MS };
     return runLocked({ locks, keys, options, onBusy: () => this.reportSkip(run) }, body);
   }
 

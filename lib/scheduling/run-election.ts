@@ -13,22 +13,13 @@ const RETRY_DELAY_MS = 1_000;
 
 export type Leader = OnLeadershipAcquired & Partial<OnLeadershipLost>;
 
-/** The elections in which each provider instance competes. */
-const electionsByLeader = new WeakMap<Leader, { readonly locks: LockManager; readonly key: string }[]>();
-
-/**
- * Competes for leadership until the application shuts down. If an error occurs, logs it and competes again. Does
- * nothing if the instance already competes for the key, which happens if a subclass repeats `@LeaderElection`.
- */
+/** Competes for leadership until the application shuts down. If an error occurs, logs it and competes again. */
 export async function runElection(
   locks: LockManager,
   key: string,
   leader: Leader,
   options: LeaderOptions,
 ): Promise<void> {
-  const elections = electionsByLeader.get(leader) ?? [];
-  if (elections.some((election) => election.locks === locks && election.key === key)) return;
-  electionsByLeader.set(leader, [...elections, { locks, key }]);
   const logger = new Logger(leader.constructor.name);
   const compete = async (): Promise<void> => {
     try {

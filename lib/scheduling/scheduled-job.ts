@@ -2,26 +2,20 @@ import { Logger } from '@nestjs/common';
 import type { ModulesContainer } from '@nestjs/core';
 import type { LockManager } from '../core/lock-manager.js';
 import { LockConfigError } from '../errors/lock-config.error.js';
-import {
-  assertHidden,
-  findSchedulerRegistries,
-  hasSchedule,
-  ScheduleAdapter,
-  type ScheduledCall,
-} from '../interop/schedule.adapter.js';
-import { copyMethodMetadata, type Method } from '../interop/wrap-method.util.js';
+import { assertHidden, findSchedulerRegistries, hasSchedule, ScheduleAdapter } from '../interop/schedule.adapter.js';
+import { copyMethodMetadata, type Method, walkPrototypeChain } from '../interop/wrap-method.util.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
-import { addLockDeclaration, type LockDeclaration } from '../invocation/locked-metadata.util.js';
+import { addLockDeclaration, getLockDeclarations, type LockDeclaration } from '../invocation/locked-metadata.util.js';
 import { captureConfigError } from '../invocation/resolve-invocation.js';
-import type { JobTiming } from '../jobs/engine/job-definition.interface.js';
 import { getCurrentRun, type Job, type Run } from '../jobs/engine/job.js';
+import { runsBackgroundTasks } from '../lock-modules.util.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import { type OptionRule, validateOptions } from '../utils/validate-options.js';
 import { createKeyResolver } from './create-key-resolver.js';
 import type { JobOptions, OnOneInstanceOptions } from './job-options.interface.js';
 import { ON_ONE_INSTANCE_RULES, validateJobKey, WITHOUT_OVERLAPPING_RULES } from './job-options.js';
-import { JobScheduler } from './job-scheduler.js';
 import { OverlapGuard } from './overlap-guard.js';
+import { startJob } from './start-job.js';
 import { watchInstances } from './watch-instances.js';
 
 /** The options of one `@OnOneInstance` or `@WithoutOverlapping` decorator, and how it reads an instance. */
@@ -131,8 +125,7 @@ function describeDecorator(
 }
 
 /**
- * A method with `@OnOneInstance` on one provider instance. JobScheduler runs its ticks, and this class passes the calls
- * of `@nestjs/schedule` on to it.
+ * A method with `@OnOneInstance` on one provider instance. It passes the calls of `@nestjs/schedule` on to a `Job`.
  *
  * @internal
  */
@@ -141,6 +134,7 @@ export class ScheduledJob {
   /** Undefined if the method has no schedule. */
   private readonly adapter: ScheduleAdapter | undefined;
   private job: Job | undefined;
+  private overlapGuard: OverlapGuard | undefined;
   private isStarted = false;
 
   constructor(
@@ -150,11 +144,11 @@ export class ScheduledJob {
     private readonly modules: ModulesContainer,
   ) {
     const operation = (this.operation = getOperation(instance, name));
-    const acceptsPastDate = config.catchUpMs !== undefined;
-    const onTick = (call: ScheduledCall): unknown => this.handleTick(call);
+    const onTick = (plannedAt: number | undefined): unknown => this.handleTick(plannedAt);
+    const call = (args: readonly unknown[]): unknown => this.call(args);
     // The scheduler does not find a method that is named by a symbol.
     if (typeof name === 'string')
-      this.adapter = ScheduleAdapter.install({ instance, name, operation, acceptsPastDate, onTick }, modules);
+      this.adapter = ScheduleAdapter.install({ instance, name, operation, onTick, call }, modules);
   }
 
   /** The run that the calling code belongs to, unless it is that of another job which calls this method. */
@@ -164,7 +158,7 @@ export class ScheduledJob {
   }
 
   /**
-   * Registers the job with JobScheduler, so that it catches up on missed ticks and notices crashed runs.
+   * Starts the job, so that it catches up on missed ticks and notices crashed runs.
    *
    * @param prototype The prototype that declares the method.
    * @throws LockConfigError if the job cannot be protected, or if `catchUpMs` is set on a method without `@Cron`.
@@ -183,10 +177,8 @@ export class ScheduledJob {
       );
     else if (findSchedulerRegistries(this.modules).length === 0)
       logger.warn(`${operation} has a schedule, but never runs. Import ScheduleModule.forRoot() of @nestjs/schedule.`);
-    const initial = adapter?.getInitialSchedule();
-    if (initial === undefined || this.job !== undefined) return;
-    const job = this.register(initial.timing);
-    if (initial.plannedAt !== undefined) void job?.handleScheduledCall(initial.plannedAt, Date.now());
+    adapter?.freezeSchedule();
+    if (runsBackgroundTasks(this.modules)) this.ensureJob();
   }
 
   /** The method is looked up for each call, so that it includes every decorator and every spy. */
@@ -194,23 +186,35 @@ export class ScheduledJob {
     return Reflect.get(this.instance, this.name) as Method;
   }
 
-  private handleTick({ timing, plannedAt }: ScheduledCall): unknown {
-    const job = this.register(timing);
-    return job === undefined ? this.method.call(this.instance) : job.handleScheduledCall(plannedAt);
+  private handleTick(plannedAt: number | undefined): unknown {
+    if (!runsBackgroundTasks(this.modules)) return undefined;
+    const job = this.ensureJob();
+    return job === undefined ? this.call([]) : job.handleScheduledCall(plannedAt);
   }
 
-  /** Returns the job that JobScheduler runs for the method, and starts it if necessary. A mock has none. */
-  private register(timing: JobTiming): Job | undefined {
+  /** Starts the job if necessary. There is none for a mock, or if the scheduler has not registered the method. */
+  private ensureJob(): Job | undefined {
+    const { config, instance, operation } = this;
+    const timing = this.job === undefined ? this.adapter?.getTiming() : undefined;
+    if (timing === undefined) return this.job;
+    const definition = { name: config.getKey(instance), operation, timing, catchUpMs: config.catchUpMs };
+    this.job = startJob(config.getLockManager(instance), { ...definition, call: () => this.call([]) });
+    return this.job;
+  }
+
+  /** Calls the method for a tick or for `fireOnTick()`. `waitForCompletion` acts as `@WithoutOverlapping`. */
+  private call(args: readonly unknown[]): unknown {
     const { config, instance } = this;
-    return (this.job = JobScheduler.of(this.modules).register(config.getLockManager(instance), {
-      name: config.getKey(instance),
-      operation: this.operation,
-      timing,
-      catchUpMs: config.catchUpMs,
-      crashRetries: config.crashRetries ?? 0,
-      waitsForCompletion: this.adapter?.waitsForCompletion === true,
-      call: () => this.method.call(instance),
-    }));
+    const callMethod = (): unknown => this.method.call(instance, ...args);
+    if (this.adapter?.waitsForCompletion !== true || this.hasWithoutOverlapping()) return callMethod();
+    this.overlapGuard ??= new OverlapGuard(config.getLockManager(instance), config.getKey(instance), this.operation);
+    return this.overlapGuard.run(callMethod, this.currentRun);
+  }
+
+  private hasWithoutOverlapping(): boolean {
+    return walkPrototypeChain(this.instance)
+      .flatMap(getLockDeclarations)
+      .some(({ kind, name, isOnOneInstance }) => kind === 'job' && name === this.name && !isOnOneInstance);
   }
 }
 

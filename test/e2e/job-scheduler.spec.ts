@@ -84,7 +84,7 @@ describe('JobScheduler', () => {
 
   it.each([
     ['the same options', () => ({})],
-    ['other options', (n: number) => ({ crashRetries: n })],
+    ['other options', (n: number) => ({ catchUpMs: n })],
   ])('loses and repeats no tick if the job is set each second with %s', async (_what, getOptions) => {
     const onEach = await startReplicas();
     for (let n = 0; n < 25; n += 1) {

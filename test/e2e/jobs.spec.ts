@@ -319,28 +319,6 @@ describe('@OnOneInstance', () => {
     expect(outcomes).toEqual(Array(tickCount).fill('completed'));
   });
 
-  it('runs once at the date that setTime gives to a job with an expression', async () => {
-    @Injectable()
-    class Jobs {
-      @Cron('0 3 * * *', { name: 'report' })
-      @OnOneInstance()
-      async report(): Promise<void> {
-        runs.push(key());
-      }
-    }
-    const backend = new MemoryBackend();
-    for (let replicas = 0; replicas < 2; replicas += 1) {
-      const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend })];
-      const app = await startApp({ imports, providers: [Jobs] });
-      app
-        .get(SchedulerRegistry)
-        .getCronJob('report')
-        .setTime(new CronTime(new Date('2026-12-24T06:00:05Z')));
-    }
-    await pass(10_000);
-    expect(runs).toEqual(['Jobs.report@2026-12-24T06:00:05Z']);
-  });
-
   describe('at six in the morning', () => {
     @Injectable()
     class Jobs {
@@ -351,35 +329,6 @@ describe('@OnOneInstance', () => {
       }
     }
     const tick = 'Jobs.report@2026-12-24T06:00:00Z';
-
-    it('runs a job for a date once', async () => {
-      @Injectable()
-      class Christmas {
-        @Cron(new Date('2026-12-24T06:00:00Z'))
-        @OnOneInstance()
-        async greet(): Promise<void> {
-          runs.push(key());
-        }
-      }
-      jest.setSystemTime(new Date('2026-12-24T05:59:59Z'));
-      await startReplicas(2, [Christmas]);
-      await pass(10_000);
-      expect(runs).toEqual(['Christmas.greet@2026-12-24T06:00:00Z']);
-    });
-
-    it('fails the start if the job for a future date cannot be started', async () => {
-      @Injectable()
-      class Christmas {
-        @Cron(new Date('2026-12-25T06:00:00Z'))
-        @OnOneInstance({ catchUpMs: DAY_MS })
-        async greet(): Promise<void> {}
-      }
-      const getTimeout = jest.spyOn(CronTime.prototype, 'getTimeout').mockImplementation(() => {
-        throw new Error('invalid offset');
-      });
-      const start = startReplicas(1, [Christmas]).finally(() => getTimeout.mockRestore());
-      await expect(start).rejects.toThrow('invalid offset');
-    });
 
     it('runs the tick once, although replicas start at this moment', async () => {
       jest.setSystemTime(new Date('2026-12-24T06:00:00.1Z'));

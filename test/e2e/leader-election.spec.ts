@@ -85,6 +85,32 @@ describe('@LeaderElection', () => {
     expect([locks[0]!.signal.aborted, locks[1]!.signal.aborted, steps]).toEqual([true, false, ['lost']]);
   });
 
+  describe('with several classes', () => {
+    @Injectable()
+    @LeaderElection('invoices')
+    class Invoices implements OnLeadershipAcquired {
+      onLeadershipAcquired({ key }: Lock): void {
+        steps.push(`${this.constructor.name} leads ${key}`);
+      }
+    }
+
+    it('fails the start if two of them have one key', async () => {
+      @Injectable()
+      class Reminders extends Invoices {}
+      const started = startApp({ imports: [LockModule.forRoot()], providers: [Invoices, Reminders] });
+      await expect(started).rejects.toThrow('Invoices and Reminders have the key "invoices"');
+    });
+
+    it('lets the key of a subclass replace the key of its base class', async () => {
+      @Injectable()
+      @LeaderElection('reminders')
+      class Reminders extends Invoices {}
+      await startApp({ imports: [LockModule.forRoot()], providers: [Reminders, Invoices] });
+      await until(() => steps.length === 2);
+      expect(steps.toSorted()).toEqual(['Invoices leads invoices', 'Reminders leads reminders']);
+    });
+  });
+
   it.each<[key: string, options: object, message: string]>([
     ['', {}, 'Leader: key must not be an empty string'],
     ['one', { leaseMs: -5 }, 'Leader: leaseMs must be'],

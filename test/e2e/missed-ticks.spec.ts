@@ -1,9 +1,10 @@
 import { afterEach, beforeEach, describe, expect, it, jest } from '@jest/globals';
 import { type INestApplication, Injectable, type Provider, type Type } from '@nestjs/common';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
-import { CronJob, CronTime } from 'cron';
+import { CronJob } from 'cron';
 import {
   currentTick,
+  JobScheduler,
   LockConfigError,
   type LockEvent,
   LockModule,
@@ -50,16 +51,10 @@ class Shop {
   readonly log = new LogCollector();
   readonly replicas: { readonly app: INestApplication; readonly network: FaultyNetwork }[] = [];
   work = async (): Promise<unknown> => undefined;
-  leaseMs: number | undefined;
-  scheduleOptions = {};
 
   constructor(private readonly memory = new MemoryBackend({ expires: true })) {}
 
-  job(
-    options: OnOneInstanceOptions = {},
-    expression: string | Date = '0 6 * * *',
-    apart: MethodDecorator = () => undefined,
-  ): Type {
+  job(options: OnOneInstanceOptions = {}, expression = '0 6 * * *', apart: MethodDecorator = () => undefined): Type {
     const run = (): Promise<unknown> => {
       this.runs.push(timeOf(currentTick()));
       return this.work();
@@ -101,10 +96,7 @@ class Shop {
   /** Starts a replica while the time stands still. */
   async add(...providers: readonly Provider[]): Promise<INestApplication> {
     const network = new Network(this.memory);
-    const imports = [
-      ScheduleModule.forRoot(this.scheduleOptions),
-      LockModule.forRoot({ backend: network, leaseMs: this.leaseMs }),
-    ];
+    const imports = [ScheduleModule.forRoot(), LockModule.forRoot({ backend: network })];
     const app = await createApp({ imports, providers: [...providers] }, this.log);
     this.replicas.push({ app, network });
     app.get(LockService).subscribe((event) => event.type === 'tick' && this.events.push(event));
@@ -264,34 +256,18 @@ describe('a job with @OnOneInstance', () => {
     expect([shop.outcomes, shop.log.warnings]).toEqual([['24 06:00:00 completed'], []]);
   });
 
-  it.each([
-    { crashRetries: 0, outcomes: ['crashed'] },
-    { crashRetries: 1, outcomes: ['crashed', 'completed'] },
-  ])('reports a run that died, once, with crashRetries: $crashRetries', async ({ crashRetries, outcomes }) => {
-    for (let replicas = 0; replicas < 3; replicas += 1) await shop.start(shop.job({ crashRetries }));
+  it('reports a run that died, once', async () => {
+    for (let replicas = 0; replicas < 3; replicas += 1) await shop.start(shop.job());
     shop.work = () => new Promise(() => undefined);
     await passUntil('24 06:00:41');
     shop.work = async () => undefined;
     await shop.stop('crash');
     await pass(2 * MINUTE);
-    expect(shop.runs).toEqual(Array(1 + crashRetries).fill('24 06:00:00'));
-    expect(shop.events.map(({ outcome }) => outcome)).toEqual(outcomes);
+    expect(shop.runs).toEqual(['24 06:00:00']);
+    expect(shop.events.map(({ outcome }) => outcome)).toEqual(['crashed']);
     expect(shop.log.errors).toEqual([
       expect.stringMatching(/^`Reports.send` of \S+ crashed with \S+ \(pid \d+\) after 40 s\./),
     ]);
-  });
-
-  it('repeats a run that crashed, although its lock of @WithoutOverlapping outlives it', async () => {
-    shop.leaseMs = 2 * MINUTE;
-    const job = () => shop.job({ crashRetries: 1 }, '0 6 * * *', WithoutOverlapping() as MethodDecorator);
-    await shop.start(job());
-    await shop.start(job());
-    shop.work = () => new Promise(() => undefined);
-    await passUntil('24 06:00:01');
-    shop.work = async () => undefined;
-    await shop.stop('crash');
-    await pass(3 * MINUTE);
-    expect(shop.outcomes).toEqual(['24 06:00:00 crashed', '24 06:00:00 completed']);
   });
 
   it('reports a run that crashed, although no replica runs for half a minute', async () => {
@@ -307,12 +283,12 @@ describe('a job with @OnOneInstance', () => {
   });
 
   it('does not take a run for dead that is long, has failed, or has ended before a deploy', async () => {
-    await shop.start(shop.job({ crashRetries: 1 }));
-    await shop.start(shop.job({ crashRetries: 1 }));
+    await shop.start(shop.job());
+    await shop.start(shop.job());
     shop.work = () => new Promise((_, reject) => setTimeout(reject, 3 * MINUTE, new Error('out of paper')));
     await passUntil('24 06:03:01');
     await shop.stop();
-    await shop.start(shop.job({ crashRetries: 1 }));
+    await shop.start(shop.job());
     await pass(2 * MINUTE);
     expect([shop.outcomes, shop.log.errors]).toEqual([
       ['24 06:00:00 failed'],
@@ -332,63 +308,24 @@ describe('a job with @OnOneInstance', () => {
     expect(shop.outcomes).toEqual(['24 06:00:00 completed']);
   });
 
-  it('leaves the retry of a crashed run to a replica on which the application has not stopped the job', async () => {
-    await shop.start(shop.job({ crashRetries: 1 }));
-    const app = await shop.start(shop.job({ crashRetries: 1 }));
-    shop.work = () => new Promise(() => undefined);
-    await passUntil('24 06:00:01');
-    shop.work = async () => undefined;
-    await app.get(SchedulerRegistry).getCronJob('send').stop();
-    await shop.stop('crash');
-    await pass(2 * MINUTE);
-    expect(shop.runs).toHaveLength(1);
-    await shop.start(shop.job({ crashRetries: 1 }));
-    await pass(MINUTE);
-    expect(shop.outcomes).toEqual(['24 06:00:00 crashed', '24 06:00:00 completed']);
-  });
-
-  it.each(['its module has intervals: false', 'the interval was deleted'])(
-    'does not retry a crashed interval on a replica if %s',
-    async (how) => {
-      @Injectable()
-      class Orders {
-        @Interval('poll', MINUTE)
-        @OnOneInstance({ crashRetries: 1 })
-        poll(): Promise<void> {
-          shop.runs.push('ran');
-          return new Promise(() => undefined);
-        }
-      }
-      await shop.start(Orders);
-      await pass(MINUTE);
-      shop.scheduleOptions = { intervals: !how.includes('false') };
-      const app = await shop.start(Orders);
-      if (how.includes('deleted')) app.get(SchedulerRegistry).deleteInterval('poll');
-      await shop.stop('crash');
-      await pass(3 * MINUTE);
-      expect(shop.runs).toEqual(['ran']);
-    },
-  );
-
   it.each([
     { backAt: '06:10:00', outcome: 'completed' },
     { backAt: '07:10:00', outcome: 'missed' },
-  ])('is $outcome once if its date passes during an outage until $backAt', async ({ backAt, outcome }) => {
-    const job = shop.job({ catchUpMs: HOUR }, new Date('2026-12-24T06:00:00Z'));
-    await shop.start(job);
-    await shop.stop();
-    await passUntil(`24 ${backAt}`);
-    for (let replicas = 0; replicas < 2; replicas += 1) await shop.start(job);
-    expect(shop.outcomes).toEqual([`24 06:00:00 ${outcome}`]);
-  });
-
-  it('does not catch up on the times that the application has replaced', async () => {
-    const app = await shop.start(shop.job({ catchUpMs: HOUR }));
-    app.get(SchedulerRegistry).getCronJob('send').setTime(new CronTime('5 6 * * *', 'UTC'));
-    await passUntil('24 06:10:00');
-    await shop.start(shop.job({ catchUpMs: HOUR }));
-    expect([shop.outcomes, shop.log.warnings]).toEqual([['24 06:05:00 completed'], []]);
-  });
+  ])(
+    'of JobScheduler is $outcome once if its date passes during an outage until $backAt',
+    async ({ backAt, outcome }) => {
+      const start = async (): Promise<void> => {
+        const scheduler = (await shop.add()).get(JobScheduler);
+        await scheduler.set('reminder', { cron: new Date('2026-12-24T06:00:00Z'), catchUpMs: HOUR }, () => undefined);
+        await pass(SECOND);
+      };
+      await start();
+      await shop.stop();
+      await passUntil(`24 ${backAt}`);
+      for (let replicas = 0; replicas < 2; replicas += 1) await start();
+      expect(shop.outcomes).toEqual([`24 06:00:00 ${outcome}`]);
+    },
+  );
 
   it('catches up after a shutdown in which a hook waits after the scheduler has closed its jobs', async () => {
     const app = await shop.start(shop.job({ catchUpMs: HOUR }));
@@ -512,13 +449,6 @@ describe('a job with @OnOneInstance', () => {
       await passUntil('24 06:02:50');
       expect(shop.outcomes).toEqual(['24 06:01:00 skipped', '24 06:02:00 skipped', '24 06:00:00 completed']);
     });
-
-    it.each(['stop', 'setTime'] as const)('runs no tick of its expression after %s', async (method) => {
-      const app = await shop.start(shop.waitingJob('* * * * *'));
-      await app.get(SchedulerRegistry).getCronJob('poll')[method](new CronTime('0 7 * * *', 'UTC'));
-      await pass(3 * MINUTE);
-      expect(shop.outcomes).toEqual([]);
-    });
   });
 
   it('runs with a mock in the place of the lock service', async () => {
@@ -557,6 +487,5 @@ describe('a job with @OnOneInstance', () => {
     }
     await expect(shop.start(Often)).rejects.toThrow('Often.poll: catchUpMs needs @Cron');
     await expect(shop.start(shop.job({ catchUpMs: '1h' as never }))).rejects.toThrow('catchUpMs must be from 0 to');
-    await expect(shop.start(shop.job({ crashRetries: -1 }))).rejects.toThrow('crashRetries must be a whole number');
   });
 });

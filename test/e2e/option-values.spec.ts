@@ -237,7 +237,15 @@ const ASYNC: Record<keyof ConfigurableModuleAsyncOptions<object>, unknown> = {
 describeOptions(
   'LockModule.forRoot',
   (options: Parameters<typeof LockModule.forRoot>[0]) => start([LockModule.forRoot(options)]),
-  { wrong: { ...MANAGER, ...MODULE_EXTRAS, drainOnShutdown: 'false', errorResponseFactory: {} } },
+  {
+    wrong: {
+      ...MANAGER,
+      ...MODULE_EXTRAS,
+      drainOnShutdown: 'false',
+      backgroundTasks: 'false',
+      errorResponseFactory: {},
+    },
+  },
 );
 describeOptions('LockModule.forRootAsync', LockModule.forRootAsync.bind(LockModule), {
   valid: { useFactory: () => ({}) },
@@ -290,7 +298,7 @@ describeOptions('@Locked', (options: LockedOptions) => startWithMethod(Locked('a
 describeOptions(
   '@OnOneInstance',
   (options: Parameters<typeof OnOneInstance>[0]) => startWithMethod(OnOneInstance(options)),
-  { wrong: { key: 5, service: 5, catchUpMs: '5000', crashRetries: '1' } },
+  { wrong: { key: 5, service: 5, catchUpMs: '5000' } },
 );
 describeOptions(
   '@WithoutOverlapping',

@@ -1,7 +1,7 @@
 import { expect, it, jest } from '@jest/globals';
 import { Injectable, Module, type Type } from '@nestjs/common';
 import { Cron, type CronOptions, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
-import { type CronJob, CronTime } from 'cron';
+import type { CronJob } from 'cron';
 import { currentTick, LockModule, OnOneInstance } from 'nestjs-locked';
 import { MemoryBackend } from 'nestjs-locked/memory';
 import { SeededRandom } from '../simulation/kernel/seeded-random.js';
@@ -32,7 +32,6 @@ interface Replica {
   readonly registry: SchedulerRegistry;
   /** Undefined if the module has `cronJobs: false`. */
   readonly cronJob: CronJob | undefined;
-  periodSeconds: number;
 }
 
 const every = (seconds: number): string => `*/${seconds} * * * * *`;
@@ -79,7 +78,6 @@ async function act(replica: Replica, rng: SeededRandom): Promise<number> {
     'stop',
     'start',
     'start',
-    'setTime',
     'fireOnTick',
     'call',
     rng.oneOf('deleteCronJob', 'deleteInterval'),
@@ -89,7 +87,6 @@ async function act(replica: Replica, rng: SeededRandom): Promise<number> {
   if (cronJob === undefined) return 0;
   if (action === 'stop') void cronJob.stop();
   if (action === 'start') cronJob.start();
-  if (action === 'setTime') cronJob.setTime(new CronTime(every((replica.periodSeconds = rng.oneOf(2, 3, 5)))));
   for (const [name, job] of action === 'deleteCronJob' ? registry.getCronJobs() : [])
     if (job === cronJob) registry.deleteCronJob(name);
   if (action !== 'fireOnTick') return 0;
@@ -120,14 +117,14 @@ it.each(SEEDS)(
         if (runs.direct > 0) cronJob = job;
         runs.direct = 0;
       }
-      replicas.push({ jobs: app.get(type), registry, cronJob, periodSeconds });
+      replicas.push({ jobs: app.get(type), registry, cronJob });
     }
 
     const due: Runs = { cron: [], interval: [], direct: 0 };
     for (let step = 0; step < STEPS; step += 1) {
       for (const replica of replicas) if (rng.chance(0.3)) due.direct += await act(replica, rng);
       const second = Math.ceil(Date.now() / SECOND);
-      if (replicas.some((each) => each.cronJob?.isActive && second % each.periodSeconds === 0)) due.cron.push(second);
+      if (replicas.some((each) => each.cronJob?.isActive && second % periodSeconds === 0)) due.cron.push(second);
       if (replicas.some(({ registry }) => registry.getIntervals().length > 0)) due.interval.push(second);
       await jest.advanceTimersByTimeAsync(SECOND);
     }

@@ -252,7 +252,7 @@ describe('a locked method with a schedule', () => {
       async send(): Promise<void> {}
     }
     expect(await problems({ providers: [Jobs] })).toEqual([
-      'Jobs.send: unknown option "kye". The options are key, service, catchUpMs, crashRetries.',
+      'Jobs.send: unknown option "kye". The options are key, service, catchUpMs.',
     ]);
   });
 });

@@ -10,7 +10,7 @@ export class NightlyImportService {
   constructor(private readonly orders: OrdersRepository) {}
 
   @Cron('0 3 * * *', { timeZone: 'UTC' })
-  @OnOneInstance({ catchUpMs: 12 * HOUR, crashRetries: 2 })
+  @OnOneInstance({ catchUpMs: 12 * HOUR })
   async importYesterday() {
     // currentTick() returns undefined if your own code calls this method.
     const plannedAt = currentTick() ?? new Date();

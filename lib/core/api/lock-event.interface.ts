@@ -64,8 +64,6 @@ interface TickDetails {
   readonly key: string;
   /** The time for which the tick was scheduled, or undefined if the job has no `@OnOneInstance`. */
   readonly plannedAt: Date | undefined;
-  /** The number of the run for this tick. It is above 1 only for a retry after a crash (see `crashRetries`). */
-  readonly attempt: number;
   /** How many ticks the event stands for. It is above 1 only for a gap: consecutive ticks that did not run. */
   readonly count: number;
   /** The time of the first tick of a gap. `plannedAt` is the time of its last tick. */

@@ -57,6 +57,12 @@ export interface LockBackend {
    */
   readonly maxConcurrentAttempts?: number;
 
+  /**
+   * Whether the backend sends its requests through a client that the application closes. A shutdown then releases the
+   * locks of `acquire` before the `onApplicationShutdown` hooks, and not after them. Default: false.
+   */
+  readonly usesApplicationClient?: boolean;
+
   /** The records of the backend. All processes that share its locks also share its records. */
   readonly records: RecordStore;
 

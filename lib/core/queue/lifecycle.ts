@@ -42,6 +42,7 @@ export class Lifecycle {
   private closePromise: Promise<void> | undefined;
   private drainTimer: Timer | undefined;
   private probeTimer: Timer | undefined;
+  private drainStartedAt = Infinity;
   private drainDeadline = Infinity;
   private cleanupTimeoutMs = CLEANUP_TIMEOUT_MS;
 
@@ -87,9 +88,11 @@ export class Lifecycle {
 
   /** See `LockManagerInternals.waitForWrites`. */
   async waitForWrites(): Promise<void> {
-    const { clock, pendingWrites, timers } = this.runtime;
+    const { backend, clock, openClaims, pendingWrites, timers } = this.runtime;
     const startedAt = clock.now();
-    await waitWithTimeout(timers, Math.min(PROBE_TIMEOUT_MS, this.cleanupTimeoutMs / 2), pendingWrites.wait());
+    if (backend.usesApplicationClient) this.revokeLocks(this.drainStartedAt);
+    const writes = Promise.all([pendingWrites.wait(), backend.usesApplicationClient && openClaims.wait()]);
+    await waitWithTimeout(timers, Math.min(PROBE_TIMEOUT_MS, this.cleanupTimeoutMs / 2), writes);
     this.cleanupTimeoutMs -= Math.min(clock.now() - startedAt, this.cleanupTimeoutMs / 2);
   }
 
@@ -106,7 +109,8 @@ export class Lifecycle {
   private async drainInFlightCalls(otherWork: Promise<unknown> | undefined, acceptMs: number): Promise<void> {
     const { clock, timers } = this.runtime;
     const timeoutMs = acceptMs + this.drainMs;
-    this.drainDeadline = clock.now() + timeoutMs;
+    this.drainStartedAt = clock.now();
+    this.drainDeadline = this.drainStartedAt + timeoutMs;
     // Shorten the cleanup by `acceptMs`, so that `acceptMs` does not make the whole shutdown longer.
     this.cleanupTimeoutMs = Math.max(PROBE_TIMEOUT_MS, CLEANUP_TIMEOUT_MS - acceptMs);
     this.drainTimer = timers.set(this.drainDeadline, false, () => this.endOverdueCalls());

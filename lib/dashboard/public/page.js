@@ -353,11 +353,10 @@ function buildStrip(runs) {
 
 function buildLatestRun({ error, runs }) {
   if (runs.length === 0) return '';
-  const { attempt = 1, count = 1, outcome, process, ranMs, tick } = runs.at(-1);
+  const { count = 1, outcome, process, ranMs, tick } = runs.at(-1);
   const details = [
     tick === undefined ? '' : formatMinute(tick),
     count > 1 ? formatCount(count, 'tick') : '',
-    attempt > 1 ? `run ${attempt}` : '',
     formatDuration(ranMs),
     escapeInvisible(process ?? ''),
   ];

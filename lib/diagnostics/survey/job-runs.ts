@@ -84,7 +84,7 @@ export async function readJobRuns(backend: LockBackend): Promise<JobsSnapshot> {
     const runs = [
       ...running.map((entry) => describeUnfinishedRun(entry, heartbeats.has(getRunRecordName(entry)), now)),
       ...recent.map((entry, index) => ({ ...describeFinishedRun(entry), isInTrail: index >= LATEST_OUTCOME_COUNT })),
-    ].toSorted((a, b) => b.tick - a.tick || b.attempt - a.attempt);
+    ].toSorted((a, b) => b.tick - a.tick);
     const nextTick = schedule === null ? undefined : record.nextTick;
     jobs.push({ job: name.slice(JOB_PREFIX.length), schedule, cursor, conflict, nextTick, trail, lastError, runs });
   }

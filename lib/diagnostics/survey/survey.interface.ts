@@ -101,7 +101,6 @@ export interface RunView {
   readonly outcome: TickOutcome | 'running';
   readonly tick?: number | undefined;
   readonly count?: number | undefined;
-  readonly attempt?: number | undefined;
   readonly ranMs?: number | undefined;
   readonly process?: string | undefined;
 }

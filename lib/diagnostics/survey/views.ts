@@ -143,11 +143,10 @@ export function buildJobRows({ findings, name: service, snapshot: { jobs, now, p
 function buildRunViews({ runs, trail = '' }: JobSnapshot, processes: readonly ProcessSnapshot[]): RunView[] {
   const latest = runs
     .filter(({ isInTrail }) => !isInTrail)
-    .map(({ attempt, gap, outcome, process: processInfo, ranMs, tick }) => ({
+    .map(({ gap, outcome, process: processInfo, ranMs, tick }) => ({
       outcome,
       tick,
       count: gap?.count,
-      attempt,
       ranMs,
       process: processInfo && formatProcessName(processInfo, processes),
     }));

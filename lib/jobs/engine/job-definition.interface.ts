@@ -1,24 +1,35 @@
 import type { CronSchedule } from '../schedules/cron-schedule.js';
 
-/** Where the ticks of a job come from. */
-export type JobTiming =
-  | {
-      readonly kind: 'cron';
-      /** Returns the current schedule, or undefined while the job is stopped or not registered yet. */
-      readonly getSchedule: () => CronSchedule | undefined;
-      /** Whether a scheduler calls `Job.handleScheduledCall`. The job's timer covers the ticks it leaves out. */
-      readonly isCalledByScheduler: boolean;
-    }
-  | { readonly kind: 'interval'; readonly intervalMs: number; readonly isEnabled: () => boolean }
-  /** A date, which is the same on all replicas, or a `@Timeout`, which counts from the start of each replica. */
-  | {
-      readonly kind: 'once';
-      readonly isTimeout: boolean;
-      /** Returns the time of the tick, or undefined while the scheduler does not have the job. */
-      readonly getTime: () => number | undefined;
-      /** Returns false if the application has disabled or deleted the job on this replica. */
-      readonly isEnabled: () => boolean;
-    };
+export interface CronTiming {
+  readonly kind: 'cron';
+  /** Returns the current schedule, or undefined while the job is stopped on this replica. */
+  readonly getSchedule: () => CronSchedule | undefined;
+  /** Whether a scheduler calls `Job.handleScheduledCall`. The job's timer covers the ticks it leaves out. */
+  readonly isCalledByScheduler: boolean;
+}
+
+export interface IntervalTiming {
+  readonly kind: 'interval';
+  readonly intervalMs: number;
+  /** Returns false if the application has deleted the interval on this replica. */
+  readonly isEnabled: () => boolean;
+}
+
+export interface TimeoutTiming {
+  readonly kind: 'timeout';
+  /** When the timer of this replica is due. */
+  readonly time: number;
+}
+
+export interface DateTiming {
+  readonly kind: 'date';
+  readonly time: number;
+  /** Called when the tick has an outcome, so that the job can be released. */
+  readonly onFinished: () => unknown;
+}
+
+/** Where the ticks of a job come from. Each kind has a `TickSource`. */
+export type JobTiming = CronTiming | IntervalTiming | TimeoutTiming | DateTiming;
 
 /** Describes a job, independently of Nest. */
 export interface JobDefinition {
@@ -28,9 +39,6 @@ export interface JobDefinition {
   readonly operation: string;
   readonly timing: JobTiming;
   readonly catchUpMs: number | undefined;
-  readonly crashRetries: number;
-  /** Whether ticks are skipped while an earlier run of this process is still in progress. */
-  readonly waitsForCompletion: boolean;
   /** Calls the method, with all its decorators. */
   call(): unknown;
   readonly logger: {

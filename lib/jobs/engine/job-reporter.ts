@@ -38,9 +38,9 @@ export class JobReporter {
     this.createdAt = this.runtime.clock.wall();
   }
 
-  /** Returns the name of a run in the key of its lock: `<job>@<tick>`, and `#<attempt>` for a retry. */
-  getRunName({ tick, attempt }: Pick<RunEntry, 'tick' | 'attempt'>): string {
-    return `${this.definition.name}@${this.formatTick(tick)}${attempt > 1 ? `#${attempt}` : ''}`;
+  /** Returns the name of a run in the key of its lock: `<job>@<tick>`. */
+  getRunName({ tick }: RunEntry): string {
+    return `${this.definition.name}@${this.formatTick(tick)}`;
   }
 
   /** Reports the outcomes that this replica has written. */
@@ -55,7 +55,7 @@ export class JobReporter {
           ...(run.process !== undefined && { process: run.process }),
         };
         const countTicksSince = (time: number): number => schedule?.countTicks(time, entry.tick) ?? 0;
-        const tick = { key: this.definition.name, plannedAt: new Date(entry.tick), attempt: entry.attempt };
+        const tick = { key: this.definition.name, plannedAt: new Date(entry.tick) };
         this.skipMonitor.reportSkip({ ...tick, countTicksSince }, holder);
       }
     }
@@ -87,7 +87,7 @@ export class JobReporter {
 
   /** Emits the event for a tick that this replica gives up because of a configuration error. */
   reportUndecidedTick(tick: number): void {
-    this.emit({ tick, attempt: 1, outcome: 'unknown' });
+    this.emit({ tick, outcome: 'unknown' });
   }
 
   /** Notes that a tick is due, so that `reportError` can tell when it is overdue. */
@@ -137,7 +137,6 @@ export class JobReporter {
       key: this.definition.name,
       operation: this.definition.operation,
       plannedAt: new Date(entry.tick),
-      attempt: entry.attempt,
       firstPlannedAt: gap && new Date(gap.firstTick),
       count: gap?.count ?? 1,
       outcome,
@@ -156,8 +155,7 @@ export class JobReporter {
 
   /** The tick of a `@Timeout` is named `'start'`, because its time differs between the replicas. */
   private formatTick(time: number): string {
-    const { timing } = this.definition;
-    return timing.kind === 'once' && timing.isTimeout ? 'start' : formatTickName(time);
+    return this.definition.timing.kind === 'timeout' ? 'start' : formatTickName(time);
   }
 }
 

@@ -7,7 +7,6 @@ import {
   GRACE_PERIOD_MS,
   type JobRecord,
   LATEST_OUTCOME_COUNT,
-  MAX_CATCH_UP_MS,
   type OutcomeEntry,
   removeSchedule,
   type RunEntry,
@@ -20,6 +19,8 @@ import { type CronSchedule, differOnlyInTimeZone } from '../schedules/cron-sched
 export const MAX_RUNNING = 40;
 const MAX_OLDER_PROBLEMS = 3;
 const MAX_TRAIL_LENGTH = 15;
+/** How long a tick may wait for its own busy replica, beyond `catchUpMs`. Its lock is held for that time too. */
+const MAX_BUSY_DELAY_MS = 5 * 60_000;
 /** For this long, two schedules of one job count as a deploy. */
 const MAX_DEPLOY_MS = 10 * 60_000;
 /** A conflict of schedules counts until the next tick could confirm it, but within these limits. */
@@ -53,6 +54,8 @@ export interface ActiveSchedule {
   readonly schedule: CronSchedule;
   /** Since when the replica has had this schedule. */
   readonly activeSince: number;
+  /** Whether the application had stopped the job on this replica until `activeSince`. */
+  readonly isRestarted?: boolean;
 }
 
 /** What a replica knows about the ticks of a job with a cron expression. */
@@ -94,7 +97,7 @@ export function createStartWindow(
   nextDueAt: number,
 ): StartWindow {
   // A tick that a replica has won may need some retries for its lock, even if the next tick is due by then.
-  const lengthMs = Math.min(Math.max(nextDueAt - dueAt, GRACE_PERIOD_MS), MAX_CATCH_UP_MS);
+  const lengthMs = Math.min(Math.max(nextDueAt - dueAt, GRACE_PERIOD_MS), catchUpMs + MAX_BUSY_DELAY_MS);
   return { dueAt, closesAt: dueAt + lengthMs, activeSince, catchUpMs };
 }
 
@@ -107,17 +110,8 @@ export function getCatchUpLeftMs(
   return catchUpMs - (runningSince - dueAt) - writer.getOutageMs(runningSince);
 }
 
-/**
- * Moves the cursor over the ticks that are due. See `decideTicks` for what becomes of them.
- *
- * @param hasRoom Whether the writer can start a run now.
- */
-export function startDueTicks(
-  record: JobRecord,
-  plan: CronPlan,
-  hasRoom: boolean,
-  writer: Writer,
-): Transition | undefined {
+/** Moves the cursor over the ticks that are due. See `decideTicks` for what becomes of them. */
+export function startDueTicks(record: JobRecord, plan: CronPlan, writer: Writer): Transition | undefined {
   const { schedule } = plan;
   const from = getAccountedUntil(record, plan);
   const adopted = adoptSchedule({ ...record, cursor: from }, plan, writer.now);
@@ -128,20 +122,15 @@ export function startDueTicks(
   }
   const latest = schedule.getLatestTick(writer.now);
   const window = createStartWindow(plan, latest, schedule.getNextTick(latest));
-  return decideTicks(adopted, { schedule, from, latest, window }, hasRoom, writer);
+  return decideTicks(adopted, { schedule, from, latest, window }, writer);
 }
 
 /** Moves the cursor to a tick of a job without a cron expression, unless another replica has done so. */
-export function startSingleTick(
-  record: JobRecord,
-  tick: SingleTick,
-  hasRoom: boolean,
-  writer: Writer,
-): Transition | undefined {
+export function startSingleTick(record: JobRecord, tick: SingleTick, writer: Writer): Transition | undefined {
   const { schedule, time: latest, window } = tick;
   if (latest <= record.cursor + tick.toleranceMs) return undefined;
   const from = Math.max(record.cursor, tick.firstWaitingTick - 1);
-  return decideTicks(adoptSchedule(record, tick, writer.now), { schedule, from, latest, window }, hasRoom, writer);
+  return decideTicks(adoptSchedule(record, tick, writer.now), { schedule, from, latest, window }, writer);
 }
 
 /**
@@ -156,7 +145,6 @@ function decideTicks(
     readonly latest: number;
     readonly window: StartWindow;
   },
-  hasRoom: boolean,
   writer: Writer,
 ): Transition {
   const { schedule, from, latest, window } = ticks;
@@ -176,7 +164,7 @@ function decideTicks(
     })),
   ];
   const run = createRun(latest, writer);
-  if (hasRoom && record.running.length < MAX_RUNNING) return addEntries(next, [run], earlier);
+  if (record.running.length < MAX_RUNNING) return addEntries(next, [run], earlier);
   return addEntries(next, [], [...earlier, { ...run, outcome: 'skipped' }]);
 }
 
@@ -225,7 +213,7 @@ function adoptSchedule(record: JobRecord, { schedule, activeSince }: ActiveSched
   return { ...record, schedule: schedule.name, scheduleSince: activeSince };
 }
 
-/** Records that the application has stopped or removed the job. */
+/** Records that the application has removed the job with `JobScheduler.remove`. */
 export function clearSchedule(record: JobRecord): Transition | undefined {
   return record.schedule === null ? undefined : { record: removeSchedule(record), started: [], toReport: [] };
 }
@@ -249,24 +237,21 @@ export function cancelRun(record: JobRecord, result: OutcomeEntry): Transition |
   return running.length === record.running.length ? undefined : addEntries({ ...record, running }, [], [result]);
 }
 
-/** Records that a run of another replica has crashed, and starts the next attempt if `retries` allows it. */
+/** Records that a run of another replica has crashed. */
 export function markCrashed(
   record: JobRecord,
   run: RunEntry,
   ranMs: number | undefined,
-  retries: number,
   writer: Writer,
 ): Transition | undefined {
   const running = record.running.filter(({ id }) => id !== run.id);
   if (running.length === record.running.length) return undefined;
-  const started = run.attempt <= retries ? [createRun(run.tick, writer, run.attempt + 1)] : [];
-  return addEntries({ ...record, running }, started, [{ ...run, id: writer.createId(), outcome: 'crashed', ranMs }]);
+  return addEntries({ ...record, running }, [], [{ ...run, id: writer.createId(), outcome: 'crashed', ranMs }]);
 }
 
-/** Returns whether the record still has a run, and no later attempt has replaced that run. */
-export function isLatestAttempt({ running, recent }: JobRecord, run: RunEntry): boolean {
-  const attempts = [...running, ...recent].filter(({ tick }) => tick === run.tick);
-  return attempts.some((entry) => isSameRun(entry, run)) && attempts.every(({ attempt }) => attempt <= run.attempt);
+/** Returns whether the record still assigns the tick of a run to that run, even if the run counts as crashed. */
+export function hasRun({ running, recent }: JobRecord, run: RunEntry): boolean {
+  return [...running, ...recent].some((entry) => isSameRun(entry, run));
 }
 
 /** Returns whether the backend has gone back to a state from before `lastSeen`. */
@@ -332,8 +317,8 @@ export function findWrittenPart({ started, toReport }: Transition, record: JobRe
 }
 
 /** Returns the time after which the ticks of the plan count. A new or restarted schedule has no past. */
-function getAccountedUntil(record: JobRecord, { schedule, activeSince }: ActiveSchedule): number {
-  return record.schedule === schedule.name ? record.cursor : Math.max(record.cursor, activeSince);
+function getAccountedUntil(record: JobRecord, { schedule, activeSince, isRestarted }: ActiveSchedule): number {
+  return record.schedule === schedule.name && !isRestarted ? record.cursor : Math.max(record.cursor, activeSince);
 }
 
 /** Returns one entry for all ticks of a period, or none if the period has no tick. */
@@ -350,13 +335,13 @@ function summarizeTicks(
   return [entry.tick > firstTick ? { ...entry, gap: { firstTick, count: schedule.countTicks(after, until) } } : entry];
 }
 
-function createRun(tick: number, writer: Writer, attempt = 1): RunEntry {
-  return { id: writer.createId(), tick, attempt, startedAt: writer.now, process: writer.process };
+function createRun(tick: number, writer: Writer): RunEntry {
+  return { id: writer.createId(), tick, startedAt: writer.now, process: writer.process };
 }
 
 /** Compares without the IDs, because a 'crashed' entry has an ID of the replica that noticed the crash. */
 function isSameRun(a: RunEntry, b: RunEntry): boolean {
-  return a.tick === b.tick && a.attempt === b.attempt && a.startedAt === b.startedAt && a.process === b.process;
+  return a.tick === b.tick && a.startedAt === b.startedAt && a.process === b.process;
 }
 
 function addEntries(record: JobRecord, started: readonly RunEntry[], toReport: readonly OutcomeEntry[]): Transition {

@@ -11,14 +11,13 @@ interface SkippedTick {
   /** The key of the job. The key of its `@WithoutOverlapping` may be another one. */
   readonly key: string;
   readonly plannedAt: Date;
-  readonly attempt: number;
   /** Counts the ticks of the job after `time`, up to and including this one. */
   countTicksSince(time: number): number;
 }
 
 /**
- * The run that causes a skip. For `@WithoutOverlapping`, it is the claim that holds the key. For `waitForCompletion`,
- * it has the `id`, `startedAt` and `process` of the run's entry in the job record.
+ * The run that causes a skip. For `@WithoutOverlapping`, it is the claim that holds the key. For a job at its limit of
+ * runs, it has the `id`, `startedAt` and `process` of the run's entry in the job record.
  */
 export type BlockingRun = Pick<QueueEntry, 'id' | 'since' | 'process'>;
 
@@ -58,7 +57,6 @@ export class SkipMonitor {
       key: tick?.key ?? job,
       operation,
       plannedAt,
-      attempt: tick?.attempt ?? 1,
       outcome: 'skipped',
       ranMs,
       process: processInfo,

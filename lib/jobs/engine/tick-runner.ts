@@ -13,7 +13,7 @@ import { POLL_INTERVAL_MS } from './crash-detector.js';
 import type { JobDefinition } from './job-definition.interface.js';
 import type { JobReporter } from './job-reporter.js';
 import type { Decision, JobStore } from './job-store.js';
-import { cancelRun, finishRun, isLatestAttempt } from './job-transitions.js';
+import { cancelRun, finishRun, hasRun } from './job-transitions.js';
 import { sendHeartbeats } from './run-heartbeat.js';
 
 /** How long a run waits for its key at least, which an earlier request of this replica may still occupy. */
@@ -29,7 +29,7 @@ const RECHECK_DELAY_MS = 0.8 * POLL_INTERVAL_MS;
 /** A run that this replica has won. */
 export interface WonRun {
   readonly entry: RunEntry;
-  /** When the `StartWindow` of the tick closes. It is Infinity for a retry, which is never late. */
+  /** When the `StartWindow` of the tick closes. */
   readonly closesAt: number;
   /** For how long the backend may still fail before the run is 'missed'. */
   readonly catchUpLeftMs: number;
@@ -44,7 +44,6 @@ export interface WonRun {
 /** Takes the lock of a run that this replica has won, calls the method, and records the outcome. */
 export class TickRunner {
   private readonly runtime: Runtime;
-  private activeRunCount = 0;
 
   constructor(
     private readonly locks: LockManager,
@@ -53,11 +52,6 @@ export class TickRunner {
     private readonly reporter: JobReporter,
   ) {
     this.runtime = locks[INTERNALS].runtime;
-  }
-
-  /** Whether this replica has no run of the job in progress. */
-  get isIdle(): boolean {
-    return this.activeRunCount === 0;
   }
 
   /** Resolves when the method has ended, or will not be called. An error of the method is reported, and not thrown. */
@@ -72,7 +66,6 @@ export class TickRunner {
       (record) =>
         cancelRun(record, { ...entry, outcome });
     let recordOutcome = cancelAs('missed');
-    this.activeRunCount += 1;
     try {
       await this.runUnderLock(
         run,
@@ -93,7 +86,6 @@ export class TickRunner {
         },
       );
     } finally {
-      this.activeRunCount -= 1;
       // The caller does not wait for the last write, but a shutdown does. The heartbeats continue until then.
       const pendingWrite = runtime.pendingWrites.add();
       pendingCall.done();
@@ -129,7 +121,7 @@ export class TickRunner {
     let isGranted = false;
     const runOnce = (attempt: number): Promise<void> => {
       const sentAt = runtime.clock.wall();
-      const leftMs = closesAt === Infinity ? 0 : Math.max(0, Math.ceil(closesAt - sentAt));
+      const leftMs = Math.max(0, Math.ceil(closesAt - sentAt));
       const minHoldMs = (this.isTimeout ? 0 : leftMs) + KEY_RETENTION_MS;
       // A failed attempt may have left a claim on the key, which stays until the backend gets the withdrawal or ends
       // the session. That claim must not be mistaken for the run of another replica, so the next attempt waits longer.
@@ -145,7 +137,7 @@ export class TickRunner {
       } as const;
       return locks[INTERNALS].runInternal(key, options, async (lock) => {
         isGranted = true;
-        if (!isLate() || (await this.confirmLatestAttempt(entry))) await body(lock);
+        if (!isLate() || (await this.confirmRun(entry))) await body(lock);
       });
     };
     try {
@@ -165,18 +157,17 @@ export class TickRunner {
   }
 
   private get isTimeout(): boolean {
-    const { timing } = this.definition;
-    return timing.kind === 'once' && timing.isTimeout;
+    return this.definition.timing.kind === 'timeout';
   }
 
   /**
    * Returns whether a run may still start although this process was blocked beyond its window. The key of the tick
    * proves nothing by then, because an earlier claim on it may have expired.
    */
-  private async confirmLatestAttempt(entry: RunEntry): Promise<boolean> {
-    let isLatest = false;
-    await this.store.update((record) => void (isLatest = isLatestAttempt(record, entry))).catch(() => undefined);
-    return isLatest;
+  private async confirmRun(entry: RunEntry): Promise<boolean> {
+    let isRecorded = false;
+    await this.store.update((record) => void (isRecorded = hasRun(record, entry))).catch(() => undefined);
+    return isRecorded;
   }
 
   /**

@@ -10,9 +10,9 @@
  * NAME                             KIND    CONTENT                                   KEPT FOR
  * job/<job>                        record  `JobRecord`: cursor, runs and outcomes    35 days after the last write (*)
  * run/<id>                         record  the heartbeat of a run, every 2.5 s       30 s, or until the run ends
- * nestjs-locked:tick:<job>@<tick>  lock    none; the key of a retry ends with `#2`   60 s after the tick's window
+ * nestjs-locked:tick:<job>@<tick>  lock    none                                      60 s after the tick's window
  *
- * (*) 400 days if the next tick is more than 5 days away, and 1 day if the job was stopped or removed.
+ * (*) 400 days if the next tick is more than 5 days away, and 1 day if the job was removed.
  *
  * The outcomes are 'completed', 'failed', 'skipped', 'missed', 'crashed' and 'unknown'.
  *
@@ -23,8 +23,9 @@
  * and finds none, it creates one. The cursor then starts when the replica got the schedule, or now if a request has
  * failed, or at 0 without an expression.
  *
- * Only the latest tick that is due may start. Its window is open until the next tick is due, but at most for 7 days. It
- * closes earlier if the application or the backend has been down for more than `catchUpMs` since the tick came due.
+ * Only the latest tick that is due may start. Its window is open until the next tick is due, but at most for
+ * `catchUpMs` and 5 minutes. It closes earlier if the application or the backend has been down for more than
+ * `catchUpMs` since the tick came due.
  *
  * - A tick is due. One write moves the cursor to the tick and adds an entry to `running`. The writer takes the tick's
  *   lock, calls the method and sends heartbeats. A second write moves the entry to `recent`. The other replicas find
@@ -37,21 +38,21 @@
  *   record keeps the newer of the two schedules, unless no replica has accounted for its last tick within 30 s.
  * - A run crashes: its entry stays in `running`, but 2 polls in a row find no heartbeat from the last 30 s. It takes 7
  *   polls after a failed request, or while the run is young, because a run writes no heartbeat in its first 2.5 s. One
- *   write moves the entry to `recent` as 'crashed'. If `crashRetries` allows, the same write adds the next attempt,
- *   which the writer runs. If the first replica was only paused, it corrects the outcome when its run ends.
+ *   write moves the entry to `recent` as 'crashed'. If the replica was only paused, it corrects the outcome when its
+ *   run ends.
  * - The record is lost: this replica has seen it, and now it is missing or older. The replica writes a new epoch, with
  *   a cursor beyond every tick that may have run. Those ticks and the runs of other replicas are 'unknown', and are
  *   never repeated. Because of the read a minute before a tick, a loss between two ticks usually costs no tick.
  *
- * `@Interval`, `@Timeout` and `@Cron` with a date use the same record. Their ticks come only from the calls of the
- * scheduler, so nobody counts the ticks for which there was no call. An `@Interval` has no read before its tick, so a
+ * `@Interval`, `@Timeout` and a job with a date use the same record. Their ticks come only from timers, so nobody
+ * counts the ticks for which no timer has fired. An `@Interval` has no read before its tick, so a
  * loss usually makes one tick 'unknown'. If its next call comes before the backend answers, it replaces the earlier
  * tick.
  *
  * WHY NO TICK RUNS TWICE
  *
  * 1. Only one write takes the cursor over a tick, and the cursor never decreases, whatever the schedules and the clocks
- *    are. Likewise, only one write replaces a crashed attempt with the next one.
+ *    are.
  * 2. A write without a response is never assumed to have succeeded. Its writer must find its own ID in the record.
  * 3. A replica that notices a loss starts no tick that another replica may have run.
  * 4. If a loss goes unnoticed, the tick's lock still refuses the second run.
@@ -61,7 +62,7 @@
  * - The backend loses the newest writes of both the record and the lock, and the first replica to act has never seen
  *   those writes, for example because it has just started.
  * - The backend loses the outcome of a run before another replica has read it, and the replica of that run does not
- *   repair the record in time, for example because it has stopped. The run counts as crashed, and may be retried.
+ *   repair the record in time, for example because it has stopped. The run counts as crashed.
  */
 import type { TickOutcome } from '../../core/api/lock-event.interface.js';
 
@@ -81,8 +82,8 @@ export const REPEATED_SKIP_COUNT = 3;
 /** A run that is older than this may hang even if it has caused only one skip, because its job may tick rarely. */
 export const LONG_RUN_MS = 3_600_000;
 const DAY_MS = 86_400_000;
-/** The time to live of a record. `stopped` applies if the application has stopped or removed the job. */
-export const RECORD_TTL_MS = { stopped: DAY_MS, normal: 35 * DAY_MS, rare: 400 * DAY_MS };
+/** The time to live of a record. */
+export const RECORD_TTL_MS = { removed: DAY_MS, normal: 35 * DAY_MS, rare: 400 * DAY_MS };
 /** How many entries at the start of `JobRecord.recent` are consecutive. */
 export const LATEST_OUTCOME_COUNT = 5;
 
@@ -104,7 +105,7 @@ export interface JobRecord {
   readonly epoch: string;
   /** Increases with each write. A lower revision in the same epoch shows that the backend has lost writes. */
   readonly revision: number;
-  /** The name of a `CronSchedule`, `'every <ms>'` or `'once'`. It is null if the job was stopped or removed. */
+  /** The name of a `CronSchedule`, `'every <ms>'` or `'once'`. It is null if the job was removed. */
   readonly schedule: string | null;
   /** Since when the replica that wrote `schedule` had had it. Undefined counts as the oldest time. */
   readonly scheduleSince?: number | undefined;
@@ -141,14 +142,12 @@ export interface ScheduleConflict {
   readonly until: number;
 }
 
-/** One attempt to run a tick. */
+/** The run of a tick. */
 export interface RunEntry {
   /** A random ID, by which a replica recognizes its own write after it has lost the response. */
   readonly id: string;
   /** The planned time. */
   readonly tick: number;
-  /** 1 for the first run of a tick, and higher for a retry after a crash. */
-  readonly attempt: number;
   readonly startedAt: number;
   /** The process of the run, as text for `parseProcessInfo`. */
   readonly process?: string | undefined;

@@ -16,7 +16,7 @@ import { OTHER_PROCESS, OWN_PROCESS, PARSED_OTHER_PROCESS } from './version-1.js
 const NOON = Date.parse('2030-01-01T12:00:00Z');
 const [FIRST_TICK, SECOND_TICK] = [NOON + 60_000, NOON + 120_000];
 const JOB = 'ReportsService.send';
-const OTHER_RUN = { id: 'other', tick: FIRST_TICK, attempt: 1, startedAt: FIRST_TICK, process: OTHER_PROCESS };
+const OTHER_RUN = { id: 'other', tick: FIRST_TICK, startedAt: FIRST_TICK, process: OTHER_PROCESS };
 const JOB_RECORD = {
   format: 1,
   epoch: 'epoch',
@@ -49,7 +49,7 @@ let ticks: unknown[];
 @Injectable()
 class ReportsService {
   @Cron('0 * * * * *', { timeZone: 'UTC' })
-  @OnOneInstance({ crashRetries: 1 })
+  @OnOneInstance()
   @WithoutOverlapping()
   async send(): Promise<void> {
     ticks.push(currentTick()?.getTime());
@@ -88,7 +88,6 @@ it('writes the record of a job, the heartbeat of a run, and the keys of a run', 
   const run = {
     id: expect.any(String),
     tick: FIRST_TICK,
-    attempt: 1,
     startedAt: expect.any(Number),
     process: OWN_PROCESS,
   };
@@ -122,13 +121,11 @@ it('does not repeat a tick that the stored record covers, and keeps the fields o
   expect(await read(`job/${JOB}`)).toMatchObject({ epoch: 'epoch', cursor: SECOND_TICK, later: true });
 });
 
-it('repeats a stored run that has crashed, under the key of a retry', async () => {
+it('reports a stored run that has crashed', async () => {
   await plant(`job/${JOB}`, { ...JOB_RECORD, running: [{ ...OTHER_RUN, tick: NOON, startedAt: NOON }] });
   await startReplica();
-  for (let seconds = 0; seconds < 200 && !ticks.includes(NOON); seconds += 1) await advanceSeconds(1);
-  expect(await backend.inspect('nestjs-locked:tick:ReportsService.send@2030-01-01T12:00:00Z#2')).toHaveLength(1);
+  await advanceSeconds(50);
   expect((await read(`job/${JOB}`)).recent).toContainEqual(expect.objectContaining({ tick: NOON, outcome: 'crashed' }));
-  await advanceSeconds(15);
 });
 
 it('skips a tick for a stored holder', async () => {

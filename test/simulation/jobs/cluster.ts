@@ -13,7 +13,6 @@ import { Simulation } from '../kernel/simulation.js';
 export interface JobSettings {
   readonly cronTime: CronTime;
   readonly catchUpMs?: number;
-  readonly crashRetries?: number;
   /** The longest run, in milliseconds. */
   readonly runMs: number;
 }
@@ -129,8 +128,6 @@ export class Cluster {
       operation: 'job',
       timing: timing ?? { kind: 'cron', getSchedule: () => cronSchedule, isCalledByScheduler },
       catchUpMs: job.catchUpMs,
-      crashRetries: job.crashRetries ?? 0,
-      waitsForCompletion: false,
       call,
       logger: { log: () => undefined, warn: (message) => void this.warnings.push(message), error },
     });
@@ -150,10 +147,8 @@ export class Cluster {
         scheduleInterval(intervalMs);
         void engine.handleScheduledCall(Math.floor(machine.wall() / intervalMs) * intervalMs);
       }, intervalMs);
-    const date = timing?.kind === 'once' ? timing.getTime() : undefined;
-    if (date !== undefined) machine.setTimeout(() => void engine.handleScheduledCall(date), date - machine.wall());
-    else if (timing?.kind === 'interval') scheduleInterval(timing.intervalMs);
-    else if (isCalledByScheduler) schedule();
+    if (timing?.kind === 'interval') scheduleInterval(timing.intervalMs);
+    else if (timing === undefined && isCalledByScheduler) schedule();
     engine.start();
     this.replicas[at] = { machine, locks, job: engine };
   }

@@ -38,7 +38,7 @@ describe('a job whose backend loses data', () => {
     'repeats no tick and reports no crash, with clock errors $clocks, rollback: $isRollback',
     async ({ clocks, isRollback }) => {
       for (let seed = 1; seed <= 5; seed += 1) {
-        const { cluster, pass } = startCluster(EVERY_SECOND, clocks, { crashRetries: 1 }, seed);
+        const { cluster, pass } = startCluster(EVERY_SECOND, clocks, {}, seed);
         await pass(5 * SECOND);
         const restoreSnapshot = await cluster.takeSnapshot();
         await pass(10 * SECOND + seed * 190);
@@ -99,8 +99,8 @@ describe('a job whose backend loses data', () => {
     expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([1, ['completed', 'unknown']]);
   });
 
-  it.each([1, 4.5])('does not retry a run whose outcome is lost %d s after its end', async (seconds) => {
-    const { cluster, pass } = startCluster('0 * * * *', [], { crashRetries: 1 });
+  it.each([1, 4.5])('reports no crash for a run whose outcome is lost %d s after its end', async (seconds) => {
+    const { cluster, pass } = startCluster('0 * * * *', []);
     const method = (machine: Machine) => machine.after(99.2 * SECOND);
     cluster.start(0, { clockErrorMs: 0, method });
     await pass(MINUTE);
@@ -161,7 +161,7 @@ describe('an interval', () => {
 describe('a job for a date', () => {
   function startReplicas(date: number, clockErrorsMs: readonly number[]) {
     const started = startCluster(EVERY_SECOND, []);
-    const timing = { kind: 'once', isTimeout: false, getTime: () => date, isEnabled: () => true } as const;
+    const timing = { kind: 'date', time: date, onFinished: () => undefined } as const;
     for (const [at, clockErrorMs] of clockErrorsMs.entries()) started.cluster.start(at, { clockErrorMs, timing });
     return started;
   }

@@ -30,11 +30,11 @@ const YEAR = { from: '2027-01-01T12:00:00Z', days: 365, runMs: 5 * MINUTE, gapMs
 const DAILY = { ...YEAR, slotOf: (local: string) => local.slice(0, 10), slots: 365 };
 // In all three zones, the time of the job is left out in one night, and repeated in another.
 const SCENARIOS: readonly Scenario[] = [
-  { ...DAILY, cron: '30 2 * * *', zone: 'Europe/Berlin', catchUpMs: 3 * HOUR, crashRetries: 2 },
+  { ...DAILY, cron: '30 2 * * *', zone: 'Europe/Berlin', catchUpMs: 3 * HOUR },
   { ...DAILY, cron: '30 1 * * *', zone: 'America/New_York' },
   { ...DAILY, cron: '30 2 * * *', zone: 'Australia/Sydney', catchUpMs: HOUR },
   { ...YEAR, cron: '0 0 1 * *', zone: 'Asia/Kolkata', catchUpMs: DAY, slotOf: (local) => local.slice(0, 7), slots: 12 },
-  { ...DAILY, cron: '0 6 * * *', zone: 'UTC', catchUpMs: HOUR, crashRetries: 1, losesData: true },
+  { ...DAILY, cron: '0 6 * * *', zone: 'UTC', catchUpMs: HOUR, losesData: true },
   {
     ...{
       cron: '*/5 * * * *',
@@ -77,7 +77,7 @@ async function disturb(cluster: Cluster, rng: SeededRandom, gapMs: number): Prom
 it.each(SCENARIOS)(
   'each tick of $cron in $zone runs once, or is reported, over $days days with faults',
   async (scenario) => {
-    const { catchUpMs = 0, crashRetries = 0, cron, days, from, gapMs, losesData = false, slotOf, zone } = scenario;
+    const { catchUpMs = 0, cron, days, from, gapMs, losesData = false, slotOf, zone } = scenario;
     const rng = new SeededRandom(SEED);
     const cronTime = new CronTime(cron, zone);
     const after = (time: number): number => createCronSchedule(cronTime).getNextTick(time);
@@ -128,16 +128,14 @@ it.each(SCENARIOS)(
       const slackMs = CLOCK_ERROR_MS + 2 * SECOND;
       const hadNoReplica = gaps.some((each) => each.from < tick + slackMs && each.until > worthUntil - slackMs);
       const problems = {
-        'ran twice':
-          own.length > 1 + Math.min(deaths, crashRetries) || new Set(own.map(({ key }) => key)).size < own.length,
+        'ran twice': own.length > 1,
         'ran, and is reported as missed': own.length > 0 && outcomes.includes('missed'),
         'is unknown although no data was lost': isUnknown && !isNearFlush,
         'is reported as missed twice': outcomes.filter((outcome) => outcome === 'missed').length > 1,
         'was missed although a replica could run it': own.length + deaths === 0 && !hadNoReplica && !isUnknown,
         'is missing without a report':
           !own.some(({ hasEnded }) => hasEnded) && deaths === 0 && !outcomes.includes('missed') && !isUnknown,
-        'was not repeated': deaths > 0 && deaths <= crashRetries && !own.some(({ hasEnded }) => hasEnded),
-        'ran too late': own[0]?.key.endsWith('Z') === true && own[0].startedAt > worthUntil + 3 * MINUTE,
+        'ran too late': own[0] !== undefined && own[0].startedAt > worthUntil + 3 * MINUTE,
       };
       return Object.entries(problems).flatMap(([problem, holds]) =>
         holds ? `${new Date(tick).toISOString()} ${problem}: ${outcomes.join()}` : [],

@@ -39,14 +39,11 @@ async function work(): Promise<void> {
   send([key, 'ended']);
 }
 
-/** The first decorated job and the first run-time job repeat a run that has crashed. */
-const getCrashRetries = (number: number): number => Number(number < 2);
-
 function createDecoratedJob(number: number): Type {
   @Injectable()
   class DecoratedJob {
     @Cron(EACH_SECOND)
-    @OnOneInstance({ key: `job ${number}`, crashRetries: getCrashRetries(number) })
+    @OnOneInstance({ key: `job ${number}` })
     run(): Promise<void> {
       return work();
     }
@@ -71,10 +68,10 @@ class Start {
 }
 
 /** Returns the keys of the runs that an event or an entry stands for. A gap has several. */
-function getKeys(job: string, { firstTick, count }: NonNullable<OutcomeEntry['gap']>, attempt: number): string[] {
+function getKeys(job: string, { firstTick, count }: NonNullable<OutcomeEntry['gap']>): string[] {
   return Array.from({ length: count }, (_, n) => {
     const tick = new Date(firstTick + n * 1_000).toISOString().replace('.000', '');
-    return `${job}@${tick}${attempt > 1 ? `#${attempt}` : ''}`;
+    return `${job}@${tick}`;
   });
 }
 
@@ -91,9 +88,7 @@ function announceWrites(records: RecordStore): void {
   records.write = async (name, next, version) => {
     const keys = getOutcomes(next)
       .filter(({ id, outcome }) => !storedIds.has(id) && outcome !== 'completed')
-      .flatMap(({ tick, gap, attempt }) =>
-        getKeys(name.slice(JOB_PREFIX.length), gap ?? { firstTick: tick, count: 1 }, attempt),
-      );
+      .flatMap(({ tick, gap }) => getKeys(name.slice(JOB_PREFIX.length), gap ?? { firstTick: tick, count: 1 }));
     for (const key of keys) send([key, 'writing']);
     const result = await write(name, next, version);
     if (!result.ok) remember(result.current);
@@ -116,10 +111,12 @@ app.get(LockService).subscribe((event) => {
   if (event.type !== 'tick') return;
   if (event.key === 'Start.migrate') return send([`${event.key}@start`, event.outcome]);
   const ticks = { firstTick: Number(event.firstPlannedAt ?? event.plannedAt), count: event.count };
-  for (const key of getKeys(event.key, ticks, event.attempt)) send([key, event.outcome]);
+  // These jobs may overlap, so the only reason for a skip is that the next tick is due.
+  const isEarlySkip = event.outcome === 'skipped' && Date.now() < Number(event.plannedAt) + 1_000;
+  for (const key of getKeys(event.key, ticks)) send([key, isEarlySkip ? 'skipped without a reason' : event.outcome]);
 });
 process.on('message', (ms) => compute(ms as number));
 process.once('SIGTERM', () => void app.close().then(() => process.disconnect()));
 for (const number of numbers.filter((each) => each % 2 === 1))
-  await app.get(JobScheduler).set(`job ${number}`, { cron: EACH_SECOND, crashRetries: getCrashRetries(number) }, work);
+  await app.get(JobScheduler).set(`job ${number}`, { cron: EACH_SECOND }, work);
 send('ready');

@@ -99,13 +99,15 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
     const replicas = new Replicas({ address, jobs: JOBS, busyMs: 0 }, clocks);
     /** Times in which no tick can run. */
     const gaps: { readonly from: number; readonly until: number }[] = [];
+    const busyTimes: typeof gaps = [];
     const disturb = async (fault: (typeof FAULTS)[number]): Promise<void> => {
       const [at, ms, from] = [dice.below(CLOCKS.length), 2_000 + dice.below(3_000), Date.now()];
       if (fault === 'crash') await replicas.start('SIGKILL', at);
       else if (fault === 'deploy') for (const each of CLOCKS.keys()) await replicas.start('SIGTERM', each);
-      else if (fault === 'all are busy')
+      else if (fault === 'all are busy') {
         await Promise.all([sleep(ms), ...replicas.running.map((each) => each.send(ms))]);
-      else if (fault === 'pause') {
+        busyTimes.push({ from, until: Date.now() });
+      } else if (fault === 'pause') {
         replicas.running[at]!.pause();
         await sleep(ms);
         replicas.running[at]!.resume();
@@ -135,13 +137,10 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
       const keysOf = (times: readonly number[]) =>
         times.flatMap((time) => Array.from({ length: JOBS }, (_, job) => keyOf(job, time)));
       const has = (key: string, ...whats: string[]): boolean => replicas.count(key, ...whats) > 0;
-      // The first two jobs repeat a run that has crashed.
-      const runsOf = (key: string): string[] =>
-        /^job [01]@/.test(key) && has(key, 'crashed') ? [key, `${key}#2`] : [key];
       const open = (): string[] =>
-        keysOf(ticks)
-          .flatMap(runsOf)
-          .filter((key) => !has(key, 'ended', 'crashed', 'unknown', ...NOT_RUN) && !replicas.interrupted.has(key));
+        keysOf(ticks).filter(
+          (key) => !has(key, 'ended', 'crashed', 'unknown', ...NOT_RUN) && !replicas.interrupted.has(key),
+        );
       await until('each tick has an outcome', () => sleep(500).then(() => open().length === 0), 120_000).catch(
         () => undefined,
       );
@@ -149,12 +148,19 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
       // The ticks of a short outage are skipped, and not missed. On a busy machine, an outage may take longer than that.
       const long = gaps.filter((gap) => gap.until - gap.from > 20 * SECOND);
       const hadReplica = ticks.filter((tick) => !long.some((gap) => tick > gap.from - 10 * SECOND && tick < gap.until));
+      // The clocks differ by 3 s. A tick of a calm time is skipped only if the machine holds up all replicas for a second.
+      const stalls = [...gaps, ...busyTimes];
+      const undisturbed = keysOf(
+        ticks.filter((tick) => !stalls.some(({ from, until: end }) => tick > from - 2 * SECOND && tick < end + SECOND)),
+      );
       const all = [...replicas.told.keys()].filter((key) => key.startsWith('job'));
       const counts = ['crashed', 'unknown', ...NOT_RUN].map(
         (what) => `${all.filter((key) => has(key, what)).length} ${what}`,
       );
       const interrupted = `${replicas.interrupted.size} outcomes being written at a kill`;
-      console.log(`${kind}, seed ${SEED}: ${ticks.length * JOBS} ticks, ${counts.join(', ')}, ${interrupted}`);
+      console.log(
+        `${kind}, seed ${SEED}: ${ticks.length * JOBS} ticks (${undisturbed.length} in calm times), ${counts.join(', ')}, ${interrupted}`,
+      );
       const describe = (keys: readonly string[]): string[] => keys.map((key) => replicas.describe(key));
       expect({
         withoutOutcome: describe(open()),
@@ -162,9 +168,9 @@ it.concurrent.each(['redis', 'postgres', 'zookeeper'] as const)(
           all.filter((key) => replicas.count(key, 'began', ...NOT_RUN) > 1 || replicas.count(key, 'crashed') > 1),
         ),
         notRun: describe(keysOf(hadReplica).filter((key) => has(key, 'unknown', 'missed'))),
-        hasRuns: all.filter((key) => has(key, 'ended')).length > all.length / 4,
+        mostHaveRun: undisturbed.filter((key) => has(key, 'began')).length > 0.8 * undisturbed.length,
         hasCrashes: all.some((key) => has(key, 'crashed')),
-      }).toEqual({ withoutOutcome: [], twice: [], notRun: [], hasRuns: true, hasCrashes: true });
+      }).toEqual({ withoutOutcome: [], twice: [], notRun: [], mostHaveRun: true, hasCrashes: true });
     } finally {
       await replicas.end();
       await server.stop();

@@ -173,7 +173,7 @@ describe('status with a short timeout', () => {
       cursor: now,
       nextTick: now + 3_600_000,
       running: [],
-      recent: [{ id: 'a', tick: now, attempt: 1, startedAt: now, outcome: 'failed' }],
+      recent: [{ id: 'a', tick: now, startedAt: now, outcome: 'failed' }],
       lastError: { id: 'a', text: 'Error [ECONNREFUSED]' },
     };
     await backend.records.write('job/Reports.send', { value: JSON.stringify(record), ttlMs: 600_000 }, undefined);
@@ -207,7 +207,7 @@ it('list and jobs exit with 4 if a listing fails, and print no password', async 
 
 it('redacts the error that any kind of finding quotes, but not the key that it names', async () => {
   const now = Date.now();
-  const entry = { id: 'a', tick: now, attempt: 1, startedAt: now, outcome: 'failed' };
+  const entry = { id: 'a', tick: now, startedAt: now, outcome: 'failed' };
   const record = { format: 1, revision: 1, schedule: '0 * * * *', cursor: now, running: [], recent: [entry] };
   const value = JSON.stringify({ ...record, lastError: { id: 'a', text: 'Error: refused hunter@2' } });
   await backend.records.write('job/mail: https://m.social/@bob', { value, ttlMs: 600_000 }, undefined);
@@ -342,8 +342,8 @@ it('jobs shows the next run, the last outcomes and the error of each job', async
     nextTick: now + 1_830_000,
     running: [],
     recent: [
-      { id: 'b', tick: now, attempt: 1, startedAt: now, outcome: 'failed' },
-      { id: 'a', tick: now - 3_600_000, attempt: 1, startedAt: now - 3_600_000, outcome: 'completed' },
+      { id: 'b', tick: now, startedAt: now, outcome: 'failed' },
+      { id: 'a', tick: now - 3_600_000, startedAt: now - 3_600_000, outcome: 'completed' },
     ],
     lastError: { id: 'b', text: 'Error: disk full' },
   };
@@ -433,7 +433,7 @@ describe('the fields of --json', () => {
       cursor: now,
       nextTick: now + 3_600_000,
       running: [],
-      recent: [{ id: 'a', tick: now, attempt: 1, startedAt: now, outcome: 'failed', ranMs: 5 }],
+      recent: [{ id: 'a', tick: now, startedAt: now, outcome: 'failed', ranMs: 5 }],
       lastError: { id: 'a', text: 'Error: disk full' },
     };
     await backend.records.write('job/Reports.send', { value: JSON.stringify(record), ttlMs: 600_000 }, undefined);

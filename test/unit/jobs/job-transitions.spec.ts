@@ -13,7 +13,7 @@ import {
   findWrittenPart,
   finishRun,
   getLatestTickThatMayHaveRun,
-  isLatestAttempt,
+  hasRun,
   isOlder,
   markCrashed,
   MAX_RUNNING,
@@ -54,7 +54,7 @@ function startedAt(seconds: number, catchUpSeconds = 30): CronPlan {
 
 /** Returns a record whose tick at 100 s is running. */
 function startRun(): { record: JobRecord; run: RunEntry } {
-  const { record, started } = startDueTicks(createRecord('every 100 s', 0, at(0)), createPlan(100), true, at(100))!;
+  const { record, started } = startDueTicks(createRecord('every 100 s', 0, at(0)), createPlan(100), at(100))!;
   return { record, run: started[0]! };
 }
 
@@ -65,7 +65,7 @@ function summarize(transition: Transition | undefined): string | undefined {
     ...toReport.map(({ outcome, tick, gap }) =>
       gap ? `${outcome} ${gap.firstTick / SECOND}-${tick / SECOND} (${gap.count})` : `${outcome} ${tick / SECOND}`,
     ),
-    ...started.map(({ tick, attempt }) => `start ${tick / SECOND}${attempt > 1 ? `#${attempt}` : ''}`),
+    ...started.map(({ tick }) => `start ${tick / SECOND}`),
     `cursor ${record.cursor / SECOND}`,
   ].join(', ');
 }
@@ -115,7 +115,18 @@ describe('startDueTicks', () => {
       now: 25,
       expected: 'missed 10-20 (2), cursor 20',
     },
-    { what: 'there is no room', plan: createPlan(10), now: 10, hasRoom: false, expected: 'skipped 10, cursor 10' },
+    {
+      what: 'the replica was busy for 5 minutes',
+      plan: createPlan(1_000),
+      now: 1_329,
+      expected: 'start 1000, cursor 1000',
+    },
+    {
+      what: 'the replica was busy for longer',
+      plan: createPlan(1_000),
+      now: 1_330,
+      expected: 'missed 1000, cursor 1000',
+    },
     {
       what: 'the schedule is new',
       plan: createPlan(10, { activeSince: 95 * SECOND }),
@@ -130,27 +141,24 @@ describe('startDueTicks', () => {
       now: 100,
       expected: 'start 100, cursor 100',
     },
-  ])(
-    'decides "$expected" if $what',
-    ({ plan, now, hasRoom = true, outage = 0, stored = plan.schedule.name, expected }) => {
-      const writer = at(now, { getOutageMs: () => outage * SECOND });
-      expect(summarize(startDueTicks(createRecord(stored, 0, at(0)), plan, hasRoom, writer))).toBe(expected);
-    },
-  );
+  ])('decides "$expected" if $what', ({ plan, now, outage = 0, stored = plan.schedule.name, expected }) => {
+    const writer = at(now, { getOutageMs: () => outage * SECOND });
+    expect(summarize(startDueTicks(createRecord(stored, 0, at(0)), plan, writer))).toBe(expected);
+  });
 
   it.each([
     { now: 530, expected: 'newer' },
     { now: 531, expected: 'every 1 s' },
   ])('leaves the schedule "$expected" at $now if a newer one is due at 500', ({ now, expected }) => {
     const record = { ...createRecord('newer', 0, at(0)), scheduleSince: SECOND, nextTick: 500 * SECOND };
-    expect(startDueTicks(record, createPlan(1), true, at(now))).toMatchObject({
+    expect(startDueTicks(record, createPlan(1), at(now))).toMatchObject({
       record: { schedule: expected },
       started: [{}],
     });
   });
 
   it('never moves the cursor back, even for another schedule', () => {
-    expect(summarize(startDueTicks(startRun().record, createPlan(7), true, at(99)))).toBe('cursor 100');
+    expect(summarize(startDueTicks(startRun().record, createPlan(7), at(99)))).toBe('cursor 100');
   });
 
   it('skips ticks before the record gets too large', () => {
@@ -158,7 +166,7 @@ describe('startDueTicks', () => {
     const start = 1_800_000_000;
     let record = createRecord('every 1 s', start * SECOND, at(start));
     for (let outages = 1; outages <= 50; outages += 1)
-      record = startDueTicks(record, createPlan(1), true, at(start + 100 * outages, { process: description }))!.record;
+      record = startDueTicks(record, createPlan(1), at(start + 100 * outages, { process: description }))!.record;
     expect([record.running.length, record.recent.length]).toEqual([MAX_RUNNING, 8]);
     const lastError = { id: randomUUID(), text: 'e'.repeat(MAX_ERROR_BYTES) };
     const schedule = '0,5,10,15,20,25,30,35,40,45,50,55 '.repeat(4) + 'America/Argentina/Buenos_Aires';
@@ -187,7 +195,7 @@ describe('startSingleTick', () => {
       window: createStartWindow({ activeSince: 0, catchUpMs: 30 * SECOND }, time * SECOND, time * SECOND),
       toleranceMs: 60 * SECOND,
     };
-    expect(summarize(startSingleTick(startRun().record, tick, true, at(now)))).toBe(expected);
+    expect(summarize(startSingleTick(startRun().record, tick, at(now)))).toBe(expected);
   });
 });
 
@@ -196,7 +204,7 @@ describe('the history of a job', () => {
   function runTicks(outcomes: readonly TickOutcome[]): JobRecord {
     let record = createRecord('every 100 s', 0, at(0));
     for (const [index, outcome] of outcomes.entries()) {
-      const { record: next, started } = startDueTicks(record, createPlan(100), true, at(100 * (index + 1)))!;
+      const { record: next, started } = startDueTicks(record, createPlan(100), at(100 * (index + 1)))!;
       record = finishRun(next, { ...started[0]!, outcome }, outcome === 'failed' ? `error ${index}` : undefined).record;
     }
     return record;
@@ -221,24 +229,22 @@ describe('the history of a job', () => {
 });
 
 describe('a crashed run', () => {
-  it('is retried by one replica, as often as allowed', () => {
+  it('is reported by one replica', () => {
     const { record, run } = startRun();
-    const first = markCrashed(record, run, undefined, 1, at(140))!;
-    expect(summarize(first)).toBe('crashed 100, start 100#2, cursor 100');
-    expect(markCrashed(first.record, run, undefined, 1, at(141))).toBeUndefined();
-    expect(summarize(markCrashed(first.record, first.started[0]!, undefined, 1, at(180)))).toBe(
-      'crashed 100, cursor 100',
-    );
+    const first = markCrashed(record, run, undefined, at(140))!;
+    expect(summarize(first)).toBe('crashed 100, cursor 100');
+    expect(markCrashed(first.record, run, undefined, at(141))).toBeUndefined();
   });
 
-  it.each([0, 1])('may still start only if it has no retry, with %d retries', (retries) => {
+  it('may still start, unless the record has lost it', () => {
     const { record, run } = startRun();
-    expect(isLatestAttempt(markCrashed(record, run, undefined, retries, at(140))!.record, run)).toBe(retries === 0);
+    const records = [markCrashed(record, run, undefined, at(140))!.record, { ...record, running: [] }];
+    expect(records.map((each) => hasRun(each, run))).toEqual([true, false]);
   });
 
   it('is corrected if it ends after all, but is not also reported as missed', () => {
     const { record, run } = startRun();
-    const crashed = markCrashed(record, run, undefined, 0, at(140))!.record;
+    const crashed = markCrashed(record, run, undefined, at(140))!.record;
     expect(finishRun(crashed, { ...run, outcome: 'completed' }).record.recent).toEqual([
       { ...run, outcome: 'completed' },
     ]);
@@ -247,7 +253,7 @@ describe('a crashed run', () => {
 
   it('is recognized only by the replica whose write has succeeded', () => {
     const { record, run } = startRun();
-    const [won, lost] = [markCrashed(record, run, 1, 1, at(140))!, markCrashed(record, run, 1, 1, at(140))!];
+    const [won, lost] = [markCrashed(record, run, 1, at(140))!, markCrashed(record, run, 1, at(140))!];
     expect([findWrittenPart(won, won.record), findWrittenPart(lost, won.record)]).toEqual([won, undefined]);
   });
 });

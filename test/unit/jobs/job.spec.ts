@@ -18,8 +18,6 @@ describe('the record of a job', () => {
       operation: 'report',
       timing: { kind: 'cron', getSchedule: () => schedule, isCalledByScheduler: false },
       catchUpMs: undefined,
-      crashRetries: 0,
-      waitsForCompletion: false,
       call: () => Promise.reject(new Error('no connection to redis://:sesame@cache')),
       logger: { log: () => undefined, warn: () => undefined, error: () => undefined },
     });

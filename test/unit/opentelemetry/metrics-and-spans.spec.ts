@@ -47,7 +47,6 @@ describe('the metrics of locks', () => {
     locks[INTERNALS].runtime.events.emit({
       type: 'tick',
       key: 'import',
-      attempt: 1,
       outcome: 'missed',
       firstPlannedAt: new Date(0),
       plannedAt: new Date(101_000),

@@ -80,15 +80,14 @@ function rateRun(job: JobSnapshot, run: RunSnapshot, now: number): Pick<Problem,
 }
 
 /**
- * Returns the latest unsuccessful run of a job. A run is ignored if it was retried. It is also ignored if it ended
- * more than `RECENT_FAILURE_MS` ago and a later tick has completed.
+ * Returns the latest unsuccessful run of a job. A run is ignored if it ended more than
+ * `RECENT_FAILURE_MS` ago and a later tick has completed.
  */
 function findUnsuccessfulRun(job: JobSnapshot, now: number): RunSnapshot | undefined {
   return job.runs.find((run) => {
-    const { attempt, outcome, ranMs = 0, startedAt, tick } = run;
+    const { outcome, ranMs = 0, startedAt } = run;
     if (['running', 'completed', 'skipped'].includes(outcome)) return false;
-    const wasRetried = job.runs.some((other) => other.tick === tick && other.attempt > attempt);
-    return !wasRetried && now - startedAt - ranMs <= (hasCompletedLater(job, run) ? RECENT_FAILURE_MS : MAX_RUN_AGE_MS);
+    return now - startedAt - ranMs <= (hasCompletedLater(job, run) ? RECENT_FAILURE_MS : MAX_RUN_AGE_MS);
   });
 }
 

@@ -73,11 +73,6 @@ const incidents: readonly [name: string, now: Partial<Snapshot>, sentences: read
     ['The applications blog and shop share the ticks of `Reports.sendDaily`.'],
   ],
   ['an application that was renamed', { jobs: [job([run(25, 'completed', blog), run(24, 'completed')])] }, []],
-  [
-    'a run that crashed and was repeated',
-    { jobs: [job([run(24, 'completed', { attempt: 2 }), run(24, 'crashed')])] },
-    [],
-  ],
   ['a run that failed long before one that is done', { jobs: [job([run(25, 'completed'), run(24, 'failed')])] }, []],
   [
     'a holder that hangs',

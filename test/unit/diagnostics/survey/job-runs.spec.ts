@@ -25,7 +25,7 @@ function storeJob(entries: Partial<JobRecord>): Promise<void> {
 
 function createEntry(id: string, hoursAgo: number): RunEntry {
   const tick = Date.now() - hoursAgo * HOUR;
-  return { id, tick, attempt: 1, startedAt: tick, process: '["shop","web-1",7]' };
+  return { id, tick, startedAt: tick, process: '["shop","web-1",7]' };
 }
 
 function createSkips(count: number): OutcomeEntry[] {

@@ -90,7 +90,7 @@ describe('the view model', () => {
   it('shows the failure of the 150th job first, with its error and its earlier outcomes', async () => {
     const tick = Date.now();
     for (let number = 101; number <= 250; number += 1) {
-      const recent = [{ id: 'r', tick, attempt: 1, startedAt: tick, outcome: number < 250 ? 'completed' : 'failed' }];
+      const recent = [{ id: 'r', tick, startedAt: tick, outcome: number < 250 ? 'completed' : 'failed' }];
       const lastError = number < 250 ? undefined : { id: 'r', text: 'Error: no rows' };
       const record = { format: 1, revision: 1, cursor: tick, schedule: 'once', running: [], trail: 'cx' };
       await store(`job/${number}`, JSON.stringify({ ...record, recent, lastError }));

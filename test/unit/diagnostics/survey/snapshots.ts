@@ -92,7 +92,6 @@ export function run(day: number, outcome: RunSnapshot['outcome'], facts: Partial
   return {
     id: String(day),
     tick: Date.UTC(2020, 11, day, 6),
-    attempt: 1,
     outcome,
     ranMs: 40_000,
     process: processInfo,
