@@ -370,7 +370,7 @@ describe('a job', () => {
     await pass(HOUR);
     await restoreSnapshot();
     await pass(3 * HOUR);
-    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([1, ['completed', 'unknown']]);
+    expect([cluster.runs.length, getOutcomes(cluster)]).toEqual([1, ['completed', 'missed']]);
   });
 
   it('warns once if another application takes its ticks', async () => {

@@ -48,6 +48,19 @@ const SCENARIOS: readonly Scenario[] = [
   },
 ];
 
+/** `SEEDS=2000` replaces the years with that many runs of a few ticks each, from `SEED` on. */
+const SHORT_RUNS = Array.from({ length: Number(process.env['SEEDS'] ?? 0) }, (_, index) => {
+  const scenario = SCENARIOS[index % SCENARIOS.length]!;
+  const slots = scenario.days === 1 ? 24 : scenario.slots === 12 ? 1 : 8;
+  return {
+    ...scenario,
+    seed: SEED + index,
+    slots,
+    days: (scenario.days * slots) / scenario.slots + Number(slots === 1),
+  };
+});
+const RUNS = SHORT_RUNS.length > 0 ? SHORT_RUNS : SCENARIOS.map((scenario) => ({ ...scenario, seed: SEED }));
+
 /** Lets a fault happen, and waits for its end. Returns whether no tick could run meanwhile. */
 async function disturb(cluster: Cluster, rng: SeededRandom, gapMs: number): Promise<boolean> {
   const { replicas } = cluster;
@@ -74,11 +87,11 @@ async function disturb(cluster: Cluster, rng: SeededRandom, gapMs: number): Prom
   return isGap;
 }
 
-it.each(SCENARIOS)(
-  'each tick of $cron in $zone runs once, or is reported, over $days days with faults',
+it.each(RUNS)(
+  'each tick of $cron in $zone runs once, or is reported, over $days days with faults (seed $seed)',
   async (scenario) => {
     const { catchUpMs = 0, cron, days, from, gapMs, losesData = false, slotOf, zone } = scenario;
-    const rng = new SeededRandom(SEED);
+    const rng = new SeededRandom(scenario.seed);
     const cronTime = new CronTime(cron, zone);
     const after = (time: number): number => createCronSchedule(cronTime).getNextTick(time);
     const [start, end] = [Date.parse(from), Date.parse(from) + days * DAY];
@@ -143,9 +156,10 @@ it.each(SCENARIOS)(
     });
     const count = (outcome: string): number =>
       events.reduce((sum, event) => sum + (event.outcome === outcome ? event.count : 0), 0);
-    console.log(
-      `${cron} in ${zone}: ${ticks.length} ticks, ${['completed', 'crashed', 'missed', 'unknown'].map((each) => `${count(each)} ${each}`).join(', ')}`,
-    );
+    if (ticks.length > 100)
+      console.log(
+        `${cron} in ${zone}: ${ticks.length} ticks, ${['completed', 'crashed', 'missed', 'unknown'].map((each) => `${count(each)} ${each}`).join(', ')}`,
+      );
     expect([wrong, cluster.warnings]).toEqual([[], []]);
     if (ticks.length > 100) expect(Math.min(count('crashed'), count('missed'))).toBeGreaterThan(0);
   },
