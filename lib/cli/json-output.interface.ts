@@ -117,7 +117,7 @@ export interface ClaimOutput {
 /** A job with its last runs. */
 export interface JobOutput {
   readonly key: string;
-  /** Null if the job was stopped or removed. */
+  /** Null if the job was removed. */
   readonly schedule: string | null;
   readonly nextRunAt: string | null;
   readonly isOverdue: boolean;

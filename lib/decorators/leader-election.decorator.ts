@@ -1,7 +1,8 @@
 import type { Type } from '@nestjs/common';
 import { RUN_OPTION_RULES } from '../core/api/options.js';
+import { LockConfigError } from '../errors/lock-config.error.js';
 import { injectLockService } from '../invocation/inject-lock-service.util.js';
-import { addLockDeclaration } from '../invocation/locked-metadata.util.js';
+import { addLockDeclaration, getLockDeclarations } from '../invocation/locked-metadata.util.js';
 import { captureConfigError, resolveLockedOptions } from '../invocation/resolve-invocation.js';
 import { DEFAULT_MODULE_NAME } from '../lock.constants.js';
 import { createKeyResolver, type ProviderKey } from '../scheduling/create-key-resolver.js';
@@ -45,7 +46,11 @@ export function LeaderElection<Provider>(
   return (target) => {
     const operation = target.name;
     const prototype = target.prototype as Partial<Leader>;
-    const optionsError = captureConfigError(operation, () => validateOptions(options, OPTION_RULES));
+    const optionsError = captureConfigError(operation, () => {
+      validateOptions(options, OPTION_RULES);
+      if (getLockDeclarations(prototype).some(({ kind }) => kind === 'leader'))
+        throw new LockConfigError('a class can have only one @LeaderElection. Use one provider for each key.');
+    });
     const { service = DEFAULT_MODULE_NAME, ...leaderOptions } = optionsError === undefined ? options : {};
     const getLockService = injectLockService(prototype, service, operation);
     const getKey = createKeyResolver(key);

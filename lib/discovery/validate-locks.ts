@@ -144,7 +144,10 @@ function getOverrideWarnings({ declaration, overriddenIn }: DecoratorUsage): str
   if (declaration.kind === 'leader' || declaration.isOnOneInstance) return [];
   // Ignore an override on the instance, which is usually a test stub. Only a prototype has its own `constructor`.
   if (overriddenIn === undefined || !Object.hasOwn(overriddenIn, 'constructor')) return [];
-  if (getLockDeclarations(overriddenIn).some(({ name }) => name === declaration.name)) return [];
+  if (
+    getLockDeclarations(overriddenIn).some(({ name, isOnOneInstance }) => name === declaration.name && !isOnOneInstance)
+  )
+    return [];
   return [
     `${overriddenIn.constructor.name}.${String(declaration.name)} overrides ${declaration.operation}, but does not repeat its lock decorator. ` +
       'It runs without the lock, except where it calls super. Repeat the decorator, or rename the method.',

@@ -206,8 +206,10 @@ export class ScheduledJob {
   private call(args: readonly unknown[]): unknown {
     const { config, instance } = this;
     const callMethod = (): unknown => this.method.call(instance, ...args);
-    if (this.adapter?.waitsForCompletion !== true || this.hasWithoutOverlapping()) return callMethod();
-    this.overlapGuard ??= new OverlapGuard(config.getLockManager(instance), config.getKey(instance), this.operation);
+    if (this.adapter?.waitsForCompletion !== true) return callMethod();
+    // The method may reach a `@WithoutOverlapping` with the key of the job, which must not find that key locked.
+    const key = config.getKey(instance) + (this.hasWithoutOverlapping() ? ':waitForCompletion' : '');
+    this.overlapGuard ??= new OverlapGuard(config.getLockManager(instance), key, this.operation);
     return this.overlapGuard.run(callMethod, this.currentRun);
   }
 

@@ -101,6 +101,14 @@ describe('@LeaderElection', () => {
       await expect(started).rejects.toThrow('Invoices and Reminders have the key "invoices"');
     });
 
+    it('fails the start if one of them has two keys', async () => {
+      @Injectable()
+      @LeaderElection('a')
+      @LeaderElection('b')
+      class Twice extends Invoices {}
+      await expect(replica(new MemoryBackend(), Twice)).rejects.toThrow('only one @LeaderElection');
+    });
+
     it('lets the key of a subclass replace the key of its base class', async () => {
       @Injectable()
       @LeaderElection('reminders')

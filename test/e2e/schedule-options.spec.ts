@@ -232,6 +232,38 @@ describe('a job on three replicas', () => {
     await expectRuns(2, ['06:00', '06:01']);
   });
 
+  it('waitForCompletion applies to an override of a method with @WithoutOverlapping', async () => {
+    @Injectable()
+    class Override extends createJob(cron(), Scope.DEFAULT, WithoutOverlapping() as MethodDecorator) {
+      @Cron(EACH_MINUTE, { waitForCompletion: true })
+      @OnOneInstance()
+      async send(): Promise<void> {
+        runs.push('override');
+        await new Promise((resolve) => setTimeout(resolve, 150 * SECOND));
+      }
+    }
+    await startThree(Override);
+    await expectRuns(3, ['override']);
+  });
+
+  it('the lock of an interval is held while the timer of another replica may fire', async () => {
+    await pass(MINUTE);
+    await start(createJob(Interval(HOUR)));
+    await expectRuns(119, ['07:00']);
+    expect(await backend.inspect('nestjs-locked:tick:Reports.send@2026-12-24T07:00:00Z')).toHaveLength(1);
+  });
+
+  it('a date of JobScheduler does not wait until thousands of other jobs have started', async () => {
+    await start(createJob(DAILY));
+    const scheduler = apps[0]!.get(JobScheduler);
+    const setDate = (key: string, inMs: number) =>
+      scheduler.set(key, { cron: new Date(Date.now() + inMs) }, () => runs.push(key));
+    for (let number = 0; number < 200; number += 1) await setDate(`later ${number}`, HOUR);
+    await setDate('soon', 10);
+    await pass(50);
+    expect(runs).toEqual(['soon']);
+  });
+
   it('the lock of a daily tick is released when no replica may start that tick anymore', async () => {
     await startThree(createJob(cron({ timeZone: 'UTC' }, '0 6 * * *')));
     const countHolders = async () =>

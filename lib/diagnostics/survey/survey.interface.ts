@@ -110,7 +110,7 @@ export interface JobRow {
   readonly service: string;
   readonly job: string;
   readonly severity?: Severity | undefined;
-  /** Null if the job was stopped or removed. */
+  /** Null if the job was removed. */
   readonly schedule: string | null;
   readonly nextRunAt?: number | undefined;
   readonly isOverdue: boolean;

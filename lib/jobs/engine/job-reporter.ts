@@ -48,7 +48,7 @@ export class JobReporter {
     for (const entry of toReport) {
       if (entry.outcome !== 'skipped' || entry.isReplaced) this.reportOutcome(entry);
       else {
-        const run = record.running.find((candidate) => candidate.process === entry.process) ?? record.running[0];
+        const run = record.running[0];
         const holder = run && {
           id: run.id,
           since: run.startedAt,
@@ -91,8 +91,8 @@ export class JobReporter {
   }
 
   /** Notes that a tick is due, so that `reportError` can tell when it is overdue. */
-  expectTick(time: number, window: StartWindow | undefined): void {
-    this.pendingTick ??= window && { time, deadline: Math.min(window.closesAt, window.dueAt + window.catchUpMs) };
+  expectTick(time: number, window: StartWindow): void {
+    this.pendingTick ??= { time, deadline: Math.min(window.closesAt, window.dueAt + window.catchUpMs) };
   }
 
   /** Notes that all due ticks are accounted for. */

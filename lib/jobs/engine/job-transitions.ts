@@ -69,6 +69,8 @@ export interface StartWindow {
   readonly dueAt: number;
   /** From this time on, the tick does not start, whatever has delayed it. */
   readonly closesAt: number;
+  /** When no replica starts the tick anymore, if that is later than `closesAt`. */
+  readonly closesEverywhereAt?: number;
   /** Since when the replica has had the schedule. The time before counts as an outage of the application. */
   readonly activeSince: number;
   readonly catchUpMs: number;

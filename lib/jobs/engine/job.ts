@@ -150,6 +150,7 @@ export class Job implements JobContext {
   /** Starts the timers. The first read of the record follows in a later turn of the event loop. */
   start(): void {
     const { shared } = this;
+    void this.runInBackground(async () => this.source.runUrgentTimer?.());
     void this.runInBackground(async () => {
       const turn = shared.lastStartTurn.then(() => this.sleep(0, true));
       shared.lastStartTurn = turn;
@@ -207,23 +208,25 @@ export class Job implements JobContext {
     );
   }
 
-  compete(
-    decide: Decision,
-    getWindow: (tick: number) => StartWindow | undefined = () => undefined,
-    dueTick?: number,
-  ): Promise<void> {
-    return this.runInBackground(() => this.updateWithRetries(decide, getWindow, dueTick));
+  compete(decide: Decision, getWindow: (tick: number) => StartWindow, dueTick?: number): Promise<void> {
+    if (dueTick !== undefined) this.reporter.expectTick(dueTick, getWindow(dueTick));
+    const run = (entry: RunEntry): Promise<void> => this.run(entry, getWindow(entry.tick));
+    return this.runInBackground(() => this.updateWithRetries(decide, run, dueTick));
+  }
+
+  update(decide: Decision): Promise<void> {
+    return this.runInBackground(() => this.updateWithRetries(decide));
   }
 
   private async updateWithRetries(
     decide: Decision,
-    getWindow: (tick: number) => StartWindow | undefined,
-    dueTick: number | undefined,
+    startRun?: (entry: RunEntry) => Promise<void>,
+    dueTick?: number,
   ): Promise<void> {
     const { locks, runtime, reporter } = this;
     const updateId = (this.latestUpdateId += 1);
-    const isNeeded = (): boolean => updateId === this.latestUpdateId && !this.isStopped && !locks.isClosed;
-    if (dueTick !== undefined) reporter.expectTick(dueTick, getWindow(dueTick));
+    const isNeeded = (): boolean =>
+      updateId === this.latestUpdateId && !this.isStopped && this.source.scheduleName !== null && !locks.isClosed;
     for (let failures = 1; isNeeded(); failures += 1) {
       let run: Promise<void> | undefined;
       let waitMs = 0;
@@ -233,9 +236,7 @@ export class Job implements JobContext {
         return waitMs > 0 ? undefined : transition;
       };
       try {
-        await this.inTurn(() =>
-          this.updateAndRun(decideOrWait, isNeeded, (entry) => (run = this.run(entry, getWindow(entry.tick)))),
-        );
+        await this.inTurn(() => this.updateAndRun(decideOrWait, isNeeded, (entry) => (run = startRun?.(entry))));
       } catch (error) {
         if (isConfigError(error)) {
           this.waitingSinceTick = undefined;
@@ -290,7 +291,7 @@ export class Job implements JobContext {
     }
   }
 
-  private run(entry: RunEntry, window: StartWindow | undefined): Promise<void> {
+  private run(entry: RunEntry, window: StartWindow): Promise<void> {
     let isSkipped = false;
     const run: Run = {
       job: this,
@@ -304,10 +305,9 @@ export class Job implements JobContext {
       return this.definition.call();
     };
     const ticksEvery = (periodMs: number): boolean => this.ticksEvery(periodMs);
-    const closesAt = window?.closesAt ?? Infinity;
-    const catchUpLeftMs = window === undefined ? Infinity : getCatchUpLeftMs(window, this.shared.outages);
+    const catchUpLeftMs = getCatchUpLeftMs(window, this.shared.outages);
     return this.runInBackground(() =>
-      this.runner.run({ entry, closesAt, catchUpLeftMs, call, wasSkipped: () => isSkipped, ticksEvery }),
+      this.runner.run({ entry, window, catchUpLeftMs, call, wasSkipped: () => isSkipped, ticksEvery }),
     );
   }
 

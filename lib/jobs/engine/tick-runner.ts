@@ -13,7 +13,7 @@ import { POLL_INTERVAL_MS } from './crash-detector.js';
 import type { JobDefinition } from './job-definition.interface.js';
 import type { JobReporter } from './job-reporter.js';
 import type { Decision, JobStore } from './job-store.js';
-import { cancelRun, finishRun, hasRun } from './job-transitions.js';
+import { cancelRun, finishRun, hasRun, type StartWindow } from './job-transitions.js';
 import { sendHeartbeats } from './run-heartbeat.js';
 
 /** How long a run waits for its key at least, which an earlier request of this replica may still occupy. */
@@ -29,8 +29,7 @@ const RECHECK_DELAY_MS = 0.8 * POLL_INTERVAL_MS;
 /** A run that this replica has won. */
 export interface WonRun {
   readonly entry: RunEntry;
-  /** When the `StartWindow` of the tick closes. */
-  readonly closesAt: number;
+  readonly window: StartWindow;
   /** For how long the backend may still fail before the run is 'missed'. */
   readonly catchUpLeftMs: number;
   /** Calls the method. */
@@ -111,7 +110,8 @@ export class TickRunner {
     body: (lock: Lock) => Promise<void>,
   ): Promise<void> {
     const { locks, runtime, definition } = this;
-    const { entry, closesAt, catchUpLeftMs } = run;
+    const { entry, window, catchUpLeftMs } = run;
+    const { closesAt, closesEverywhereAt = closesAt } = window;
     const giveUpAt = Math.min(closesAt, runtime.clock.wall() + catchUpLeftMs);
     const key = `${INTERNAL_KEY_PREFIX}tick:${this.reporter.getRunName(entry)}`;
     const isLate = (): boolean => runtime.clock.wall() >= closesAt;
@@ -121,7 +121,7 @@ export class TickRunner {
     let isGranted = false;
     const runOnce = (attempt: number): Promise<void> => {
       const sentAt = runtime.clock.wall();
-      const leftMs = Math.max(0, Math.ceil(closesAt - sentAt));
+      const leftMs = Math.max(0, Math.ceil(closesEverywhereAt - sentAt));
       const minHoldMs = (this.isTimeout ? 0 : leftMs) + KEY_RETENTION_MS;
       // A failed attempt may have left a claim on the key, which stays until the backend gets the withdrawal or ends
       // the session. That claim must not be mistaken for the run of another replica, so the next attempt waits longer.

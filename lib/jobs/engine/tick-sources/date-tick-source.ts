@@ -12,9 +12,8 @@ export class DateTickSource extends SingleTickSource {
     super(job, timing.time, 0);
   }
 
-  async run(): Promise<void> {
+  async runUrgentTimer(): Promise<void> {
     const { job, time } = this;
-    await this.readAhead(true);
     if (!(await this.sleepUntil(time, true))) return;
     await this.compete(
       time,

@@ -1,4 +1,4 @@
-import type { JobRecord } from '../../records/job-record.js';
+import { type JobRecord, MAX_CATCH_UP_MS } from '../../records/job-record.js';
 import type { CronSchedule } from '../../schedules/cron-schedule.js';
 import { createIntervalSchedule } from '../../schedules/simple-schedules.js';
 import type { IntervalTiming } from '../job-definition.interface.js';
@@ -33,16 +33,19 @@ export class IntervalTickSource implements TickSource {
   acceptCall(time: number): () => Promise<void> {
     const { job, schedule } = this;
     const { catchUpMs, now } = job;
+    const { intervalMs } = this.timing;
     // The tick is the start of the period in which the timer fires, so its window opens only now.
-    const window = createStartWindow({ activeSince: -Infinity, catchUpMs }, now, now + this.timing.intervalMs);
-    return () => job.competeForTick({ schedule, time, window, toleranceMs: 0 });
+    const window = createStartWindow({ activeSince: -Infinity, catchUpMs }, now, now + intervalMs);
+    // The timer of another replica may fire until the period ends.
+    const closesEverywhereAt = window.closesAt + Math.min(Math.max(0, time + intervalMs - now), MAX_CATCH_UP_MS);
+    return () => job.competeForTick({ schedule, time, window: { ...window, closesEverywhereAt }, toleranceMs: 0 });
   }
 
   /** Writes the schedule, unless a tick is about to write it. The record may also show a run that has crashed. */
   async recheckSchedule(): Promise<void> {
     const { job, schedule } = this;
     if (!this.timing.isEnabled() || job.firstWaitingTick !== undefined) return;
-    await job.compete((record, { now }) => announceSchedule(record, { schedule, activeSince: job.createdAt }, now));
+    await job.update((record, { now }) => announceSchedule(record, { schedule, activeSince: job.createdAt }, now));
   }
 
   createRecord(writer: Writer): JobRecord {

@@ -19,8 +19,6 @@ export abstract class SingleTickSource implements TickSource {
     private readonly toleranceMs: number,
   ) {}
 
-  abstract run(): Promise<void>;
-
   createRecord(writer: Writer): JobRecord {
     return createRecord(this.scheduleName, 0, writer);
   }
@@ -41,10 +39,10 @@ export abstract class SingleTickSource implements TickSource {
    * Reads the record now, because it may show a run that has crashed. Reads it again `READ_AHEAD_MS` before the tick,
    * so that an earlier loss or expiry does not cost the tick.
    */
-  protected async readAhead(keepsProcessAlive: boolean): Promise<void> {
+  async run(): Promise<void> {
     const readAt = this.time - READ_AHEAD_MS;
     this.read();
-    if (this.job.now < readAt && (await this.sleepUntil(readAt, keepsProcessAlive))) this.read();
+    if (this.job.now < readAt && (await this.sleepUntil(readAt, false))) this.read();
   }
 
   /** Returns false if the timers of the job have ended. */
@@ -63,6 +61,6 @@ export abstract class SingleTickSource implements TickSource {
 
   /** The read must not replace a tick that waits for the backend. */
   private read(): void {
-    if (this.job.firstWaitingTick === undefined) void this.job.compete(() => undefined);
+    if (this.job.firstWaitingTick === undefined) void this.job.update(() => undefined);
   }
 }

@@ -9,8 +9,13 @@ export interface TickSource {
   readonly schedule: CronSchedule | undefined;
   /** The name of the schedule for the record, or null while the job is stopped. */
   readonly scheduleName: string | null;
-  /** Runs the timers of the source, until it needs no more of them or `JobContext.sleep` returns false. */
+  /**
+   * Reads the record and runs the timers of the source, until it needs no more of them or `JobContext.sleep` returns
+   * false. Jobs call it one after the other, each in its own turn of the event loop.
+   */
   run(): Promise<void>;
+  /** Runs a timer that must not wait for `run`, because thousands of jobs may start at once. */
+  runUrgentTimer?(): Promise<void>;
   /** Notes that a scheduler has called, and returns the function that competes for that tick. */
   acceptCall?(plannedAt: number): () => Promise<void>;
   /** Competes again, because another schedule that the record names may no longer be in use. */
@@ -40,7 +45,9 @@ export interface JobContext {
    *
    * @param dueTick The tick for which a timer has fired, if one has.
    */
-  compete(decide: Decision, getWindow?: (tick: number) => StartWindow | undefined, dueTick?: number): Promise<void>;
+  compete(decide: Decision, getWindow: (tick: number) => StartWindow, dueTick?: number): Promise<void>;
+  /** As `compete`, for a decision that starts no run. */
+  update(decide: Decision): Promise<void>;
   /** Competes for the tick of a job without a cron expression. */
   competeForTick(tick: Pick<SingleTick, 'schedule' | 'time' | 'window' | 'toleranceMs'>): Promise<void>;
   /** Resolves when no other replica has a run in progress that could crash, or when the timers have ended. */

@@ -13,10 +13,6 @@ export class TimeoutTickSource extends SingleTickSource {
     super(job, time, TOLERANCE_MS);
   }
 
-  run(): Promise<void> {
-    return this.readAhead(false);
-  }
-
   acceptCall(time: number): () => Promise<void> {
     const { catchUpMs } = this.job;
     return () => this.compete(time, createStartWindow({ activeSince: -Infinity, catchUpMs }, time, time));
