@@ -14,6 +14,7 @@ export type {
   ReservationRequest,
   ReservationResponse,
   WaitingStatus,
+  WithdrawResult,
 } from '../core/contract/lock-backend.interface.js';
 export { countHolders } from '../core/contract/lock-mode.js';
 export {

@@ -4,6 +4,7 @@ import type {
   ClaimStatus,
   HeldStatus,
   RenewResult,
+  WithdrawResult,
 } from '../../core/contract/lock-backend.interface.js';
 import { getRemainingLeaseMs } from '../../core/queue/lease.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
@@ -79,7 +80,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
   /** The ordinal of the claim's entry when an attempt last found it waiting. */
   private ordinal = 0;
   private isWithdrawn = false;
-  private withdrawal: Promise<boolean> | undefined;
+  private withdrawal: Promise<WithdrawResult> | undefined;
   private notify: ((status?: ClaimStatus) => void) | undefined;
   private readonly wakeupFilter: WakeupFilter;
   private pollSchedule: PollSchedule | undefined;
@@ -134,7 +135,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
    * Removes the claim from the queue. Concurrent calls share one withdrawal. A second withdrawal would not find the
    * claim, and would report it as lost.
    */
-  withdraw(): Promise<boolean> {
+  withdraw(): Promise<WithdrawResult> {
     this.isWithdrawn = true;
     this.withdrawal ??= this.leave().finally(() => (this.withdrawal = undefined));
     return this.withdrawal;
@@ -180,10 +181,13 @@ export class CasClaim implements BackendClaim, WritingClaim {
     this.heartbeatDueAt = heartbeat.sentAt + this.request.leaseMs * leaseFraction;
   }
 
-  private leave(): Promise<boolean> {
+  private leave(): Promise<WithdrawResult> {
     const { clock, store, writer } = this.context;
-    const decide = (draft: QueueDraft): ResultFactory<boolean> => this.decideRemoval(draft, (wasInQueue) => wasInQueue);
-    const submit = (): Promise<boolean> =>
+    const decide = (draft: QueueDraft): ResultFactory<WithdrawResult> => {
+      const isEvicted = draft.isEvicted(this.request.id);
+      return this.decideRemoval(draft, (wasInQueue) => (isEvicted ? 'evicted' : wasInQueue));
+    };
+    const submit = (): Promise<WithdrawResult> =>
       writer.submit(this.request.key, { kind: 'remove', claim: this, decide, canEdit: () => true });
     // A failed join that arrives late has no effect only while a later join keeps the claim in the queue.
     const delayMs = this.lastJoinFailedAt + MAX_WRITE_DELAY_MS - clock.now();
@@ -353,7 +357,13 @@ export class CasClaim implements BackendClaim, WritingClaim {
       return () => 'lost';
     }
     draft.renew(id, leaseMs);
-    return () => 'renewed';
+    // The cached queue may be older than the grant, so only the confirmed one tells whether the claim holds the key. It
+    // may be a waiter again if a failover has lost the departure of the claim ahead.
+    const isHeldInDraft = draft.isHeld(id);
+    return (_version, edited) => {
+      if (edited?.isEvicted(id)) return 'evicted';
+      return (edited?.isHeld(id) ?? isHeldInDraft) ? 'renewed' : 'lost';
+    };
   }
 
   /** Removes the claim from the queue, and makes sure that no delayed write can add it again. */

@@ -57,7 +57,7 @@ export interface CasStore {
   write(write: CasWrite): Promise<WriteResult>;
 
   /**
-   * Performs two or more writes in few round trips, and returns their results in the same order. The writes have
+   * Performs one or more writes in few round trips, and returns their results in the same order. The writes have
    * different keys, and are either all insertions (`expected` is null), all deletions (`next` is null) or all updates.
    * Each write succeeds or fails by itself, as with `write`.
    *

@@ -20,9 +20,10 @@ const MAX_CONFLICTS_IN_BATCH = 2;
 
 /**
  * Creates the result of an operation. It is called once the store has confirmed the queue that `decide` relied on.
- * `version` is the version of the write, or 0 if nothing was written.
+ * `version` is the version of the write, or 0 if nothing was written. If the change was sent as an edit, the store has
+ * confirmed `edited` instead.
  */
-export type ResultFactory<T> = (version: Version) => T;
+export type ResultFactory<T> = (version: Version, edited?: QueueDraft) => T;
 
 /** A confirmed write that has restarted the lease of a claim. */
 export interface Heartbeat extends RoundTrip {
@@ -306,11 +307,12 @@ export class QueueWriter {
     if ('edited' in writeResult) {
       const current = cache.setFromStore(key, writeResult.edited, roundTrip);
       confirmHeartbeats(({ id }) => current.entries.find((entry) => entry.id === id));
+      const edited = new QueueDraft(current, leaseExpiry);
       for (const [pending, createResult] of resultFactories) {
-        if (plan?.completed.includes(pending)) pending.settle(() => createResult(0n));
+        if (plan?.completed.includes(pending)) pending.settle(() => createResult(0n, edited));
       }
       for (const pending of batch) pending.hasFreshQueue = true;
-      this.notifyListeners(key, () => new QueueDraft(current, leaseExpiry));
+      this.notifyListeners(key, edited);
       return current;
     }
     const { version } = writeResult;
@@ -318,7 +320,7 @@ export class QueueWriter {
     const current = cache.setFromWrite(key, queue, version, entries, roundTrip);
     confirmHeartbeats((entry) => resolvePendingVersions(entry, version));
     for (const [pending, createResult] of resultFactories) pending.settle(() => createResult(version));
-    this.notifyListeners(key, () => draft);
+    this.notifyListeners(key, draft);
     return current;
   }
 
@@ -328,11 +330,8 @@ export class QueueWriter {
     return { sentAt, receivedAt };
   }
 
-  private notifyListeners(key: string, getQueue: () => QueueDraft): void {
-    const listeners = this.listeners.get(key);
-    if (listeners === undefined) return;
-    const queue = getQueue();
-    for (const listener of listeners) listener(queue);
+  private notifyListeners(key: string, queue: QueueDraft): void {
+    for (const listener of this.listeners.get(key) ?? []) listener(queue);
   }
 }
 

@@ -9,9 +9,9 @@ import type { CasEdit, CasStore, CasWrite, VersionedValue, WriteResult } from '.
 /**
  * The priorities of requests, the highest first. A late renewal loses a lock, and a late release makes other callers
  * wait. Attempts and diagnostics have the priority `normal`. Requests about reservations and the cleanup have the
- * priority `background`, which takes turns with `normal`, but has only a few requests in flight.
+ * priority `background`, which takes turns with `normal`, but has only a few requests in flight. A renewal that cannot be sent in a batch may wait for a locked row, so it gets a priority of its own, with the limit of releases.
  */
-const PRIORITIES = ['renewal', 'release', 'normal', 'background'] as const;
+const PRIORITIES = ['renewal', 'unbatched-renewal', 'release', 'normal', 'background'] as const;
 export type RequestPriority = (typeof PRIORITIES)[number];
 
 const MAX_BACKGROUND_REQUESTS = 4;
@@ -56,6 +56,7 @@ interface StoreCall {
  * Decides when the reads and writes of a CasBackend are sent to its store:
  * - At most `CasStore.maxConcurrentRequests` requests are in flight. The others wait here, in order of priority.
  * - Lower priorities never use all of that capacity, so a renewal does not wait for slow attempts to complete.
+ * - A write that takes the capacity kept for renewals is sent as a batch, which does not wait for a locked row.
  * - Background requests use at most half of what attempts may use, so an attempt never waits behind their backlog.
  * - Writes or reads that are waiting at the same time are sent as one batch, if the store supports batches.
  * - A request that has waited for too long fails without being sent.
@@ -65,6 +66,7 @@ interface StoreCall {
 export class RequestScheduler {
   private readonly queues: Readonly<Record<RequestPriority, Set<QueuedRequest>>> = {
     renewal: new Set(),
+    'unbatched-renewal': new Set(),
     release: new Set(),
     normal: new Set(),
     background: new Set(),
@@ -134,7 +136,8 @@ export class RequestScheduler {
         else resolve(edited !== null && hasCreated(write, edited) ? { ok: true, version: edited.version } : { edited });
       };
       const request: WriteRequest = { priority, reject, sendAlone, write, resolve };
-      this.enqueue(mayBatch ? request : { priority, reject, sendAlone });
+      if (mayBatch) this.enqueue(request);
+      else this.enqueueAlone(request);
     });
   }
 
@@ -159,6 +162,12 @@ export class RequestScheduler {
     this.scheduleDispatch();
   }
 
+  /** Enqueues a write that is sent by itself. */
+  private enqueueAlone({ priority, sendAlone, reject }: WriteRequest): void {
+    // Without the field `write`, the request is not batched.
+    this.enqueue({ priority: priority === 'renewal' ? 'unbatched-renewal' : priority, sendAlone, reject });
+  }
+
   private dequeue(request: QueuedRequest): void {
     this.queues[request.priority].delete(request);
     this.timeouts.cancel(request.timeout);
@@ -170,7 +179,7 @@ export class RequestScheduler {
    */
   private scheduleDispatch(): void {
     if (this.store.writeBatch === undefined) this.dispatch();
-    else this.flusher.schedule(this.queues.renewal.size > 0);
+    else this.flusher.schedule(this.queues.renewal.size + this.queues['unbatched-renewal'].size > 0);
   }
 
   /** Sends as many requests as the limits allow, and starts the timeouts of the new requests that have to wait. */
@@ -188,7 +197,7 @@ export class RequestScheduler {
       this.requestsInFlight < getLimit(priority, maxConcurrentRequests)
         ? this.queues[priority].values().next().value
         : undefined;
-    const urgent = getFirst('renewal') ?? getFirst('release');
+    const urgent = getFirst('renewal') ?? getFirst('unbatched-renewal') ?? getFirst('release');
     if (urgent !== undefined) return urgent;
     const normal = getFirst('normal');
     if (this.backgroundRequestsInFlight >= getBackgroundShare(maxConcurrentRequests)) return normal;
@@ -225,7 +234,9 @@ export class RequestScheduler {
 
   private createCall(first: QueuedRequest): StoreCall {
     const writes = isBatchable(first) ? this.collectWrites(first) : [];
-    if (writes.length > 1) return { requests: writes, send: () => this.sendWrites(writes) };
+    const { maxConcurrentRequests = DEFAULT_MAX_CONCURRENT_REQUESTS } = this.store;
+    const isKeptForRenewals = this.requestsInFlight >= getLimit('release', maxConcurrentRequests);
+    if (writes.length > (isKeptForRenewals ? 0 : 1)) return { requests: writes, send: () => this.sendWrites(writes) };
     const reads = isRead(first) ? this.collectReads(first) : [];
     if (reads.length > 1) return { requests: reads, send: () => this.sendReads(reads) };
     return { requests: [first], send: first.sendAlone };
@@ -249,7 +260,7 @@ export class RequestScheduler {
   /** Returns the waiting writes that have the priority and the kind of `first`, with at most one for each key. */
   private collectWrites(first: WriteRequest): readonly WriteRequest[] {
     const { maxBatchSize = DEFAULT_MAX_BATCH_SIZE } = this.store;
-    if (this.store.writeBatch === undefined) return [first];
+    if (this.store.writeBatch === undefined) return [];
     const batch = new Map<string, WriteRequest>();
     for (const request of this.queues[first.priority]) {
       if (!isBatchable(request) || !isSameKind(request.write, first.write) || batch.has(request.write.key)) continue;
@@ -260,11 +271,10 @@ export class RequestScheduler {
 
   private async sendWrites(batch: readonly WriteRequest[]): Promise<void> {
     const results = await this.store.writeBatch?.(batch.map(({ write }) => write));
-    for (const [index, { priority, sendAlone, resolve, reject }] of batch.entries()) {
+    for (const [index, request] of batch.entries()) {
       const result = results?.[index];
-      // Without the field `write`, the request is not batched again.
-      if (result === undefined) this.enqueue({ priority, sendAlone, reject });
-      else resolve(result);
+      if (result === undefined) this.enqueueAlone(request);
+      else request.resolve(result);
     }
   }
 }
@@ -275,7 +285,7 @@ export class RequestScheduler {
  */
 function getLimit(priority: RequestPriority, maxConcurrentRequests: number): number {
   if (priority === 'renewal') return Math.max(1, maxConcurrentRequests);
-  const canKeepOneForReleases = priority !== 'release' && maxConcurrentRequests > 3;
+  const canKeepOneForReleases = (priority === 'normal' || priority === 'background') && maxConcurrentRequests > 3;
   return Math.max(1, maxConcurrentRequests - (canKeepOneForReleases ? 2 : 1));
 }
 

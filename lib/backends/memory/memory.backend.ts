@@ -6,6 +6,7 @@ import type {
   LockBackend,
   QueueEntry,
   RenewResult,
+  WithdrawResult,
   ReservationRequest,
   ReservationResponse,
 } from '../../core/contract/lock-backend.interface.js';
@@ -145,14 +146,15 @@ export class MemoryBackend implements LockBackend {
   }
 
   private renew(request: ClaimRequest, leaseMs: number): RenewResult {
-    const entry = this.pruneQueue(request.key)?.entries.get(request.id);
-    if (entry === undefined) return this.evictedIds.has(request.id) ? 'evicted' : 'lost';
+    const queue = this.pruneQueue(request.key);
+    const entry = queue?.entries.get(request.id);
+    if (entry === undefined || !queue?.holders.has(entry)) return this.evictedIds.has(request.id) ? 'evicted' : 'lost';
     entry.expiresAt = this.clock.now() + this.getGrantedLeaseMs(leaseMs);
     return 'renewed';
   }
 
-  private withdraw({ key, id }: ClaimRequest): boolean {
-    if (this.evictedIds.size > 0) this.evictedIds.delete(id);
+  private withdraw({ key, id }: ClaimRequest): WithdrawResult {
+    if (this.evictedIds.size > 0 && this.evictedIds.delete(id)) return 'evicted';
     const queue = this.pruneQueue(key);
     const entry = queue?.entries.get(id);
     if (queue === undefined || entry === undefined) return false;

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { ResultSetHeader } from 'mysql2';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import type { OptionRules } from '../../utils/validate-options.js';
@@ -21,9 +20,6 @@ const OPTION_RULES: OptionRules<MysqlBackendOptions> = createSqlOptionRules('mys
 const OVERFLOW_SQL = '1 + ~0';
 /** Larger values are written by themselves, so that a batch never exceeds the server's `max_allowed_packet`. */
 const MAX_BATCHED_VALUE_BYTES = 32_768;
-/** A row that stays locked for longer is taken to be locked by another program, and not by a write of this store. */
-const MAX_COMMIT_MS = 250;
-const LOCKED_ROW_POLL_MS = 5;
 /** The `insertId` of an insertion that found no version floor, and so had no effect. */
 const NO_FLOOR = 0;
 /** The `insertId` of a single insertion whose key already has a value. */
@@ -63,9 +59,6 @@ export class MysqlStore implements CasStore {
   private cleanup: Promise<boolean> | undefined;
   /** The check of the table's definition, if it is in progress or has succeeded. */
   private verification: Promise<void> | undefined;
-  /** The number of writes in flight that wait if their row is locked. */
-  private waitingWrites = 0;
-  private lastWaitStartedAt = 0;
 
   /** @throws LockConfigError if an option is invalid. */
   constructor(options: MysqlBackendOptions) {
@@ -77,11 +70,6 @@ export class MysqlStore implements CasStore {
 
   get maxConcurrentRequests(): number {
     return this.pool.availableConcurrency;
-  }
-
-  /** Whether one more write may wait for a locked row. See `writeSingle`. */
-  private get canWait(): boolean {
-    return this.waitingWrites < Math.max(1, Math.floor(this.maxConcurrentRequests / 3));
   }
 
   async read(key: string): Promise<VersionedValue | null> {
@@ -100,7 +88,9 @@ export class MysqlStore implements CasStore {
       const current = await this.read(key);
       return current === null ? { ok: true, version: 0n } : { ok: false, current };
     }
-    return this.writeSingle(write);
+    // A single write waits up to a second if its row is locked.
+    const version = await (expected === null ? this.insert(write) : this.update(write, expected)).catch(ignoreDeadlock);
+    return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
   }
 
   async writeBatch(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]> {
@@ -113,9 +103,7 @@ export class MysqlStore implements CasStore {
 
   async edit(edit: CasEdit): Promise<VersionedValue | null | undefined> {
     await this.verify();
-    // An edit waits for a locked row. `write` can do without waiting.
-    if (!this.canWait) return undefined;
-    const outcome = await this.runWaitingWrite(() => this.runEdit(edit));
+    const outcome = await this.runEdit(edit).catch(ignoreDeadlock);
     if (outcome === undefined || outcome <= EDIT_OUTCOMES.noEffect) return undefined;
     if (outcome === EDIT_OUTCOMES.deleted) {
       this.leftRows += 1;
@@ -194,36 +182,6 @@ export class MysqlStore implements CasStore {
       if ((current?.version ?? null) !== expected) results.set(key, { ok: false, current });
     }
     return results;
-  }
-
-  /**
-   * Writes one key, and waits up to a second if its row is locked. Only a third of the connections may wait in this
-   * way, so that locked rows cannot delay other keys. A further write repeats a statement that does not wait, and fails
-   * once the last waiting write has taken longer than a commit does.
-   */
-  private async writeSingle(write: CasWrite): Promise<WriteResult> {
-    const { key, expected } = write;
-    const deadline = this.lastWaitStartedAt + MAX_COMMIT_MS;
-    while (!this.canWait) {
-      const result = (await (expected === null ? this.insertBatch([write]) : this.updateBatch([write]))).get(key);
-      if (result !== undefined) return result;
-      if (performance.now() > deadline)
-        throw new NotSentError(new Error('another transaction has locked the row of the key'));
-      await sleep(LOCKED_ROW_POLL_MS);
-    }
-    const version = await this.runWaitingWrite(() =>
-      expected === null ? this.insert(write) : this.update(write, expected),
-    );
-    return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
-  }
-
-  /** Runs a write that waits if its row is locked. Returns undefined if a deadlock has rolled it back. */
-  private runWaitingWrite<T>(write: () => Promise<T>): Promise<T | undefined> {
-    this.waitingWrites += 1;
-    this.lastWaitStartedAt = performance.now();
-    return write()
-      .catch(ignoreDeadlock)
-      .finally(() => (this.waitingWrites -= 1));
   }
 
   /** Returns one of `EDIT_OUTCOMES`, or the version of an inserted key. */

@@ -12,12 +12,15 @@ const TEXT_TYPE_PARSERS = { getTypeParser: () => String };
  * because a plan that was made for a nearly empty table would still scan the whole table after the table has grown to
  * thousands of rows.
  *
+ * With keep-alive, the server ends the session of a vanished host after 20 s, which may hold the row lock of a key.
+ *
  * The statement returns a row only on a direct connection. Behind a pooler such as PgBouncer, the process id that the
  * client was given differs from the id of the server process, so the statement changes nothing. This is intended,
  * because a pooler shares its server connections between clients.
  */
 const SESSION_SETUP_SQL = `SELECT set_config('enable_seqscan', 'off', false),
-  set_config('plan_cache_mode', 'force_generic_plan', false)
+  set_config('plan_cache_mode', 'force_generic_plan', false), set_config('tcp_keepalives_idle', '10', false),
+  set_config('tcp_keepalives_interval', '5', false), set_config('tcp_keepalives_count', '2', false)
   WHERE pg_backend_pid() = $1`;
 
 /** The patterns match an SQLSTATE, an error code of Node, or a message of `pg`. */

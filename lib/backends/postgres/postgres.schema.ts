@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { DEFAULT_LOCK_TABLE } from '../../core/contract/default-namespaces.js';
 import { buildRevokeAnonymousAccessSql } from '../../utils/revoke-anonymous-access.js';
 import { type OptionRule, validateOptions } from '../../utils/validate-options.js';
@@ -11,7 +12,7 @@ import { type OptionRule, validateOptions } from '../../utils/validate-options.j
 export const VERSION_FLOOR = 10 ** 15;
 
 /**
- * The name of the table is limited to 49 characters, because the longer names of the sequence and the channel must fit
+ * The name of the table is limited to 49 characters, because the longer names of the sequence and the index must fit
  * into 63 bytes.
  *
  * @internal
@@ -95,6 +96,7 @@ export function resolveObjectNames(table = DEFAULT_LOCK_TABLE): ObjectNames {
     name: `"${schema}"."${tableName}"`,
     sequence: `"${schema}"."${tableName}_version"`,
     index: `"${tableName}_expiry"`,
-    channel: `nestjs-locked:${tableName}`,
+    // A channel belongs to no schema, and its name has no room for both the schema and the table.
+    channel: `nestjs-locked:${createHash('sha256').update(`${schema}.${tableName}`).digest('hex').slice(0, 32)}`,
   };
 }

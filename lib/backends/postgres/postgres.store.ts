@@ -24,6 +24,8 @@ import {
   buildEditStatements,
   buildWriteStatements,
   type EditStatements,
+  getTopic,
+  type OnLockedKey,
   VALUE_COLUMNS,
   type WriteStatements,
 } from './write-statements.js';
@@ -32,13 +34,6 @@ const OPTION_RULES: OptionRules<PostgresBackendOptions> = {
   ...createSqlOptionRules('postgres:// or postgresql://', TABLE_RULE),
   listen: BOOLEAN_RULE,
 };
-
-/** How long a write first waits for a locked key, in milliseconds. Another write usually commits in this time. */
-const SHORT_LOCK_TIMEOUT_MS = 25;
-/** PostgreSQL's shortest lock timeout. The value 0 would disable the timeout. */
-const MIN_LOCK_TIMEOUT_MS = 1;
-/** An edit waits this many times as long for the other edits of its key, because each of them needs a commit. */
-const EDIT_WAIT_FACTOR = 10;
 
 /** How many expired rows one statement deletes. */
 const CLEANUP_PAGE_SIZE = 256;
@@ -63,12 +58,8 @@ export class PostgresStore implements CasStore {
   private readonly table: ObjectNames;
   private readonly pool: PostgresPool;
   private readonly watchers: Watchers | undefined;
-  private readonly statements: Readonly<Record<'single' | 'batch', WriteStatements>>;
+  private readonly statements: Readonly<Record<OnLockedKey, WriteStatements>>;
   private readonly editStatements: EditStatements;
-  /** Half of `commandTimeoutMs`, so that a waiting write does not take effect after its caller has given up. */
-  private readonly longLockTimeoutMs: number;
-  /** How many writes are waiting for a locked key with the long timeout. */
-  private blockedWrites = 0;
   /** The result of `verifySchema`, or undefined if the next insertion or update must verify the schema first. */
   private schemaFingerprint: string | undefined;
 
@@ -82,16 +73,17 @@ export class PostgresStore implements CasStore {
     // Take an advisory lock first, because concurrent CREATE … IF NOT EXISTS statements can fail.
     const createTableSql = `SELECT ${buildSchemaLockSql(name)};\n${postgresTableSql(table)}`;
     this.pool = new PostgresPool({ ...settings, createTableSql: options.createTable ? createTableSql : undefined });
-    this.longLockTimeoutMs = Math.ceil(settings.timeoutMs / 2);
+    // With half of the timeout, a waiting write does not take effect after its caller has given up.
+    const lockTimeoutMs = Math.ceil(settings.timeoutMs / 2);
     this.statements = {
-      single: buildWriteStatements(this.table, 'wait', this.longLockTimeoutMs),
-      batch: buildWriteStatements(this.table, 'skip', this.longLockTimeoutMs),
+      wait: buildWriteStatements(this.table, 'wait', lockTimeoutMs),
+      skip: buildWriteStatements(this.table, 'skip', lockTimeoutMs),
     };
-    this.editStatements = buildEditStatements(this.table, this.longLockTimeoutMs);
+    this.editStatements = buildEditStatements(this.table, lockTimeoutMs);
     if (!listen) return;
     const watchers = new Watchers((...connection) => receiveNotifications(this.pool, channel, ...connection));
     this.watchers = watchers;
-    this.watch = (key, onChange) => watchers.add(Buffer.from(key).toString('hex'), onChange);
+    this.watch = (key, onChange) => watchers.add(getTopic(key), onChange);
   }
 
   get maxConcurrentRequests(): number {
@@ -115,12 +107,14 @@ export class PostgresStore implements CasStore {
       const current = await this.read(key);
       return current === null ? { ok: true, version: 0n } : { ok: false, current };
     }
-    const version = (await this.waitForKey((lockTimeoutMs) => this.runWrites([write], lockTimeoutMs))).get(0);
+    const versions = await this.runWrites([write], 'wait');
+    if (versions === 'locked') throw this.createLockTimeoutError();
+    const version = versions.get(0);
     return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
   }
 
   async writeBatch(writes: readonly CasWrite[]): Promise<readonly (WriteResult | undefined)[]> {
-    const versions = await this.runWrites(writes, SHORT_LOCK_TIMEOUT_MS);
+    const versions = await this.runWrites(writes, 'skip');
     if (versions === 'locked') return writes.map(() => undefined);
     const unwrittenKeys = writes.filter((_, index) => !versions.has(index)).map(({ key }) => key);
     // A failed read must not reject the batch, because the other writes have taken effect.
@@ -142,15 +136,9 @@ export class PostgresStore implements CasStore {
     const toBytes = ({ prefix, line } = { prefix: '', line: '' }): Buffer[] => [Buffer.from(prefix), Buffer.from(line)];
     const values = [fingerprint, getRetentionSeconds(claimLifetimeMs), ...toBytes(append)];
     const replaceValues = replace === undefined ? [] : [...toBytes(replace), notify && this.watchers !== undefined];
-    const rows = await this.waitForKey((lockTimeoutMs) => {
-      const timeouts = [1, EDIT_WAIT_FACTOR].map((factor) => this.formatLockTimeout(factor * lockTimeoutMs));
-      const text = this.editStatements[kind];
-      return this.runStatement({
-        name: kind,
-        text,
-        values: [Buffer.from(key), ...timeouts, ...values, ...replaceValues],
-      });
-    });
+    const text = this.editStatements[kind];
+    const rows = await this.runStatement({ name: kind, text, values: [Buffer.from(key), ...values, ...replaceValues] });
+    if (rows === 'locked') throw this.createLockTimeoutError();
     const row = rows === 'schema-changed' ? undefined : rows[0];
     return row && (row.version === null ? null : toVersionedValue(row));
   }
@@ -177,39 +165,28 @@ export class PostgresStore implements CasStore {
     await this.pool.close();
   }
 
-  /**
-   * Runs a statement for one key. If the key stays locked, only a third of the connections may keep waiting for such
-   * keys, so that the others remain free for other locks. While that many are waiting, any further write to a locked
-   * key fails at once.
-   */
-  private async waitForKey<T>(run: (lockTimeoutMs: number) => Promise<T | 'locked'>): Promise<T> {
-    const maxBlockedWrites = Math.round(this.maxConcurrentRequests / 3);
-    const isCongested = this.blockedWrites >= Math.max(1, maxBlockedWrites);
-    let result = await run(isCongested ? MIN_LOCK_TIMEOUT_MS : SHORT_LOCK_TIMEOUT_MS);
-    if (result === 'locked' && this.blockedWrites < maxBlockedWrites) {
-      this.blockedWrites += 1;
-      result = await run(this.longLockTimeoutMs).finally(() => (this.blockedWrites -= 1));
-    }
-    if (result !== 'locked') return result;
-    throw new NotSentError(
+  /** Returns the error for a statement that has timed out. The core retries it for as long as its caller allows. */
+  private createLockTimeoutError(): NotSentError {
+    return new NotSentError(
       new Error(
-        `lock timeout: another transaction has locked the key's row in ${this.table.name}. Look for it in pg_locks`,
+        `lock timeout: the key's row in ${this.table.name} has stayed locked. Either many processes write the key ` +
+          'and commits are slow, or another transaction holds the row. Look for it in pg_locks',
       ),
     );
   }
 
   /**
    * Runs writes of the same kind in one statement. Returns `'locked'` if the server has rolled back the statement after
-   * waiting for `lockTimeoutMs`. If the schema has changed, it is verified again, and the statement is repeated once.
+   * its lock timeout. If the schema has changed, it is verified again, and the statement is repeated once.
    */
   private async runWrites(
     writes: readonly CasWrite[],
-    lockTimeoutMs: number,
+    onLockedKey: OnLockedKey,
     isRepetition = false,
   ): Promise<WrittenVersions | 'locked'> {
-    const rows = await this.runStatement(await this.createStatement(writes, lockTimeoutMs), isRepetition);
+    const rows = await this.runStatement(await this.createStatement(writes, onLockedKey), isRepetition);
     if (rows === 'locked') return rows;
-    if (rows === 'schema-changed') return this.runWrites(writes, lockTimeoutMs, true);
+    if (rows === 'schema-changed') return this.runWrites(writes, onLockedKey, true);
     return new Map(rows.map((row) => [Number(row.key_index) - 1, BigInt(row.version)]));
   }
 
@@ -227,10 +204,6 @@ export class PostgresStore implements CasStore {
     }
   }
 
-  private formatLockTimeout(lockTimeoutMs: number): string {
-    return String(Math.min(lockTimeoutMs, this.longLockTimeoutMs));
-  }
-
   /** Verifies the schema unless that has been done, and returns its fingerprint. */
   private async verify(): Promise<string> {
     return (this.schemaFingerprint ??= await verifySchema(this.pool, this.table).catch((error: Error) => {
@@ -239,12 +212,11 @@ export class PostgresStore implements CasStore {
   }
 
   /** Returns the statement for writes of the same kind. Verifies the schema first if the writes depend on it. */
-  private async createStatement(writes: readonly CasWrite[], lockTimeoutMs: number): Promise<Statement> {
-    const size = writes.length === 1 ? 'single' : 'batch';
+  private async createStatement(writes: readonly CasWrite[], onLockedKey: OnLockedKey): Promise<Statement> {
     const create = (kind: keyof WriteStatements, ...values: unknown[]): Statement => ({
-      name: `${size} ${kind}`,
-      text: this.statements[size][kind],
-      values: [writes.map(({ key }) => Buffer.from(key)), this.formatLockTimeout(lockTimeoutMs), ...values],
+      name: `${onLockedKey} ${kind}`,
+      text: this.statements[onLockedKey][kind],
+      values: [writes.map(({ key }) => Buffer.from(key)), ...values],
     });
     const expectedVersions = writes.map(({ expected }) => String(expected));
     if (writes.every(({ next }) => next === null)) return create('delete', expectedVersions);

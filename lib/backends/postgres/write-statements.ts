@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { TIME_PLACEHOLDER, VERSION_PLACEHOLDER } from '../cas/queue-codec.js';
 import { EXPIRY_STEP_SECONDS } from '../sql/row-expiry.js';
 import { type ObjectNames, VERSION_FLOOR } from './postgres.schema.js';
@@ -6,8 +7,11 @@ import { buildFingerprintSql } from './verify-schema.js';
 /** The 1-based index of a row's key in the parameter $1. */
 const KEY_INDEX = 'array_position($1::bytea[], key)';
 const RETURNING = `RETURNING ${KEY_INDEX}::text AS key_index, version::text AS version`;
-/** A condition that is true, and sets the lock timeout before the statement looks at its first row. */
-const SET_LOCK_TIMEOUT = `(SELECT set_config('lock_timeout', $2, true)) IS NOT NULL`;
+/** How many bytes of a key's hash are the topic of its notifications. A collision only wakes a waiter in vain. */
+const TOPIC_BYTES = 8;
+
+/** What a statement does if another transaction has the advisory lock or the row lock of a key. */
+export type OnLockedKey = 'wait' | 'skip';
 
 /** The columns from which `PostgresStore` makes a `VersionedValue`. */
 export const VALUE_COLUMNS = `version::text AS version, encode(value, 'base64') AS value,
@@ -16,14 +20,14 @@ export const VALUE_COLUMNS = `version::text AS version, encode(value, 'base64') 
 
 /**
  * The statements that write any number of keys, and return the index and the version of each key that they wrote.
- * In each statement, $1 is the array of keys, and $2 is how many milliseconds it may wait for a database lock.
+ * In each statement, $1 is the array of keys.
  */
 export interface WriteStatements {
-  /** $3 is the array of values, $4 the verified schema's fingerprint, and $5 the array of `getRetentionSeconds`. */
+  /** $2 is the array of values, $3 the verified schema's fingerprint, and $4 the array of `getRetentionSeconds`. */
   readonly insert: string;
-  /** $3 to $5 are as for `insert`, $6 is the array of expected versions, and $7 that of notify flags. */
+  /** $2 to $4 are as for `insert`, $5 is the array of expected versions, and $6 that of notify flags. */
   readonly update: string;
-  /** $3 is the array of expected versions. */
+  /** $2 is the array of expected versions. */
   readonly delete: string;
 }
 
@@ -36,22 +40,21 @@ export interface WriteStatements {
  * of that key. The lock is taken in the WHERE clause, and so before the version. An update needs no advisory lock,
  * because it takes its version after finding the row with the expected version.
  *
- * **The statements cannot deadlock.** Only a statement for a single key waits, and it takes the advisory lock before
- * the row lock. A statement for several keys skips the keys that are locked.
+ * **The statements cannot deadlock.** A statement that waits has a single key, and takes the advisory lock before the
+ * row lock. A batch skips the keys that are locked.
  *
  * Insertions and deletions send no notifications, because no other process is waiting for their keys.
  *
- * @param onLockedKey What a statement does if another transaction has the advisory lock or the row lock of a key.
- * An insertion cannot see the uncommitted insertion of another program, so it waits for that in any case.
- * @param commitLockTimeoutMs The lock timeout for the commit of an update. Commits with notifications wait for each
- * other, which must not count as a locked row.
+ * @param onLockedKey An insertion cannot see the uncommitted insertion of another program, so it waits for that in any
+ * case.
  */
 export function buildWriteStatements(
   names: ObjectNames,
-  onLockedKey: 'wait' | 'skip',
-  commitLockTimeoutMs: number,
+  onLockedKey: OnLockedKey,
+  lockTimeoutMs: number,
 ): WriteStatements {
   const { name: table } = names;
+  const configure = `(SELECT ${buildSettingsSql(lockTimeoutMs)}) IS NOT NULL`;
   const shouldSkip = onLockedKey === 'skip';
   const lockId = buildKeyLockIdSql(table);
   const lockKey = shouldSkip ? `pg_try_advisory_xact_lock(${lockId})` : `pg_advisory_xact_lock(${lockId}) IS NOT NULL`;
@@ -64,32 +67,30 @@ export function buildWriteStatements(
   // ON CONFLICT would wait for a transaction that has changed an existing row. A scalar subquery always looks up the
   // key in the index, whereas NOT EXISTS may become a join that reads the whole table.
   const skipExisting = shouldSkip ? `AND (SELECT true FROM ${table} WHERE key = given.key) IS NULL` : '';
-  const lockedKeys = `ARRAY(SELECT key FROM unnest($1::bytea[]) AS key WHERE ${SET_LOCK_TIMEOUT} AND ${lockKey})`;
-  const nextVersion = buildNextVersionSql(names);
+  const lockedKeys = `ARRAY(SELECT key FROM unnest($1::bytea[]) AS key WHERE ${configure} AND ${lockKey})`;
+  const nextVersion = buildNextVersionSql(names, '$3');
   return {
     insert: `INSERT INTO ${table} (key, value, version, written_at, expires_at)
       SELECT key, value, ${nextVersion}, clock_timestamp(), ${buildExpirySql('retention')}
-      FROM unnest($1::bytea[], $3::bytea[], $5::bigint[]) AS given (key, value, retention)
-      WHERE ${SET_LOCK_TIMEOUT} AND ${lockKey} ${skipExisting}
+      FROM unnest($1::bytea[], $2::bytea[], $4::bigint[]) AS given (key, value, retention)
+      WHERE ${configure} AND ${lockKey} ${skipExisting}
       ON CONFLICT (key) DO NOTHING ${RETURNING}`,
-    update: `UPDATE ${table} SET value = ($3::bytea[])[${KEY_INDEX}], version = ${nextVersion},
-      written_at = clock_timestamp(), expires_at = ${buildExpirySql(`($5::bigint[])[${KEY_INDEX}]`)}
-      WHERE ${SET_LOCK_TIMEOUT} AND ${matchRows('$1::bytea[]', '$6')} ${RETURNING},
-      CASE WHEN ($7::boolean[])[${KEY_INDEX}] THEN ${buildNotifySql(names)} END,
-      set_config('lock_timeout', '${commitLockTimeoutMs}', true)`,
-    delete: `DELETE FROM ${table} WHERE ${matchRows(lockedKeys, '$3')} ${RETURNING}`,
+    update: `UPDATE ${table} SET value = ($2::bytea[])[${KEY_INDEX}], version = ${nextVersion},
+      written_at = clock_timestamp(), expires_at = ${buildExpirySql(`($4::bigint[])[${KEY_INDEX}]`)}
+      WHERE ${configure} AND ${matchRows('$1::bytea[]', '$5')} ${RETURNING},
+      CASE WHEN ($6::boolean[])[${KEY_INDEX}] THEN ${buildNotifySql(names)} END`,
+    delete: `DELETE FROM ${table} WHERE ${matchRows(lockedKeys, '$2')} ${RETURNING}`,
   };
 }
 
 /**
  * The statements for a `CasEdit`. They return `VALUE_COLUMNS`, which are NULL after a deletion, or no row if the edit
- * had no effect. $1 is the key, $2 and $3 are how many milliseconds they may wait for the row lock and for the advisory
- * lock, $4 is the verified schema's fingerprint, $5 the result of `getRetentionSeconds`, and $6 and $7 are the prefix
- * and the line of `append`, which are empty if there is none.
+ * had no effect. $1 is the key, $2 is the verified schema's fingerprint, $3 the result of `getRetentionSeconds`, and $4
+ * and $5 are the prefix and the line of `append`, which are empty if there is none.
  */
 export interface EditStatements {
   readonly append: string;
-  /** $8 and $9 are the prefix and the line of `replace`, and $10 is the notify flag. */
+  /** $6 and $7 are the prefix and the line of `replace`, and $8 is the notify flag. */
   readonly replace: string;
 }
 
@@ -99,39 +100,38 @@ export interface EditStatements {
  *
  * The format `escape` turns bytes into text whatever the encoding of the database is, and keeps tabs and line feeds.
  */
-export function buildEditStatements(names: ObjectNames, commitLockTimeoutMs: number): EditStatements {
+export function buildEditStatements(names: ObjectNames, lockTimeoutMs: number): EditStatements {
   const { name: table } = names;
   const toText = (bytes: string): string => `encode(${bytes}::bytea, 'escape')`;
-  const lockKey = `(SELECT concat(set_config('lock_timeout', $3, true),
-    pg_advisory_xact_lock(${buildKeyLockIdSql(table, '$1::bytea')}), set_config('lock_timeout', $2, true))) <> ''`;
+  const lockKey = `(SELECT concat(${buildSettingsSql(lockTimeoutMs)},
+    pg_advisory_xact_lock(${buildKeyLockIdSql(table, '$1::bytea')}))) <> ''`;
   const resolved = `replace(replace(${toText('stored.value')}, '${VERSION_PLACEHOLDER}', stored.version::text),
     '${TIME_PLACEHOLDER}', ceil(extract(epoch FROM stored.written_at) * 1000)::bigint::text)`;
-  const expiry = buildExpirySql('$5::bigint');
+  const expiry = buildExpirySql('$3::bigint');
   // `greatest` ignores NULL, which stands for a row that never expires.
-  const setOtherColumns = `version = ${buildNextVersionSql(names)}, written_at = clock_timestamp(),
-    expires_at = CASE WHEN stored.expires_at IS NOT NULL AND $5::bigint IS NOT NULL
+  const setOtherColumns = `version = ${buildNextVersionSql(names, '$2')}, written_at = clock_timestamp(),
+    expires_at = CASE WHEN stored.expires_at IS NOT NULL AND $3::bigint IS NOT NULL
       THEN greatest(stored.expires_at, ${expiry}) END`;
-  const restOfLine = `split_part(split_part(lines, ${toText('$8')}, 2), chr(10), 1)`;
+  const restOfLine = `split_part(split_part(lines, ${toText('$6')}, 2), chr(10), 1)`;
   return {
     append: `INSERT INTO ${table} AS stored (key, value, version, written_at, expires_at)
-      SELECT $1::bytea, $7::bytea, ${buildNextVersionSql(names)}, clock_timestamp(), ${expiry} WHERE ${lockKey}
-      ON CONFLICT (key) DO UPDATE SET value = decode(${resolved}, 'escape') || $7::bytea, ${setOtherColumns}
-        WHERE position(decode('0a', 'hex') IN stored.value) = 1 AND position($6::bytea IN stored.value) = 0
+      SELECT $1::bytea, $5::bytea, ${buildNextVersionSql(names, '$2')}, clock_timestamp(), ${expiry} WHERE ${lockKey}
+      ON CONFLICT (key) DO UPDATE SET value = decode(${resolved}, 'escape') || $5::bytea, ${setOtherColumns}
+        WHERE position(decode('0a', 'hex') IN stored.value) = 1 AND position($4::bytea IN stored.value) = 0
       RETURNING ${VALUE_COLUMNS}`,
     // FOR UPDATE returns the latest version of the row, even if that is newer than the snapshot of the statement.
     replace: `WITH latest AS (
         SELECT ${resolved} AS lines FROM ${table} AS stored WHERE key = $1::bytea AND ${lockKey} FOR UPDATE
       ), edited AS (
-        SELECT decode(replace(lines, ${toText('$8')} || ${restOfLine}, ${toText('$9')}), 'escape') || $7::bytea AS value
+        SELECT decode(replace(lines, ${toText('$6')} || ${restOfLine}, ${toText('$7')}), 'escape') || $5::bytea AS value
         FROM latest
-        WHERE strpos(lines, ${toText('$8')}) > 0 AND ($6::bytea = '' OR strpos(lines, ${toText('$6')}) = 0)
+        WHERE strpos(lines, ${toText('$6')}) > 0 AND ($4::bytea = '' OR strpos(lines, ${toText('$4')}) = 0)
       ), deleted AS (
         DELETE FROM ${table} WHERE key = $1::bytea AND (SELECT value = '' FROM edited) RETURNING key
       ), updated AS (
         UPDATE ${table} AS stored SET value = (SELECT value FROM edited), ${setOtherColumns}
         WHERE key = $1::bytea AND (SELECT value <> '' FROM edited)
-        RETURNING ${VALUE_COLUMNS}, CASE WHEN $10::boolean THEN ${buildNotifySql(names)} END,
-          set_config('lock_timeout', '${commitLockTimeoutMs}', true)
+        RETURNING ${VALUE_COLUMNS}, CASE WHEN $8::boolean THEN ${buildNotifySql(names)} END
       )
       SELECT version, value, age, written_ms FROM updated UNION ALL SELECT NULL, NULL, NULL, NULL FROM deleted`,
   };
@@ -159,9 +159,24 @@ function buildKeyLockIdSql(table: string, key = 'key'): string {
   return `hashtextextended('nestjs-locked ${table} ' || encode(${key}, 'hex'), 0)`;
 }
 
-/** The payload is the key and the head of the value (see `CasStore.watch`), both in hexadecimal. */
+/**
+ * Returns an expression that configures the statement's transaction, and must precede its first lock. Settings of the
+ * session would not work behind a pooler. A commit that does not wait for the disk could lose a held lock in a crash.
+ */
+function buildSettingsSql(lockTimeoutMs: number): string {
+  return `concat(set_config('lock_timeout', '${lockTimeoutMs}', true),
+    CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END)`;
+}
+
+/** Returns what identifies a key in notifications. It is a hash, because every role can listen on every channel. */
+export function getTopic(key: string): string {
+  return createHash('sha256').update(key).digest().toString('hex', 0, TOPIC_BYTES);
+}
+
+/** The payload is the result of `getTopic`, and the head of the value (see `CasStore.watch`) in hexadecimal. */
 function buildNotifySql({ channel }: ObjectNames): string {
-  return `pg_notify('${channel}', encode(key, 'hex') || ' ' || encode(substring(value FOR 128), 'hex'))::text`;
+  const topic = `encode(substring(sha256(key) FOR ${TOPIC_BYTES}), 'hex')`;
+  return `pg_notify('${channel}', ${topic} || ' ' || encode(substring(value FOR 128), 'hex'))::text`;
 }
 
 function buildExpirySql(retentionSeconds: string): string {
@@ -171,13 +186,13 @@ function buildExpirySql(retentionSeconds: string): string {
 
 /**
  * Returns an SQL expression for the next version. It is NULL if the schema is no longer the one with the fingerprint
- * in $4, or if the number from the sequence is not a valid version. The whole statement then fails, because the column
- * is NOT NULL.
+ * in the parameter, or if the number from the sequence is not a valid version. The whole statement then fails, because
+ * the column is NOT NULL.
  */
-function buildNextVersionSql(names: ObjectNames): string {
+function buildNextVersionSql(names: ObjectNames, fingerprintParameter: string): string {
   const [min, max] = [VERSION_FLOOR, Number.MAX_SAFE_INTEGER];
   // `least` and `greatest` clamp the number to the bounds, and each `nullif` turns one bound into NULL. A range check
   // with CASE would have to call `nextval` twice.
-  return `CASE WHEN ${buildFingerprintSql(names)} = $4
+  return `CASE WHEN ${buildFingerprintSql(names)} = ${fingerprintParameter}
     THEN nullif(nullif(least(greatest(nextval('${names.sequence}'), ${min}), ${max}), ${min}), ${max}) END`;
 }

@@ -4,6 +4,7 @@ import type {
   ClaimStatus,
   HeldStatus,
   RenewResult,
+  WithdrawResult,
 } from '../../core/contract/lock-backend.interface.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import type { RedisBucket } from './redis-bucket.js';
@@ -81,7 +82,7 @@ export class RedisClaim implements BackendClaim {
     });
   }
 
-  withdraw(): Promise<boolean> {
+  withdraw(): Promise<WithdrawResult> {
     return this.pendingSubscription === undefined
       ? this.sendWithdrawal()
       : this.pendingSubscription.catch(() => undefined).then(() => this.sendWithdrawal());
@@ -110,9 +111,11 @@ export class RedisClaim implements BackendClaim {
     this.notify?.(isGrant ? held : undefined);
   }
 
-  private sendWithdrawal(): Promise<boolean> {
+  private sendWithdrawal(): Promise<WithdrawResult> {
     this.lastRequestNumber += 1;
-    return this.bucket.call('withdraw', this.queueKey, `${this.sequence} ${this.encodedClaim}`, (reply) => reply === 1);
+    return this.bucket.call('withdraw', this.queueKey, `${this.sequence} ${this.encodedClaim}`, (reply) =>
+      Array.isArray(reply) ? 'evicted' : reply === 1,
+    );
   }
 
   private sendAttempt(enqueue: boolean, isResend = false): Promise<ClaimStatus> {

@@ -3,6 +3,7 @@ import type {
   ClaimRequest,
   ClaimStatus,
   RenewResult,
+  WithdrawResult,
 } from '../../core/contract/lock-backend.interface.js';
 import { countHolders } from '../../core/contract/lock-mode.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
@@ -39,6 +40,8 @@ export class ZooKeeperClaim implements BackendClaim {
    * Whether another client has deleted the claim's node. If so, the claim creates no new node until it is withdrawn.
    */
   private isEvicted = false;
+  /** Whether the last attempt was granted. */
+  private isHeld = false;
   /** Resolves when the most recent call of `attempt`, `renew` or `withdraw` has finished. */
   private lastCall: Promise<unknown> = Promise.resolve();
   /** The most recent call, if it is a renewal that has not started yet. */
@@ -69,6 +72,7 @@ export class ZooKeeperClaim implements BackendClaim {
       const { name, sequence, queue, ahead } = position;
       const held = ahead < countHolders(queue);
       const { leaseMs } = node.session;
+      this.isHeld = held;
       this.unwatchAll();
       if (held) return { held, sequence, leaseMs };
       if (!enqueue) {
@@ -89,7 +93,7 @@ export class ZooKeeperClaim implements BackendClaim {
       if (this.queuedRenewal?.result === result) this.queuedRenewal = undefined;
       const node = this.getLiveNode();
       if (this.isEvicted) return 'evicted';
-      if (node?.path === undefined) return 'lost';
+      if (node?.path === undefined || !this.isHeld) return 'lost';
       const { path, session } = node;
       // If `leaseMs` differs from `this.request.leaseMs`, the claim should expire after `leaseMs`. A node lives as long
       // as its session, so a timer has to withdraw the claim instead.
@@ -106,13 +110,15 @@ export class ZooKeeperClaim implements BackendClaim {
     return result;
   }
 
-  withdraw(): Promise<boolean> {
+  withdraw(): Promise<WithdrawResult> {
     return this.runSerially(async () => {
       const { node, context } = this;
       // If the backend is closed, the claim counts as withdrawn, because ending the session deletes the claim's node.
       const isBackendClosed = (): boolean => context.sessions.closeReason !== undefined;
+      // Only another client can have deleted a node that this claim has created in a session that is still alive.
+      const hadNode = this.isEvicted || this.getLiveNode()?.path !== undefined;
       try {
-        return (await this.deleteNode()) || isBackendClosed();
+        return (await this.deleteNode()) || isBackendClosed() || (hadNode && 'evicted');
       } catch (error) {
         if (isBackendClosed()) return true;
         // Retry at the next heartbeat. The core eventually stops retrying because it expects the claim to expire, but

@@ -85,7 +85,7 @@ export interface LockBackend {
    * The process that owns the claim learns of the eviction from its next call, or from a notification if the backend
    * sends notifications. Until the claim is withdrawn or its lease would have expired, `renew` returns `'evicted'`, and
    * `attempt` rejects with a LockLostError with the reason `'forced'`. This prevents an evicted claim from rejoining
-   * the queue unnoticed. `withdraw` returns false for an evicted claim.
+   * the queue unnoticed. The first `withdraw` of an evicted claim returns `'evicted'`.
    *
    * An evicted reservation is only removed, because it has no process that could be told.
    */
@@ -220,8 +220,8 @@ export interface BackendClaim {
   attempt(options: { readonly enqueue: boolean }): MaybePromise<ClaimStatus>;
 
   /**
-   * Renews the lease of a held claim. It never adds a claim that is no longer in the queue. A rejection means that the
-   * outcome is unknown.
+   * Renews the lease of a held claim. It never adds a claim that is no longer in the queue, and never succeeds for one
+   * that the queue lists as a waiter, as it may after a failover. A rejection means that the outcome is unknown.
    *
    * @param leaseMs The duration of the lease from now on. It equals `ClaimRequest.leaseMs`, with one exception: during
    * a shutdown, the last renewal may use another duration to keep the key locked for `minHoldMs`.
@@ -229,10 +229,9 @@ export interface BackendClaim {
   renew(leaseMs: number): MaybePromise<RenewResult>;
 
   /**
-   * Removes the held or waiting claim from the queue, and grants the claims that can now hold the key. Returns false if
-   * the claim was not in the queue.
+   * Removes the held or waiting claim from the queue, and grants the claims that can now hold the key.
    */
-  withdraw(): MaybePromise<boolean>;
+  withdraw(): MaybePromise<WithdrawResult>;
 
   /**
    * Registers `notify`, which the backend calls when another request may be useful. A waiter then sends an attempt, and
@@ -250,12 +249,19 @@ export interface BackendClaim {
 /**
  * The result of a renewal:
  * - `'renewed'`: the lease has restarted, and counts from the time at which the renewal was sent.
- * - `'lost'`: the claim is no longer in the queue, and is permanently lost.
+ * - `'lost'`: the claim no longer holds the key, and is permanently lost.
  * - `'evicted'`: the claim is permanently lost because `evict` removed it.
  *
  * @experimental A minor version may change this API.
  */
 export type RenewResult = 'renewed' | 'lost' | 'evicted';
+
+/**
+ * The result of a withdrawal: whether the claim was in the queue, or `'evicted'` if `evict` had removed it.
+ *
+ * @experimental A minor version may change this API.
+ */
+export type WithdrawResult = boolean | 'evicted';
 
 /**
  * The status of a claim, as an attempt or a notification reports it.

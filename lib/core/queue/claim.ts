@@ -30,6 +30,7 @@ import {
   type MaybePromise,
   type RenewResult,
   type WaitingStatus,
+  type WithdrawResult,
 } from '../contract/lock-backend.interface.js';
 import { type BackendCall, CALL_TIMEOUT_MS, callWithTimeout } from '../runtime/backend-call.js';
 import type { Runtime } from '../runtime/runtime.js';
@@ -70,8 +71,8 @@ export interface ClaimListener<C> {
   onClosed(): void;
 }
 
-/** Receives the result of a release: whether the claim was still held, or undefined if the outcome is unknown. */
-type ReleaseCallback = (wasHeld: boolean | undefined) => void;
+/** Receives the result of a release, or why the claim was no longer held. */
+type ReleaseCallback = (result: 'released' | 'unknown' | Extract<LossReason, 'not-found' | 'forced'>) => void;
 
 /**
  * The shortest delay between two attempts. The delay prevents a busy loop if a backend notifies during every attempt.
@@ -220,7 +221,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
       this.withdraw(onReleased);
       return;
     }
-    onReleased?.(false);
+    onReleased?.('not-found');
     if (!this.isPending) return;
     this.startReleasing();
     // If an attempt is in flight, its response decides whether there is anything to withdraw.
@@ -407,14 +408,15 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
     // No caller waits for a retry, so only the first request keeps the process alive.
     const sendWithdrawal = (): void =>
       runtime.runDetached(() => callWithTimeout(runtime, withdrawal, timeoutMs, failures === 0));
-    const withdrawal: BackendCall<boolean | RenewResult> = {
+    const withdrawal: BackendCall<WithdrawResult | RenewResult> = {
       send: () => (shouldExpire ? backendClaim.renew(keepLockedMs) : backendClaim.withdraw()),
       onSuccess: (result) => {
         runtime.recordResponse();
         this.close();
         // A slow withdrawal finds nothing if the lease has expired on its way. That is no loss, because the lease was
         // valid for as long as the caller used it.
-        if (failures === 0) onReleased?.(result !== false || lease.hasExpiredOnlyAfter(startedAt));
+        const wasHeld = result !== false || lease.hasExpiredOnlyAfter(startedAt);
+        if (failures === 0) onReleased?.(result === 'evicted' ? 'forced' : wasHeld ? 'released' : 'not-found');
       },
       onError: (error) => {
         if (events.hasListeners) events.emit({ type: 'release-failed', error, ...this.eventFields });
@@ -425,7 +427,7 @@ export abstract class Claim implements BackendCall<ClaimStatus> {
           const delayMs = getRetryDelayMs(runtime, Math.min(failures, MAX_WITHDRAWAL_BACKOFF_STEPS));
           timers.set(clock.now() + delayMs, false, sendWithdrawal);
         }
-        if (failures === 1) onReleased?.(undefined);
+        if (failures === 1) onReleased?.('unknown');
       },
     };
     lease.afterRenewal(sendWithdrawal);

@@ -125,10 +125,11 @@ export class LocalHolders implements LockReleaser<LocalClaim> {
     if (next === undefined) {
       // Release the claim before the dispatch below, so that the backend gets the withdrawal before the next attempt.
       this.removeClaim(claim);
-      claim.release((wasHeld) => {
+      claim.release((result) => {
+        const isLost = result === 'not-found' || result === 'forced';
         // The caller of a deferred release has already been told that the release succeeded.
-        if (wasHeld === false && !lock.isReleaseDeferred) this.markLockLost(lock, 'not-found');
-        lock.resolveRelease(wasHeld === true);
+        if (isLost && !lock.isReleaseDeferred) this.markLockLost(lock, result);
+        lock.resolveRelease(result === 'released');
       });
     } else {
       claim.recordHandOff();

@@ -52,7 +52,7 @@ export class Reservations {
       // Look first, because two refused calls of one owner would confirm each other's keys, and could not undo them.
       for (const key of sortedKeys.slice(1)) {
         const entry = await this.read(key, options);
-        if (isReservation(entry) && entry.reservation.owner !== owner)
+        if (entry !== undefined && entry.reservation?.owner !== owner)
           return { reserved: false, key, holder: this.toKeyHolder(entry) };
       }
       const entries = new Map<string, ReservationEntry>();

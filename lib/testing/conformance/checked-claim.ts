@@ -9,6 +9,7 @@ import type {
   LockBackend,
   RenewResult,
   WaitingStatus,
+  WithdrawResult,
 } from '../../core/contract/lock-backend.interface.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
 import type { BackendFixture } from './backend-fixture.interface.js';
@@ -133,12 +134,24 @@ export class CheckedClaim {
 
   /** Withdraws the claim, and asserts that it was in the queue. */
   async withdrawAndExpectRemoved(): Promise<void> {
-    await this.withdraw({ wasInQueue: true });
+    await this.withdraw(true);
   }
 
   /** Sends a withdrawal, and asserts that the claim was not in the queue. */
   async withdrawAndExpectAbsent(): Promise<void> {
-    await this.withdraw({ wasInQueue: false });
+    await this.withdraw(false);
+  }
+
+  /** Sends a withdrawal, and asserts that the backend reports the claim as evicted. */
+  async withdrawAndExpectEvicted(): Promise<void> {
+    await this.withdraw('evicted');
+  }
+
+  /** Sends one renewal, and asserts that it does not succeed. It may reject, if the backend expects a later grant. */
+  async renewAndExpectRefused(): Promise<void> {
+    const [result] = await Promise.allSettled([(async () => this.backendClaim.renew(this.request.leaseMs))()]);
+    if (result.status === 'fulfilled')
+      assert.equal(result.value, 'lost', `the renewal of claim ${this.id}, which waits`);
   }
 
   /** Evicts the claim through `client`, and asserts that it was in the queue. */
@@ -176,7 +189,7 @@ export class CheckedClaim {
   /** Sends an attempt, and then a withdrawal without waiting for the response to the attempt. */
   async withdrawDuringAttempt(): Promise<void> {
     const attempt = Promise.allSettled([this.backendClaim.attempt({ enqueue: true })]);
-    let firstWithdrawal: MaybePromise<boolean> | undefined = this.backendClaim.withdraw();
+    let firstWithdrawal: MaybePromise<WithdrawResult> | undefined = this.backendClaim.withdraw();
     // Wait for the withdrawal that was just sent. Only a retry sends a new one.
     await this.callWithRetry(() => {
       const withdrawal = firstWithdrawal ?? this.backendClaim.withdraw();
@@ -239,9 +252,9 @@ export class CheckedClaim {
     return response;
   }
 
-  private async withdraw({ wasInQueue }: { readonly wasInQueue: boolean }): Promise<void> {
+  private async withdraw(expected: WithdrawResult): Promise<void> {
     const { response, wasRetried } = await this.callWithRetry(() => this.backendClaim.withdraw());
-    if (!wasRetried) assert.equal(response, wasInQueue, `whether claim ${this.id} was in the queue when it withdrew`);
+    if (!wasRetried) assert.equal(response, expected, `whether claim ${this.id} was in the queue when it withdrew`);
   }
 
   private async evict(client: LockBackend, { wasInQueue }: { readonly wasInQueue: boolean }): Promise<void> {

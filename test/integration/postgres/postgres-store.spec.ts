@@ -220,28 +220,47 @@ describe('a batch of writes', () => {
 });
 
 describe('rows that someone has locked by hand', () => {
-  it('occupy at most a third of the connections, so that other locks are still renewed', async () => {
+  it('never occupy the last connection, so that other locks are still renewed', async () => {
     const table = createTableName();
-    const store = openStore({ table, maxConnections: 10, commandTimeoutMs: 600_000 });
-    const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
-    const versions = (
-      await writeAll(
-        store,
-        keys.map((key) => createWrite(key, A, null)),
-      )
-    ).map(getVersion);
-    const free = await getWrittenVersion(store.write(createWrite('free', A, null, true)));
+    const backend = new CasBackend({ store: openStore({ table, commandTimeoutMs: 600_000 }) });
+    const claims = ['free', 'a', 'b', 'c', 'd'].map((key) =>
+      backend.claim({ key, id: key, maxHolders: 1, leaseMs: 600_000 }),
+    );
+    for (const claim of claims) await claim.attempt({ enqueue: false });
     const other = await inOpenTransaction(`SELECT FROM ${table} WHERE key <> 'free' FOR UPDATE`);
-    let refused = 0;
-    const writes = keys.map(async (key, index) => {
-      const { ok } = await store.write(createWrite(key, B, versions[index]!, true)).catch(ignoreLockedKey);
-      if (!ok) refused += 1;
-    });
-    await until('all but three writes are refused', () => refused === 17);
-    expect(await store.write(createWrite('free', B, free, true))).toMatchObject({ ok: true });
+    const renewals = [];
+    for (const [index, claim] of claims.slice(1).entries()) {
+      renewals.push(claim.renew(600_000));
+      await waitForBlocked(Math.min(index + 1, 2));
+    }
+    for (let round = 0; round < 3; round += 1) expect(await claims[0]!.renew(600_000)).toBe('renewed');
+    expect(await countBlocked()).toBe(2);
     await other.query('ROLLBACK');
-    await Promise.all(writes);
-    expect(refused).toBe(17);
+    await Promise.allSettled(renewals);
+  });
+});
+
+describe('a write', () => {
+  it('waits for the disk although the session has synchronous_commit off, and its client has keep-alive', async () => {
+    const table = createTableName();
+    await server.admin.query(`${postgresTableSql(table)};
+      CREATE TABLE ${table}_settings (value text);
+      CREATE FUNCTION ${table}_note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+        INSERT INTO ${table}_settings VALUES
+          (concat_ws(' ', TG_OP, current_setting('synchronous_commit'), current_setting('tcp_keepalives_idle')));
+        RETURN NULL; END $$;
+      CREATE TRIGGER note AFTER INSERT OR UPDATE OR DELETE ON ${table} FOR EACH ROW EXECUTE FUNCTION ${table}_note()`);
+    const store = openStore({ table, options: createOptions({ options: '-c synchronous_commit=off' }) });
+    const inserted = await getWrittenVersion(store.write(createWrite('key', A, null)));
+    const [updated] = await store.writeBatch([createWrite('key', B, inserted)]);
+    await store.write(createWrite('key', null, getVersion(updated)));
+    const edit = { key: 'key', replace: undefined, append: undefined, notify: false, claimLifetimeMs: 1_000 };
+    await store.edit({ ...edit, append: { prefix: '\na', line: '\na' } });
+    await store.edit({ ...edit, replace: { prefix: '\na', line: '' } });
+    const { rows } = await server.admin.query(`SELECT value FROM ${table}_settings`);
+    expect(rows.map(({ value }) => value)).toEqual(
+      ['INSERT', 'UPDATE', 'DELETE', 'INSERT', 'DELETE'].map((kind) => `${kind} on 10`),
+    );
   });
 });
 

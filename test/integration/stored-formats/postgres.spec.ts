@@ -59,12 +59,13 @@ it('creates the table and its sequence', async () => {
   ]);
 });
 
-it('announces a release on the notification channel, with the key and the head of its queue in hexadecimal', async () => {
+it('announces a release on the notification channel, with a hash of the key and the head of its queue in hexadecimal', async () => {
   const listener = await server.admin.connect();
   afterTest(() => listener.release(true));
   const payloads: string[] = [];
   listener.on('notification', ({ payload = '' }) => payload === 'probe' || payloads.push(payload));
-  await listener.query('LISTEN "nestjs-locked:nestjs_locked"');
+  // The hash is that of "public.nestjs_locked".
+  await listener.query('LISTEN "nestjs-locked:87b5543196759459313278b725900f02"');
 
   const locks = openLocks(openBackend());
   const lock = await locks.acquire('abc');
@@ -75,7 +76,7 @@ it('announces a release on the notification channel, with the key and the head o
   await waiting;
   await until('the notification arrives', () => payloads.length > 0);
   const head = Buffer.from(`\n["${waiter?.id}",`).toString('hex');
-  expect(payloads).toEqual([expect.stringMatching(new RegExp(`^616263 ${head}[\\da-f]+$`))]);
+  expect(payloads).toEqual([expect.stringMatching(new RegExp(`^ba7816bf8f01cfea ${head}[\\da-f]+$`))]);
 });
 
 it('takes the advisory lock of a key before it inserts the key', async () => {

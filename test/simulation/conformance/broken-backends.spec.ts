@@ -95,7 +95,7 @@ const MISTAKES: Readonly<Record<string, BackendBug>> = {
     evict: async (key, id) => (await store.inspect(key)).some((entry) => entry.id === id),
   }),
   'an evicted claim is not told about it and joins the queue again': (store) => ({
-    evict: async (key, id) => store.claim({ key, id, maxHolders: 1, leaseMs: 1 }).withdraw(),
+    evict: async (key, id) => (await store.claim({ key, id, maxHolders: 1, leaseMs: 1 }).withdraw()) === true,
   }),
   'an eviction always returns true': (store) => ({ evict: async (key, id) => (await store.evict(key, id)) || true }),
 

@@ -65,6 +65,14 @@ describe('reserve with several keys', () => {
     expect([results, await getOwners(one.locks)]).toMatchObject([[refusal, refusal], '- - ben']);
   });
 
+  it('reserves nothing for a double click if an ordinary lock holds one of the seats', async () => {
+    const { one, two } = start();
+    await one.locks.acquire('seat:3');
+    const results = await Promise.all([one, two].map(({ locks }) => locks.reserve(SEATS, ANN)));
+    const refusal = { reserved: false, key: 'seat:3' };
+    expect([results, await getOwners(one.locks)]).toMatchObject([[refusal, refusal], '- - -']);
+  });
+
   it('removes only what it has created if a key is taken during the call', async () => {
     const { one, two } = start();
     await one.locks.reserve('seat:1', ANN);

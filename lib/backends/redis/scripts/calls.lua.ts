@@ -44,8 +44,8 @@ import { RESERVATIONS_LUA } from './reservations.lua.js';
  *                                                              must give it up
  *          { 'unsubscribed' }                                  the claim's process is not subscribed to its channel
  *          { 'evicted' }                                       the claim was evicted
- * r        1 | 0 | { 'evicted' }                               0: the claim was no longer in the queue
- * w e      1 | 0                                               0: the claim was no longer in the queue
+ * r w      1 | 0 | { 'evicted' }                               0: the claim was no longer in the queue
+ * e        1 | 0                                               0: the claim was no longer in the queue
  * i        { number of holders, claim, sequence, left, … }     left: ms until the lease of this claim expires
  * any      { 'failed', reason }                                this call failed and its outcome is unknown, for
  *                                                              example because its queue is damaged
@@ -224,8 +224,9 @@ local function createSlowPath()
     -- Delete the eviction marker, because this claim sends no more calls. Check first that the marker exists, to avoid
     -- a needless write. After the first write of a script, even a DEL without effect, a server that is out of memory
     -- stops rejecting writes. The server would then accept the later attempts of this batch.
-    if wasEvicted(queue, name) then redis.call('DEL', getEvictionKey(queue, name)) end
-    return 0
+    if not wasEvicted(queue, name) then return 0 end
+    redis.call('DEL', getEvictionKey(queue, name))
+    return { 'evicted' }
   end
 
   -- Evicts a claim. A marker records the eviction for the rest of the lease, so that the claim cannot join again. A

@@ -20,12 +20,22 @@ export const evictingCases = [
       await holder.renewAndExpectEvicted();
       await holder.attemptAndExpectEvicted();
       await context.waitForQueue(key, waiter);
-      await holder.withdrawAndExpectAbsent();
+      await holder.withdrawAndExpectEvicted();
       await waiter.renewAndExpectHeld();
       await context.createClaim(clientA, key).tryAndExpectRefused();
       await context.waitForQueue(key, waiter);
     },
   ),
+
+  defineMutexCase('a holder that withdraws before its next renewal learns that it was evicted', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    await holder.attemptAndExpectHeld();
+    await holder.evictAndExpectRemoved(clientB);
+    await holder.withdrawAndExpectEvicted();
+    await context.waitForQueue(key);
+  }),
 
   defineMutexCase('an evicted waiter gets a LockLostError and does not join the queue again', async (context) => {
     const key = await context.createMutexKey();
@@ -41,7 +51,7 @@ export const evictingCases = [
     await waiter.attemptAndExpectEvicted();
     await waiter.attemptAndExpectEvicted();
     await context.waitForQueue(key, holder, lastWaiter);
-    await waiter.withdrawAndExpectAbsent();
+    await waiter.withdrawAndExpectEvicted();
     await holder.renewAndExpectHeld();
     await lastWaiter.attemptAndExpectWaiting(1);
     await holder.withdrawAndExpectRemoved();

@@ -11,6 +11,17 @@ import { defineMutexCase, defineSingleCase, defineTimingSensitiveCase } from '..
  * these cases. The exceptions are the cases that must keep a short lease alive, which use `defineTimingSensitiveCase`.
  */
 export const leasesCases = [
+  defineMutexCase('a renewal does not succeed for a claim that waits', async (context) => {
+    const key = await context.createMutexKey();
+    const [clientA, clientB] = await context.connectTwo();
+    const holder = context.createClaim(clientA, key);
+    const waiter = context.createClaim(clientB, key);
+    await holder.attemptAndExpectHeld();
+    await waiter.attemptAndExpectWaiting(1);
+    await waiter.renewAndExpectRefused();
+    await holder.renewAndExpectHeld();
+  }),
+
   defineMutexCase('the claim of a silent holder expires when its lease has ended, and not before', async (context) => {
     const key = await context.createMutexKey();
     const [client, other] = [await context.connect(context.shortLeaseMs), await context.connect()];

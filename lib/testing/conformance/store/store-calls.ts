@@ -34,7 +34,7 @@ export async function writeValue(
 
 /** Sends the writes as a backend does: with `writeBatch` if the store has it, and the remaining ones with `write`. */
 export async function writeAll(store: CasStore, writes: readonly CasWrite[]): Promise<WriteResult[]> {
-  const batched = writes.length > 1 ? await retryIfNotSent(async () => store.writeBatch?.(writes)) : undefined;
+  const batched = writes.length > 0 ? await retryIfNotSent(async () => store.writeBatch?.(writes)) : undefined;
   if (batched !== undefined) assert.equal(batched.length, writes.length, 'number of results of a batch');
   const results = [];
   for (const [index, write] of writes.entries()) results.push(batched?.[index] ?? (await sendWrite(store, write)));
