@@ -11,6 +11,7 @@ import { busyKey } from './scenarios/busy-key.js';
 import { heldLocks } from './scenarios/held-locks.js';
 import { httpOnDatabases } from './scenarios/http-on-databases.js';
 import { httpOnRedis } from './scenarios/http-on-redis.js';
+import { slowCommits } from './scenarios/slow-commits.js';
 import { startup } from './scenarios/startup.js';
 import { readRedisVersion } from './versions.js';
 
@@ -19,6 +20,7 @@ const scenarios: readonly Scenario[] = [
   ...httpOnDatabases,
   busyKey,
   busyKeyOnDatabases,
+  slowCommits,
   heldLocks,
   otherBackends,
   startup,

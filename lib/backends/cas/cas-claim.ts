@@ -1,3 +1,20 @@
+/*
+ * The state of a claim is in the store, and any response may be late or lost. So each operation derives the state from
+ * a draft of the queue and from the claim's `WriteHistory`, and its result counts once the store has confirmed it:
+ *
+ * | State   | The claim's entry                     | attempt                    | renew     | withdraw             |
+ * | ------- | ------------------------------------- | -------------------------- | --------- | -------------------- |
+ * | absent  | is not in the queue                   | joins, or is refused (*)   | 'lost'    | false (**)           |
+ * | waiting | is behind the holders                 | waits, or leaves (*)       | 'lost'    | leaves, true         |
+ * | holding | is among the holders                  | is granted                 | 'renewed' | leaves, true         |
+ * | expired | has outlived its lease                | leaves, and is then absent | 'lost'    | leaves, false        |
+ * | evicted | is a marker that `evict` has left     | throws LockLostError       | 'evicted' | leaves, 'evicted'    |
+ *
+ * (*) Without `enqueue`. An attempt that waits or is granted adds a heartbeat unless the last one is recent enough.
+ * (**) Only when no unconfirmed write can still add the claim.
+ *
+ * A notification grants a waiting claim without an operation. After `withdraw`, an attempt that is still queued throws.
+ */
 import type {
   BackendClaim,
   ClaimRequest,
@@ -6,23 +23,19 @@ import type {
   RenewResult,
   WithdrawResult,
 } from '../../core/contract/lock-backend.interface.js';
-import { getRemainingLeaseMs } from '../../core/queue/lease.js';
 import { LockLostError } from '../../errors/lock-lost.error.js';
-import { type Clock, type Instant, NEVER, type Random, readClocks } from '../../utils/clock.js';
+import { type Clock, type Instant, type Random, readClocks } from '../../utils/clock.js';
+import { AttemptHistory } from './attempt-history.js';
 import type { CasStore, Version } from './cas-store.interface.js';
 import type { EditKind } from './create-edit.js';
 import type { LeaseExpiry } from './lease-expiry.js';
 import { PollSchedule } from './poll-schedule.js';
 import { type ClaimEntry, createEntry, decodeFirstClaim, type FirstClaim, PENDING_VERSION } from './queue-codec.js';
 import type { QueueDraft } from './queue-draft.js';
-import type { Heartbeat, ResultFactory, QueueWriter, WritingClaim } from './queue-writer.js';
+import type { QueueWriter, ResultFactory } from './queue-writer.js';
 import { countRequiredDepartures, WakeupFilter } from './wakeup-filter.js';
+import { getAgeMs, WriteHistory } from './write-history.js';
 
-/**
- * A waiting claim writes each heartbeat after a random fraction of its `leaseMs`, between `min` and `max`. With a fixed
- * interval, claims that joined together would always write at the same time.
- */
-const HEARTBEAT_LEASE_FRACTION = { min: 0.35, max: 0.6 };
 /**
  * A claim backs off after `threshold` consecutive write conflicts, for at most `maxLeaseFraction` of its lease. The
  * `heartbeat` limits apply to a claim that is already in the stored queue, and the `joining` limits to a claim that is
@@ -34,13 +47,8 @@ const CONFLICT_BACKOFF = {
 };
 /** The core shortens `retryAfterMs` with jitter. This is the smallest fraction of the delay that remains. */
 const MIN_RETRY_FRACTION = 0.9;
-/** How long a write may still take effect after its request has failed, in milliseconds. See `CasStore`. */
-const MAX_WRITE_DELAY_MS = 250;
-/**
- * A claim is granted without another write if its last heartbeat is younger than this fraction of its lease. A holder
- * renews its lease at the same age, so the claim is no closer to its expiry than any other holder.
- */
-const RECENT_HEARTBEAT_FRACTION = 1 / 3;
+
+type EntryState = 'absent' | 'queued' | 'expired' | 'evicted';
 
 /** The objects that all claims of one `CasBackend` share. */
 export interface CasContext {
@@ -56,27 +64,11 @@ export interface CasContext {
  * the `QueueWriter`. The writer calls one of the `decide…` methods to apply the operation to a draft of the queue.
  * After a write conflict, the writer calls the same `decide…` method again with the newer queue.
  */
-export class CasClaim implements BackendClaim, WritingClaim {
-  /** The number of writes for this claim that got no response. Each may have taken effect, or may still do so. */
-  private unconfirmedWrites = 0;
-  /** When a write for this claim last failed with an unknown outcome. */
-  private lastWriteFailedAt = Infinity;
-  /** When a write last failed with an unknown outcome while the claim was not known to be in the queue. */
-  private lastJoinFailedAt = -Infinity;
-  /** When an operation last decided to remove the claim. A queue from before the removal may still show it. */
-  private lastRemovalAt = -Infinity;
-  private heartbeat: Heartbeat | undefined;
-  /** When the next heartbeat is due while the claim is waiting. */
-  private heartbeatDueAt = -Infinity;
-  /** The number of attempts that have started. Attempts are numbered from 1. */
-  private attemptCount = 0;
-  private lastAttemptStartedAt: Instant = NEVER;
-  /** The number of the newest attempt that has returned a status. */
-  private lastCompletedAttempt = 0;
+export class CasClaim implements BackendClaim {
+  private readonly writes: WriteHistory;
+  private readonly attempts = new AttemptHistory();
   /** How many times in a row an attempt of this claim has had a write conflict with another process. */
   private consecutiveConflicts = 0;
-  /** The sequence number that the last completed attempt returned. */
-  private sequence: Version | undefined;
   /** The ordinal of the claim's entry when an attempt last found it waiting. */
   private ordinal = 0;
   private isWithdrawn = false;
@@ -89,46 +81,48 @@ export class CasClaim implements BackendClaim, WritingClaim {
 
   constructor(
     private readonly context: CasContext,
-    readonly request: ClaimRequest,
+    private readonly request: ClaimRequest,
   ) {
+    this.writes = new WriteHistory(request, context.clock, context.random);
     this.wakeupFilter = new WakeupFilter(context.clock, () => this.notify?.());
   }
 
   async attempt({ enqueue }: { readonly enqueue: boolean }): Promise<ClaimStatus> {
-    const startedAt = (this.lastAttemptStartedAt = readClocks(this.context.clock));
-    const attemptNumber = (this.attemptCount += 1);
+    const startedAt = readClocks(this.context.clock);
+    const attemptNumber = this.attempts.start(startedAt);
     this.wakeupFilter.onAttemptStarted();
     const decide = (draft: QueueDraft): ResultFactory<ClaimStatus> | 'postponed' => {
       // A later attempt may have added the expired claim to the queue again, and may still be waiting for the response.
       // This older attempt must not remove that new entry (found by simulation seed 84065138).
-      if (attemptNumber < this.attemptCount && this.hasExpired())
+      if (!this.attempts.isLatest(attemptNumber) && this.writes.hasExpired())
         throw new Error('a later attempt has replaced this one');
       return this.decideAttempt(draft, enqueue, startedAt);
     };
     const canEdit = (kind: EditKind, hasFreshQueue: boolean): boolean => {
       if (kind === 'join') return enqueue;
       // A final attempt leaves only if it has seen that it is not granted, and a later attempt may have been granted.
-      return kind === 'heartbeat' || (hasFreshQueue && attemptNumber === this.attemptCount);
+      return kind === 'heartbeat' || (hasFreshQueue && this.attempts.isLatest(attemptNumber));
     };
     const onConflict = enqueue ? this.onConflict.bind(this) : undefined;
     const status = await this.context.writer.submit(this.request.key, {
       kind: 'attempt',
-      claim: this,
+      claim: this.writes,
       decide,
       canEdit,
       onConflict,
     });
-    // Responses can arrive out of order. An older attempt must not overwrite the state of a newer one.
-    if (attemptNumber < this.lastCompletedAttempt) return status;
-    this.lastCompletedAttempt = attemptNumber;
-    this.sequence = status.sequence;
-    if (status.held) this.stopWatchingStore();
+    if (this.attempts.complete(attemptNumber, status.sequence) && status.held) this.stopWatchingStore();
     return status;
   }
 
   renew(leaseMs: number): Promise<RenewResult> {
     const decide = (draft: QueueDraft): ResultFactory<RenewResult> => this.decideRenewal(draft, leaseMs);
-    return this.context.writer.submit(this.request.key, { kind: 'renew', claim: this, decide, canEdit: () => true });
+    return this.context.writer.submit(this.request.key, {
+      kind: 'renew',
+      claim: this.writes,
+      decide,
+      canEdit: () => true,
+    });
   }
 
   /**
@@ -156,42 +150,25 @@ export class CasClaim implements BackendClaim, WritingClaim {
     };
   }
 
-  onWriteSent(): void {
-    this.unconfirmedWrites += 1;
-  }
-
-  onWriteSettled(): void {
-    this.unconfirmedWrites -= 1;
-  }
-
-  onWriteFailed(): void {
-    this.lastWriteFailedAt = this.context.clock.now();
-    if (this.heartbeat === undefined || this.hasExpired()) this.lastJoinFailedAt = this.lastWriteFailedAt;
-  }
-
-  /**
-   * Records a confirmed heartbeat, and sets the time of the next one. Ignores a heartbeat that is older than the
-   * recorded one, because responses can arrive out of order.
-   */
-  onHeartbeatWritten(heartbeat: Heartbeat): void {
-    if (this.heartbeat !== undefined && heartbeat.sentAt < this.heartbeat.sentAt) return;
-    const { min, max } = HEARTBEAT_LEASE_FRACTION;
-    this.heartbeat = heartbeat;
-    const leaseFraction = min + (max - min) * this.context.random.fraction();
-    this.heartbeatDueAt = heartbeat.sentAt + this.request.leaseMs * leaseFraction;
+  /** Returns the row of the table at the top of this file. `'queued'` stands for both waiting and holding. */
+  private getEntryState(draft: QueueDraft): EntryState {
+    const { id } = this.request;
+    if (draft.isEvicted(id)) return 'evicted';
+    if (this.writes.hasExpired()) return 'expired';
+    return draft.get(id) === undefined ? 'absent' : 'queued';
   }
 
   private leave(): Promise<WithdrawResult> {
     const { clock, store, writer } = this.context;
     const decide = (draft: QueueDraft): ResultFactory<WithdrawResult> => {
-      const isEvicted = draft.isEvicted(this.request.id);
+      const isEvicted = this.getEntryState(draft) === 'evicted';
       return this.decideRemoval(draft, (wasInQueue) => (isEvicted ? 'evicted' : wasInQueue));
     };
     const submit = (): Promise<WithdrawResult> =>
-      writer.submit(this.request.key, { kind: 'remove', claim: this, decide, canEdit: () => true });
+      writer.submit(this.request.key, { kind: 'remove', claim: this.writes, decide, canEdit: () => true });
     // A failed join that arrives late has no effect only while a later join keeps the claim in the queue.
-    const delayMs = this.lastJoinFailedAt + MAX_WRITE_DELAY_MS - clock.now();
-    if (delayMs <= 0 || store.edit === undefined || this.heartbeat === undefined) return submit();
+    const delayMs = this.writes.getLateJoinMs();
+    if (delayMs <= 0 || store.edit === undefined) return submit();
     return new Promise<void>((resolve) => void clock.setTimeout(resolve, delayMs)).then(submit);
   }
 
@@ -205,34 +182,16 @@ export class CasClaim implements BackendClaim, WritingClaim {
   /** Grants the key if a confirmed queue shows the waiting claim as a holder, or else asks for an attempt. */
   private onTurn(entry: FirstClaim | undefined): void {
     const now = readClocks(this.context.clock);
-    const isWaiting = this.lastCompletedAttempt === this.attemptCount;
-    if (entry === undefined || !isWaiting || !this.canRelyOnHeartbeat(entry, now)) {
+    if (entry === undefined || !this.attempts.isLatestCompleted || !this.writes.canRelyOn(entry, now)) {
       this.notify?.();
       return;
     }
     this.stopWatchingStore();
-    this.notify?.(this.createGrant(entry.sequence, this.ordinal, this.lastAttemptStartedAt));
-  }
-
-  /**
-   * Returns whether an entry that holds the key can be granted at this time without another heartbeat. See
-   * docs/adr/0048-the-store-edits-a-busy-queue.md for the proof.
-   */
-  private canRelyOnHeartbeat({ sequence, needsRenumbering }: FirstClaim, time: Instant): boolean {
-    const { heartbeat } = this;
-    // The entry may be from an old message, and the claim may have been dropped and have joined again since then.
-    if (heartbeat?.sequence !== sequence || needsRenumbering) return false;
-    if (heartbeat.sentAt >= time.monotonic) return true;
-    // The leave of a final attempt may have taken effect, or may still do so, unless a heartbeat has followed it.
-    if (heartbeat.sentAt <= this.lastRemovalAt) return false;
-    // If the two clocks disagree, the machine may have been suspended for any time.
-    const sentAt = { monotonic: heartbeat.sentAt, wall: heartbeat.sentAtWall };
-    if (getRemainingLeaseMs(this.context.clock, sentAt, heartbeat.leaseMs) === undefined) return false;
-    return getAgeMs(heartbeat, time) < heartbeat.leaseMs * RECENT_HEARTBEAT_FRACTION;
+    this.notify?.(this.createGrant(entry.sequence, this.ordinal, this.attempts.latestStartedAt));
   }
 
   private createGrant(sequence: Version, ordinal: number, attemptStartedAt: Instant): HeldStatus {
-    const heartbeat = this.heartbeat!;
+    const heartbeat = this.writes.heartbeat!;
     const leaseMs = this.context.leaseExpiry.getHolderLeaseMs(heartbeat, this.request.leaseMs);
     return { held: true, sequence, ordinal, leaseMs, leaseAgeMs: getAgeMs(heartbeat, attemptStartedAt) };
   }
@@ -254,10 +213,11 @@ export class CasClaim implements BackendClaim, WritingClaim {
   ): ResultFactory<ClaimStatus> | 'postponed' {
     const { key, id, leaseMs, maxHolders, reservationSequence } = this.request;
     if (this.isWithdrawn) throw new Error('the claim was withdrawn meanwhile');
-    if (draft.isEvicted(id)) throw new LockLostError(key, 'forced');
+    const state = this.getEntryState(draft);
+    if (state === 'evicted') throw new LockLostError(key, 'forced');
     // An expired claim joins again at the back of the queue, because other claims may have been granted the key.
-    if (this.hasExpired()) draft.remove(id);
-    if (draft.get(id) === undefined) {
+    if (state === 'expired') draft.remove(id);
+    if (state !== 'queued') {
       const ordinal = draft.getNextOrdinal(maxHolders);
       if (ordinal === undefined) return 'postponed';
       if (reservationSequence === undefined) {
@@ -280,8 +240,8 @@ export class CasClaim implements BackendClaim, WritingClaim {
     }
 
     const needsHeartbeat = isHeld
-      ? !this.canRelyOnHeartbeat(draft.get(id)!, startedAt)
-      : startedAt.monotonic >= this.heartbeatDueAt;
+      ? !this.writes.canRelyOn(draft.get(id)!, startedAt)
+      : startedAt.monotonic >= this.writes.heartbeatDueAt;
     if (needsHeartbeat) draft.renew(id, leaseMs);
     draft.forceWriteIfAnyExpired();
     const entry = draft.get(id)!;
@@ -320,7 +280,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
    */
   private onConflict(current: QueueDraft, roundTripMs: number): ClaimStatus | undefined {
     const { id, leaseMs, maxHolders } = this.request;
-    const { clock, random, writer } = this.context;
+    const { random, writer } = this.context;
     this.consecutiveConflicts += 1;
     const isJoining = current.get(id) === undefined;
     const { threshold, maxLeaseFraction } = isJoining ? CONFLICT_BACKOFF.joining : CONFLICT_BACKOFF.heartbeat;
@@ -330,7 +290,7 @@ export class CasClaim implements BackendClaim, WritingClaim {
       return undefined;
     const maxBackoffMs = Math.min(roundTripMs * 2 ** (this.consecutiveConflicts / 2), leaseMs * maxLeaseFraction);
     if (!isJoining) {
-      this.heartbeatDueAt = clock.now() + maxBackoffMs * random.fraction();
+      this.writes.postponeHeartbeat(maxBackoffMs * random.fraction());
       return undefined;
     }
     if (current.canAdmit(maxHolders)) return undefined;
@@ -348,10 +308,10 @@ export class CasClaim implements BackendClaim, WritingClaim {
   /** Restarts the lease of a held claim in the draft, unless the claim was evicted or lost. */
   private decideRenewal(draft: QueueDraft, leaseMs: number): ResultFactory<RenewResult> {
     const { id } = this.request;
-    if (draft.isEvicted(id)) return () => 'evicted';
-    const entry = draft.get(id);
-    if (entry === undefined || this.hasExpired() || entry.sequence !== this.sequence) {
-      // If the stored sequence number differs from `this.sequence`, a delayed write added the claim again after the
+    const state = this.getEntryState(draft);
+    if (state === 'evicted') return () => 'evicted';
+    if (state !== 'queued' || draft.get(id)?.sequence !== this.attempts.sequence) {
+      // If the stored sequence number is not that of the grant, a delayed write added the claim again after the
       // claim had been removed. Other claims may have held the key in between.
       draft.remove(id);
       return () => 'lost';
@@ -369,28 +329,20 @@ export class CasClaim implements BackendClaim, WritingClaim {
   /** Removes the claim from the queue, and makes sure that no delayed write can add it again. */
   private decideRemoval<T>(draft: QueueDraft, createResult: (wasInQueue: boolean) => T): ResultFactory<T> {
     const { id } = this.request;
-    this.lastRemovalAt = this.context.clock.now();
-    const wasInQueue = draft.get(id) !== undefined && !this.hasExpired();
+    this.writes.onRemovalDecided();
+    const wasInQueue = this.getEntryState(draft) === 'queued';
     if (draft.remove(id)) return () => createResult(wasInQueue);
-    if (this.unconfirmedWrites === 0) return () => createResult(false);
+    if (!this.writes.hasUnconfirmedWrites) return () => createResult(false);
     // Write the unchanged queue. Its new version makes the unconfirmed write fail if that write arrives later.
     draft.needsWrite ||= draft.version !== null;
     if (draft.version !== null && this.context.store.edit === undefined) return () => createResult(false);
     // An empty queue has no version to change, and a join by an edit does not depend on the version. Fail instead, so
     // that the core retries the withdrawal until the unconfirmed write can no longer arrive.
-    const remainingMs = this.lastWriteFailedAt + MAX_WRITE_DELAY_MS - this.context.clock.now();
+    const mayStillArrive = this.writes.mayStillArrive();
     return () => {
-      if (remainingMs > 0) throw new Error('an earlier write of the claim may still arrive');
+      if (mayStillArrive) throw new Error('an earlier write of the claim may still arrive');
       return createResult(false);
     };
-  }
-
-  /**
-   * Returns whether the lease has expired by this process's clock. Other processes never consider the lease expired
-   * before this process does.
-   */
-  private hasExpired(): boolean {
-    return this.heartbeat !== undefined && this.context.clock.now() - this.heartbeat.sentAt >= this.heartbeat.leaseMs;
   }
 
   private toEntry(ordinal: number): ClaimEntry {
@@ -404,14 +356,9 @@ export class CasClaim implements BackendClaim, WritingClaim {
    */
   private getRetryAfterMs(expiresInMs: number, departures: number): number {
     const { clock, random, store, writer } = this.context;
-    const heartbeatDelayMs = (this.heartbeatDueAt - clock.now()) / MIN_RETRY_FRACTION;
+    const heartbeatDelayMs = (this.writes.heartbeatDueAt - clock.now()) / MIN_RETRY_FRACTION;
     if (store.watch === undefined) this.pollSchedule ??= new PollSchedule(clock, random);
     const pollDelayMs = this.pollSchedule?.getNextDelayMs(departures, writer.minRoundTripMs) ?? Infinity;
     return Math.max(1, Math.min(heartbeatDelayMs, expiresInMs + 1, pollDelayMs));
   }
-}
-
-/** Returns how long before `time` a heartbeat was sent. Only the wall clock counts the time of a suspend. */
-function getAgeMs({ sentAt, sentAtWall }: Heartbeat, time: Instant): number {
-  return sentAt > time.monotonic ? 0 : Math.max(time.monotonic - sentAt, time.wall - sentAtWall);
 }

@@ -3,7 +3,7 @@ import { isLockError } from '../../errors/lock.error.js';
 import { NotSentError } from '../../errors/not-sent.error.js';
 import { type TimerHandle, type Clock, readClocks } from '../../utils/clock.js';
 import { TransientMap } from '../../utils/transient-map.js';
-import type { CasEdit, Version } from './cas-store.interface.js';
+import type { CasEdit, Version, VersionedValue } from './cas-store.interface.js';
 import { createEdit, type EditKind, getEditKind } from './create-edit.js';
 import type { LeaseExpiry } from './lease-expiry.js';
 import { type RoundTrip, type CachedQueue, QueueCache } from './queue-cache.js';
@@ -107,6 +107,18 @@ interface Delivery {
   readonly priority: RequestPriority;
   /** Whether an edit may instead be written in a batch with other keys. */
   readonly mayBatch: boolean;
+}
+
+/** A write to which the store has responded. */
+interface SentWrite {
+  readonly key: string;
+  readonly batch: readonly PendingOperation[];
+  /** The operations of the batch that were decided, and not postponed. */
+  readonly resultFactories: ReadonlyMap<PendingOperation, ResultFactory<unknown>>;
+  readonly claims: readonly WritingClaim[];
+  readonly draft: QueueDraft;
+  readonly roundTrip: RoundTrip;
+  readonly sentAtWall: number;
 }
 
 /** The operations on one key that wait for the request in flight. */
@@ -254,10 +266,7 @@ export class QueueWriter {
     return current;
   }
 
-  /**
-   * Writes the draft and settles the operations. After a conflict, it settles only the operations whose `onConflict`
-   * returns a result. Returns the current queue.
-   */
+  /** Writes the draft, which ends as a conflict, an edit or a write. Returns the current queue. */
   private async write(
     key: string,
     batch: readonly PendingOperation[],
@@ -266,7 +275,7 @@ export class QueueWriter {
     draft: QueueDraft,
     { priority, mayBatch }: Delivery,
   ): Promise<CachedQueue> {
-    const { leaseExpiry, cache, scheduler } = this;
+    const { leaseExpiry, scheduler } = this;
     const claims = [...resultFactories.keys()].flatMap(({ operation }) => operation.claim ?? []);
     const value = encodeQueue(draft.entries, (entry) => leaseExpiry.getHeartbeatAgeMs(queue, entry));
     const { monotonic: sentAt, wall: sentAtWall } = readClocks(this.clock);
@@ -285,42 +294,51 @@ export class QueueWriter {
     });
     const roundTrip = this.endRoundTrip(sentAt);
     for (const claim of claims) claim.onWriteSettled();
-    if ('current' in writeResult) {
-      const current = cache.setFromStore(key, writeResult.current, roundTrip);
-      const currentDraft = new QueueDraft(current, leaseExpiry);
-      for (const pending of batch) pending.hasFreshQueue = true;
-      for (const pending of resultFactories.keys()) {
-        pending.conflictCount += 1;
-        const result = pending.operation.onConflict?.(currentDraft, roundTrip.receivedAt - sentAt);
-        if (result !== undefined) pending.settle(() => result);
-      }
-      return current;
+    const sent = { key, batch, resultFactories, claims, draft, roundTrip, sentAtWall };
+    if ('current' in writeResult) return this.handleConflict(sent, writeResult.current);
+    if ('edited' in writeResult) return this.handleEdited(sent, writeResult.edited, plan?.completed ?? []);
+    return this.handleWritten(sent, queue, writeResult.version);
+  }
+
+  /** The write had no effect. Only the operations whose `onConflict` returns a result are settled. */
+  private handleConflict(
+    { key, batch, resultFactories, roundTrip }: SentWrite,
+    value: VersionedValue | null,
+  ): CachedQueue {
+    const current = this.cache.setFromStore(key, value, roundTrip);
+    const currentDraft = new QueueDraft(current, this.leaseExpiry);
+    for (const pending of batch) pending.hasFreshQueue = true;
+    for (const pending of resultFactories.keys()) {
+      pending.conflictCount += 1;
+      const result = pending.operation.onConflict?.(currentDraft, roundTrip.receivedAt - roundTrip.sentAt);
+      if (result !== undefined) pending.settle(() => result);
     }
-    const confirmHeartbeats = (getWritten: (entry: ClaimEntry) => ClaimEntry | undefined): void => {
-      for (const claim of claims) {
-        const entry = draft.get(claim.request.id);
-        if (entry?.heartbeat !== PENDING_VERSION) continue;
-        const { leaseMs } = entry;
-        claim.onHeartbeatWritten({ ...roundTrip, sentAtWall, leaseMs, sequence: getWritten(entry)?.sequence });
-      }
-    };
-    if ('edited' in writeResult) {
-      const current = cache.setFromStore(key, writeResult.edited, roundTrip);
-      confirmHeartbeats(({ id }) => current.entries.find((entry) => entry.id === id));
-      const edited = new QueueDraft(current, leaseExpiry);
-      for (const [pending, createResult] of resultFactories) {
-        if (plan?.completed.includes(pending)) pending.settle(() => createResult(0n, edited));
-      }
-      for (const pending of batch) pending.hasFreshQueue = true;
-      this.notifyListeners(key, edited);
-      return current;
-    }
-    const { version } = writeResult;
-    const entries = draft.entries.map((entry) => resolvePendingVersions(entry, version));
-    const current = cache.setFromWrite(key, queue, version, entries, roundTrip);
-    confirmHeartbeats((entry) => resolvePendingVersions(entry, version));
-    for (const [pending, createResult] of resultFactories) pending.settle(() => createResult(version));
-    this.notifyListeners(key, draft);
+    return current;
+  }
+
+  /** The store has applied the changes to its own version of the queue. The other operations are decided again. */
+  private handleEdited(
+    sent: SentWrite,
+    value: VersionedValue | null,
+    completed: readonly PendingOperation[],
+  ): CachedQueue {
+    const current = this.cache.setFromStore(sent.key, value, sent.roundTrip);
+    confirmHeartbeats(sent, ({ id }) => current.entries.find((entry) => entry.id === id));
+    const edited = new QueueDraft(current, this.leaseExpiry);
+    for (const [pending, createResult] of sent.resultFactories)
+      if (completed.includes(pending)) pending.settle(() => createResult(0n, edited));
+    for (const pending of sent.batch) pending.hasFreshQueue = true;
+    this.notifyListeners(sent.key, edited);
+    return current;
+  }
+
+  /** The store has the draft now, so all operations that were decided on it are settled. */
+  private handleWritten(sent: SentWrite, previous: CachedQueue, version: Version): CachedQueue {
+    const entries = sent.draft.entries.map((entry) => resolvePendingVersions(entry, version));
+    const current = this.cache.setFromWrite(sent.key, previous, version, entries, sent.roundTrip);
+    confirmHeartbeats(sent, (entry) => resolvePendingVersions(entry, version));
+    for (const [pending, createResult] of sent.resultFactories) pending.settle(() => createResult(version));
+    this.notifyListeners(sent.key, sent.draft);
     return current;
   }
 
@@ -332,6 +350,19 @@ export class QueueWriter {
 
   private notifyListeners(key: string, queue: QueueDraft): void {
     for (const listener of this.listeners.get(key) ?? []) listener(queue);
+  }
+}
+
+/** Tells each claim whose lease the write has restarted. `getStored` returns its entry after the write. */
+function confirmHeartbeats(
+  { claims, draft, roundTrip, sentAtWall }: SentWrite,
+  getStored: (entry: ClaimEntry) => ClaimEntry | undefined,
+): void {
+  for (const claim of claims) {
+    const entry = draft.get(claim.request.id);
+    if (entry?.heartbeat !== PENDING_VERSION) continue;
+    const { leaseMs } = entry;
+    claim.onHeartbeatWritten({ ...roundTrip, sentAtWall, leaseMs, sequence: getStored(entry)?.sequence });
   }
 }
 

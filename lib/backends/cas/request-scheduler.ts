@@ -9,7 +9,8 @@ import type { CasEdit, CasStore, CasWrite, VersionedValue, WriteResult } from '.
 /**
  * The priorities of requests, the highest first. A late renewal loses a lock, and a late release makes other callers
  * wait. Attempts and diagnostics have the priority `normal`. Requests about reservations and the cleanup have the
- * priority `background`, which takes turns with `normal`, but has only a few requests in flight. A renewal that cannot be sent in a batch may wait for a locked row, so it gets a priority of its own, with the limit of releases.
+ * priority `background`, which takes turns with `normal`, but has only a few requests in flight. A renewal that cannot
+ * be sent in a batch may wait for a locked row, so it gets a priority of its own, with the limit of releases.
  */
 const PRIORITIES = ['renewal', 'unbatched-renewal', 'release', 'normal', 'background'] as const;
 export type RequestPriority = (typeof PRIORITIES)[number];

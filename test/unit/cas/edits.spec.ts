@@ -276,3 +276,27 @@ describe('the lease of a crashed holder', () => {
     expect(await world.finish(world.createClaim('last').attempt({ enqueue: false }))).toMatchObject({ held: true });
   });
 });
+
+it.each([[POSTGRES], [ETCD]])(
+  'a renewal fails if a failover has made the holder a waiter again, with %j',
+  async (features) => {
+    const world = new World(features);
+    const [first, second] = ['first', 'second'].map((id) => world.createClaim(id)) as [BackendClaim, BackendClaim];
+    for (const claim of [first, second]) await world.finish(claim.attempt(enqueue));
+    const before = await world.store.read('k');
+    await world.finish(first.withdraw());
+    expect(await world.finish(second.attempt(enqueue))).toMatchObject({ held: true });
+    // The third claim makes the renewal an edit.
+    await world.finish(world.createClaim('third').attempt(enqueue));
+    await world.finish(second.attempt(enqueue));
+    const current = (await world.store.read('k'))!;
+    const firstLine = `\n${Buffer.from(before!.value).toString().split('\n')[1]}`;
+    await world.store.write({
+      key: 'k',
+      next: Buffer.concat([Buffer.from(firstLine), current.value]),
+      expected: current.version,
+      notify: false,
+    });
+    expect(await world.finish(second.renew(9_000))).toBe('lost');
+  },
+);
