@@ -26,6 +26,11 @@ export interface CasStore {
    */
   readonly maxConcurrentRequests?: number;
 
+  /**
+   * How many calls of `write` and `edit` may be in flight, for a store in which they wait for a locked row and
+   * `writeBatch` does not. Further writes are sent with `writeBatch`, so other keys are not held up. Default: no limit.
+   */
+  readonly maxSingleWrites?: number;
   /** The maximum number of keys in one call of `readBatch` or `writeBatch`. Default: 64. */
   readonly maxBatchSize?: number;
 

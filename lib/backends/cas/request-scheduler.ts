@@ -9,10 +9,9 @@ import type { CasEdit, CasStore, CasWrite, VersionedValue, WriteResult } from '.
 /**
  * The priorities of requests, the highest first. A late renewal loses a lock, and a late release makes other callers
  * wait. Attempts and diagnostics have the priority `normal`. Requests about reservations and the cleanup have the
- * priority `background`, which takes turns with `normal`, but has only a few requests in flight. A renewal that cannot
- * be sent in a batch may wait for a locked row, so it gets a priority of its own, with the limit of releases.
+ * priority `background`, which takes turns with `normal`, but has only a few requests in flight.
  */
-const PRIORITIES = ['renewal', 'unbatched-renewal', 'release', 'normal', 'background'] as const;
+const PRIORITIES = ['renewal', 'release', 'normal', 'background'] as const;
 export type RequestPriority = (typeof PRIORITIES)[number];
 
 const MAX_BACKGROUND_REQUESTS = 4;
@@ -29,6 +28,7 @@ export interface EditResult {
 /** A request that has not been sent yet. */
 interface QueuedRequest {
   readonly priority: RequestPriority;
+  readonly isSingleWrite?: boolean;
   /** Sends the request by itself, and resolves the caller's promise with the response. */
   readonly sendAlone: () => Promise<void>;
   readonly reject: (error: unknown) => void;
@@ -51,33 +51,32 @@ interface ReadRequest extends QueuedRequest {
 interface StoreCall {
   readonly requests: readonly QueuedRequest[];
   readonly send: () => Promise<void>;
+  readonly isSingleWrite?: boolean;
 }
 
 /**
  * Decides when the reads and writes of a CasBackend are sent to its store:
  * - At most `CasStore.maxConcurrentRequests` requests are in flight. The others wait here, in order of priority.
  * - Lower priorities never use all of that capacity, so a renewal does not wait for slow attempts to complete.
- * - A write that takes the capacity kept for renewals is sent as a batch, which does not wait for a locked row.
  * - Background requests use at most half of what attempts may use, so an attempt never waits behind their backlog.
  * - Writes or reads that are waiting at the same time are sent as one batch, if the store supports batches.
+ * - At most `CasStore.maxSingleWrites` writes are sent by themselves, because these wait if their row is locked. A
+ *   further write is sent as a batch, which skips locked rows, or else waits here.
  * - A request that has waited for too long fails without being sent.
  *
  * An overloaded or stalled store therefore refuses new callers, while the locks that are held keep being renewed.
  */
 export class RequestScheduler {
-  private readonly queues: Readonly<Record<RequestPriority, Set<QueuedRequest>>> = {
-    renewal: new Set(),
-    'unbatched-renewal': new Set(),
-    release: new Set(),
-    normal: new Set(),
-    background: new Set(),
-  };
+  private readonly queues = createQueues();
+  /** The writes that cannot be sent in a batch. */
+  private readonly singleWrites = createQueues();
   /** The requests that were added since the last dispatch. They need a timeout only if that dispatch leaves them. */
   private readonly newRequests: QueuedRequest[] = [];
   private readonly timeouts: ResponseTimeouts;
   private readonly flusher: TurnFlusher;
   private requestsInFlight = 0;
   private backgroundRequestsInFlight = 0;
+  private singleWritesInFlight = 0;
   /** Whether a background request goes next if both it and a normal request could be sent. */
   private isBackgroundTurn = false;
   private isClosed = false;
@@ -137,8 +136,7 @@ export class RequestScheduler {
         else resolve(edited !== null && hasCreated(write, edited) ? { ok: true, version: edited.version } : { edited });
       };
       const request: WriteRequest = { priority, reject, sendAlone, write, resolve };
-      if (mayBatch) this.enqueue(request);
-      else this.enqueueAlone(request);
+      this.enqueue(mayBatch ? request : { priority, reject, sendAlone, isSingleWrite: true });
     });
   }
 
@@ -146,11 +144,23 @@ export class RequestScheduler {
   close(): void {
     this.isClosed = true;
     for (const priority of PRIORITIES) {
-      for (const request of this.queues[priority]) {
+      for (const request of [...this.singleWrites[priority], ...this.queues[priority]]) {
         this.dequeue(request);
         request.reject(createBackendClosedError(this.store.name));
       }
     }
+  }
+
+  private get canSendSingleWrite(): boolean {
+    return this.singleWritesInFlight < (this.store.maxSingleWrites ?? Infinity);
+  }
+
+  private getQueue({ priority, isSingleWrite }: QueuedRequest): Set<QueuedRequest> {
+    return (isSingleWrite ? this.singleWrites : this.queues)[priority];
+  }
+
+  private hasWaiting(priority: RequestPriority): boolean {
+    return this.queues[priority].size + this.singleWrites[priority].size > 0;
   }
 
   private enqueue(request: QueuedRequest): void {
@@ -158,19 +168,13 @@ export class RequestScheduler {
       request.reject(createBackendClosedError(this.store.name));
       return;
     }
-    this.queues[request.priority].add(request);
+    this.getQueue(request).add(request);
     this.newRequests.push(request);
     this.scheduleDispatch();
   }
 
-  /** Enqueues a write that is sent by itself. */
-  private enqueueAlone({ priority, sendAlone, reject }: WriteRequest): void {
-    // Without the field `write`, the request is not batched.
-    this.enqueue({ priority: priority === 'renewal' ? 'unbatched-renewal' : priority, sendAlone, reject });
-  }
-
   private dequeue(request: QueuedRequest): void {
-    this.queues[request.priority].delete(request);
+    this.getQueue(request).delete(request);
     this.timeouts.cancel(request.timeout);
   }
 
@@ -180,25 +184,26 @@ export class RequestScheduler {
    */
   private scheduleDispatch(): void {
     if (this.store.writeBatch === undefined) this.dispatch();
-    else this.flusher.schedule(this.queues.renewal.size + this.queues['unbatched-renewal'].size > 0);
+    else this.flusher.schedule(this.hasWaiting('renewal'));
   }
 
   /** Sends as many requests as the limits allow, and starts the timeouts of the new requests that have to wait. */
   private dispatch(): void {
     for (let request = this.findNext(); request !== undefined; request = this.findNext()) void this.send(request);
     for (const request of this.newRequests.splice(0)) {
-      if (this.queues[request.priority].has(request)) this.startTimeout(request);
+      if (this.getQueue(request).has(request)) this.startTimeout(request);
     }
   }
 
   /** Returns the request to send now, or undefined if none is waiting or the limits allow none. */
   private findNext(): QueuedRequest | undefined {
     const { maxConcurrentRequests = DEFAULT_MAX_CONCURRENT_REQUESTS } = this.store;
-    const getFirst = (priority: RequestPriority): QueuedRequest | undefined =>
-      this.requestsInFlight < getLimit(priority, maxConcurrentRequests)
-        ? this.queues[priority].values().next().value
-        : undefined;
-    const urgent = getFirst('renewal') ?? getFirst('unbatched-renewal') ?? getFirst('release');
+    const getFirst = (priority: RequestPriority): QueuedRequest | undefined => {
+      if (this.requestsInFlight >= getLimit(priority, maxConcurrentRequests)) return undefined;
+      const singleWrite = this.canSendSingleWrite ? this.singleWrites[priority].values().next().value : undefined;
+      return singleWrite ?? this.queues[priority].values().next().value;
+    };
+    const urgent = getFirst('renewal') ?? getFirst('release');
     if (urgent !== undefined) return urgent;
     const normal = getFirst('normal');
     if (this.backgroundRequestsInFlight >= getBackgroundShare(maxConcurrentRequests)) return normal;
@@ -217,11 +222,12 @@ export class RequestScheduler {
 
   /** Sends a request, together with the waiting requests that can share its batch. */
   private async send(request: QueuedRequest): Promise<void> {
-    const { requests, send } = this.createCall(request);
+    const { requests, send, isSingleWrite } = this.createCall(request);
     for (const each of requests) this.dequeue(each);
     const isBackground = request.priority === 'background';
     if (isBackground || request.priority === 'normal') this.isBackgroundTurn = !isBackground;
     if (isBackground) this.backgroundRequestsInFlight += 1;
+    if (isSingleWrite) this.singleWritesInFlight += 1;
     this.requestsInFlight += 1;
     try {
       await send();
@@ -229,18 +235,18 @@ export class RequestScheduler {
       for (const { reject } of requests) reject(error);
     }
     this.requestsInFlight -= 1;
+    if (isSingleWrite) this.singleWritesInFlight -= 1;
     if (isBackground) this.backgroundRequestsInFlight -= 1;
-    if (PRIORITIES.some((priority) => this.queues[priority].size > 0)) this.scheduleDispatch();
+    if (PRIORITIES.some((priority) => this.hasWaiting(priority))) this.scheduleDispatch();
   }
 
   private createCall(first: QueuedRequest): StoreCall {
     const writes = isBatchable(first) ? this.collectWrites(first) : [];
-    const { maxConcurrentRequests = DEFAULT_MAX_CONCURRENT_REQUESTS } = this.store;
-    const isKeptForRenewals = this.requestsInFlight >= getLimit('release', maxConcurrentRequests);
-    if (writes.length > (isKeptForRenewals ? 0 : 1)) return { requests: writes, send: () => this.sendWrites(writes) };
+    if (writes.length > (this.canSendSingleWrite ? 1 : 0))
+      return { requests: writes, send: () => this.sendWrites(writes) };
     const reads = isRead(first) ? this.collectReads(first) : [];
     if (reads.length > 1) return { requests: reads, send: () => this.sendReads(reads) };
-    return { requests: [first], send: first.sendAlone };
+    return { requests: [first], send: first.sendAlone, isSingleWrite: first.isSingleWrite || writes.length === 1 };
   }
 
   /** Returns the waiting reads that have the priority of `first`. */
@@ -272,12 +278,16 @@ export class RequestScheduler {
 
   private async sendWrites(batch: readonly WriteRequest[]): Promise<void> {
     const results = await this.store.writeBatch?.(batch.map(({ write }) => write));
-    for (const [index, request] of batch.entries()) {
+    for (const [index, { priority, sendAlone, resolve, reject }] of batch.entries()) {
       const result = results?.[index];
-      if (result === undefined) this.enqueueAlone(request);
-      else request.resolve(result);
+      if (result === undefined) this.enqueue({ priority, sendAlone, reject, isSingleWrite: true });
+      else resolve(result);
     }
   }
+}
+
+function createQueues(): Readonly<Record<RequestPriority, Set<QueuedRequest>>> {
+  return { renewal: new Set(), release: new Set(), normal: new Set(), background: new Set() };
 }
 
 /**
@@ -286,7 +296,7 @@ export class RequestScheduler {
  */
 function getLimit(priority: RequestPriority, maxConcurrentRequests: number): number {
   if (priority === 'renewal') return Math.max(1, maxConcurrentRequests);
-  const canKeepOneForReleases = (priority === 'normal' || priority === 'background') && maxConcurrentRequests > 3;
+  const canKeepOneForReleases = priority !== 'release' && maxConcurrentRequests > 3;
   return Math.max(1, maxConcurrentRequests - (canKeepOneForReleases ? 2 : 1));
 }
 

@@ -72,6 +72,10 @@ export class MysqlStore implements CasStore {
     return this.pool.availableConcurrency;
   }
 
+  get maxSingleWrites(): number {
+    return this.pool.maxWaitingStatements;
+  }
+
   async read(key: string): Promise<VersionedValue | null> {
     return (await this.readBatch([key])).get(key) ?? null;
   }

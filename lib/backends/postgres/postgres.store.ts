@@ -90,6 +90,10 @@ export class PostgresStore implements CasStore {
     return this.pool.availableConcurrency;
   }
 
+  get maxSingleWrites(): number {
+    return this.pool.maxWaitingStatements;
+  }
+
   async read(key: string): Promise<VersionedValue | null> {
     return (await this.readBatch([key])).get(key) ?? null;
   }

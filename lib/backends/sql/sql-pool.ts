@@ -105,6 +105,11 @@ export abstract class SqlPool<DriverOptions, Connection extends object> {
     return Math.max(1, this.maxStatementConnections - this.abandoned.size);
   }
 
+  /** How many statements may wait for a locked row. The other connections stay free for other keys. */
+  get maxWaitingStatements(): number {
+    return Math.ceil(this.availableConcurrency / 3);
+  }
+
   /** Whether the connection that runs no statements is needed for canceling. */
   protected get isCanceling(): boolean {
     return this.abandoned.isCanceling;

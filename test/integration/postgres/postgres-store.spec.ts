@@ -220,7 +220,7 @@ describe('a batch of writes', () => {
 });
 
 describe('rows that someone has locked by hand', () => {
-  it('never occupy the last connection, so that other locks are still renewed', async () => {
+  it('occupy at most a third of the connections, so that other locks are still renewed', async () => {
     const table = createTableName();
     const backend = new CasBackend({ store: openStore({ table, commandTimeoutMs: 600_000 }) });
     const claims = ['free', 'a', 'b', 'c', 'd'].map((key) =>
@@ -228,13 +228,10 @@ describe('rows that someone has locked by hand', () => {
     );
     for (const claim of claims) await claim.attempt({ enqueue: false });
     const other = await inOpenTransaction(`SELECT FROM ${table} WHERE key <> 'free' FOR UPDATE`);
-    const renewals = [];
-    for (const [index, claim] of claims.slice(1).entries()) {
-      renewals.push(claim.renew(600_000));
-      await waitForBlocked(Math.min(index + 1, 2));
-    }
+    const renewals = claims.slice(1).map((claim) => claim.renew(600_000));
+    await waitForBlocked(1);
     for (let round = 0; round < 3; round += 1) expect(await claims[0]!.renew(600_000)).toBe('renewed');
-    expect(await countBlocked()).toBe(2);
+    expect(await countBlocked()).toBe(1);
     await other.query('ROLLBACK');
     await Promise.allSettled(renewals);
   });
