@@ -8,7 +8,7 @@ import { reportProgress } from '../report-progress.js';
 import { estimate } from '../rounds.js';
 import { readPackageVersions, readProgramVersion } from '../versions.js';
 
-const COMMIT_DELAYS_MS = [0, 10, 30];
+const COMMIT_DELAYS_MS = [10, 30];
 const REPLICAS = 12;
 const BUSY_KEY_MODES = ['exclusive', 'shared', 'exclusive', 'shared'] as const;
 const PAUSE_MS = 200;

@@ -7,7 +7,7 @@
  * | absent  | is not in the queue                   | joins, or is refused (*)   | 'lost'    | false (**)           |
  * | waiting | is behind the holders                 | waits, or leaves (*)       | 'lost'    | leaves, true         |
  * | holding | is among the holders                  | is granted                 | 'renewed' | leaves, true         |
- * | expired | has outlived its lease                | leaves, and is then absent | 'lost'    | leaves, false        |
+ * | expired | had a lease that has run out          | leaves, and is then absent | 'lost'    | leaves, false        |
  * | evicted | is a marker that `evict` has left     | throws LockLostError       | 'evicted' | leaves, 'evicted'    |
  *
  * (*) Without `enqueue`. An attempt that waits or is granted adds a heartbeat unless the last one is recent enough.
@@ -33,6 +33,7 @@ import { PollSchedule } from './poll-schedule.js';
 import { type ClaimEntry, createEntry, decodeFirstClaim, type FirstClaim, PENDING_VERSION } from './queue-codec.js';
 import type { QueueDraft } from './queue-draft.js';
 import type { QueueWriter, ResultFactory } from './queue-writer.js';
+import { RowLockTimeoutError } from './row-lock-timeout.error.js';
 import { countRequiredDepartures, WakeupFilter } from './wakeup-filter.js';
 import { getAgeMs, WriteHistory } from './write-history.js';
 
@@ -47,6 +48,8 @@ const CONFLICT_BACKOFF = {
 };
 /** The core shortens `retryAfterMs` with jitter. This is the smallest fraction of the delay that remains. */
 const MIN_RETRY_FRACTION = 0.9;
+/** With the default timeouts, these repetitions of a withdrawal fill the time for which its caller waits. */
+const LOCK_TIMEOUT_RETRIES = 3;
 
 type EntryState = 'absent' | 'queued' | 'expired' | 'evicted';
 
@@ -164,12 +167,17 @@ export class CasClaim implements BackendClaim {
       const isEvicted = this.getEntryState(draft) === 'evicted';
       return this.decideRemoval(draft, (wasInQueue) => (isEvicted ? 'evicted' : wasInQueue));
     };
-    const submit = (): Promise<WithdrawResult> =>
-      writer.submit(this.request.key, { kind: 'remove', claim: this.writes, decide, canEdit: () => true });
+    const operation = { kind: 'remove', claim: this.writes, decide, canEdit: () => true } as const;
+    // The core repeats a failed withdrawal only in the background, when its caller has already returned.
+    const submit = (retries = LOCK_TIMEOUT_RETRIES): Promise<WithdrawResult> =>
+      writer.submit(this.request.key, operation).catch((error: unknown) => {
+        if (retries === 0 || !(error instanceof RowLockTimeoutError)) throw error;
+        return submit(retries - 1);
+      });
     // A failed join that arrives late has no effect only while a later join keeps the claim in the queue.
     const delayMs = this.writes.getLateJoinMs();
     if (delayMs <= 0 || store.edit === undefined) return submit();
-    return new Promise<void>((resolve) => void clock.setTimeout(resolve, delayMs)).then(submit);
+    return new Promise<void>((resolve) => void clock.setTimeout(resolve, delayMs)).then(() => submit());
   }
 
   private onStoreChange(head: Uint8Array | undefined): void {

@@ -28,7 +28,7 @@ export interface CasStore {
 
   /**
    * How many calls of `write` and `edit` may be in flight, for a store in which they wait for a locked row and
-   * `writeBatch` does not. Further writes are sent with `writeBatch`, so other keys are not held up. Default: no limit.
+   * `writeBatch` skips it. Further writes are sent with `writeBatch`, which the store must have. Default: no limit.
    */
   readonly maxSingleWrites?: number;
   /** The maximum number of keys in one call of `readBatch` or `writeBatch`. Default: 64. */

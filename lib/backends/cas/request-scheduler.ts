@@ -19,6 +19,8 @@ const DEFAULT_MAX_CONCURRENT_REQUESTS = 16;
 const DEFAULT_MAX_BATCH_SIZE = 64;
 /** How long a request may wait in the scheduler before it fails with a NotSentError, in milliseconds. */
 const MAX_QUEUE_TIME_MS = 2_000;
+/** A renewal that waits behind another single write is tried as a batch again so often, because that write may hang. */
+const RENEWAL_BATCH_RETRIES = { count: 8, intervalMs: 250 };
 
 /** The result of a write that was sent as an edit. */
 export interface EditResult {
@@ -29,6 +31,8 @@ export interface EditResult {
 interface QueuedRequest {
   readonly priority: RequestPriority;
   readonly isSingleWrite?: boolean;
+  /** The request to enqueue instead if this single write has to wait. */
+  readonly batchRetry?: WriteRequest | undefined;
   /** Sends the request by itself, and resolves the caller's promise with the response. */
   readonly sendAlone: () => Promise<void>;
   readonly reject: (error: unknown) => void;
@@ -39,6 +43,7 @@ interface QueuedRequest {
 interface WriteRequest extends QueuedRequest {
   readonly write: CasWrite;
   readonly resolve: (result: WriteResult) => void;
+  readonly retryCount?: number;
 }
 
 /** A read that may share a call of `CasStore.readBatch` with other reads. */
@@ -136,7 +141,7 @@ export class RequestScheduler {
         else resolve(edited !== null && hasCreated(write, edited) ? { ok: true, version: edited.version } : { edited });
       };
       const request: WriteRequest = { priority, reject, sendAlone, write, resolve };
-      this.enqueue(mayBatch ? request : { priority, reject, sendAlone, isSingleWrite: true });
+      this.enqueue(mayBatch ? request : toSingleWrite(request));
     });
   }
 
@@ -184,7 +189,7 @@ export class RequestScheduler {
    */
   private scheduleDispatch(): void {
     if (this.store.writeBatch === undefined) this.dispatch();
-    else this.flusher.schedule(this.hasWaiting('renewal'));
+    else this.flusher.schedule(this.canSendSingleWrite ? this.hasWaiting('renewal') : this.queues.renewal.size > 0);
   }
 
   /** Sends as many requests as the limits allow, and starts the timeouts of the new requests that have to wait. */
@@ -213,8 +218,11 @@ export class RequestScheduler {
 
   private startTimeout(request: QueuedRequest): void {
     // The requests in flight and the caller's own timeout keep the process alive.
-    request.timeout = this.timeouts.start(MAX_QUEUE_TIME_MS, false, () => {
+    const { batchRetry } = request;
+    const timeoutMs = batchRetry === undefined ? MAX_QUEUE_TIME_MS : RENEWAL_BATCH_RETRIES.intervalMs;
+    request.timeout = this.timeouts.start(timeoutMs, false, () => {
       this.dequeue(request);
+      if (batchRetry !== undefined) return this.enqueue(batchRetry);
       const description = `earlier requests kept it waiting for ${MAX_QUEUE_TIME_MS} ms`;
       request.reject(new NotSentError(new Error(`the server is overloaded or does not respond: ${description}`)));
     });
@@ -278,12 +286,18 @@ export class RequestScheduler {
 
   private async sendWrites(batch: readonly WriteRequest[]): Promise<void> {
     const results = await this.store.writeBatch?.(batch.map(({ write }) => write));
-    for (const [index, { priority, sendAlone, resolve, reject }] of batch.entries()) {
+    for (const [index, request] of batch.entries()) {
       const result = results?.[index];
-      if (result === undefined) this.enqueue({ priority, sendAlone, reject, isSingleWrite: true });
-      else resolve(result);
+      if (result === undefined) this.enqueue(toSingleWrite(request));
+      else request.resolve(result);
     }
   }
+}
+
+function toSingleWrite({ priority, sendAlone, reject, write, resolve, retryCount = 0 }: WriteRequest): QueuedRequest {
+  const mayRetry = priority === 'renewal' && retryCount < RENEWAL_BATCH_RETRIES.count;
+  const batchRetry = mayRetry ? { priority, sendAlone, reject, write, resolve, retryCount: retryCount + 1 } : undefined;
+  return { priority, sendAlone, reject, isSingleWrite: true, batchRetry };
 }
 
 function createQueues(): Readonly<Record<RequestPriority, Set<QueuedRequest>>> {

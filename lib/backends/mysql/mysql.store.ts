@@ -2,6 +2,7 @@ import type { ResultSetHeader } from 'mysql2';
 import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
 import type { OptionRules } from '../../utils/validate-options.js';
 import type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import { RowLockTimeoutError } from '../cas/row-lock-timeout.error.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { createSqlOptionRules, resolvePoolSettings } from '../sql/resolve-options.js';
@@ -93,7 +94,9 @@ export class MysqlStore implements CasStore {
       return current === null ? { ok: true, version: 0n } : { ok: false, current };
     }
     // A single write waits up to a second if its row is locked.
-    const version = await (expected === null ? this.insert(write) : this.update(write, expected)).catch(ignoreDeadlock);
+    const version = await (expected === null ? this.insert(write) : this.update(write, expected)).catch(
+      this.handleLockFailure,
+    );
     return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
   }
 
@@ -107,7 +110,7 @@ export class MysqlStore implements CasStore {
 
   async edit(edit: CasEdit): Promise<VersionedValue | null | undefined> {
     await this.verify();
-    const outcome = await this.runEdit(edit).catch(ignoreDeadlock);
+    const outcome = await this.runEdit(edit).catch(this.handleLockFailure);
     if (outcome === undefined || outcome <= EDIT_OUTCOMES.noEffect) return undefined;
     if (outcome === EDIT_OUTCOMES.deleted) {
       this.leftRows += 1;
@@ -187,6 +190,14 @@ export class MysqlStore implements CasStore {
     }
     return results;
   }
+
+  /**
+   * After a deadlock, which counts as a conflict, and after a lock timeout, the server has rolled back the statement.
+   */
+  private readonly handleLockFailure = (error: unknown): undefined => {
+    if (isDeadlock(error)) return undefined;
+    throw getErrorDetails(error).code === 'ER_LOCK_WAIT_TIMEOUT' ? new RowLockTimeoutError(this.table) : error;
+  };
 
   /** Returns one of `EDIT_OUTCOMES`, or the version of an inserted key. */
   private async runEdit(edit: CasEdit): Promise<number> {
@@ -329,11 +340,6 @@ export class MysqlStore implements CasStore {
 
 function getRetention({ claimLifetimeMs }: CasWrite): number | null {
   return getRetentionSeconds(claimLifetimeMs);
-}
-
-function ignoreDeadlock(error: unknown): undefined {
-  if (!isDeadlock(error)) throw error;
-  return undefined;
 }
 
 function ignoreBatchConflict(error: unknown): undefined {

@@ -20,7 +20,8 @@ const TEXT_TYPE_PARSERS = { getTypeParser: () => String };
  */
 const SESSION_SETUP_SQL = `SELECT set_config('enable_seqscan', 'off', false),
   set_config('plan_cache_mode', 'force_generic_plan', false), set_config('tcp_keepalives_idle', '10', false),
-  set_config('tcp_keepalives_interval', '5', false), set_config('tcp_keepalives_count', '2', false)
+  set_config('tcp_keepalives_interval', '5', false), set_config('tcp_keepalives_count', '2', false),
+  set_config('tcp_user_timeout', '20000', false)
   WHERE pg_backend_pid() = $1`;
 
 /** The patterns match an SQLSTATE, an error code of Node, or a message of `pg`. */

@@ -1,6 +1,7 @@
-import { NotSentError, toNotSentError } from '../../errors/not-sent.error.js';
+import { toNotSentError } from '../../errors/not-sent.error.js';
 import { BOOLEAN_RULE, type OptionRules } from '../../utils/validate-options.js';
 import type { CasEdit, CasStore, CasWrite, Version, VersionedValue, WriteResult } from '../cas/cas-store.interface.js';
+import { RowLockTimeoutError } from '../cas/row-lock-timeout.error.js';
 import { getErrorDetails } from '../cas/utils/classify-error.js';
 import { listInPages } from '../cas/utils/paginate.js';
 import { Watchers } from '../cas/utils/watchers.js';
@@ -112,7 +113,7 @@ export class PostgresStore implements CasStore {
       return current === null ? { ok: true, version: 0n } : { ok: false, current };
     }
     const versions = await this.runWrites([write], 'wait');
-    if (versions === 'locked') throw this.createLockTimeoutError();
+    if (versions === 'locked') throw new RowLockTimeoutError(this.table.name);
     const version = versions.get(0);
     return version === undefined ? { ok: false, current: await this.read(key) } : { ok: true, version };
   }
@@ -142,7 +143,7 @@ export class PostgresStore implements CasStore {
     const replaceValues = replace === undefined ? [] : [...toBytes(replace), notify && this.watchers !== undefined];
     const text = this.editStatements[kind];
     const rows = await this.runStatement({ name: kind, text, values: [Buffer.from(key), ...values, ...replaceValues] });
-    if (rows === 'locked') throw this.createLockTimeoutError();
+    if (rows === 'locked') throw new RowLockTimeoutError(this.table.name);
     const row = rows === 'schema-changed' ? undefined : rows[0];
     return row && (row.version === null ? null : toVersionedValue(row));
   }
@@ -167,16 +168,6 @@ export class PostgresStore implements CasStore {
   async close(): Promise<void> {
     await this.watchers?.close();
     await this.pool.close();
-  }
-
-  /** Returns the error for a statement that has timed out. The core retries it for as long as its caller allows. */
-  private createLockTimeoutError(): NotSentError {
-    return new NotSentError(
-      new Error(
-        `lock timeout: the key's row in ${this.table.name} has stayed locked. Either many processes write the key ` +
-          'and commits are slow, or another transaction holds the row. Look for it in pg_locks',
-      ),
-    );
   }
 
   /**

@@ -237,6 +237,21 @@ describe('rows that someone has locked by hand', () => {
   });
 });
 
+describe('a release whose row stays locked beyond the lock timeout', () => {
+  it('is repeated', async () => {
+    // Only the server ends the wait, after half of commandTimeoutMs.
+    stopTimers();
+    const table = createTableName();
+    const store = openStore({ table, commandTimeoutMs: 200 });
+    const claim = new CasBackend({ store }).claim({ key: 'key', id: 'a', maxHolders: 1, leaseMs: 600_000 });
+    await claim.attempt({ enqueue: false });
+    const other = await inOpenTransaction(`SELECT FROM ${table} FOR UPDATE`);
+    const edit = store.edit.bind(store);
+    store.edit = (change) => edit(change).finally(() => other.query('ROLLBACK'));
+    expect(await claim.withdraw()).toBe(true);
+  });
+});
+
 describe('a write', () => {
   it('waits for the disk although the session has synchronous_commit off, and its client has keep-alive', async () => {
     const table = createTableName();

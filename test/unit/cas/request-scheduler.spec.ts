@@ -194,3 +194,17 @@ it('gets a new store for the next lock manager if a function creates the store',
   expect([await locks.run('k', () => 'ran'), storeCount]).toEqual(['ran', 2]);
   await locks.close();
 });
+
+it('tries a skipped renewal as a batch again while a single write hangs', async () => {
+  let skips = 2;
+  const { clock, write } = setUp(10, {
+    maxSingleWrites: 1,
+    write: () => new Promise(() => undefined),
+    writeBatch: async (writes) => writes.map(() => ((skips -= 1) >= 0 ? undefined : { ok: true, version: 1n })),
+  });
+  write('hangs');
+  await clock.advance(10);
+  const renewal = write('busy', 'renewal');
+  await clock.advance(600);
+  expect(renewal.value).toEqual({ ok: true, version: 1n });
+});
