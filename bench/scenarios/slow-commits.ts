@@ -25,7 +25,7 @@ export const slowCommits: Scenario = {
       text:
         `${REPLICAS} replicas in one process compete for two exclusive and two shared keys, and hold each for ` +
         `${HOLD_MS} ms. Each replica also locks a free key every ${PAUSE_MS} ms. The setting \`commit_delay\` stands ` +
-        'for the round trip to a synchronous standby. A commit may also wait for the one before it, so the table has ' +
+        'for the round trip to a synchronous standby. A commit that joins a group commit waits less, so the table has ' +
         `the measured time of a plain \`INSERT\` beside the load. Each row is one run of ${forMs / 1_000} s.`,
       chart: {
         title: 'Sections per second on the four keys',
